@@ -92,7 +92,7 @@ fn try_to_make(
         let config = TestConfig {
             seed,
             expects_flood,
-            skips_post_checks: kind.precedes_post_checks() && !shrunk.minimal.is_late_crash,
+            skips_post_checks: kind.precedes_post_checks(&configs[index]) && !shrunk.minimal.is_late_crash,
             ..configs[index].clone()
         };
         // Only a whole run shows whether each step finds its message.

@@ -166,7 +166,7 @@ fn try_variant(
         let is_disqualified = kind.source() == KindSource::Crash && !goal.has_crash;
         is_disqualified || may_end_early && *kind == goal.kind
     };
-    let can_be_early = goal.kind.precedes_post_checks() || goal.kind.is_of(&[Check::Facts, Check::Assertions]);
+    let can_be_early = goal.kind.precedes_post_checks(config) || goal.kind.is_of(&[Check::Facts, Check::Assertions]);
     let skips_post_checks = !is_small && can_be_early && !rules.allows_late_violation;
     let variant = TestConfig { expects_flood: rules.expects_flood, skips_post_checks, ..config.clone() };
     let JudgedRun { outcome, judgement } = run_and_judge(&variant, Some(max_work), &ends_run, settings.is_canceled)?;

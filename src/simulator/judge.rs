@@ -60,7 +60,7 @@ pub use checks::{CheckOutcome, CheckResult, Excuse};
 pub use conclusion::{Conclusion, RunVerdict};
 pub use discount::Layout;
 pub use evidence::had_fault_while_serving;
-pub use excuses::check_after_kills;
+pub use excuses::check_with_trials;
 pub use facts::FactsReport;
 pub use failure::{Failure, Signature};
 pub use finality::{EndsRun, execute_until};
@@ -134,7 +134,8 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     };
     let (history, layout) = (&outcome.history, Layout::of(config));
     let excused_kills = if config.excuses_kills() { Some(layout) } else { None };
-    let checked = check_after_kills(config.workload, history, &options, excused_kills);
+    let with_trials = if config.needs_majority { outcome.whole_history.as_ref() } else { None };
+    let checked = check_with_trials(config.workload, history, with_trials, &options, excused_kills);
     let mut extended = outcome.extended.clone();
     let mut added = Vec::new();
     if !options.is_partial {
@@ -148,7 +149,10 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         facts: FactsReport::of(outcome),
         extended: Some(extended),
         strict_workload: checked.strict_report,
-        is_discounted: matches!(&checked.history, Cow::Owned(discounted) if discounted != history),
+        has_other_history: match &checked.history {
+            Cow::Owned(discounted) => discounted != history,
+            Cow::Borrowed(whole) => whole.ops().len() > history.ops().len(),
+        },
         ..Results::with_report(config.workload, checked.report, history, &options, Some(&outcome.counts))
     };
 

@@ -4,6 +4,8 @@
 stalls   a node refuses requests while a heartbeat is overdue
 crashes  the same, and n1 crashes after 5 s without a heartbeat
 early    a node crashes at its first write
+invents  while a heartbeat is overdue, reads return a value that was never written
+renames  while a heartbeat is overdue, the reply to a read has a wrong key
 expires  in g-set, a node crashes after 15 s
 """
 
@@ -36,6 +38,8 @@ def serve(request):
         reply(request, type="add_ok")
     elif "key" not in body:
         reply(request, type="read_ok", value=elements)
+    elif MODE in ("invents", "renames") and body["type"] == "read" and time.monotonic() > last_beat + 0.1:
+        reply(request, type="read_ok", **{"value" if MODE == "invents" else "val": 999})
     elif MODE == "early" and body["type"] == "write":
         fail()
     elif MODE in ("crashes", "stalls") and time.monotonic() > last_beat + 0.1:

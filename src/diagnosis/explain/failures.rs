@@ -98,7 +98,7 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
         let group = &mut groups[position];
         group.count += 1;
         if let Some(reply) = &evidence.setting.malformed_reply
-            && reply.operation == Some(begin.index)
+            && reply.operation == begin.index
         {
             group.first = end;
             group.malformed_reply = Some(&reply.description);

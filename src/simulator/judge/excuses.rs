@@ -38,6 +38,12 @@ pub struct Excused<'a> {
     pub(super) strict_report: Option<Box<dyn CheckReport>>,
 }
 
+impl Excused<'_> {
+    fn has_anomaly(&self) -> bool {
+        self.report.verdict() == Verdict::False || self.report.extended_verdict() == Some(Verdict::False)
+    }
+}
+
 impl TestConfig {
     /// Returns whether a killed node is allowed to lose data that no other node had. This is never allowed for a node
     /// with a disk, nor if the operations cannot be attributed to a node.
@@ -46,8 +52,26 @@ impl TestConfig {
     }
 }
 
+/// Checks `history`. If that has no anomaly but `with_trials` has one, returns the result of the latter, which is the
+/// history followed by the trials of a majority.
+pub fn check_with_trials<'a>(
+    workload: WorkloadKind,
+    history: &'a History,
+    with_trials: Option<&'a History>,
+    options: &CheckerOptions,
+    layout: Option<Layout<'_>>,
+) -> Excused<'a> {
+    let checked = check_after_kills(workload, history, options, layout);
+    let Some(with_trials) = with_trials else { return checked };
+    if checked.has_anomaly() {
+        return checked;
+    }
+    let whole = check_after_kills(workload, with_trials, options, layout);
+    if whole.has_anomaly() { whole } else { checked }
+}
+
 /// Runs the workload's checker. With a `layout`, it first discounts what killed nodes may have lost.
-pub fn check_after_kills<'a>(
+fn check_after_kills<'a>(
     workload: WorkloadKind,
     history: &'a History,
     options: &CheckerOptions,

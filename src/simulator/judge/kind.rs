@@ -12,7 +12,7 @@ use super::anomalies::{AnomalyRow, Disturbance};
 use super::catalog::Check;
 use super::check_row::{CheckRow, Premise, Subject};
 use crate::cluster::crash_output::CrashIdentity;
-use crate::runner::TestError;
+use crate::runner::{TestConfig, TestError};
 
 /// The maximum number of characters of an anomaly in the name of a kind. A hash stands for the rest.
 const MAX_ANOMALY_CHARS: usize = 60;
@@ -135,8 +135,9 @@ impl FailureKind {
     }
 
     /// Returns whether this kind can be found without the checks that follow the history.
-    pub fn precedes_post_checks(&self) -> bool {
-        self.is_of_history() || self.source == KindSource::Crash
+    pub fn precedes_post_checks(&self, config: &TestConfig) -> bool {
+        // An anomaly may show only in the trials of a majority.
+        (self.is_of_history() && !config.needs_majority) || self.source == KindSource::Crash
     }
 
     /// Returns whether the failure is only that too few operations succeeded, as it is if a follower refuses them.

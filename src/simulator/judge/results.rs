@@ -34,8 +34,9 @@ pub struct Results {
     pub workload_kind: WorkloadKind,
     /// The workload checker's report.
     pub workload: Box<dyn CheckReport>,
-    /// Whether that checker got a history without what killed nodes may have lost.
-    pub is_discounted: bool,
+    /// Whether that checker got another history than Maelstrom's would: one without what killed nodes may have lost, or
+    /// one with the trials of a majority.
+    pub has_other_history: bool,
     /// Whether a final failure ended the test early.
     pub is_partial: bool,
     /// The report to use for the strict checks, if it differs from [`Results::workload`].
@@ -85,7 +86,7 @@ impl Results {
             net: counts.map(|counts| net::check(counts, history.invocation_count())),
             workload_kind,
             workload,
-            is_discounted: false,
+            has_other_history: false,
             is_partial: options.is_partial,
             strict_workload: None,
             added: Vec::new(),
@@ -138,7 +139,7 @@ impl Results {
     /// Returns the verdict that Maelstrom would give, unless its checkers did not get the whole history.
     pub fn maelstrom_verdict(&self) -> Option<Verdict> {
         let is_open = self.is_partial && !partial::is_refuted(&*self.workload);
-        if self.is_discounted || is_open { None } else { Some(self.verdict()) }
+        if self.has_other_history || is_open { None } else { Some(self.verdict()) }
     }
 
     /// Returns the worst verdict of Maelstrom's checks.

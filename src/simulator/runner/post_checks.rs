@@ -24,6 +24,10 @@ impl Test<'_> {
             self.testbed.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
             outcome.extended.remarks.extend(self.testbed.remark_on_stopped_nodes());
         }
+        let errors = &mut outcome.extended.errors;
+        if errors.malformed_reply.is_none() {
+            errors.malformed_reply = self.testbed.recorder.errors.malformed_reply.take();
+        }
         if self.config.needs_majority || !crashes.is_empty() {
             self.keep_post_check_records(outcome, &crashes);
         }

@@ -23,8 +23,8 @@ pub struct OperationErrors {
 /// A reply to a built-in client that broke its schema.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MalformedReply {
-    /// The index of the operation's invocation, unless the history had already ended.
-    pub operation: Option<u64>,
+    /// The index of the operation's invocation.
+    pub operation: u64,
     /// A sentence that names the node and the fault, followed by the reply's body.
     pub description: String,
 }

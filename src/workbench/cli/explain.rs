@@ -14,7 +14,7 @@ use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_diagnosis::locate::unreached::{self, UnreachedError};
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::judge::{AddedFindings, Layout, check_after_kills};
+use gossip_gloomers_simulator::judge::{AddedFindings, Layout, check_with_trials};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use serde::Serialize;
 
@@ -220,7 +220,9 @@ fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Fi
         ..CheckerOptions::default()
     };
     let layout = setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
-    let report = check_after_kills(setting.workload, history, &options, layout).report;
+    let may_have_trials = setting.history_end_us.is_some() && !setting.workload.descriptor().data.has_final_state();
+    let with_trials = if may_have_trials { Some(evidence.history) } else { None };
+    let report = check_with_trials(setting.workload, history, with_trials, &options, layout).report;
     let results = stored_run::results(folder);
     let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(&results));
     findings.add_failed_checks(evidence, stored_run::failed_checks(&results));

@@ -40,13 +40,13 @@ fn the_words_the_status_the_json_and_junit_never_contradict_each_other() {
     for combination in 0..5_usize.pow(4) {
         let chosen = [1, 5, 25, 125].map(|place| all_results()[combination / place % 5].clone());
         for standard in [Standard::Maelstrom, Standard::Plan, Standard::Challenge, Standard::Strict] {
-            for (early_end, is_discounted) in ends.map(|end| (end, false)).into_iter().chain([(None, true)]) {
+            for (early_end, has_other_history) in ends.map(|end| (end, false)).into_iter().chain([(None, true)]) {
                 let mut all: Vec<_> =
                     CHECKS.iter().zip(&chosen).map(|(check, it)| outcome(*check, it.0.clone())).collect();
                 all.push(outcome(Check::Completed, Verdict::from(early_end.is_none()).into()));
                 let mut results = results(FixedReport { verdict: chosen[0].1, ..FixedReport::default() });
-                results.is_discounted = is_discounted;
-                let maelstrom = (!is_discounted && early_end.is_none()).then_some(chosen[0].1);
+                results.has_other_history = has_other_history;
+                let maelstrom = (!has_other_history && early_end.is_none()).then_some(chosen[0].1);
                 assert_agreement(&Assessment::new(results, all.clone(), standard, early_end), &all, maelstrom);
             }
         }

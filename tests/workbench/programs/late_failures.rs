@@ -39,8 +39,8 @@ fn a_crash_in_a_trial_has_a_story_and_a_regression_test() {
     let regress = printed(&report, "gloomers regress ");
     assert_eq!(run(folder.path(), regress).0, 1);
     let (without_node, _) = regress.split_once("--bin").expect("the command names the program");
-    let (status, text) = run(folder.path(), &format!("{without_node} {}", node("fixed")));
-    assert_eq!(status, 0, "{text}");
+    let (status, output) = run(folder.path(), &format!("{without_node} {}", node("fixed")));
+    assert_eq!(status, 0, "{output}");
 }
 
 #[test]
@@ -53,6 +53,19 @@ fn a_stalled_majority_has_a_story_wherever_its_trial_is() {
         let test = format!("{TEST} {options} --availability majority --experiments 0 {}", node("stalls"));
         assert_ends(&folder, &test, 1, CUT_OF_N0);
         assert_ends(&folder, "explain store/latest", 0, "A partition cut n0 off");
+    }
+}
+
+#[test]
+fn a_wrong_reply_in_a_trial_fails_the_test() {
+    if !can_trace_python("late failures") {
+        return;
+    }
+    for (mode, finding) in [("invents", "not linearizable: "), ("renames", "malformed reply: ")] {
+        let folder = folder();
+        let test = format!("{TEST} --seed 1 --strict --availability majority --experiments 0 {}", node(mode));
+        assert_ends(&folder, &test, 1, finding);
+        assert_ends(&folder, "explain store/latest", 0, finding);
     }
 }
 

@@ -51,10 +51,10 @@ fn an_early_end_keeps_every_key_in_every_workload() {
         assert!(!early["workload"].to_string().contains(":0"), "an invented figure: {early}");
 
         assert_ends(&folder, "explain store/latest", 0, "muted");
-        let (status, text) = run(folder.path(), "gloomers check store/latest --json");
-        assert!(matches!(status, 1 | 2), "{text}");
+        let (status, output) = run(folder.path(), "gloomers check store/latest --json");
+        assert!(matches!(status, 1 | 2), "{output}");
         for key in whole["workload"].as_object().expect("a report is a map").keys() {
-            assert!(text.contains(key), "{key}: {text}");
+            assert!(output.contains(key), "{key}: {output}");
         }
     }
 }

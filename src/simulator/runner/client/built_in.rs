@@ -18,8 +18,8 @@ struct Worker {
     client: Option<usize>,
     /// Whether the client must be replaced before the next operation.
     needs_new_client: bool,
-    /// The index of the current operation's invocation, unless the history is closed.
-    operation: Option<u64>,
+    /// The index of the current operation's invocation.
+    operation: u64,
     /// The current operation, the expected reply, and the time at which the request was sent.
     pending: Option<(Invocation, Schema, Duration)>,
 }
@@ -51,9 +51,7 @@ impl BuiltInClients {
                 worker.pending = Some((invocation, request.reply, testbed.elapsed()));
                 let client = worker.client.expect("a client is opened before an operation is invoked");
                 let message = testbed.router.send_request(client, &request);
-                if let Some(operation) = worker.operation {
-                    testbed.router.network.attribute(message, operation);
-                }
+                testbed.router.network.attribute(message, worker.operation);
                 return None;
             }
             ClientAction::Complete(value) => (OpKind::Ok, value),
@@ -100,7 +98,7 @@ impl Client for BuiltInClients {
             self.protocol.on_client(thread);
         }
         let process = Process::Client(worker.process);
-        worker.operation = Some(testbed.recorder.count);
+        worker.operation = testbed.recorder.count;
         testbed.record(op(OpKind::Invoke, process, invocation.f, invocation.value.clone(), invocation.marks.clone()));
         let action = self.protocol.begin(thread, &invocation);
         self.perform(testbed, thread, invocation, action)
