@@ -207,6 +207,9 @@ impl Assessment {
             None if self.not_passed().all(|it| it.check == Check::Gloomers) => {
                 format!(" {standard} (Maelstrom does not look for this anomaly)")
             }
+            None if self.not_passed().all(|it| it.check == Check::Replies) => {
+                format!(" {standard} (Maelstrom records the operation as indeterminate, and goes on)")
+            }
             None => format!(" {standard}"),
         }
     }

@@ -64,8 +64,8 @@ pub struct StoredRules {
 /// A finding of a strict check that needs more than a history, as a run recorded it.
 #[derive(Debug, Clone)]
 pub struct RunFinding {
-    /// The name of the check.
-    pub check: String,
+    /// The name of the check, or `None` for a crash.
+    pub check: Option<String>,
     /// The verdict of the check.
     pub verdict: Verdict,
     /// The reason why the check did not pass.
@@ -74,7 +74,10 @@ pub struct RunFinding {
 
 impl RunFinding {
     fn outcome(&self) -> CheckOutcome {
-        let sentence = format!("as recorded by the run's {} check: {}", quote(&self.check), one_line(&self.why));
+        let sentence = match &self.check {
+            Some(check) => format!("as recorded by the run's {} check: {}", quote(check), one_line(&self.why)),
+            None => one_line(&self.why).into_owned(),
+        };
         CheckOutcome {
             result: self.verdict.into(),
             ..CheckOutcome::of(Check::Run, &[violation("recorded", sentence)], &[])

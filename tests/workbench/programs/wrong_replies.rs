@@ -56,6 +56,7 @@ fn a_malformed_reply_ends_a_challenge_at_once_but_leaves_a_plain_test_to_maelstr
     assert!(!mentions(&report, "stopped working") && !mentions(&report, "Maelstrom's rules"), "{report}");
     assert!(read(&folder, "store/latest/history.txt").lines().count() < 10);
     assert_ends(&folder, "explain store/latest", 0, finding);
+    assert_ends(&folder, "check store/latest", 1, finding);
 
     let plain = format!("{TEST} -w unique-ids --node-count 1 --time-limit 2 --rate 50");
     assert_ends(&folder, &format!("{plain} {NODE} -- renames 20"), 0, finding);

@@ -170,7 +170,10 @@ impl ChallengeRunner {
         };
         let finding = Some(format!("with --processors {processors}, {why}"));
         let shortcoming = Some("fails when preempted".to_owned());
-        Ok(ChallengeRun { result: Ok(ChallengeResult { finding, shortcoming, ..result }), ..second })
+        Ok(ChallengeRun {
+            result: Ok(ChallengeResult { grade: Grade::Missed, finding, shortcoming, ..result }),
+            ..second
+        })
     }
 
     /// Runs one test of a challenge, in which programs see this many `processors`.

@@ -57,8 +57,12 @@ impl RecordedRun {
         let has_strict_findings = added["strict-findings"].as_array().is_some_and(|findings| !findings.is_empty());
         let passes_others =
             [Check::Checker, Check::Assertions, Check::Facts].iter().all(|it| passes(&results[it.name()]));
-        let has_failed_strictly =
-            has_strict_findings && passes_others && added["maelstrom-valid"] == true && results["valid"] != true;
+        let deciding_check = added["signature"]["check"].as_str().and_then(Check::named);
+        let has_failed_strictly = if added["settled-at"].is_number() {
+            deciding_check.is_some_and(Check::is_strict)
+        } else {
+            has_strict_findings && passes_others && added["maelstrom-valid"] == true && results["valid"] != true
+        };
         let has_client_programs = run.is_some_and(|run| run.client_programs.is_some());
         Self {
             availability: given.test.availability.or(run.filter(|run| run.is_total).map(|_| Availability::Total)),
@@ -90,11 +94,10 @@ impl RecordedRun {
         let verdict = if is_undecided { Verdict::Unknown } else { Verdict::False };
         let finding = |finding: &Json| {
             let check = finding["check"].as_str().filter(|check| *check != Check::Gloomers.name())?;
-            Some(RunFinding { check: check.to_owned(), verdict, why: finding["why"].as_str()?.to_owned() })
+            Some(RunFinding { check: Some(check.to_owned()), verdict, why: finding["why"].as_str()?.to_owned() })
         };
         let findings = self.results[Check::Gloomers.name()]["strict-findings"].as_array();
-        let crash =
-            self.crash.clone().map(|why| RunFinding { check: "crash".to_owned(), verdict: Verdict::False, why });
+        let crash = self.crash.clone().map(|why| RunFinding { check: None, verdict: Verdict::False, why });
         findings.into_iter().flatten().filter_map(finding).chain(crash).collect()
     }
 

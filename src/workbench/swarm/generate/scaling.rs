@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn two_thirds_of_the_scaled_tests_have_a_slower_network_and_the_others_keep_their_load() {
+    fn most_scaled_tests_have_a_slower_network_and_the_others_keep_their_load() {
         for workload in [WorkloadKind::LinKv, WorkloadKind::Kafka] {
             let mut slowed = 0;
             for seed in 0..300 {
