@@ -106,7 +106,7 @@ fn the_action_merges_shards_whose_builds_differ_but_a_merge_by_hand_does_not() {
     let programs = built::folder();
     let run_job = |shard| {
         let tests = "echo --node-count 1 --time-limit 1 --rate 10 --nemesis none";
-        let (status, text) = action(folder.path(), &programs, &[("TESTS", tests), ("SEEDS", "2"), ("SHARD", shard)]);
+        let (status, text) = action(folder.path(), programs, &[("TESTS", tests), ("SEEDS", "2"), ("SHARD", shard)]);
         assert_eq!(status, Some(0), "{shard}: {text}");
         text
     };

@@ -144,7 +144,7 @@ fn the_progress_check_finds_a_late_leader_and_fails_without_one() {
     for seed in 0..20 {
         let config = TestConfig { rules, seed, rate: 5.0, time_limit: Duration::from_secs(5), ..registers() };
         let late = judged(&config, |node, second| node == NODES - 1 && second >= 6);
-        let anomalies: Vec<_> = late.not_passed().flat_map(|check| check.anomaly_names()).collect();
+        let anomalies: Vec<_> = late.not_passed().flat_map(crate::judge::CheckOutcome::anomaly_names).collect();
         assert_eq!((late.verdict, anomalies), (Verdict::Unknown, vec!["no-success-in-main-phase"]), "{seed}");
     }
     let stalled = judged(&TestConfig { rules, ..registers() }, |_, second| second < 2);

@@ -107,12 +107,12 @@ impl Edit {
         Some(edited).filter(|edited| edited != value)
     }
 
-    fn applied_to_list(self, list: &[Json]) -> Option<Vec<Json>> {
-        Some(match (self, list) {
+    fn applied_to_list(self, items: &[Json]) -> Option<Vec<Json>> {
+        Some(match (self, items) {
             (Self::DropFirst, [_, rest @ ..]) | (Self::DropLast, [rest @ .., _]) => rest.to_vec(),
-            (Self::Add, [.., last]) => [list, &[invented_element(last)]].concat(),
-            (Self::Repeat, [.., last]) => list.iter().chain([last]).cloned().collect(),
-            (Self::Reverse, _) => list.iter().rev().cloned().collect(),
+            (Self::Add, [.., last]) => [items, &[invented_element(last)]].concat(),
+            (Self::Repeat, [.., last]) => items.iter().chain([last]).cloned().collect(),
+            (Self::Reverse, _) => items.iter().rev().cloned().collect(),
             (Self::Zero, _) => Vec::new(),
             _ => return None,
         })
