@@ -82,6 +82,7 @@ mod work;
 pub use call_log::LoggedCall;
 pub use captures::CapturedWrite;
 pub use nodes::Status;
+pub use outputs::StderrSpan;
 pub use pace::Pace;
 pub use system::{block_sigchld, unblock_sigchld_on_spawn, withhold_descriptors};
 
@@ -161,6 +162,7 @@ struct NodeState {
     input: Option<(u64, u64)>,
     /// The device and inode numbers of the node's stdout and stderr.
     outputs: Vec<(u64, u64)>,
+    stderr: outputs::StderrWriters,
     /// The number of ptrace stops since the run was last quiescent or the node was last preempted.
     stops: u32,
     /// The weighted number of preemptions since the run was last quiescent. The run is aborted if it gets too high.
@@ -206,6 +208,7 @@ impl NodeState {
             rng,
             input: None,
             outputs: Vec::new(),
+            stderr: outputs::StderrWriters::default(),
             stops: 0,
             busy_steps: 0,
             yields: 0,
@@ -451,6 +454,7 @@ impl Tracer {
     fn resume(&mut self, thread: ThreadId, resume: Resume) -> io::Result<()> {
         let Thread { tid, entered, .. } = self.threads[thread];
         self.last_polled = None;
+        self.begin_stderr_span(thread);
         let stops_at_exit = self.log_resumption(thread, resume) || self.threads[thread].has_work_at_exit();
         let until = if stops_at_exit { Until::CallEnd } else { Until::NextEvent };
         let resumed = match resume {

@@ -3,6 +3,7 @@
 
 import json
 import os
+import subprocess
 import sys
 import threading
 import traceback
@@ -26,11 +27,32 @@ def fail(error):
     raise error("a <gap>")
 
 
+def time_out():
+    is_due.wait()
+    raise TimeoutError("late")
+
+
+def log_timeout():
+    try:
+        time_out()
+    except TimeoutError:
+        traceback.print_exc()
+
+
+def check():
+    assert not is_due.wait(), "a gap"
+
+
 threading.Thread(target=serve, daemon=TROUBLE == "exit").start()
 if TROUBLE == "assertion":
     threading.Thread(target=fail, args=[AssertionError]).start()
 elif TROUBLE in ("main", "exit"):
     fail(KeyError)
+elif TROUBLE == "together":
+    for name in os.environ["THREADS"].split(","):
+        threading.Thread(target=globals()[name]).start()
+elif TROUBLE == "child":
+    subprocess.run([sys.executable, os.environ["CHILD"]], check=False)
 elif TROUBLE == "harmless":
     for _ in range(2):
         try:

@@ -4,7 +4,9 @@ mod dead_thread;
 mod frames;
 mod identity;
 mod python_source;
+mod tracebacks;
 mod traces;
+mod untangler;
 
 use std::fmt::{self, Display, Formatter};
 use std::rc::Rc;
@@ -17,9 +19,11 @@ use traces::access;
 use crate::network::Stderr;
 
 pub(crate) use dead_thread::DeadThread;
-pub(super) use dead_thread::DeadThreadParser;
+pub(super) use dead_thread::{DeadThreadParser, Origin};
 pub use identity::CrashIdentity;
+pub(super) use tracebacks::Piece;
 pub(super) use traces::{Trace, TraceParser};
+pub(super) use untangler::{MAX_STDERR_LINE, Untangler, Writer};
 
 /// The maximum length of a displayed line, in characters.
 const MAX_CHARS: usize = 200;

@@ -149,6 +149,7 @@ impl Launch {
         let open = |logs: &PathBuf| LogFile::open(&logs.join(format!("{}.log", file_name(name))));
         let file = self.logs.as_ref().map_or_else(LogFile::discard, open);
         let capture = StderrCapture::new(name, self.log_stderr);
-        Log { file, capture, host, facts: facts.clone(), dead_threads: self.dead_threads.clone() }
+        let dead_threads = self.dead_threads.clone();
+        Log { file, capture, host, facts: facts.clone(), dead_threads, next_writers: Vec::new(), last_writer: None }
     }
 }

@@ -21,6 +21,7 @@ use mio::unix::pipe::{Receiver, Sender};
 
 use crate::cluster::assertions::{Collector, OUTPUT_VARIABLE};
 use crate::cluster::backlog::Backlog;
+use crate::cluster::crash_output::{MAX_STDERR_LINE, Origin, Writer};
 use crate::cluster::facts::FactChecker;
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
@@ -28,7 +29,7 @@ use crate::cluster::program::call_logs::CallLogs;
 use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
-use crate::cluster::program::output::{MAX_STDERR_LINE, OutputPipe, flush};
+use crate::cluster::program::output::{OutputPipe, flush};
 use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status, Switch};
 use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
@@ -236,6 +237,7 @@ impl TracedCluster {
                 on_line(node, now, line);
             });
             self.piped_bytes += bytes;
+            self.forget_exited_children(node);
             if self.hosts[node].pipes.as_ref().is_some_and(|pipes| pipes.stdout.lines.unended() > MAX_UNENDED_BYTES) {
                 drained.endless = Some(node);
             }
@@ -249,12 +251,24 @@ impl TracedCluster {
         drained
     }
 
+    /// Forgets the dead threads of the processes that a node has outlived.
+    fn forget_exited_children(&self, node: usize) {
+        if self.tracer.status(node) == tracer::Status::Alive {
+            let has_exited = |origin: &Origin| matches!(origin, Origin::Process(it) if self.tracer.has_exited(*it));
+            self.launch.dead_threads.forget(node, has_exited);
+        }
+    }
+
     /// Reads one node's stdout and stderr, as `unread` selects them. Returns the number of bytes read.
     fn read(&mut self, node: usize, unread: [bool; 2], on_line: &mut dyn FnMut(&[u8])) -> usize {
         let NodeIo { pipes: Some(pipes), log: Some(log), .. } = &mut self.hosts[node] else { return 0 };
         // One read empties a pipe. If the node has exited, a second read detects the end of the stream.
         let reads = if self.tracer.status(node) == tracer::Status::Alive { 1 } else { 2 };
         let [stdout_reads, stderr_reads] = unread.map(|is_unread| if is_unread { reads } else { 0 });
+        log.next_writers.clear();
+        for tracer::StderrSpan { start, thread, process } in self.tracer.take_stderr_spans(node) {
+            log.next_writers.push((start, Writer { thread, process }));
+        }
         let mut bytes = pipes.stderr.read_stderr(stderr_reads, &mut self.chunk, log, self.tracer.now());
         let on_bytes = |read: &[u8]| {
             bytes += read.len();

@@ -7,7 +7,7 @@ use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::crash_output::{TraceParser, cause, race};
-use crate::network::Journal;
+use crate::network::{Journal, Stderr};
 
 /// The maximum number of different warnings that are kept, so that a report fits on a screen. The earliest are kept,
 /// because a cause precedes its effects.
@@ -111,7 +111,7 @@ pub fn first_trace(journal: &Journal) -> Option<Warning> {
     for (node, stderr) in journal.stderr().iter().filter(|(_, stderr)| !stderr.traces.is_empty()) {
         let lines = stderr.times.iter().copied().zip(stderr.text.lines());
         if let Some(trace) = TraceParser::first_in(lines, is_stack)
-            && let Some(cause) = cause(&trace.lines)
+            && let Some(cause) = cause(as_recorded(&trace.lines, stderr))
         {
             found.push((trace.at, node, cause));
         }
@@ -120,6 +120,14 @@ pub fn first_trace(journal: &Journal) -> Option<Warning> {
     let mut traces = Warnings::default();
     traces.add_found(journal, found.into_iter());
     traces.kept.into_iter().next()
+}
+
+/// Completes a trace of which mixed text shows only the class, if the node's recorded traces of that class agree.
+fn as_recorded<'a>(lines: &'a [String], stderr: &'a Stderr) -> &'a [String] {
+    let [class] = lines else { return lines };
+    let has_class = |trace: &&Vec<String>| matches!(&trace[..], [_, error] if error.split(':').next() == Some(class));
+    let recorded: Vec<_> = stderr.traces.iter().map(|(_, trace)| trace).filter(has_class).collect();
+    if let [only] = recorded[..] { only } else { lines }
 }
 
 /// Returns whether a trace is neither a data race nor an ordinary log line such as `Error: timeout`.
@@ -165,7 +173,6 @@ mod tests {
     use gossip_gloomers_runtime::kv::CallError;
 
     use super::*;
-    use crate::network::Stderr;
 
     fn quoted(lines: &[&str], traces: &[&str]) -> Vec<String> {
         let traces = traces.iter().map(|trace| (Time::ZERO, trace.lines().map(str::to_owned).collect())).collect();

@@ -7,6 +7,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, Command, ExitStatus};
 
 use super::filter::{Base, Settings};
+use super::outputs::StderrWriters;
 use super::process::{ProcessState, Resume};
 use super::system::{self, IpcNamespace, Waited};
 use super::{Tracer, filter, signals};
@@ -75,6 +76,7 @@ impl Tracer {
         let outputs = [program.stdout.as_ref().map(AsFd::as_fd), program.stderr.as_ref().map(AsFd::as_fd)];
         self.nodes[node].outputs = outputs.into_iter().flatten().filter_map(file).collect();
         self.nodes[node].input = program.stdin.as_ref().map(AsFd::as_fd).and_then(file);
+        self.nodes[node].stderr = StderrWriters::of(program)?;
         self.nodes[node].base = self.base(node);
         let pid = i32::try_from(program.id()).map_err(io::Error::other)?;
         while system::wait(pid, true)? == Waited::Nothing {}

@@ -2,12 +2,72 @@
 //!
 //! The tracer can rule out a write only in a process that has the [filter for stdout](super::redirects) and both of its
 //! original outputs. Such a process stops before every write, and keeps both pipes from reaching their end.
+//!
+//! Only one thread runs at a time, so the number of bytes in the pipe between two turns shows who wrote to stderr.
+
+use std::io;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::process::Child;
 
 use super::Tracer;
-use super::process::{Thread, ThreadId};
+use super::process::{ProcessState, Thread, ThreadId};
 use super::registers::calls;
 
+/// The bytes that one thread has written to its node's stderr. They end where the next span starts.
+#[derive(Debug, Clone, Copy)]
+pub struct StderrSpan {
+    /// The number of unread bytes before the span.
+    pub start: usize,
+    /// A number that identifies the thread among all threads of the run.
+    pub thread: usize,
+    /// A number that identifies the thread's process, for [`Tracer::has_exited`].
+    pub process: usize,
+}
+
+/// The writers of the unread bytes in a node's stderr.
+#[derive(Default)]
+pub(super) struct StderrWriters {
+    pipe: Option<OwnedFd>,
+    /// Only the last span can be empty, so the pipe's capacity bounds their number.
+    spans: Vec<StderrSpan>,
+}
+
+impl StderrWriters {
+    pub(super) fn of(program: &Child) -> io::Result<Self> {
+        let pipe = program.stderr.as_ref().map(|pipe| pipe.as_fd().try_clone_to_owned()).transpose()?;
+        Ok(Self { pipe, spans: Vec::new() })
+    }
+}
+
 impl Tracer {
+    /// Returns who wrote the bytes in a node's stderr, which the caller must then empty. Bytes before the first span
+    /// come from a thread that was blocked on the full pipe.
+    pub fn take_stderr_spans(&mut self, node: usize) -> impl Iterator<Item = StderrSpan> {
+        self.nodes[node].stderr.spans.drain(..)
+    }
+
+    /// Returns whether the process of a [`StderrSpan`] has exited.
+    #[must_use]
+    pub fn has_exited(&self, process: usize) -> bool {
+        self.processes[process].state != ProcessState::Alive
+    }
+
+    /// Attributes the next bytes on stderr to a thread that is about to run. This takes a system call only if both this
+    /// thread and another one may write between two reads of the pipe.
+    pub(super) fn begin_stderr_span(&mut self, thread: ThreadId) {
+        let Thread { process, node, .. } = self.threads[thread];
+        let [_, may_write] = self.changeable_outputs(thread);
+        let StderrWriters { pipe: Some(pipe), spans } = &mut self.nodes[node].stderr else { return };
+        if !may_write || spans.last().is_some_and(|last| last.thread == thread) {
+            return;
+        }
+
+        let is_pipe_empty = spans.is_empty() && self.untracked.is_empty();
+        let start = if is_pipe_empty { 0 } else { rustix::io::ioctl_fionread(&*pipe).unwrap_or(0) as usize };
+        spans.pop_if(|last| last.start == start);
+        spans.push(StderrSpan { start, thread, process });
+    }
+
     /// Returns `None` if a node has not run since the previous call. Otherwise returns whether the node may have
     /// written to or closed its stdout and its stderr.
     pub fn take_unread(&mut self, node: usize) -> Option<[bool; 2]> {
@@ -20,18 +80,25 @@ impl Tracer {
         Some(if self.untracked.is_empty() { unread } else { [true; 2] })
     }
 
-    /// Marks the outputs that a thread may change from the entry of its latest trapped call to that of the next one.
+    /// Marks the outputs that a thread may change as unread.
     pub(super) fn mark_unread(&mut self, thread: ThreadId) {
-        let Thread { process, node, entered, .. } = &self.threads[thread];
-        let (process, unread) = (&self.processes[*process], &mut self.nodes[*node].unread);
+        let [stdout, stderr] = self.changeable_outputs(thread);
+        let unread = &mut self.nodes[self.threads[thread].node].unread;
+        unread[0] |= stdout;
+        unread[1] |= stderr;
+    }
+
+    /// Returns the outputs that a thread may change from the entry of its latest trapped call to that of the next one.
+    fn changeable_outputs(&self, thread: ThreadId) -> [bool; 2] {
+        let Thread { process, entered, .. } = &self.threads[thread];
+        let process = &self.processes[*process];
         let (Some(call), true, [true, true]) = (entered, process.traps_all_writes, process.has_outputs) else {
-            *unread = [true; 2];
-            return;
+            return [true; 2];
         };
         match call.number {
             libc::SYS_write | libc::SYS_writev => match process.known_output(call.arguments[0] as i32) {
-                Some(output) => unread[output] = true,
-                None => *unread = [true; 2],
+                Some(output) => [output == 0, output == 1],
+                None => [true; 2],
             },
             // These are the frequent calls that write to no file.
             libc::SYS_futex
@@ -41,8 +108,8 @@ impl Tracer {
             | libc::SYS_read
             | libc::SYS_getrandom
             | libc::SYS_epoll_pwait
-            | calls::SYS_epoll_wait => {}
-            _ => *unread = [true; 2],
+            | calls::SYS_epoll_wait => [false; 2],
+            _ => [true; 2],
         }
     }
 }

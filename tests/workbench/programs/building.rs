@@ -38,7 +38,7 @@ pub(super) fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
             let compile = r#""$TOOL" --format=esm --log-level=error "$1" >node.mjs"#;
             build(ESBUILD, &format!("{compile} && {}", launcher("node node.mjs"))).filter(|_| has("node"))
         }
-        // The only Rust program is an example of this crate.
+        // The only Rust program that is built this way is an example of this crate.
         "rs" => Some(built::example("first_node")),
         other => panic!("no language for .{other}"),
     };

@@ -1,16 +1,19 @@
 //! Tests a node whose thread dies while its process goes on serving.
 
 use std::fs;
+use std::path::Path;
 
 use gossip_gloomers::simulation::{Simulation, Workload};
 use tempfile::TempDir;
-use test_support::executables;
+use test_support::{executables, tools};
 
 use super::swarm::{shell, text};
-use super::{mentions, program, script};
+use super::{CD_TO_SCRIPT_FOLDER, build, can_trace, mentions, program, script};
 
 const NODE: &str = "-w echo --bin ./node.py --node-count 1 --time-limit 1 --rate 20 --quiet";
 const SWARM: &str = "gloomers swarm --nemesis none --processors 1 --latency 0 --jobs 1 --seeds 2";
+/// A swarm in which threads overtake each other.
+const RACY_SWARM: &str = "gloomers swarm --nemesis none --latency 0 --jobs 1 --seeds 4 --no-shrink";
 const TEST: &str = "gloomers test --seed 1 --experiments 0";
 const LIVED_ON: &str = "the process lived on; Maelstrom does not check this";
 
@@ -39,6 +42,71 @@ fn a_dead_thread_has_a_kind_and_a_regression_test_that_passes_after_the_fix() {
         let known = run(&folder, &format!("TROUBLE={trouble} {SWARM} {NODE} --known {kind}"), 2);
         assert!(known.contains("(2 known)"), "{known}");
     }
+}
+
+#[test]
+fn python_threads_that_fail_together_get_the_kind_of_the_assertion() {
+    let Some(folder) = folder() else { return };
+    let swarm = format!("{RACY_SWARM} {NODE} --known crashed:AssertionError@node.py:check:0ba2");
+    for (unbuffered, threads) in [("1", "check,log_timeout"), ("", "check,time_out,time_out")] {
+        let printed =
+            run(&folder, &format!("PYTHONUNBUFFERED={unbuffered} TROUBLE=together THREADS={threads} {swarm}"), 2);
+        assert!(printed.contains("(4 known)"), "{printed}");
+    }
+}
+
+#[test]
+fn a_swarm_quotes_the_error_of_threads_that_time_out_together() {
+    let Some(folder) = folder() else { return };
+    let line = format!("PYTHONUNBUFFERED=1 TROUBLE=together THREADS=time_out,time_out,time_out {RACY_SWARM} {NODE}");
+    let printed = run(&folder, &line, 0);
+    assert!(mentions(&printed, "s: TimeoutError"), "{printed}");
+}
+
+fn assert_only_the_node_is_watched(time: &str) {
+    let Some(folder) = folder() else { return };
+    fs::write(folder.path().join("child.py"), "raise OSError('probe')\n").expect("write the child");
+    script(folder.path(), &format!("{CD_TO_SCRIPT_FOLDER}\n\"$PWD/node.py\"\nexit $?"));
+    let test = format!("{TEST} {} --strict {time}", NODE.replace("node.py", "node.sh"));
+
+    let printed = run(&folder, &format!("TROUBLE=child CHILD=\"$PWD/child.py\" {test}"), 0);
+    assert!(mentions(&printed, "OSError: probe"), "{printed}");
+    let printed = run(&folder, &format!("TROUBLE=main {test}"), 255);
+    assert!(mentions(&printed, LIVED_ON), "{printed}");
+}
+
+#[test]
+fn a_node_behind_a_wrapper_is_watched_but_its_child_may_fail() {
+    assert_only_the_node_is_watched("--virtual-time");
+}
+
+#[test]
+#[ignore = "slow: run by .ci/thorough"]
+fn a_node_behind_a_wrapper_is_watched_but_its_child_may_fail_in_real_time() {
+    assert_only_the_node_is_watched("--time-limit 5");
+}
+
+fn assert_every_seed_crashes(node: &Path, kind: &str) {
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let options = NODE.replace("./node.py", &format!("'{}'", node.display()));
+    let printed = run(&folder, &format!("{RACY_SWARM} {options} --known {kind}"), 2);
+    assert!(printed.contains("(4 known)"), "{printed}");
+}
+
+#[test]
+#[ignore = "slow: run by .ci/thorough"]
+fn a_panic_in_a_thread_of_a_rust_node_is_a_crash() {
+    if can_trace() && tools::has("dead_thread.rs in virtual time", "rustc") {
+        let node = build("rustc", r#"rustc --edition 2021 -o node "$1""#, &["dead_thread.rs"]);
+        assert_every_seed_crashes(&node, "crashed:panic@dead_thread.rs:9");
+    }
+}
+
+#[test]
+#[ignore = "slow: run by .ci/thorough"]
+fn a_failed_assertion_in_a_thread_of_a_java_node_is_a_crash() {
+    let Some((_folder, node)) = program("DeadThread.java") else { return };
+    assert_every_seed_crashes(&node, "crashed:AssertionError@DeadThread.java:DeadThread.check");
 }
 
 #[test]

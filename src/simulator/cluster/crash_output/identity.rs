@@ -4,6 +4,7 @@
 use std::fmt;
 
 use super::frames::StackFrame;
+use super::tracebacks::{HEADING, class_name};
 use super::traces::is_go_assertion;
 use super::{Trace, TraceParser, cause, own_excerpt, race};
 
@@ -58,7 +59,7 @@ impl CrashIdentity {
         let stderr = &ungrouped(stderr);
         let mut trace = own_excerpt(stderr);
         // An uncaught exception ends a program with code 1, but its message or its clean-up may print further lines.
-        if of_status(status) == "exit-1" && !trace.iter().any(|line| StackFrame::of(line).is_some()) {
+        if of_status(status).as_deref() == Some("exit-1") && !trace.iter().any(|line| StackFrame::of(line).is_some()) {
             trace = last_trace(stderr).filter(|_| !was_caught(stderr)).unwrap_or(trace);
         }
         let frame = trace.iter().rev().find_map(|line| Some((line, StackFrame::of(line)?.location?)));
@@ -75,7 +76,8 @@ impl CrashIdentity {
             return identity;
         }
         let Some((line, location)) = frame else {
-            let (error, place) = without_frames(&messages).unwrap_or_else(|| (of_status(status), None));
+            let of_end = || of_status(status).unwrap_or_else(|| word(uncaught_class(stderr).unwrap_or(status)));
+            let (error, place) = without_frames(&messages).unwrap_or_else(|| (of_end(), None));
             return Self { error, place };
         };
         let is_python = line.trim_start().starts_with("File \"");
@@ -201,10 +203,19 @@ fn error_type<'a>(messages: &[&'a str]) -> Option<&'a str> {
 }
 
 /// Returns the signal's name, or the exit code as in `exit-1`.
-fn of_status(status: &str) -> String {
+fn of_status(status: &str) -> Option<String> {
     let mut words = status.split(|letter: char| !letter.is_alphanumeric());
     let code = || status.rsplit(' ').next().filter(|code| code.parse::<u8>().is_ok()).map(|it| format!("exit-{it}"));
-    words.find(|word| word.starts_with("SIG")).map(str::to_owned).or_else(code).unwrap_or_else(|| word(status))
+    words.find(|word| word.starts_with("SIG")).map(str::to_owned).or_else(code)
+}
+
+/// Returns the exception's class if `stderr` is a dead thread's trace of Python or Java.
+fn uncaught_class(stderr: &[String]) -> Option<&str> {
+    match stderr {
+        [heading, error] if heading == HEADING => class_name(error),
+        [first, ..] if first.starts_with("Exception in thread \"") => first.split("\" ").skip(1).find_map(class_name),
+        _ => None,
+    }
 }
 
 /// Returns the location in `thread 'main' panicked at src/main.rs:3:5:`.

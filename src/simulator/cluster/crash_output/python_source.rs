@@ -26,13 +26,22 @@ const BROAD_CLASSES: [&str; 4] = ["BaseException", "Exception", "LookupError", "
 const NARROW_CLASSES: [&str; 6] =
     ["KeyboardInterrupt", "SystemExit", "BrokenPipeError", "JSONDecodeError", "CancelledError", "Empty"];
 
-/// Returns whether nothing in a script can have caught an `error` that was raised at this line of its top level.
+/// Returns whether no block around this line of a script can have caught an `error` that was raised there.
 pub(super) fn is_uncaught(script: &Path, line: u32, error: &str) -> bool {
+    read(script).is_some_and(|source| !may_catch(&source, line, error))
+}
+
+/// Returns a line of a script, counted from 1.
+pub(super) fn line(script: &Path, number: u32) -> Option<String> {
+    read(script)?.lines().nth(number.checked_sub(1)? as usize).map(str::to_owned)
+}
+
+fn read(script: &Path) -> Option<String> {
     let is_small_file = fs::metadata(script).is_ok_and(|it| it.is_file() && it.len() <= MAX_SOURCE_BYTES);
     if !script.is_absolute() || !is_small_file {
-        return false;
+        return None;
     }
-    fs::read_to_string(script).is_ok_and(|source| !may_catch(&source, line, error))
+    fs::read_to_string(script).ok()
 }
 
 fn may_catch(source: &str, line: u32, error: &str) -> bool {

@@ -10,13 +10,12 @@ use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_runtime::time::Time;
 
 use super::frames::StackFrame;
+use super::tracebacks::{MAX_CHARS, Piece, Tracebacks};
 
 /// The maximum number of traces kept per node. A node rarely has more than one kind of error.
 const MAX_TRACES: usize = 16;
 /// The maximum number of lines kept per trace: enough for chained causes with their locations, or for a data race.
 const MAX_LINES: usize = 6;
-/// The maximum length of a kept line, in characters.
-pub(super) const MAX_CHARS: usize = 1_000;
 /// How many lines before the first frame are searched for the cause.
 const MAX_ABOVE: usize = 4;
 
@@ -318,8 +317,9 @@ impl TraceParser {
         is_wanted: fn(&[String]) -> bool,
     ) -> Option<Trace> {
         let mut parser = Self::default();
+        let mut tracebacks = Tracebacks::default();
         for (at, line) in lines {
-            parser.read(at, line);
+            tracebacks.read(at, None, line, &mut |piece| parser.read_piece(at, &piece));
             if parser.found.len() > 1 || parser.last().is_some_and(|last| last.state == ParseState::Ended) {
                 let complete = parser.found.remove(0);
                 if is_wanted(&complete.lines) {
@@ -347,6 +347,20 @@ impl TraceParser {
         self.above.clear();
         if let Some(last) = self.found.last_mut() {
             last.state = ParseState::Restarted;
+        }
+    }
+
+    /// Parses the next line or traceback.
+    pub(in crate::cluster) fn read_piece(&mut self, at: Time, piece: &Piece<'_>) {
+        match piece {
+            Piece::Line(line) => self.read(at, line),
+            // A crash is named after the member of a group, which the last lines of stderr show.
+            Piece::Traceback(traceback) if traceback.is_group => {}
+            Piece::Traceback(traceback) => {
+                for line in &traceback.lines {
+                    self.read(traceback.began, line);
+                }
+            }
         }
     }
 

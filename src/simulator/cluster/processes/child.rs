@@ -11,10 +11,11 @@ use mio::{Interest, Registry, Token};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, kill_process_group, waitid};
 
 use super::reaper::Reaper;
+use crate::cluster::crash_output::MAX_STDERR_LINE;
 use crate::cluster::program::Launch;
 use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::log::Log;
-use crate::cluster::program::output::{MAX_STDERR_LINE, OutputPipe, READS_TO_DRAIN, flush};
+use crate::cluster::program::output::{OutputPipe, READS_TO_DRAIN, flush};
 use crate::cluster::{OutputTail, Status};
 use crate::network::LineSplitter;
 
@@ -54,7 +55,7 @@ impl Child {
     /// Starts a node that appends to the given log.
     pub(super) fn spawn(launch: &Launch, name: &str, assertions: Option<&Path>, mut log: Log) -> io::Result<Self> {
         let (mut process, by) = launch.spawn(name, assertions)?;
-        log.capture.restart();
+        log.restart_as(process.id());
         Ok(Self {
             state: ChildState::Running,
             stdin: process.stdin.take().map(Sender::from),

@@ -8,7 +8,10 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use gossip_gloomers_runtime::time::Time;
+
 use super::stderr_capture::StderrCapture;
+use crate::cluster::crash_output::Writer;
 use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::facts::FactChecker;
 
@@ -23,6 +26,41 @@ pub(in crate::cluster) struct Log {
     pub(super) host: usize,
     pub(super) facts: FactChecker,
     pub(super) dead_threads: DeadThreads,
+    /// The writers of the next read, each with the offset of its first byte. Real time has none.
+    pub(in crate::cluster) next_writers: Vec<(usize, Writer)>,
+    /// The writer of the last byte.
+    pub(super) last_writer: Option<Writer>,
+}
+
+impl Log {
+    /// Notes that the host has started a process in real time.
+    pub(in crate::cluster) fn restart_as(&mut self, pid: u32) {
+        self.capture.restart();
+        self.dead_threads.set_pid(self.host, pid);
+    }
+
+    /// Consumes the bytes of one read from stderr.
+    pub(super) fn write(&mut self, now: Time, bytes: &[u8]) {
+        self.file.write(bytes);
+        self.facts.read_stderr(self.host, now, bytes);
+
+        let mut start = 0;
+        let mut writer = self.last_writer;
+        for (offset, next_writer) in std::mem::take(&mut self.next_writers) {
+            let end = offset.clamp(start, bytes.len());
+            self.parse(now, writer, &bytes[start..end]);
+            start = end;
+            writer = Some(next_writer);
+        }
+        self.parse(now, writer, &bytes[start..]);
+    }
+
+    fn parse(&mut self, now: Time, writer: Option<Writer>, bytes: &[u8]) {
+        if !bytes.is_empty() {
+            self.last_writer = writer;
+            self.capture.parse(now, writer, bytes, |piece| self.dead_threads.read(self.host, now, writer, piece));
+        }
+    }
 }
 
 pub(super) struct LogFile {

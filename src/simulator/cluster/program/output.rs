@@ -1,5 +1,6 @@
 //! Non-blocking I/O on a program's pipes, keeping the last lines of its output.
 
+use std::cell::RefCell;
 use std::io::{self, Read as _, Write as _};
 
 use gossip_gloomers_runtime::time::Time;
@@ -12,8 +13,6 @@ use crate::network::LineSplitter;
 
 /// The number of 64 KiB reads that is enough to drain any pipe: Linux limits a pipe's capacity to 1 MiB.
 pub(in crate::cluster) const READS_TO_DRAIN: usize = 16;
-/// The length in bytes at which lines on stderr are truncated.
-pub(in crate::cluster) const MAX_STDERR_LINE: usize = 64 << 10;
 
 /// The result of [`flush`].
 pub(in crate::cluster) struct Flushed {
@@ -70,16 +69,18 @@ impl OutputPipe {
         log: &mut Log,
         now: Time,
     ) -> usize {
-        let (mut count, Log { file, capture, host, facts, dead_threads }) = (0, log);
+        let mut count = 0;
+        let log = RefCell::new(log);
         let write = |bytes: &[u8]| {
             count += bytes.len();
-            file.write(bytes);
-            facts.read_stderr(*host, now, bytes);
+            log.borrow_mut().write(now, bytes);
         };
-        self.read(reads, chunk, write, |line| {
-            capture.record_line(now, line);
-            dead_threads.read(*host, now, line);
-        });
+        self.read(reads, chunk, write, |line| log.borrow_mut().capture.record_line(now, line));
+
+        if self.pipe.is_none() {
+            let log = log.into_inner();
+            log.capture.finish(now, log.last_writer);
+        }
         count
     }
 

@@ -4,7 +4,7 @@ use gossip_gloomers_checker::terminal;
 use gossip_gloomers_runtime::time::Time;
 
 use super::recent_lines::RecentLines;
-use crate::cluster::crash_output::{TraceParser, cause, package_location, printable};
+use crate::cluster::crash_output::{Piece, TraceParser, Untangler, Writer, cause, package_location, printable};
 use crate::network::Stderr;
 
 /// The maximum number of bytes kept per node, so that even 25 nodes that log every message use only 25 MiB.
@@ -17,6 +17,7 @@ pub(in crate::cluster) struct StderrCapture {
     /// Whether lines are copied to our own stderr.
     copied: bool,
     kept: Stderr,
+    untangler: Untangler,
     traces: TraceParser,
     /// The last instant at which the node printed to stdout, and the number of lines that it printed then.
     printed: (Time, u32),
@@ -24,8 +25,8 @@ pub(in crate::cluster) struct StderrCapture {
 
 impl StderrCapture {
     pub(super) fn new(node: &str, copied: bool) -> Self {
-        let (kept, traces) = Default::default();
-        Self { node: node.to_owned(), copied, kept, traces, printed: (Time::ZERO, 0) }
+        let (kept, untangler, traces) = Default::default();
+        Self { node: node.to_owned(), copied, kept, untangler, traces, printed: (Time::ZERO, 0) }
     }
 
     /// Counts the lines that the node printed to stdout. Later lines of stderr follow them in a trace.
@@ -44,7 +45,23 @@ impl StderrCapture {
 
     /// Notes that the node has restarted, so that the following lines come from a new process.
     pub(in crate::cluster) fn restart(&mut self) {
+        self.untangler = Untangler::default();
         self.traces.restart();
+    }
+
+    /// Searches a writer's next bytes for stack traces, and passes on each line or traceback that they complete.
+    pub(super) fn parse(&mut self, now: Time, writer: Option<Writer>, bytes: &[u8], on_piece: impl Fn(&Piece<'_>)) {
+        self.untangler.feed(now, writer, bytes, &mut |piece| {
+            self.traces.read_piece(now, &piece);
+            on_piece(&piece);
+        });
+    }
+
+    /// Parses the last writer's unfinished line at the end of the stream.
+    pub(super) fn finish(&mut self, now: Time, writer: Option<Writer>) {
+        if self.untangler.is_in_line(writer) {
+            self.parse(now, writer, b"\n", |_| {});
+        }
     }
 
     /// Records a line that the node wrote.
@@ -53,7 +70,6 @@ impl StderrCapture {
             terminal::print_stderr_line(format_args!("{} stderr: {}", self.node, String::from_utf8_lossy(line)));
         }
         let line = printable(line);
-        self.traces.read(now, &line);
         let printed = self.printed_at(now);
         let Stderr { text, times, printed_before, left, .. } = &mut self.kept;
         if *left > 0 || text.len() + line.len() + OVERHEAD * times.len() > MAX_KEPT {
@@ -70,6 +86,9 @@ impl StderrCapture {
     /// returns the trace's cause and location instead.
     pub(in crate::cluster) fn tail(&self, recent: &RecentLines) -> Vec<String> {
         let lines = recent.lines();
+        if self.untangler.awaits_error() {
+            return lines;
+        }
         let Some(last) = self.traces.last().filter(|last| last.is_last()) else { return lines };
         let kept = last.lines_with_function();
         let is_complete = cause(&last.lines) == cause(&lines) && package_location(&kept) == package_location(&lines);
@@ -93,7 +112,9 @@ mod tests {
         let mut record_line = |capture: &mut StderrCapture, second: u64, lines: &[&str]| {
             for line in lines {
                 recent.keep(line.as_bytes());
-                capture.record_line(Time::from_millis(second * 1_000), line.as_bytes());
+                let now = Time::from_millis(second * 1_000);
+                capture.record_line(now, line.as_bytes());
+                capture.parse(now, None, format!("{line}\n").as_bytes(), |_| {});
             }
             capture.tail(&recent)
         };

@@ -51,12 +51,19 @@ impl Router<'_> {
         (0..self.nodes()).filter_map(|node| self.stop_time(node)).min()
     }
 
+    fn is_stop_due(&self, node: usize) -> bool {
+        self.stop_time(node).is_some_and(|due| due <= self.cluster.now())
+    }
+
     /// Kills each node that has outlived a dead thread, so that the test goes on as after any other crash.
     pub(super) fn stop_nodes_with_dead_threads(&mut self) {
         let Some(dead_threads) = self.dead_threads.clone() else { return };
         for node in 0..self.nodes() {
-            let is_due = self.stop_time(node).is_some_and(|due| due <= self.cluster.now());
-            if !is_due || self.cluster.status(node) != Status::Alive {
+            if !self.is_stop_due(node) || self.cluster.status(node) != Status::Alive {
+                continue;
+            }
+            dead_threads.forget_exited_scripts(node);
+            if !self.is_stop_due(node) {
                 continue;
             }
             let thread = dead_threads.take(node).expect("a node with a stop time has a dead thread");

@@ -1,7 +1,8 @@
 //! Tests which stack traces show a dead thread.
 
 use super::*;
-use crate::cluster::crash_output::CrashIdentity;
+use crate::cluster::crash_output::tracebacks::{HEADING as PYTHON_HEADING, MAX_PAUSE};
+use crate::cluster::crash_output::{CrashIdentity, Untangler};
 
 const THREAD: &str = "Traceback (most recent call last):\n  \
                       File \"/usr/lib/python3.11/threading.py\", line 1045, in _bootstrap_inner\n    self.run()";
@@ -9,12 +10,26 @@ const FRAME: &str = "  File \"/a.py\", line 3, in follow";
 const JAVA_FRAME: &str = "\tat Node.follow(Node.java:3)";
 const CHAINED: &str = "\nDuring handling of the above exception, another exception occurred:\n";
 
-fn parse(parts: &[&str]) -> Option<DeadThread> {
-    let mut parser = DeadThreadParser::default();
-    for line in parts.join("\n").lines() {
-        parser.read(Time::ZERO, line);
+#[derive(Default)]
+struct Node {
+    now: Time,
+    untangler: Untangler,
+    parser: DeadThreadParser,
+}
+
+impl Node {
+    /// Writes as a thread that has a process of its own, or as an unknown writer.
+    fn write(&mut self, thread: Option<usize>, text: &str) {
+        let writer = thread.map(|thread| Writer { thread, process: thread });
+        let Self { now, untangler, parser } = self;
+        untangler.feed(*now, writer, text.as_bytes(), &mut |piece| parser.read(*now, writer, &piece));
     }
-    parser.found
+}
+
+fn parse(parts: &[&str]) -> Option<DeadThread> {
+    let mut node = Node::default();
+    node.write(None, &(parts.join("\n") + "\n"));
+    node.parser.found.pop()
 }
 
 fn identity(parts: &[&str]) -> Option<String> {
@@ -35,7 +50,6 @@ fn a_python_assertion_is_found_in_a_chain_and_between_log_lines() {
     for parts in [
         &[THREAD, FRAME, "AssertionError: a\nb"][..],
         &[PYTHON_HEADING, FRAME, "KeyError: 1", CHAINED, THREAD, FRAME, "AssertionError"],
-        &[THREAD, THREAD, FRAME, "TimeoutError", FRAME, "AssertionError"],
         &[THREAD, "Received: 3", FRAME, "INFO:root:sent", "AssertionError", THREAD, FRAME, "TimeoutError"],
     ] {
         assert_eq!(identity(parts).as_deref(), Some("AssertionError@a.py:follow"), "{parts:?}");
@@ -82,12 +96,74 @@ fn caught_exceptions_and_other_ends_of_threads_are_no_crash() {
 
 #[test]
 fn an_old_unfinished_traceback_does_not_hide_a_dead_thread() {
-    let mut parser = DeadThreadParser::default();
-    parser.read(Time::ZERO, PYTHON_HEADING);
-    for line in THREAD.lines().chain([FRAME, "AssertionError"]) {
-        parser.read(Time::from_millis(1) + MAX_PRINT_TIME, line);
+    let mut node = Node::default();
+    node.write(None, &format!("{PYTHON_HEADING}\n"));
+    node.now = Time::from_millis(1) + MAX_PAUSE;
+    node.write(None, &format!("{THREAD}\n{FRAME}\nAssertionError\n"));
+    assert_eq!(node.parser.found.len(), 1);
+}
+
+#[test]
+fn a_dead_thread_without_a_known_place_is_named_after_its_error() {
+    for parts in [
+        &[THREAD, THREAD, FRAME, "TimeoutError", FRAME, "AssertionError"][..],
+        &[THREAD, THREAD, FRAME, FRAME, "  ^^TimeoutErrorAssertionError: : ab"],
+        &["Exception in thread \"a\" java.lang.AssertionError"],
+    ] {
+        assert_eq!(identity(parts).as_deref(), Some("AssertionError"), "{parts:?}");
     }
-    assert!(parser.found.is_some());
+}
+
+#[test]
+fn the_source_shows_where_a_mixed_assertion_failed_and_whether_it_was_caught() {
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let script = folder.path().join("a.py");
+    let source = "def check():\n  assert a\ndef follow():\n  check()\n\
+                  def log():\n  try:\n    wait()\n    check()\n  except Exception:\n    pass\n";
+    std::fs::write(&script, source).expect("write the script");
+    let frame = |line: u32, function: &str| format!("  File \"{}\", line {line}, in {function}", script.display());
+    let mixed_with = |catcher: &str| {
+        let start = "Exception in thread Thread-1 (follow):";
+        let frames = [frame(4, "follow"), frame(2, "check")].join("\n");
+        identity(&[start, THREAD, PYTHON_HEADING, &frames, catcher, "TimeoutError", "AssertionError"])
+    };
+
+    let alone = identity(&[THREAD, &frame(2, "check"), "    assert a", "AssertionError"]);
+    assert!(alone.is_some());
+    assert_eq!(mixed_with(&frame(7, "log")), alone);
+    assert_eq!(mixed_with(&frame(8, "log")), None);
+}
+
+#[test]
+fn writers_separate_tracebacks_that_are_mixed_within_their_lines() {
+    let mut node = Node::default();
+    node.write(Some(1), &format!("{THREAD}\n{FRAME}\n    assert a\nAssertion"));
+    node.write(Some(2), &format!("{PYTHON_HEADING}\n{FRAME}\nTimeout"));
+    node.write(Some(1), "Error\n");
+    let origins: Vec<_> = node.parser.found.into_iter().map(|dead| dead.origin).collect();
+    assert_eq!(origins, [Origin::Process(1)]);
+}
+
+#[test]
+fn a_dying_thread_that_flushes_a_logged_assertion_is_no_crash() {
+    let mut node = Node::default();
+    node.write(Some(2), &format!("{PYTHON_HEADING}\n"));
+    node.write(Some(1), &format!("{THREAD}\n{FRAME}\n    assert a\nAssertionError\n"));
+    assert!(node.parser.found.is_empty());
+}
+
+#[test]
+fn the_oldest_of_too_many_writers_is_forgotten() {
+    let mut node = Node::default();
+    for text in ["thread 'a' panicked", " at src/main.rs:3:5:\n"] {
+        for thread in 0..=MAX_THREADS {
+            node.write(Some(thread), text);
+        }
+    }
+    assert_eq!(node.parser.found[0].origin, Origin::Process(1));
+
+    node.write(Some(0), "thread 'a' panicked at src/main.rs:3:5:\n");
+    assert_eq!(node.parser.found.len(), MAX_THREADS);
 }
 
 #[test]
