@@ -9,6 +9,7 @@ pub mod assertions;
 pub mod cores;
 mod facts;
 mod handovers;
+mod literals;
 mod origins;
 mod recorder;
 mod replay;
@@ -98,6 +99,7 @@ impl Locations {
         }
         let recorder = recorder.borrow();
         sites.extend(sends::sites(evidence, &messages, &recorder, &mut sources));
+        literals::add_flood_site(&mut sites, evidence, explanations, &config.executables(), &mut sources);
         sites.extend(waits::sites(evidence, &suspicions, &recorder, &mut sources));
         sites.extend(switches::sites(evidence, inspected, &recorder, &mut sources));
         sites.extend(computation(config, &recorder, &mut sources));

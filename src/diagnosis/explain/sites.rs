@@ -57,6 +57,8 @@ pub enum SiteEvent {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         woken_at: Option<Place>,
     },
+    /// The origin of a message is not known, but only one line of the node's script spells out its type.
+    Spelled { message: u64, message_type: String },
     /// At `time_us`, during the operation `op`, a thread of a node was suspended so that other threads could run.
     Switched { node: String, time_us: i64, op: u64 },
     /// At `time_us`, `count` tasks of a node were waiting. `task` is `thread`, `goroutine` or `coroutine`.
@@ -93,9 +95,10 @@ impl Site {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other events are not about a message")]
     pub const fn message(&self) -> Option<u64> {
         match self.event {
-            SiteEvent::Sent { message, .. } | SiteEvent::Woken { message, .. } | SiteEvent::Written { message, .. } => {
-                Some(message)
-            }
+            SiteEvent::Sent { message, .. }
+            | SiteEvent::Woken { message, .. }
+            | SiteEvent::Written { message, .. }
+            | SiteEvent::Spelled { message, .. } => Some(message),
             _ => None,
         }
     }
@@ -137,6 +140,7 @@ impl Site {
             SiteEvent::Written { message, message_type, reason, .. } => {
                 format!("{} {reason}", subject(*message, message_type.as_deref()))
             }
+            SiteEvent::Spelled { message_type, .. } => format!("The script sets the type `{message_type}` at"),
             SiteEvent::Switched { node, .. } => format!("During the operation, a thread of {node} was suspended at"),
             SiteEvent::Unreached { lines } => format!("{} never ran, starting at", counted(*lines, "line")),
             SiteEvent::Waiting { node, time_us, count, task } => {

@@ -1,0 +1,73 @@
+//! Finds the line of a script that spells out the type of a flood's messages.
+//!
+//! No stack leads to a message that a library writes in another task or thread, as Maelstrom's Python library does.
+
+use std::path::PathBuf;
+
+use super::sends;
+use super::sources::Sources;
+use crate::explain::{Evidence, Explanation, Place, Site, SiteEvent, Topic};
+
+/// The starts of comments and patterns, which build no message.
+const IGNORED_STARTS: [&str; 3] = ["#", "//", "case "];
+
+/// Gives the first message of a flood a site, unless one of the flood's messages has a known origin.
+pub(super) fn add_flood_site(
+    sites: &mut Vec<Site>,
+    evidence: &Evidence<'_>,
+    explanations: &[Explanation],
+    programs: &[PathBuf],
+    sources: &mut Sources,
+) {
+    let Some(flood) = explanations.iter().find(|it| it.topic == Topic::Flood) else { return };
+    let messages = sends::named(evidence, std::slice::from_ref(flood), &[]);
+    let is_of_flood = |site: &Site| messages.iter().any(|it| site.message() == Some(it.id));
+    if sites.iter().any(|site| is_of_flood(site) && site.origin().is_some()) {
+        return;
+    }
+
+    let Some(first) = messages.first() else { return };
+    let Some(message_type) = first.kind() else { return };
+    let places = places_of_type(&message_type, programs, sources);
+    // If there are several lines, any of them may be innocent.
+    if places.len() == 1 {
+        sites.retain(|site| !is_of_flood(site));
+        sites.push(Site { event: SiteEvent::Spelled { message: first.id, message_type }, places });
+    }
+}
+
+fn places_of_type(message_type: &str, programs: &[PathBuf], sources: &mut Sources) -> Vec<Place> {
+    let mut places = Vec::new();
+    for path in programs.iter().filter_map(|program| program.canonicalize().ok()) {
+        let file = path.to_string_lossy();
+        let Some(script) = sources.text(&file).filter(|text| text.starts_with("#!")) else { continue };
+        let lines = (1..).zip(script.lines()).filter(|(_, line)| sets_type(line, message_type));
+        let numbers: Vec<u32> = lines.map(|(number, _)| number).collect();
+        places.extend(numbers.into_iter().map(|number| sources.place_at(&file, number)));
+    }
+    places
+}
+
+/// Returns whether a line has a field or a keyword argument `type` with this value.
+fn sets_type(line: &str, message_type: &str) -> bool {
+    if IGNORED_STARTS.iter().any(|start| line.trim_start().starts_with(start)) {
+        return false;
+    }
+    let compact = line.replace(' ', "").replace('\'', "\"");
+    ["\"type\":", "type:", "type="].iter().any(|key| compact.contains(&format!("{key}\"{message_type}\"")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_line_that_builds_a_message_sets_its_type() {
+        for line in [r#"{"type": "add"}"#, "send({ type: 'add' })", "send(type='add')"] {
+            assert!(sets_type(line, "add"), "{line}");
+        }
+        for line in ["{'type': 'add_ok'}", "if type == 'add':", " case {'type': 'add'}:", "# {'type': 'add'}"] {
+            assert!(!sets_type(line, "add"), "{line}");
+        }
+    }
+}
