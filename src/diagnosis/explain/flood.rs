@@ -1,17 +1,17 @@
 //! Explains a flood: which message the nodes sent again and again.
 //!
 //! The explanation names no path. Copies of a message are indistinguishable, so the journal does not show which copy
-//! caused which.
+//! caused which. It shows the loop at one node, which sends the message, receives it, and sends it again.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::evidence::Evidence;
 use crate::excerpt::excerpt;
 use crate::explain::requests::{error_text, message_step, reply_to};
-use crate::explain::{Explanation, Topic};
+use crate::explain::{Explanation, ExplanationStep, Topic};
 
 /// The number of copies from which one message is named. Otherwise the flood is described by its message type.
 const MIN_COPIES: usize = 10;
@@ -58,9 +58,31 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
         let refusal = error.map(|error| format!(", and refused with {}", error_text(error)));
         message_step(evidence, copy, &refusal.unwrap_or_default())
     };
-    let steps = on_one_link.take(2).map(step).collect();
+    let steps = loop_steps(evidence, later).unwrap_or_else(|| on_one_link.take(2).map(step).collect());
     let title = evidence.setting.endless_poll.clone().unwrap_or_else(|| format!("{at_least}the nodes sent {what}"));
     Some(Explanation::new(Topic::Flood, title, steps))
+}
+
+/// Returns the steps in which a node sends a message, receives a copy, and sends the message on the same link again.
+fn loop_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Option<Vec<ExplanationStep>> {
+    // A receiver that sends nothing is no part of the loop.
+    let senders: HashSet<_> = messages.iter().map(|it| &it.src).collect();
+    let first = messages.iter().find(|it| it.has_arrived() && senders.contains(&it.dest))?;
+    let copies = messages.iter().filter(|it| it.header.fingerprint == first.header.fingerprint);
+
+    let delivered_at = first.arrivals().next()?;
+    let received = copies
+        .clone()
+        .find(|it| it.dest == first.src && it.sent >= delivered_at && it.id > first.id && it.has_arrived())?;
+    let received_at = received.arrivals().next()?;
+    let mut on_first_link = copies.filter(|it| it.src == first.src && it.dest == first.dest);
+    let again = on_first_link.find(|it| it.sent >= received_at && it.id > received.id)?;
+
+    Some(vec![
+        message_step(evidence, first, ""),
+        message_step(evidence, received, &format!(", so {} got the same message back", first.src)),
+        message_step(evidence, again, ""),
+    ])
 }
 
 /// Returns the index of the first message to show, given the times of all. The first ones may be legitimate.

@@ -99,7 +99,9 @@ fn a_flood_names_no_path_because_copies_cannot_be_told_apart() {
             Run::of("broadcast_circles.py", "-w broadcast --node-count 3 --rate 10 --time-limit 2 --latency 50", 1);
         let flood = &run.explanations(&[])[0];
         let steps = flood["steps"].as_array().expect("steps");
-        let is_one_link = steps.iter().all(|it| (&it["node"], &it["to"]) == (&steps[0]["node"], &steps[0]["to"]));
+        let [first, received, again] = &steps[..] else { panic!("{flood}") };
+        assert_eq!(received["to"], first["node"], "{flood}");
+        let is_one_link = first["node"] == again["node"] && first["to"] == again["to"];
         assert!(flood["anomaly"] == "flood" && is_one_link && !flood.to_string().contains('→'), "{flood}");
     }
 }
