@@ -20,6 +20,9 @@ const WORK: RangeInclusive<u64> = 12_000_000..=90_000_000;
 /// expensive to run can lose its needless faults too.
 const WHOLE_RUNS: u64 = 20;
 
+/// The work of the search after a confirmed flood. Each run is expensive, and the failed one already shows the loop.
+const FLOOD_WORK: u64 = 3_000_000;
+
 /// The work that the search for a cause may spend on starting programs, once it has had [`MIN_RUNS`]: about a minute.
 const MAX_STARTUP_WORK: u64 = 60_000_000;
 
@@ -77,9 +80,17 @@ impl Limits {
     /// Returns the limits of a search for a cause with at most `runs` runs. Above [`MAX_RUNS`], the budget grows in
     /// proportion, so that a single option lifts every limit. `test_work` is the work of the failed test.
     pub fn for_cause(runs: usize, threads: usize, test_work: u64) -> Self {
+        Self::with_work(runs, threads, test_work.saturating_mul(WHOLE_RUNS).clamp(*WORK.start(), *WORK.end()))
+    }
+
+    /// Like [`Self::for_cause`], for a test with a confirmed flood.
+    pub fn for_flood(runs: usize, threads: usize) -> Self {
+        Self::with_work(runs, threads, FLOOD_WORK)
+    }
+
+    fn with_work(runs: usize, threads: usize, work: u64) -> Self {
         let scaled = |work: u64| (work / MAX_RUNS as u64).saturating_mul(runs.max(MAX_RUNS) as u64);
         let min_runs = runs.max(MAX_RUNS).saturating_mul(MIN_RUNS) / MAX_RUNS;
-        let work = test_work.saturating_mul(WHOLE_RUNS).clamp(*WORK.start(), *WORK.end());
         let budget = Budget { work: scaled(work), startup_work: scaled(MAX_STARTUP_WORK), min_runs };
         Self { runs, budget, threads }
     }
@@ -149,6 +160,12 @@ mod tests {
     fn an_expensive_test_gets_the_work_of_twenty_runs_up_to_a_limit() {
         let runs = |work| end_of_search(Limits::for_cause(MAX_RUNS, 1, work), work, 0).0;
         assert_eq!([MAX_WORK / 4, WORK.end() / 5].map(runs), [20, 5]);
+    }
+
+    #[test]
+    fn the_search_after_a_flood_has_a_small_budget_that_grows_with_the_runs() {
+        let runs = |limit| end_of_search(Limits::for_flood(limit, 1), FLOOD_WORK / 3, 0).0;
+        assert_eq!([MAX_RUNS, 2 * MAX_RUNS].map(runs), [3, 6]);
     }
 
     #[test]

@@ -60,7 +60,7 @@ fn try_to_make(
     let mut target = shrunk.minimal.target.clone();
     if target.is_none() {
         let JudgedRun { outcome, judgement } =
-            run(minimal, &|found, _| minimal.ends_at_first_failure() && kind.is_none_or(|kind| kind == found))?;
+            run(minimal, &|found, _| minimal.ends_at(found) && kind.is_none_or(|kind| kind == found))?;
         target = RegressionTarget::of(&FinishedTest::new(minimal, outcome), &judgement, kind);
     }
     let Some(RegressionTarget { goal, kind, failure, needs, needs_strict, expects_flood, work }) = target else {

@@ -161,7 +161,7 @@ fn try_variant(
     (settings.before_run)(config);
     // The report quotes the run of a small plan, so that run must be the one that the printed command gives.
     let is_small = config.scenario.plan().is_some() && config.scenario.operations() <= edits::SMALL;
-    let may_end_early = !is_small || config.ends_at_first_failure() || !config.virtual_time;
+    let may_end_early = !is_small || config.ends_at(&goal.kind) || !config.virtual_time;
     let ends_run = |kind: &FailureKind, _: &Failure| {
         let is_disqualified = kind.source() == KindSource::Crash && !goal.has_crash;
         is_disqualified || may_end_early && *kind == goal.kind

@@ -8,15 +8,17 @@
 //! * `replies` tells acknowledgments from replies that answer other replies.
 //! * `polls` slows a loop that reads an unchanged value from a service.
 //! * `experiment` decides whether steady traffic is a flood. It runs after the test, and also earlier if the traffic is
-//!   expensive, so that the runner can stop feeding it.
+//!   expensive, so that the runner can stop feeding it, or end the test.
+//! * `sample` is the last step of the experiment.
 
 mod experiment;
 mod limit;
 mod polls;
 mod replies;
+mod sample;
 mod traffic;
 
-use experiment::Experiment;
+use experiment::{Experiment, Occasion, Surroundings};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use limit::WorkLimit;
 use polls::PollWatch;
@@ -35,6 +37,8 @@ pub(crate) use traffic::{WINDOW, WINDOWS};
 const EXPENSIVE_WORK: u64 = 25_000;
 /// Traffic that has proved harmless is examined again once its work has grown by this factor.
 const WORK_GROWTH: u64 = 4;
+/// Traffic that may be a loop is examined again once its repeats so far have grown by this factor.
+const REPEAT_GROWTH: usize = 2;
 
 /// A message with a random latency rarely takes longer than this many times the mean.
 const MAX_LATENCIES: u32 = 10;
@@ -50,6 +54,12 @@ pub(crate) struct FloodWatch {
     pub(crate) polls: PollWatch,
     /// The work per window that starts an early experiment. `None` after the test.
     expensive_work: Option<u64>,
+    /// The number of repeats that starts another early experiment, if the last one left its result open.
+    next_repeats: Option<usize>,
+    /// The number of heavy windows before an early experiment.
+    steady_windows: usize,
+    /// See [`Surroundings::max_hold`]. It ends before the clients' requests time out.
+    max_hold: Duration,
     experiment: Option<Experiment>,
     /// The result of the last experiment, for as long as the traffic stays heavy.
     found: Option<SlowFlood>,
@@ -62,7 +72,9 @@ impl FloodWatch {
     pub(crate) fn new(nodes: usize, latency: Duration, config: &TestConfig) -> Self {
         let mut limit = WorkLimit::new(nodes, config.rate, config.has_programs());
         limit.expects_flood = config.expects_flood;
-        let patience = if config.expects_flood { WINDOW } else { config.client_timeout.unwrap_or(TIMEOUT) };
+        let timeout = config.client_timeout.unwrap_or(TIMEOUT);
+        let patience = if config.expects_flood { WINDOW } else { timeout };
+        let steady_windows = if config.expects_flood { WINDOWS / 2 } else { WINDOWS };
         Self {
             nodes,
             latency,
@@ -71,10 +83,19 @@ impl FloodWatch {
             replies: ReplyChains::default(),
             polls: PollWatch::new(patience),
             expensive_work: Some(EXPENSIVE_WORK),
+            next_repeats: None,
+            steady_windows: steady_windows as usize,
+            max_hold: timeout.saturating_sub(WINDOW),
             experiment: None,
             found: None,
             held_for: Duration::ZERO,
         }
+    }
+
+    /// Returns the time without the experiments, which would otherwise look like pauses of the nodes.
+    fn traffic_time(&self, now: Time) -> Time {
+        let end = self.experiment.as_ref().map_or(now, |experiment| experiment.began);
+        Time::ZERO + end.since(Time::ZERO + self.held_for)
     }
 
     /// Counts a line of output, whether or not it is a message.
@@ -104,16 +125,20 @@ impl FloodWatch {
             return self.meter.on_answer();
         }
         if let Some(experiment) = &mut self.experiment {
-            experiment.on_send(link, now);
+            experiment.on_send(link, message, now);
         }
         let content = message.header.fingerprint;
         if link[1] >= self.nodes {
             self.polls.on_call(message, now);
             return self.meter.on_call(link, content, now);
         }
-        self.limit.on_message(link, content, is_disturbed, now);
+        let traffic_time = self.traffic_time(now);
+        // The limit would take a backlog that leaves at one instant for sudden growth.
+        if self.experiment.is_none() {
+            self.limit.on_message(link, content, is_disturbed, traffic_time);
+        }
         if !is_disturbed {
-            self.meter.on_message(link, content, now);
+            self.meter.on_message(link, content, now, traffic_time);
         }
     }
 
@@ -126,7 +151,10 @@ impl FloodWatch {
     }
 
     /// Notes that a message has reached its node.
-    pub(crate) fn on_delivery(&mut self, message: &Message, now: Time) {
+    pub(crate) fn on_delivery(&mut self, node: usize, message: &Message, now: Time) {
+        if let Some(experiment) = &mut self.experiment {
+            experiment.on_delivery(node, message, now);
+        }
         self.replies.on_delivery(message, now);
         self.meter.on_delivery(message, now);
         self.polls.on_delivery(message, now);
@@ -143,28 +171,49 @@ impl FloodWatch {
         network: &Network,
         is_any_node_stopped: impl FnOnce() -> bool,
     ) -> Result<(), Flooded> {
-        self.limit.check(now, work)?;
+        self.limit.check(self.traffic_time(now), work)?;
         if self.experiment.is_none() && !self.meter.end_window(now, work) {
             return Ok(());
         }
         if self.expensive_work.is_some() && is_any_node_stopped() {
             self.end_experiment(now, work);
             self.meter.forget();
-        } else if let Some(experiment) = &self.experiment {
-            if experiment.is_over(now) {
-                self.found = experiment.flood(network, &self.replies, self.latency);
+        } else if let Some(experiment) = &mut self.experiment {
+            let test = Surroundings {
+                network,
+                replies: &self.replies,
+                meter: &self.meter,
+                latency: self.latency,
+                max_hold: self.max_hold,
+            };
+            if let Some(finding) = experiment.advance(&test, now) {
+                self.found = finding.flood;
+                self.next_repeats = if finding.is_open { Some(REPEAT_GROWTH * self.meter.repeats) } else { None };
                 self.end_experiment(now, work);
             }
-        } else if !self.is_heavy() {
+        } else if self.is_heavy() {
+            self.consider_early_experiment(network, now);
+        } else {
             self.found = None;
-        } else if self.found.is_none()
-            && let Some(work) = self.meter.unexplained_work()
-            && self.expensive_work.is_some_and(|expensive| work >= expensive)
-        {
-            self.expensive_work = Some(WORK_GROWTH * work);
-            self.begin_experiment(now);
         }
         Ok(())
+    }
+
+    /// Begins an experiment during the test, if the traffic is unexplained and has changed enough since the last one.
+    fn consider_early_experiment(&mut self, network: &Network, now: Time) {
+        let Some(expensive_work) = self.expensive_work else { return };
+        let Some(work) = self.meter.unexplained_work(self.steady_windows) else { return };
+        let is_newly_expensive = self.found.is_none() && work >= expensive_work;
+        let is_due_again = self.next_repeats.is_some_and(|repeats| self.meter.repeats >= repeats);
+        if !is_newly_expensive && !is_due_again {
+            return;
+        }
+
+        let links = network.socket_links();
+        let has_fault = (0..self.nodes).any(|one| (0..one).any(|other| links.is_disturbed(one, other)));
+        let occasion = if has_fault { Occasion::DuringFault } else { Occasion::DuringTest };
+        self.expensive_work = Some(WORK_GROWTH * work);
+        self.experiment = Experiment::begin(self.meter.heavy_windows(), self.nodes, occasion, now);
     }
 
     /// Starts the measurement afresh for the decision after the test, which replaces any earlier one.
@@ -175,7 +224,7 @@ impl FloodWatch {
 
     /// Stops the deliveries, if the last [`WINDOWS`] windows had the same kind of heavy traffic.
     pub(crate) fn begin_experiment(&mut self, now: Time) {
-        self.experiment = Experiment::begin(self.meter.heavy_windows(), self.nodes, now);
+        self.experiment = Experiment::begin(self.meter.heavy_windows(), self.nodes, Occasion::AfterTest, now);
     }
 
     fn end_experiment(&mut self, now: Time, work: u64) {
@@ -185,9 +234,14 @@ impl FloodWatch {
         }
     }
 
-    /// Returns the latest end of the running experiment. Nothing may be delivered to a node during an experiment.
-    pub(crate) fn holds_until(&self) -> Option<Time> {
-        self.experiment.as_ref().map(|experiment| experiment.end)
+    /// Returns the time of the next step of the running experiment.
+    pub(crate) fn experiment_due(&self, now: Time) -> Option<Time> {
+        self.experiment.as_ref().map(|experiment| experiment.due(now))
+    }
+
+    /// Returns whether an experiment forbids deliveries to a node now.
+    pub(crate) fn holds(&self, node: usize, now: Time) -> bool {
+        self.experiment.as_ref().is_some_and(|experiment| experiment.holds(node, now))
     }
 
     pub(crate) const fn held_for(&self) -> Duration {
@@ -214,7 +268,7 @@ impl FloodWatch {
 
     /// Returns whether the recent traffic is worth measuring. Plain heartbeats are not.
     pub(crate) fn has_sign(&self, now: Time) -> bool {
-        self.meter.last_sign.is_some_and(|sign| now.since(sign) <= WINDOW * WINDOWS)
+        self.experiment.is_some() || self.meter.last_sign.is_some_and(|sign| now.since(sign) <= WINDOW * WINDOWS)
     }
 
     /// Returns whether the last window had enough traffic for a flood.
@@ -224,6 +278,6 @@ impl FloodWatch {
 
     /// Returns whether the nodes may be in a loop of messages, even a harmless one such as a token's.
     pub(crate) fn may_be_looping(&self, now: Time) -> bool {
-        self.meter.may_be_looping(now)
+        self.experiment.is_some() || self.meter.may_be_looping(now)
     }
 }

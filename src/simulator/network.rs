@@ -82,7 +82,7 @@ pub struct Message {
     /// When the message's latency has elapsed.
     deadline: Time,
     /// The index of the sender, unless it is a client.
-    from: Option<usize>,
+    pub(crate) from: Option<usize>,
     /// The message's entry in the journal, if it was recorded.
     slot: Option<Slot>,
 }

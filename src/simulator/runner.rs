@@ -49,7 +49,7 @@ use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
 use crate::generator::{Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
 use crate::nemesis::{AimedNemesis, Fault, INSTANT, Nemesis, NemesisAction};
-use crate::network::jitter::{Delays, stream};
+use crate::network::jitter::stream;
 use crate::network::{DeliveryMode, Transfer};
 use crate::scenario::ScenarioAction;
 use crate::testbed::Testbed;
@@ -394,8 +394,7 @@ impl Test<'_> {
             // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
             // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
             // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.
-            self.testbed.router.network.delay(Delays::default());
-            self.testbed.router.cluster.delay(Delays::default());
+            self.testbed.router.end_jitter();
         }
         self.testbed.router.watch.on_phase(Phase::Final);
         self.run_final_operations()?;

@@ -70,7 +70,7 @@ impl<'a> Testbed<'a> {
     /// Connects a cluster to a new network. No node is started yet.
     pub(crate) fn new(config: &'a TestConfig, cluster: &'a mut dyn Cluster, watch: &'a mut dyn Watch) -> Self {
         let mut network = Network::new(config.conditions(), config.seed);
-        let delays = |stream_id| Delays::new(config.jitter, config.seed, stream_id);
+        let delays = move |stream_id| Delays::new(config.jitter, config.seed, stream_id);
         network.delay(delays(4));
         if config.has_reliable_setup {
             network.lose(0.0);
@@ -78,7 +78,8 @@ impl<'a> Testbed<'a> {
         } else {
             network.postpone_at_random(config.late);
         }
-        cluster.delay(delays(5).with_instant_logs(config.has_instant_logs));
+        let node_delays = move || delays(5).with_instant_logs(config.has_instant_logs);
+        cluster.delay(node_delays());
         cluster.wire(network.socket_links());
         cluster.set_processors(config.processors);
         if config.power_loss {
@@ -90,6 +91,7 @@ impl<'a> Testbed<'a> {
         let mut router = Router::new(network, services, &config.nodes, cluster, watch);
         let (nodes, latency) = (config.nodes.len(), Duration::from_millis(config.latency.mean_ms));
         router.flood = config.virtual_time.then(|| FloodWatch::new(nodes, latency, config));
+        router.node_delays = Box::new(node_delays);
         router.allows_exit = config.allows_exit;
         router.open_client_programs(config.client_hosts().len());
         Self {

@@ -39,7 +39,7 @@ pub struct RunInfo {
     /// Whether the test was cut short because the nodes flooded the network.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_flooded: bool,
-    /// Whether the test ran to completion, but the nodes still flooded the network after it.
+    /// Whether a flood was confirmed during the test, or went on after it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_slow_flood: bool,
     /// A description of that flood, if a node kept polling a service.

@@ -56,6 +56,7 @@ pub(super) const CUTS: &[ShrinkPass] = &[FAULT_FREE_PERIOD, MAJORITY, CITED_OPER
 pub(super) const ROUND: &[ShrinkPass] = &[
     FAULT_FREE_PERIOD,
     MAJORITY,
+    pass("start of flood", keep_start_of_flood).when(|it| it.rules.is_flood && it.best.is_settled && it.gains == 0),
     pass("cited flood", isolate_flood).when(|it| it.rules.is_flood),
     CITED_OPERATIONS,
     END,
@@ -157,6 +158,17 @@ fn focus(search: &mut Search<'_>) -> Searched<bool> {
     ];
     let total = facts.len();
     search.attempt(variants.into_iter().filter(|variant| Class::Operation.count(variant) < total))
+}
+
+/// Keeps the first few operations of the type that started a flood. The messages of a single operation may count as
+/// tokens, and such a run takes long to pass.
+fn keep_start_of_flood(search: &mut Search<'_>) -> Searched<bool> {
+    let Reproduction { plan, operations, .. } = &search.best;
+    let Some(cited) = operations.iter().position(|facts| facts.is_cited) else { return Ok(false) };
+    let alike = requests::with_type_of(&without_faults(plan), cited);
+    let few = retain(&alike, Class::Operation, |index| index < SMALL);
+    let [shortest, ..] = times::with_less_idle_time(&few);
+    search.attempt([shortest])
 }
 
 /// Keeps only the operation that started a flood, and makes the edits that usually follow within the same run.

@@ -48,6 +48,12 @@ pub(super) fn without_each_type(test: &TestConfig) -> Vec<TestConfig> {
     BTreeSet::from_iter(&types).into_iter().map(without).collect()
 }
 
+/// Returns the test with only the operations that have the same type as the one at `index`.
+pub(super) fn with_type_of(test: &TestConfig, index: usize) -> TestConfig {
+    let types: Vec<_> = operations(test).map(|step| request(step)["type"].to_string()).collect();
+    retain(test, Class::Operation, |other| types.get(other) == types.get(index))
+}
+
 /// Returns the lists in a request, such as the steps of a transaction.
 fn lists(request: &mut Json) -> impl Iterator<Item = &mut Vec<Json>> {
     request.as_object_mut().into_iter().flat_map(|fields| fields.values_mut()).filter_map(Json::as_array_mut)

@@ -1,6 +1,6 @@
 //! Measures the nodes' traffic in windows of virtual time.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::rc::Rc;
 
@@ -20,12 +20,14 @@ pub(super) const TOKENS_PER_LINK: usize = 2;
 /// A message is a repeat if its link has already carried this many copies. Fewer copies may be retries that began
 /// before the reply could arrive.
 pub(super) const MAX_RETRIES: u32 = 10;
+/// A copy that follows the previous one after more than this time starts a new series.
+const MAX_GAP: Duration = Duration::from_secs(1);
 /// Messages that never recur are heavy traffic only if they follow each other within this time: on average in the whole
 /// cluster, and at least once on one link.
 pub(super) const DENSE_INTERVAL: Duration = Duration::from_millis(10);
 /// The number of calls to each server that one client request explains, such as one for each key of a poll.
 pub(super) const CALLS_PER_REQUEST: usize = 10;
-/// The maximum number of entries in a table of messages, which then takes about 25 MB.
+/// The maximum number of entries in a table of messages, which then takes up to 50 MB.
 const MAX_TRACKED: usize = 1 << 18;
 
 pub(super) type FastMap<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
@@ -68,11 +70,15 @@ pub(super) struct Window {
     /// The messages between nodes, without answers.
     pub(super) messages: u32,
     /// The messages that their link has carried before.
-    pub(super) known: u32,
+    known: u32,
     /// The known messages that take turns on their link with at least [`TOKENS_PER_LINK`] others.
     cycling: u32,
-    /// The cycling messages that are repeats.
+    /// The cycling or dense messages that are [repeats](Series::is_repeating).
     repeats: u32,
+    /// The sum of the longest gaps in the series of those repeats.
+    gaps: Duration,
+    /// The links that carried more than [`MAX_RETRIES`] copies of one message within this window.
+    pub(super) rapid_links: BTreeSet<[usize; 2]>,
     is_dense: bool,
     /// The time in which messages followed each other without a pause.
     busy: Duration,
@@ -101,11 +107,44 @@ impl Window {
         2 * self.answers > self.messages
     }
 
-    /// Returns whether the nodes repeat themselves more than the clients' requests explain.
-    const fn is_unexplained(&self, nodes: usize) -> bool {
-        let per_request = if self.is_answered() { CALLS_PER_REQUEST * nodes } else { nodes };
-        self.overdue > CALLS_PER_REQUEST * self.requests
-            || self.is_cycling() && self.repeats as usize > per_request * self.requests
+    /// Returns whether most messages have been on their link before.
+    pub(super) const fn recurs(&self) -> bool {
+        2 * self.known > self.messages
+    }
+
+    /// Returns the time within which a typical repeat is sent again.
+    pub(super) fn period(&self) -> Duration {
+        self.gaps / self.repeats.max(1)
+    }
+}
+
+/// The successive copies of one message on one link. Its times leave out the experiments.
+#[derive(Debug, Default)]
+struct Series {
+    count: u32,
+    first: Time,
+    last: Time,
+    longest_gap: Duration,
+    /// The start of the last copy's window, and the number of copies in that window.
+    window: Time,
+    count_in_window: u32,
+}
+
+impl Series {
+    fn add(&mut self, at: Time, window: Time) {
+        if self.count == 0 || at.since(self.last) > MAX_GAP {
+            *self = Self { first: at, last: at, ..Self::default() };
+        }
+        self.count += 1;
+        self.longest_gap = self.longest_gap.max(at.since(self.last));
+        self.last = at;
+        self.count_in_window = if self.window == window { self.count_in_window + 1 } else { 1 };
+        self.window = window;
+    }
+
+    /// Returns whether the copies are too many for retries, and have gone on for too long to be one wave.
+    fn is_repeating(&self) -> bool {
+        self.count > MAX_RETRIES && self.last >= self.first + WINDOW
     }
 }
 
@@ -137,7 +176,11 @@ pub(super) struct Meter {
     /// The latest successive windows with heavy traffic, at most [`WINDOWS`].
     heavy: Vec<Window>,
     links: FastMap<[usize; 2], LinkHistory>,
-    copies: FastMap<Content, u32>,
+    copies: FastMap<Content, Series>,
+    /// The number of client requests in the test so far.
+    requests: usize,
+    /// The number of repeats in all heavy windows so far.
+    pub(super) repeats: usize,
     retries: FastMap<Content, Retry>,
     /// The request of each refusal that is in flight, by the refusal's message ID.
     refusals: FastMap<u64, Content>,
@@ -155,28 +198,38 @@ impl Meter {
 
     pub(super) const fn on_request(&mut self) {
         self.current.requests += 1;
+        self.requests += 1;
     }
 
     pub(super) const fn on_answer(&mut self) {
         self.current.answers += 1;
     }
 
-    /// Counts a message between two nodes.
-    pub(super) fn on_message(&mut self, link: [usize; 2], fingerprint: u64, now: Time) {
+    /// Counts a message between two nodes. `traffic_time` is `now` without the experiments so far.
+    pub(super) fn on_message(&mut self, link: [usize; 2], fingerprint: u64, now: Time, traffic_time: Time) {
         let LinkHistory { last, recent } = self.links.entry(link).or_default();
         let copies = with_room(&mut self.copies).entry((link, fingerprint)).or_default();
-        let is_cycling = *copies > 0 && !recent.contains(&fingerprint);
+        let is_known = copies.count > 0;
+        copies.add(traffic_time, self.began.0);
+        let is_cycling = is_known && !recent.contains(&fingerprint);
         let is_dense = last.replace(now).is_some_and(|last| now.since(last) < DENSE_INTERVAL);
         if recent[0] != fingerprint {
             *recent = [fingerprint, recent[0]];
         }
+
         let window = &mut self.current;
         window.messages += 1;
-        window.known += u32::from(*copies > 0);
+        window.known += u32::from(is_known);
         window.cycling += u32::from(is_cycling);
-        window.repeats += u32::from(is_cycling && *copies >= MAX_RETRIES);
         window.is_dense |= is_dense;
-        *copies += 1;
+        if copies.is_repeating() && (is_cycling || is_dense) {
+            window.repeats += 1;
+            window.gaps += copies.longest_gap;
+        }
+        if copies.count_in_window > MAX_RETRIES {
+            window.rapid_links.insert(link);
+        }
+
         let gap = now.since(std::mem::replace(&mut self.last_sent, now));
         if gap < MIN_PAUSE {
             window.busy += gap;
@@ -243,6 +296,7 @@ impl Meter {
         let is_refused = window.refusals.keys().any(|node| window.heavy_refusals(*node).is_some());
         self.was_looping = is_refused || window.is_cycling() || 2 * window.busy > length;
         if is_refused || window.has_heavy_messages() {
+            self.repeats += window.repeats as usize;
             self.heavy.push(window);
             self.heavy.drain(..self.heavy.len().saturating_sub(WINDOWS as usize));
         } else {
@@ -267,10 +321,23 @@ impl Meter {
         &self.heavy
     }
 
-    /// Returns the work per window, if the traffic is steady and the clients' requests do not explain it.
-    pub(super) fn unexplained_work(&self) -> Option<u64> {
-        let unexplained = self.heavy.iter().filter(|window| window.is_unexplained(self.nodes));
-        self.heavy.iter().map(|window| window.work).min().filter(|_| unexplained.count() == WINDOWS as usize)
+    /// Returns whether a message is a repeat whose copies have always followed each other within `period`.
+    pub(super) fn repeats_within(&self, content: Content, period: Duration) -> bool {
+        self.copies.get(&content).is_some_and(|copies| copies.is_repeating() && copies.longest_gap < period)
+    }
+
+    /// Returns the work per window, if the traffic has been heavy for this many windows and the clients' requests do
+    /// not explain it.
+    pub(super) fn unexplained_work(&self, windows: usize) -> Option<u64> {
+        let steady = &self.heavy[self.heavy.len().checked_sub(windows)?..];
+        let is_refused = steady.iter().all(|window| window.overdue > CALLS_PER_REQUEST * window.requests);
+
+        let last = steady.last()?;
+        let per_request = if last.is_answered() { CALLS_PER_REQUEST * self.nodes } else { self.nodes };
+        let is_repeating = last.recurs() && last.repeats as usize > per_request * last.requests;
+        let may_be_backlog = self.repeats <= per_request * self.requests;
+
+        if is_refused || is_repeating && !may_be_backlog { steady.iter().map(|window| window.work).min() } else { None }
     }
 }
 
@@ -281,9 +348,19 @@ mod tests {
     #[test]
     fn traffic_without_a_pause_is_no_loop_once_it_has_stopped() {
         let mut meter = Meter::new(2);
-        (0..300).for_each(|ms| meter.on_message([0, 1], ms, Time::from_millis(ms)));
+        (0..300).for_each(|ms| meter.on_message([0, 1], ms, Time::from_millis(ms), Time::from_millis(ms)));
         assert!(meter.end_window(Time::from_millis(300), 0));
         assert_eq!([300, 10_000].map(|ms| meter.may_be_looping(Time::from_millis(ms))), [true, false]);
+    }
+
+    #[test]
+    fn copies_repeat_only_if_they_outlast_a_window_without_a_long_gap() {
+        let is_repeating = |gap: Duration| {
+            let mut series = Series::default();
+            (0..=MAX_RETRIES).for_each(|copy| series.add(Time::ZERO + gap * copy, Time::ZERO));
+            series.is_repeating()
+        };
+        assert_eq!([MIN_PAUSE, MAX_GAP, MAX_GAP + MIN_PAUSE].map(is_repeating), [false, true, false]);
     }
 
     #[test]

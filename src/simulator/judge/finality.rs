@@ -23,10 +23,10 @@ const ENTRIES_PER_POLL: u64 = 64;
 pub type EndsRun<'a> = &'a dyn Fn(&FailureKind, &Failure) -> bool;
 
 impl TestConfig {
-    /// Returns whether `gloomers test` ends this test at its first final failure. A swarm's test runs to its end there,
-    /// because the swarm may have passed over a known failure in it.
-    pub const fn ends_at_first_failure(&self) -> bool {
-        self.has_challenge_rules && !self.rules.excuses_faults
+    /// Returns whether `gloomers test` ends this test at a final failure of this kind. A swarm's test goes on there,
+    /// because the swarm may have passed over a known failure in it. After a flood, going on is too expensive.
+    pub fn ends_at(&self, kind: &FailureKind) -> bool {
+        self.has_challenge_rules && !self.rules.excuses_faults || kind.is_of(&[Check::Flood])
     }
 }
 
@@ -72,7 +72,8 @@ pub(super) fn may_be_excused(check: Check, outcome: &Outcome, config: &TestConfi
         return excuses_late_replies && outcome.extended.muted.iter().all(|it| it.late_reply);
     }
     if excuses_late_replies && check.needs(Premise::NoMuting) {
-        return true;
+        // A node that is muted later cannot have caused a flood.
+        return check != Check::Flood || !outcome.extended.muted.is_empty();
     }
     // A node may exit after a disk error, which counts as a kill.
     let may_kill = config.planned_faults().any(|it| matches!(it.family(), Family::Kill | Family::Disk(_)));

@@ -1,8 +1,8 @@
 //! The checkpoints of a running test, at which a referee sees the run so far and may end it.
 //!
-//! A checkpoint follows each crash, muted node and violated fact or assertion, and the first malformed reply. Checking
-//! the history costs more, so it gets only a small share of the run's work. In virtual time that work is counted, so a
-//! seed always ends at the same point.
+//! A checkpoint follows each crash, muted node and violated fact or assertion, the first malformed reply, and a
+//! confirmed flood. Checking the history costs more, so it gets only a small share of the run's work. In virtual time
+//! that work is counted, so a seed always ends at the same point.
 
 use gossip_gloomers_runtime::time::Duration;
 
@@ -100,7 +100,8 @@ impl Test<'_> {
         let facts = router.cluster.facts().map_or(0, FactChecker::violation_count);
         let assertions = router.cluster.violated_assertions(self.testbed.recorder.zero).len();
         let malformed = usize::from(self.testbed.recorder.errors.malformed_reply.is_some());
-        crashes + router.network.muted().len() + malformed + facts + assertions
+        let floods = usize::from(router.confirmed_flood().is_some());
+        crashes + router.network.muted().len() + malformed + facts + assertions + floods
     }
 
     /// Returns whether the history is to be checked now, and if so records the cost of that check.
@@ -152,6 +153,7 @@ impl Test<'_> {
         extended.settled_at = Some(self.testbed.elapsed());
         extended.muted = self.testbed.router.network.muted().to_vec();
         extended.errors.malformed_reply.clone_from(&self.testbed.recorder.errors.malformed_reply);
+        extended.slow_flood = self.testbed.router.confirmed_flood().cloned();
         extended.sent = self.scenario.sent_bodies().map(str::to_owned).collect();
         let (cluster, zero) = (&self.testbed.router.cluster, self.testbed.recorder.zero);
         extended.facts = cluster.facts().map(|it| Facts { violations: it.violations(zero), ..Facts::default() });

@@ -195,6 +195,9 @@ impl Test<'_> {
         if let Some(flood) = replies.or_else(|| watch.polls.endless_loop(now, zero).map(SlowFlood::Polls)) {
             return Ok(Some(flood));
         }
+        if let Some(flood) = self.testbed.router.confirmed_flood() {
+            return Ok(Some(flood.clone()));
+        }
         if !self.flood_watch().has_sign(now) {
             return Ok(None);
         }
@@ -212,7 +215,7 @@ impl Test<'_> {
         }
         let now = self.testbed.router.cluster.now();
         self.flood_watch().begin_experiment(now);
-        while let Some(end) = self.testbed.router.holds_until() {
+        while let Some(end) = self.testbed.router.experiment_due() {
             self.turn(Some(end))?;
             self.handle_replies()?;
             self.testbed.router.check_flood()?;

@@ -60,9 +60,16 @@ impl Outcome {
         self.whole_history.is_some() && !self.journal.crashes().is_empty()
     }
 
+    /// Returns whether a flood was confirmed before the end of the test.
+    pub fn has_confirmed_flood(&self) -> bool {
+        self.extended.slow_flood.as_ref().is_some_and(SlowFlood::is_confirmed)
+    }
+
     /// Returns whether the test had a flood that its variants may [expect](super::TestConfig::expects_flood).
     pub fn has_costly_flood(&self) -> bool {
-        self.aborted_by.as_ref().is_some_and(super::is_flood) || self.endless_poll().is_some()
+        self.has_confirmed_flood()
+            || self.aborted_by.as_ref().is_some_and(super::is_flood)
+            || self.endless_poll().is_some()
     }
 
     /// Describes the read that a node still repeated without a pause after the test, if there is one.
@@ -116,7 +123,7 @@ pub struct ExtendedResults {
     pub first_cut_at: Option<Duration>,
     /// The first node that answered `init` twice without being muted for it.
     pub repeated_init_ok: Option<String>,
-    /// The flood that continued after the test, if there was one.
+    /// The flood that ended the test or continued after it, if there was one.
     pub slow_flood: Option<SlowFlood>,
     /// The kinds of fault that took effect. Those that did not are among the remarks.
     pub effective_faults: Vec<EffectiveFault>,

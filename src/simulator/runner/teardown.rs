@@ -50,7 +50,9 @@ impl Test<'_> {
         remarks.extend(held_for.filter(|time| !time.is_zero()).map(Remark::DeliveriesHeld));
         remarks.extend(self.testbed.router.flood.as_ref().and_then(FloodWatch::answered_reply).map(Remark::Reported));
         remarks.extend(self.testbed.router.flood.as_ref().and_then(|it| it.polls.remark()).map(Remark::Reported));
-        remarks.extend(self.is_shortened.then_some(Remark::Shortened));
+        if self.is_shortened && !is_settled {
+            remarks.push(Remark::Shortened);
+        }
         let extended = ExtendedResults {
             seed: self.config.seed,
             virtual_time: self.config.virtual_time,
@@ -73,7 +75,7 @@ impl Test<'_> {
             majority: None,
             first_cut_at: None,
             repeated_init_ok: self.testbed.router.network.init_replies.repeated_by.clone(),
-            slow_flood: None,
+            slow_flood: self.testbed.router.confirmed_flood().filter(|_| is_settled).cloned(),
             effective_faults,
             abort_reason: cut_short.as_ref().map(ToString::to_string),
             remarks,

@@ -1,6 +1,7 @@
 //! Moves messages between the network, the clients, the services and the nodes.
 
 mod exits;
+mod floods;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,6 +15,7 @@ use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::{Cluster, Halt};
 use crate::flood::FloodWatch;
 use crate::nemesis::{Recipient, Sent};
+use crate::network::jitter::Delays;
 use crate::network::{
     BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, RequestId, StepEffect, client_id, client_name,
 };
@@ -94,6 +96,9 @@ pub(crate) struct Router<'a> {
     work_ns: u64,
     /// Present only in virtual time. A test in real time ends on time even if its nodes flood the network.
     pub(crate) flood: Option<FloodWatch>,
+    /// Creates the jitter that the nodes get back after an experiment of the flood watch has suspended it.
+    pub(super) node_delays: Box<dyn Fn() -> Delays + 'a>,
+    is_jitter_suspended: bool,
     /// The staleness of seq-kv for the requests that no step selects, or `None` if it is random.
     pub(crate) default_staleness: Option<u64>,
     /// The nodes' messages that the aimed nemesis has not seen yet. `None` while no such nemesis is watching.
@@ -135,6 +140,8 @@ impl<'a> Router<'a> {
             last_line: vec![None; nodes.len()],
             work_ns: 0,
             flood: None,
+            node_delays: Box::new(Delays::default),
+            is_jitter_suspended: false,
             default_staleness: None,
             sent: None,
         }
@@ -154,24 +161,6 @@ impl<'a> Router<'a> {
             sent.push(Sent { at, from, to, kind: String::new(), is_cut });
         }
         sent
-    }
-
-    /// Returns whether a flood was expensive enough to be found before the end of the test.
-    pub(crate) fn has_expensive_flood(&self) -> bool {
-        self.flood.as_ref().is_some_and(|flood| flood.found().is_some())
-    }
-
-    /// Returns until when the check for floods stops the deliveries to nodes, if it does.
-    pub(crate) fn holds_until(&self) -> Option<Time> {
-        self.flood.as_ref()?.holds_until()
-    }
-
-    /// Advances the check for floods. Fails if a flood cuts the test short.
-    pub(crate) fn check_flood(&mut self) -> Result<(), Halt> {
-        let (now, work) = (self.cluster.now(), self.work());
-        let Some(flood) = &mut self.flood else { return Ok(()) };
-        let is_any_node_stopped = || self.down.contains(&true) || self.paused.contains(&true);
-        Ok(flood.check(now, work, &self.network, is_any_node_stopped).map_err(std::io::Error::other)?)
     }
 
     /// Returns the cost of the test so far, in approximate microseconds on an idle machine. The cost is estimated from
@@ -300,7 +289,7 @@ impl<'a> Router<'a> {
             .chain(services.filter_map(|service| self.network.due(service)))
             .chain(self.waiting.iter().filter_map(|&id| self.clients[id].deadline()))
             .chain(self.network.next_output())
-            .chain(self.holds_until())
+            .chain(self.experiment_due())
             .chain(self.flood.as_ref().and_then(|flood| flood.polls.due()))
             .chain(self.next_stop_time())
             .chain(until)
@@ -372,7 +361,7 @@ impl<'a> Router<'a> {
                 assert!(due <= now, "a message was delivered before it was due");
                 self.lateness.add(now.since(due));
                 if let Some(flood) = &mut self.flood {
-                    flood.on_delivery(&message, now);
+                    flood.on_delivery(node, &message, now);
                 }
                 self.line.clear();
                 message.write(&mut self.line);
@@ -426,7 +415,7 @@ impl<'a> Router<'a> {
     }
 
     fn can_deliver_to(&self, node: usize) -> bool {
-        !self.down[node] && self.holds_until().is_none() && self.cluster.accepts(node)
+        !self.down[node] && !self.is_held(node) && self.cluster.accepts(node)
     }
 
     fn expire(&mut self, now: Time) {

@@ -35,9 +35,9 @@ pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalH
     if options.config.virtual_time {
         progress = progress.in_virtual_time();
     }
-    let ends_early = options.config.ends_at_first_failure() && options.until.is_none();
     let announce = progress.announcer();
-    let ran = judge::execute_until(&options.config, &host, &mut progress, &|_, failure| {
+    let ran = judge::execute_until(&options.config, &host, &mut progress, &|kind, failure| {
+        let ends_early = options.config.ends_at(kind) && options.until.is_none();
         // A plan is over in a moment.
         if !ends_early && options.config.scenario.plan().is_none() {
             announce(failure);

@@ -1,5 +1,7 @@
 //! Tests programs that keep the network or the CPU busy, although Maelstrom's checks pass them.
 
+use std::path::Path;
+
 use test_support::binary;
 
 use super::{Run, program, run_without_search};
@@ -9,6 +11,78 @@ const TWO_NODES: &str = "-w g-set --node-count 2 --rate 30 --time-limit 1";
 fn run(mode: &str, options: &str) -> Option<Run> {
     let (_folder, node) = program("loops.py")?;
     Some(run_without_search(&node, 1, options, &[mode.as_ref()]))
+}
+
+/// A program in the table of floods.
+#[derive(Debug)]
+struct Row {
+    file: &'static str,
+    arguments: &'static str,
+    is_flood: bool,
+}
+
+const fn flood(file: &'static str, arguments: &'static str) -> Row {
+    Row { file, arguments, is_flood: true }
+}
+
+const fn correct(arguments: &'static str) -> Row {
+    Row { file: "forwards.py", arguments, is_flood: false }
+}
+
+/// The number of rows at the start of the table that run before each merge.
+const SAMPLE: usize = 2;
+const TABLE: [Row; 18] = [
+    flood("forwards.py", "asyncio circles"),
+    correct("plain drains"),
+    flood("forwards.py", "asyncio grows"),
+    flood("forwards.py", "asyncio awaits"),
+    flood("forwards.py", "plain circles"),
+    flood("forwards.py", "plain grows"),
+    flood("forwards.py", "plain awaits"),
+    flood("forwards.js", "circles"),
+    flood("forwards.js", "grows"),
+    flood("forwards.go", "circles"),
+    flood("forwards.go", "grows"),
+    correct("plain gossips"),
+    correct("plain sleeps"),
+    correct("plain token"),
+    correct("asyncio gossips"),
+    correct("asyncio sleeps"),
+    correct("asyncio token"),
+    correct("asyncio drains"),
+];
+
+fn assert_verdict(row: &Row) {
+    let Some((_folder, node)) = program(row.file) else { return };
+    let load = if row.is_flood {
+        "--node-count 3 --rate 20 --time-limit 10"
+    } else {
+        "--node-count 2 --rate 4 --time-limit 3"
+    };
+    let arguments: Vec<_> = row.arguments.split(' ').map(Path::new).collect();
+    let run = run_without_search(&node, 1, &format!("-w broadcast --strict {load}"), &arguments);
+    let context = format!("{row:?}: {}", run.stdout);
+    if !row.is_flood {
+        assert!(run.status == 0 && run.reports("looks good"), "{context}");
+        return;
+    }
+
+    // Fast nodes may reach the limit on traffic before the experiment.
+    let is_cut_short = run.status == 255 && run.reports("the nodes flooded the network");
+    let is_confirmed = run.status == 1 && run.reports("ended early at") && run.reports("messages kept circulating");
+    assert!(is_cut_short || is_confirmed, "{context}");
+    assert!(run.reports("got the same message back") && run.reports(&format!("{}:", row.file)), "{context}");
+}
+
+#[test]
+fn a_flood_of_slow_nodes_ends_a_strict_test_but_a_backlog_does_not() {
+    TABLE[..SAMPLE].iter().for_each(assert_verdict);
+}
+
+#[test]
+#[ignore = "slow: run by .ci/thorough"]
+fn every_flood_in_the_table_ends_its_test_and_every_correct_program_passes() {
+    TABLE[SAMPLE..].iter().for_each(assert_verdict);
 }
 
 #[test]

@@ -284,7 +284,7 @@ fn an_expensive_flood_ends_the_main_phase_but_expensive_timers_do_not() {
             behavior(node, event);
         });
         let ExtendedResults { remarks, slow_flood, .. } = outcome.expect("a complete test").extended;
-        assert!(matches!(remarks[0], Remark::DeliveriesHeld(time) if time <= Duration::from_millis(300)));
+        assert!(matches!(remarks[0], Remark::DeliveriesHeld(time) if time <= Duration::from_secs(1)));
         assert_eq!(remarks.contains(&Remark::Shortened), slow_flood.is_some());
         slow_flood.is_some()
     }
@@ -296,6 +296,42 @@ fn an_expensive_flood_ends_the_main_phase_but_expensive_timers_do_not() {
         ],
         [true, true, false]
     );
+}
+
+/// Returns whether a flood of nodes with expensive messages is confirmed during the test.
+fn is_confirmed(config: TestConfig, behavior: impl Fn(&mut Node, Event) + Copy + 'static) -> bool {
+    let config = TestConfig { time_limit: Duration::from_secs(8), rate: 10.0, ..config };
+    let outcome = run_nodes(&config, move |node, event| {
+        node.work.set(node.work.get() + 1_000);
+        behavior(node, event);
+    });
+    outcome.expect("a complete test").has_confirmed_flood()
+}
+
+#[test]
+fn a_flood_of_one_content_is_confirmed_but_tokens_are_not() {
+    let one_content = |node: &mut Node, event: Event| {
+        if let Request(0..12) | Message(_) = event {
+            node.pass_on(&news(0));
+        }
+    };
+    assert!(is_confirmed(test(2, 20), one_content));
+    assert!(!is_confirmed(test(2, 4), ring(2)));
+}
+
+#[test]
+fn no_flood_is_confirmed_if_one_node_of_the_cycle_pauses() {
+    let first_node_pauses = |node: &mut Node, event: Event| match event {
+        Message(body) if node.me == 0 => {
+            if node.values.is_empty() {
+                node.sleep(20);
+            }
+            node.values.insert(number(body, "value"));
+        }
+        Alarm => std::mem::take(&mut node.values).into_iter().for_each(|value| node.pass_on(&news(value))),
+        Start | Request(_) | Message(_) => ring(6)(node, event),
+    };
+    assert!(!is_confirmed(test(3, 1), first_node_pauses));
 }
 
 #[test]

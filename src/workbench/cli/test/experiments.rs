@@ -53,7 +53,11 @@ pub(super) fn find_cause(
     if options.experiments == 0 || !can_shrink(test) || interrupts::is_raised() {
         return None;
     }
-    let limits = Limits::for_cause(options.experiments, default_threads(), test.outcome.work);
+    let limits = if test.outcome.has_confirmed_flood() {
+        Limits::for_flood(options.experiments, default_threads())
+    } else {
+        Limits::for_cause(options.experiments, default_threads(), test.outcome.work)
+    };
     let shrunk = search(options, test, judgement, findings, limits)?;
     let config = &shrunk.minimal.config;
     let minimal = if *config == options.config || !shrunk.is_reduced {
@@ -83,7 +87,7 @@ fn run_minimal_test(
     let mut folder = store.nested(MINIMAL_TEST);
     let activity = Activity::begin("running the minimal test");
     let host = HostResources { logs: Some(folder.node_logs()), ..HostResources::default() };
-    let outcome = execute_until(config, &host, &mut UntilInterrupted, &|_, _| config.ends_at_first_failure()).ok();
+    let outcome = execute_until(config, &host, &mut UntilInterrupted, &|kind, _| config.ends_at(kind)).ok();
     drop(activity);
     let explained = outcome.and_then(|outcome| {
         let test = phases::record(config, outcome, &mut folder);

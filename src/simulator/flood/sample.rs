@@ -1,0 +1,103 @@
+//! The last step of the experiment: the silent nodes get some of their held messages, one at a time.
+//!
+//! The nodes have no backlog and no jitter by then, so even a slow node passes a message on at once. A node that sleeps
+//! first does not, and a node that works off its own backlog reacts only to acknowledgments.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+use super::traffic::{MIN_PAUSE, TOKENS_PER_LINK};
+use crate::network::Message;
+
+/// The time that a node gets for each message. Each node thus gets up to 16 messages before a pause can end.
+const REACTION_TIME: Duration = Duration::from_micros(250);
+/// In a loop, at least one in this many messages is passed on. The others may go to nodes outside the cycle.
+const MESSAGES_PER_FORWARD: usize = 4;
+
+/// The message that a node has received last.
+#[derive(Debug, Clone)]
+struct Receipt {
+    id: u64,
+    kind: Option<Rc<str>>,
+    /// The end of the node's time for this message.
+    deadline: Time,
+}
+
+#[derive(Debug)]
+pub(super) struct Sample {
+    pub(super) end: Time,
+    /// The IDs of the held messages that may belong to a loop.
+    suspects: BTreeSet<u64>,
+    /// The IDs of the messages with which the suspects were passed on, over any number of hops.
+    successors: BTreeSet<u64>,
+    /// The number of suspects that have been delivered, and the IDs of those that were passed on.
+    delivered: usize,
+    passed_on: BTreeSet<u64>,
+    /// The links of the successors.
+    links: BTreeSet<[usize; 2]>,
+    receipts: Vec<Option<Receipt>>,
+}
+
+impl Sample {
+    pub(super) fn new(suspects: BTreeSet<u64>, nodes: usize, now: Time) -> Self {
+        Self {
+            end: now + MIN_PAUSE,
+            suspects,
+            successors: BTreeSet::new(),
+            delivered: 0,
+            passed_on: BTreeSet::new(),
+            links: BTreeSet::new(),
+            receipts: vec![None; nodes],
+        }
+    }
+
+    /// Returns the time from which a node may get its next message, if it has had one.
+    pub(super) fn next_delivery(&self, node: usize) -> Option<Time> {
+        self.receipts[node].as_ref().map(|receipt| receipt.deadline)
+    }
+
+    pub(super) fn on_delivery(&mut self, node: usize, message: &Message, now: Time) {
+        self.delivered += usize::from(self.suspects.contains(&message.id));
+        let kind = message.header.kind.clone();
+        self.receipts[node] = Some(Receipt { id: message.id, kind, deadline: now + REACTION_TIME });
+    }
+
+    pub(super) fn on_send(&mut self, link @ [from, _]: [usize; 2], message: &Message, now: Time) {
+        let Some(receipt) = &self.receipts[from] else { return };
+        // A message of another type may be an acknowledgment that has no `in_reply_to`.
+        if now > receipt.deadline || message.header.kind != receipt.kind {
+            return;
+        }
+        if self.suspects.contains(&receipt.id) {
+            self.passed_on.insert(receipt.id);
+        } else if !self.successors.contains(&receipt.id) {
+            return;
+        }
+        self.successors.insert(message.id);
+        self.links.insert(link);
+    }
+
+    /// Returns whether too few of the delivered suspects were passed on for a loop.
+    pub(super) fn has_died_down(&self) -> bool {
+        MESSAGES_PER_FORWARD * self.passed_on.len() < self.delivered
+    }
+
+    /// Returns whether several suspects were passed on, by a cycle of nodes in which none pauses.
+    pub(super) fn shows_loop(&self) -> bool {
+        !self.has_died_down() && self.passed_on.len() > TOKENS_PER_LINK && has_cycle(self.links.clone())
+    }
+}
+
+/// Returns whether the links, each a sender and a receiver, contain a cycle.
+pub(super) fn has_cycle(mut links: BTreeSet<[usize; 2]>) -> bool {
+    loop {
+        let senders: BTreeSet<_> = links.iter().map(|[from, _]| *from).collect();
+        let count_before = links.len();
+        links.retain(|[_, to]| senders.contains(to));
+        if links.len() == count_before {
+            return !links.is_empty();
+        }
+    }
+}
