@@ -58,7 +58,9 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
         let refusal = error.map(|error| format!(", and refused with {}", error_text(error)));
         message_step(evidence, copy, &refusal.unwrap_or_default())
     };
-    let steps = loop_steps(evidence, later).unwrap_or_else(|| on_one_link.take(2).map(step).collect());
+    // The later messages may have been held until the end of the test.
+    let of_loop = loop_steps(evidence, later).or_else(|| loop_steps(evidence, &messages));
+    let steps = of_loop.unwrap_or_else(|| on_one_link.take(2).map(step).collect());
     let title = evidence.setting.endless_poll.clone().unwrap_or_else(|| format!("{at_least}the nodes sent {what}"));
     Some(Explanation::new(Topic::Flood, title, steps))
 }

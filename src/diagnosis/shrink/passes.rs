@@ -56,7 +56,7 @@ pub(super) const CUTS: &[ShrinkPass] = &[FAULT_FREE_PERIOD, MAJORITY, CITED_OPER
 pub(super) const ROUND: &[ShrinkPass] = &[
     FAULT_FREE_PERIOD,
     MAJORITY,
-    pass("start of flood", keep_start_of_flood).when(|it| it.rules.is_flood && it.best.is_settled && it.gains == 0),
+    pass("start of flood", keep_start_of_flood).when(|it| it.rules.is_flood && it.rules.expects_flood && it.gains == 0),
     pass("cited flood", isolate_flood).when(|it| it.rules.is_flood),
     CITED_OPERATIONS,
     END,
