@@ -119,7 +119,8 @@ facts! {
         ),
         /// Reads from a service did not find a key that had already been written.
         StaleMissingKeys { count: usize } => format!(
-            "{} reported a key as missing after it had been written, which seq-kv and lww-kv are allowed to do.",
+            "{} reported a key as missing after it had been written, which seq-kv and lww-kv are allowed to do. To \
+             get the current value from seq-kv, first do a write that changes something.",
             counted(*count, "service read")
         ),
         /// A node acknowledged a value although the cas that should have stored it had failed.

@@ -33,7 +33,7 @@ impl Display for StaleReader {
         write!(
             f,
             "{node} got a stale read from seq-kv at {read:.1} s: it saw the state as of {state:.1} s, which had since \
-             been overwritten. To get a fresh read from seq-kv, first write a new value to any key"
+             been overwritten"
         )
     }
 }
