@@ -27,6 +27,11 @@ pub(super) fn screen() -> Screen {
     screen_of(&io::stdout())
 }
 
+/// Detects the kind of display that stderr is connected to.
+pub(super) fn stderr_screen() -> Screen {
+    screen_of(&io::stderr())
+}
+
 fn screen_of(stream: &(impl AsFd + IsTerminal)) -> Screen {
     if !stream.is_terminal() {
         return Screen::Redirected;
@@ -50,7 +55,7 @@ pub(super) fn wrap_message(screen: Screen, message: &str) -> String {
 
 /// Prints prose to stderr, wrapped. A write error is ignored because there is nowhere left to report it.
 pub(super) fn warn(text: impl Display) {
-    let wrapped = screen_of(&io::stderr()).wrap(&text.to_string(), HANGING_INDENT) + "\n";
+    let wrapped = stderr_screen().wrap(&text.to_string(), HANGING_INDENT) + "\n";
     terminal::Stderr::default().write_all(wrapped.as_bytes()).ok();
 }
 

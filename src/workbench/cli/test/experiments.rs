@@ -19,12 +19,11 @@ use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Watch};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::cli::options::TestOptions;
-use crate::cli::output::warn;
+use crate::cli::output::{stderr_screen, warn};
 use crate::cli::phases;
 use crate::report::options::ReportOptions;
 use crate::report::print::print_lines;
 use crate::report::run_report::{FoundCause, RunReport};
-use crate::report::screen::Screen;
 use crate::report::store::{MINIMAL_TEST, RunFolder};
 
 /// The number of steps in the progress bar.
@@ -138,7 +137,7 @@ fn progress(bar: ProgressBar, findings: &Findings) -> impl Fn(&str) + Send + use
     let (preview, once) = (findings.first().map(|it| it.lines(MAX_PREVIEW_LINES)).unwrap_or_default(), Once::new());
     move |line| {
         once.call_once(|| {
-            bar.suspend(|| print_lines(&mut terminal::Stderr::default(), Screen::Redirected, &preview).ok());
+            bar.suspend(|| print_lines(&mut terminal::Stderr::default(), stderr_screen(), &preview).ok());
         });
         if bar.is_hidden() {
             warn(line);
