@@ -119,11 +119,15 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
     }
     let trace = ShortTrace::of(&evidence, findings.trace_subject());
-    let trace = rows(&trace, &evidence, &Locations::default());
-    if findings.first().is_some_and(|first| needs_story(test, first.topic, trace.len())) {
+    let lines = rows(&trace, &evidence, &Locations::default());
+    if findings.first().is_some_and(|first| needs_story(test, first.topic, lines.len())) {
         findings.story = Story::of(&evidence, &findings.trace_subject());
     }
-    Diagnosis { has_failed: true, findings, trace }
+
+    let is_small_plan = test.config.scenario.plan().is_some() && findings.story.is_none();
+    let ranked = if is_small_plan { trace.ranked_messages() } else { Vec::new() };
+    findings.add_events(&evidence, &ranked);
+    Diagnosis { has_failed: true, findings, trace: lines }
 }
 
 /// Returns whether a finding needs a story. The explanations of sets, counters and logs follow their values themselves.

@@ -160,6 +160,12 @@ impl<'a> Evidence<'a> {
         !self.journal.transfers().is_empty() || !self.setting.guarantees().speaks_maelstrom
     }
 
+    /// Returns the message with this ID, if the journal has it.
+    pub(crate) fn message(&self, id: u64) -> Option<&'a MessageRecord> {
+        let records = self.journal.records();
+        records.get(records.binary_search_by_key(&id, |record| record.id).ok()?)
+    }
+
     pub(crate) fn is_node(&self, name: &str) -> bool {
         self.setting.nodes.iter().any(|node| node == name)
     }

@@ -23,6 +23,7 @@ mod facts;
 mod failures;
 pub mod file;
 mod flood;
+mod gist;
 mod hints;
 mod hosts;
 mod ids;
@@ -47,6 +48,7 @@ mod topic;
 mod topology;
 mod transactions;
 mod unexplained;
+mod unusual;
 
 use std::any::Any;
 use std::mem::{Discriminant, discriminant};
@@ -65,17 +67,21 @@ pub use facts::{
     BatchValue, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, ServiceCall,
     Transaction, TypeCount, Witness,
 };
+pub use gist::SplitExplanation;
 pub use hints::Hint;
 pub(crate) use majority::stalled_majority;
 pub use remarks::{BadWrite, StepFact};
 pub use reported::violated_facts;
 pub(crate) use requests::may_be_from_follower;
 pub use sites::{NoOrigin, Site, SiteEvent};
+pub(crate) use stuck::shows_lasting_silence;
 pub use stuck::silent_nodes;
 pub use suspicions::Suspicion;
 pub use text::ReportLine;
 pub use topic::Topic;
 pub use unexplained::failed_check;
+pub use unusual::UnusualEvent;
+pub(crate) use unusual::{EventOrigin, unusual_events};
 
 use gossip_gloomers_checker::check::echo::EchoReport;
 use gossip_gloomers_checker::check::{CheckError, CheckReport, Paragraph, Verdict};
@@ -134,6 +140,12 @@ pub struct Explanation {
     /// The indices of the operations that only the title names.
     #[serde(skip)]
     pub title_ops: Vec<u64>,
+    /// The unusual events of the run, most relevant first. Only the first finding of a test has them.
+    #[serde(skip)]
+    pub events: Vec<UnusualEvent>,
+    /// The IDs of the cited replies to clients whose source lines say nothing about the bug.
+    #[serde(skip)]
+    pub routine_replies: Vec<u64>,
 }
 
 /// One step of an explanation.
@@ -219,6 +231,8 @@ impl Explanation {
             symptom: String::new(),
             focus: Vec::new(),
             title_ops: Vec::new(),
+            events: Vec::new(),
+            routine_replies: Vec::new(),
         }
     }
 

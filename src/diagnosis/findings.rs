@@ -7,10 +7,11 @@ use gossip_gloomers_checker::check::{CheckReport, Paragraph};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::{one_line, shell_word};
 use gossip_gloomers_simulator::judge::{AddedFindings, Check, RequiredBy, Results, Subject};
+use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::explain::{
-    Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, disagreement, failed_check,
-    may_be_from_follower, stalled_majority,
+    Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Topic, cost, disagreement, failed_check,
+    may_be_from_follower, shows_lasting_silence, stalled_majority, unusual_events,
 };
 use crate::locate::Locations;
 use crate::trace::{MARK, Story, TraceSubject};
@@ -59,12 +60,15 @@ pub struct SelectedFindings {
     pub finding: Option<Explanation>,
     /// The other paragraphs, each after a blank line.
     pub context: Vec<ReportLine>,
+    /// The trace or the story, after a blank line.
+    pub timeline: Vec<ReportLine>,
 }
 
 impl SelectedFindings {
     /// Formats the report for a file, which is read from its start. A terminal shows the finding last.
     pub fn lines(&self) -> Vec<ReportLine> {
-        self.finding.iter().flat_map(|it| paragraph(it, MAX_LINES)).chain(self.context.iter().cloned()).collect()
+        let finding = self.finding.as_ref().map(|it| paragraph(it, MAX_LINES)).unwrap_or_default();
+        [&finding[..], &self.context, &self.timeline].concat()
     }
 }
 
@@ -111,6 +115,19 @@ impl Findings {
         self.distinct().min_by_key(|it| !it.topic.is_node_failure())
     }
 
+    /// Returns the position of the [first](Self::first) explanation.
+    pub fn first_index(&self) -> Option<usize> {
+        let first = self.first()?;
+        self.explanations.iter().position(|it| it == first)
+    }
+
+    /// Gives the first explanation its unusual events. `ranked` has the messages of a small plan, if the run is one.
+    pub(crate) fn add_events<'a>(&mut self, evidence: &Evidence<'a>, ranked: &[&'a MessageRecord]) {
+        if let Some(index) = self.first_index() {
+            self.explanations[index].events = unusual_events(evidence, &self.explanations[index], ranked);
+        }
+    }
+
     /// Returns what the trace beside the [first](Self::first) explanation must show.
     pub fn trace_subject(&self) -> TraceSubject {
         self.first().map(Explanation::trace_subject).unwrap_or_default()
@@ -148,6 +165,11 @@ impl Findings {
             return;
         }
 
+        let stall = checks.iter().find(|(name, _)| *name == Check::Progress.name()).map(|(_, why)| why);
+        if let Some(stall) = stall {
+            self.lead_with_stall(evidence, stall);
+        }
+
         let rows: Vec<_> = checks.iter().filter_map(|(name, _)| Check::named(name)).map(Check::row).collect();
         let is_history_invalid = rows.iter().any(|row| matches!(row.subject, Subject::History | Subject::Requested));
         let misses_requirement =
@@ -159,7 +181,7 @@ impl Findings {
         if checks.is_empty() || !self.explanations.iter().all(|it| is_incidental(it) || it.topic.is_unsuccessful()) {
             return;
         }
-        if let Some((_, stall)) = checks.iter().find(|(name, _)| *name == Check::Progress.name())
+        if let Some(stall) = stall
             && let Some(refusal) = self.explanations.first().filter(|first| may_be_from_follower(evidence, first))
             && evidence.history.client_ops().any(|(_, op)| op.kind == OpKind::Ok)
         {
@@ -182,6 +204,28 @@ impl Findings {
             self.explanations.splice(..0, added);
             self.explanations.sort_by_key(|it| it.topic.is_unsuccessful());
             self.important = self.explanations.partition_point(|it| !it.topic.is_unsuccessful());
+        }
+    }
+
+    /// Puts the requests that stalled nodes did not serve before the anomaly that may follow from the stall. `stall` is
+    /// the reason why the progress check failed.
+    fn lead_with_stall(&mut self, evidence: &Evidence<'_>, stall: &str) {
+        let is_silence = |it: &Explanation| shows_lasting_silence(evidence, it);
+        let is_failure = |it: &Explanation| it.topic == Topic::NoSuccess && !may_be_from_follower(evidence, it);
+        let all = &self.explanations;
+        if self.first().is_some_and(|first| first.topic.may_follow_stall())
+            && let Some(position) = all.iter().position(is_silence).or_else(|| all.iter().position(is_failure))
+        {
+            self.explanations[..=position].rotate_right(1);
+            if position >= self.important {
+                self.important += 1;
+            }
+        }
+
+        if let Some(first) = self.explanations.first_mut()
+            && is_silence(first)
+        {
+            stall.clone_into(&mut first.title);
         }
     }
 
@@ -210,8 +254,9 @@ impl Findings {
         others.retain(|other| Some(*other) != self.first());
         others.truncate(MAX_SHOWN - 1);
         let cause = self.explanations.iter().find(|it| it.topic.is_cause());
-        let mut finding = self.main_finding();
+        let mut finding = self.main_finding().map(|it| it.without_innocent_sites());
         let mut context = Vec::new();
+        let mut timeline = Vec::new();
         let mut shown = usize::from(finding.is_some() && self.of_minimal_test.is_none());
         let (story, folder) = match self.of_minimal_test {
             Some(_) => (&self.story_of_minimal_test, run.join(MINIMAL_TEST)),
@@ -227,17 +272,17 @@ impl Findings {
         if let Some(story) = story {
             finding = finding.map(|it| it.beside_story(story));
             let heading = format!("story: {} (`{command}` has all):", story.title());
-            context.extend([ReportLine::Blank, ReportLine::Title(heading)]);
-            context.extend(story.lines().map(ReportLine::Row));
+            timeline.extend([ReportLine::Blank, ReportLine::Title(heading)]);
+            timeline.extend(story.lines().map(ReportLine::Row));
         } else if !trace.is_empty() {
             finding = finding.as_ref().map(Explanation::beside_trace);
             let heading =
                 format!("trace (`{command}` prints all of it; {MARK} marks what the finding or a fault refers to):");
-            context.extend([ReportLine::Blank, ReportLine::Title(heading)]);
-            context.extend_from_slice(trace);
+            timeline.extend([ReportLine::Blank, ReportLine::Title(heading)]);
+            timeline.extend_from_slice(trace);
         }
-        if context.is_empty() {
-            context.extend(others.iter().flat_map(|it| paragraph(it, MAX_LINES)));
+        if context.is_empty() && timeline.is_empty() {
+            context = other_paragraphs(finding.as_ref(), &others);
             shown += others.len();
         } else {
             let topic = finding.as_ref().map(|it| it.topic);
@@ -260,7 +305,7 @@ impl Findings {
             let hint = format!("Run `gloomers explain {}` to see {more}.", shell_word(&run.display().to_string()));
             context.extend([ReportLine::Blank, ReportLine::Title(hint)]);
         }
-        SelectedFindings { finding, context }
+        SelectedFindings { finding, context, timeline }
     }
 
     /// Returns the first finding, preferably in the minimal test. A hint may need more operations than that test has.
@@ -315,6 +360,19 @@ fn count_crashes(explanations: &[Explanation]) -> usize {
     explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Client | Topic::Flood)).count()
 }
 
+/// Formats the findings beside the main one, so that each kind of hint appears once in the report.
+fn other_paragraphs(main: Option<&Explanation>, others: &[&Explanation]) -> Vec<ReportLine> {
+    let mut given: Vec<_> = main.iter().flat_map(|it| &it.hints).map(Hint::pattern).collect();
+    let mut lines = Vec::new();
+    for other in others {
+        let mut other = other.without_innocent_sites();
+        other.hints.retain(|hint| !given.contains(&hint.pattern()));
+        given.extend(other.hints.iter().map(Hint::pattern));
+        lines.extend(paragraph(&other, MAX_LINES));
+    }
+    lines
+}
+
 /// Formats an explanation after a blank line.
 pub fn paragraph(explanation: &Explanation, max_lines: usize) -> Vec<ReportLine> {
     let mut lines = vec![ReportLine::Blank];
@@ -335,14 +393,14 @@ impl From<Vec<Explanation>> for Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::{ExplanationStep, Hint};
+    use crate::explain::ExplanationStep;
 
     fn explanation(topic: Topic, title: &str) -> Explanation {
         Explanation::new(topic, title.to_owned(), vec![ExplanationStep::remark(title).at(0)])
     }
 
     #[test]
-    fn a_short_report_has_the_finding_then_the_plan_then_the_trace_then_other_findings() {
+    fn a_short_report_has_the_finding_then_the_plan_then_other_findings_then_the_trace() {
         let mut findings =
             Findings::from(vec![explanation(Topic::WrongSum, "large"), explanation(Topic::Vanished, "key")]);
         let minimal = Findings::from(vec![explanation(Topic::WrongSum, "small"), explanation(Topic::NoSuccess, "cas")]);
@@ -353,10 +411,19 @@ mod tests {
         let expected = [
             "wrong sum: in the minimal test, small",
             "cause: plan",
-            "trace (`gloomers trace run/minimal` prints all of it; > marks what the finding or a fault refers to):",
             "vanished: in the full test, key",
+            "Run `gloomers explain run` to see 2 findings of the full test.",
+            "trace (`gloomers trace run/minimal` prints all of it; > marks what the finding or a fault refers to):",
         ];
-        assert_eq!(titles[..titles.len() - 1], expected);
+        assert_eq!(titles, expected);
+    }
+
+    #[test]
+    fn a_hint_that_several_findings_share_is_given_once() {
+        let hinted = |topic| Explanation { hints: vec![Hint::NoCommunication], ..explanation(topic, "title") };
+        let findings = Findings::from(vec![hinted(Topic::NotLinearizable), hinted(Topic::Vanished)]);
+        let lines = findings.short_report(&[], Path::new("run")).lines();
+        assert_eq!(lines.iter().filter(|line| line.text().contains("hint:")).count(), 1);
     }
 
     #[test]

@@ -36,7 +36,7 @@ use recorder::StackRecorder;
 use serde::{Deserialize, Serialize};
 use sources::Sources;
 
-use crate::explain::{Evidence, Explanation, Hint, Site, SiteEvent, Topic};
+use crate::explain::{EventOrigin, Evidence, Explanation, Hint, Place, Site, SiteEvent, Topic};
 use crate::trace::SendPlaces;
 
 /// The name of the file in a run's folder that holds the [`Locations`].
@@ -227,6 +227,21 @@ impl Locations {
                 _ => site.message().is_some_and(|id| hinted.contains(&id)),
             });
             explanation.sites.extend(sites);
+            explanation.routine_replies = sends::routine_replies(evidence, explanation);
+            for event in &mut explanation.events {
+                event.place = self.place_of(&event.origin).cloned();
+            }
+        }
+    }
+
+    fn place_of(&self, origin: &EventOrigin) -> Option<&Place> {
+        match origin {
+            EventOrigin::Message(id) => self.sites.iter().find(|site| site.message() == Some(*id))?.origin(),
+            EventOrigin::StackTrace { file, line } => {
+                let mut places = self.sites.iter().flat_map(|site| &site.places);
+                places.find(|place| file.ends_with(&place.file) && place.line == *line)
+            }
+            EventOrigin::Unknown => None,
         }
     }
 

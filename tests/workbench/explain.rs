@@ -6,6 +6,7 @@
 
 pub(crate) mod citations;
 mod expected;
+mod last_screen;
 mod lookalikes;
 mod minimal_test;
 mod misleading;

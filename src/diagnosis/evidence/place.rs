@@ -22,6 +22,15 @@ pub struct Place {
     pub source: Option<String>,
 }
 
+impl Place {
+    /// Returns the place without its folders and its function.
+    #[must_use]
+    pub fn abbreviated(&self) -> Self {
+        let file = self.file.rsplit('/').next().unwrap_or_default().to_owned();
+        Self { file, function: None, ..self.clone() }
+    }
+}
+
 impl Display for Place {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.file, self.line)?;

@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::cluster::crash_output::{CrashIdentity, DataRace, 
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, OpPair};
 use crate::explain::crashes::{last_received, wrote};
 use crate::explain::operations::is_update;
 use crate::explain::requests::{message_step, unanswered_step};
@@ -243,6 +243,18 @@ fn has_traces(evidence: &Evidence<'_>, node: &str) -> bool {
 /// Returns whether no known problem prevented a node from sending after `since`.
 pub(super) fn is_healthy(evidence: &Evidence<'_>, node: &str, since: Time) -> bool {
     keeps_running(evidence, node, since) && !has_traces(evidence, node) && stopped(evidence, node).is_none()
+}
+
+/// Returns whether an explanation is about a request that got no reply, and whose type its node never served again.
+pub(crate) fn shows_lasting_silence(evidence: &Evidence<'_>, explanation: &Explanation) -> bool {
+    let steps = &explanation.steps;
+    let Some((request, _)) = steps.iter().find_map(|step| evidence.pair(step.op?)) else { return false };
+    let is_unanswered = steps.iter().any(|step| matches!(step.fact(), Some(StepFact::NeverAnswered { .. })));
+    let is_recovery = |(begin, end): OpPair<'_>| {
+        let is_alike = begin.f == request.f && evidence.node_of(begin) == evidence.node_of(request);
+        is_alike && begin.index > request.index && end.is_some_and(|end| end.kind == OpKind::Ok)
+    };
+    explanation.topic == Topic::NoSuccess && is_unanswered && !evidence.history.pairs().any(is_recovery)
 }
 
 /// Explains a node that stopped sending altogether, although client requests kept arriving.

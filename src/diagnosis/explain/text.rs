@@ -1,10 +1,9 @@
 //! Formats explanations for the terminal.
 
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_simulator::cluster::crash_output::cause;
 
 use crate::excerpt::both_ends;
-use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, StepFact, Topic};
+use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, StepFact};
 pub use crate::trace::INDENT;
 use crate::trace::Story;
 use crate::words::seconds;
@@ -48,31 +47,6 @@ impl ReportLine {
 }
 
 impl Explanation {
-    /// Returns the explanation without the steps that only retell what a trace shows.
-    #[must_use]
-    pub fn beside_trace(&self) -> Self {
-        let has_switch = |step: &ExplanationStep| {
-            step.sites.iter().any(|site| matches!(site.event, super::SiteEvent::Switched { .. }))
-        };
-        let is_in_trace = |step: &ExplanationStep| match step.claim {
-            _ if has_switch(step) => false,
-            Claim::Sent { .. } | Claim::Had => true,
-            Claim::Operation { .. } | Claim::Has | Claim::Lacks => {
-                self.value.is_some() || self.topic == Topic::WrongSum
-            }
-            Claim::Remark { .. } => matches!(step.fact(), Some(StepFact::AnsweredNobody { .. })),
-            Claim::NotSent | Claim::Outage => false,
-        };
-        self.without_steps(is_in_trace)
-    }
-
-    /// Returns the explanation without the last input of a node, if the story has that.
-    #[must_use]
-    pub fn beside_story(&self, story: &Story) -> Self {
-        let is_in_story = |id: &u64| story.rows.iter().any(|row| row.message == Some(*id));
-        self.without_steps(|step| step.claim == Claim::Had && step.messages.iter().all(is_in_story))
-    }
-
     /// Adds a step for each row of a story that the explanation does not cite.
     pub fn add_story(&mut self, story: &Story) {
         for row in story.rows.iter().filter(|row| !row.is_cited) {
@@ -81,48 +55,31 @@ impl Explanation {
         super::sort_by_time(&mut self.steps);
     }
 
-    /// Removes steps, but keeps a place in the program.
-    fn without_steps(&self, is_removed: impl Fn(&ExplanationStep) -> bool) -> Self {
-        let steps = self.steps.iter().filter(|step| !is_removed(step)).cloned().collect();
-        let mut shortened = Self { steps, ..self.clone() };
-        if shortened.main_site().is_none() {
-            shortened.sites.extend(self.main_site().cloned());
-        }
-        shortened
+    /// Returns whether the title introduces the first step, so that no event or site may come between them.
+    pub(super) fn introduces_example(&self) -> bool {
+        let is_invocation = |step: &ExplanationStep| step.claim == Claim::Operation { kind: "invoke" };
+        self.topic.is_unsuccessful() && self.steps.first().is_some_and(is_invocation)
     }
 
-    /// Returns the place in the program to look at first, as `opening.js` does for the page. A reply to a client is
-    /// usually further from the bug than other messages are.
-    fn main_site(&self) -> Option<&Site> {
-        let mut steps: Vec<_> = self.steps.iter().collect();
-        steps.sort_by_key(|step| step.op.is_some());
-        self.sites.iter().chain(steps.into_iter().flat_map(|step| &step.sites)).find(|site| !site.places.is_empty())
-    }
-
-    /// Splits an explanation that is too long for the end of a report. Returns the lines of its details, and its gist:
-    /// the title, the first hint, the node's error and one place in the program.
-    #[must_use]
-    pub fn split(&self, max_lines: usize) -> (Vec<ReportLine>, Self) {
-        let mut details = self.without_repetitions();
-        let mut gist = Self::new(self.topic, self.title.clone(), Vec::new());
-        gist.hint_of_full_test = details.hint_of_full_test.take();
-        if !details.hints.is_empty() {
-            gist.hints.push(details.hints.remove(0));
+    /// Returns the steps, with those unusual events among them that no step reports.
+    fn steps_with_events(&self) -> Vec<ExplanationStep> {
+        let mut steps = self.steps.clone();
+        let example_steps = usize::from(self.introduces_example());
+        for event in &self.events {
+            if event.message.is_some_and(|id| self.steps.iter().any(|step| step.messages.contains(&id))) {
+                continue;
+            }
+            let is_later = |step: &ExplanationStep| {
+                let starts_with_event = step.claim == Claim::NotSent && step.time_us == Some(event.time_us);
+                starts_with_event || step.time_us > Some(event.time_us)
+            };
+            let position = (example_steps..steps.len()).find(|it| is_later(&steps[*it])).unwrap_or(steps.len());
+            steps.insert(position, ExplanationStep::remark(event.sentence.clone()).at(event.time_us));
+            if let Some(place) = &event.place {
+                steps.insert(position + 1, ExplanationStep::remark(format!("at {}", place.abbreviated())));
+            }
         }
-        if let Some(site) = self.main_site() {
-            details.sites.retain(|other| other != site);
-            gist.sites.push(site.clone());
-        }
-        if let Some(position) = details.steps.iter().position(ExplanationStep::quotes_invalid_line) {
-            gist.steps.push(details.steps.remove(position));
-        } else if let Some((node, stderr)) = self.quoted_stderr()
-            && let Some(error) = cause(&stderr)
-        {
-            gist.steps.push(ExplanationStep::remark(format!("The error on {node} was: {error}")));
-        }
-        let mut lines = details.lines(max_lines);
-        lines[0] = ReportLine::Title("details of the finding below:".to_owned());
-        (lines, gist)
+        steps
     }
 
     /// Returns the explanation without the steps that a hint already states.
@@ -145,7 +102,7 @@ impl Explanation {
     /// Returns the title, the hints (first, because they are the most useful), the steps, the listing and the command.
     ///
     /// The title, hints and steps take at most `max_lines` lines, which must be at least three. The places in
-    /// the source code that follow them do not count.
+    /// the source code and the unusual events do not count.
     #[must_use]
     pub fn lines(&self, max_lines: usize) -> Vec<ReportLine> {
         let shortened = |line: String| both_ends(&line, MAX_CHARS);
@@ -165,10 +122,14 @@ impl Explanation {
             ReportLine::Step(shortened(format!("{:>WIDTH$}  {}{scope}: {}", "hint:", hint.pattern(), hint.sentence())))
         };
         let title = ReportLine::Title(shortened(format!("{}: {}", self.topic.label(), self.title)));
-        let mut entries: Vec<(ReportLine, &[Site])> = vec![(title, &self.sites)];
+        let (leading_sites, trailing_sites) =
+            self.sites.split_at(if self.introduces_example() { 0 } else { self.sites.len() });
+        let mut entries: Vec<(ReportLine, &[Site])> = vec![(title, leading_sites)];
         entries.extend(self.hints.iter().map(|it| (hint(it, ""), &[][..])));
         entries.extend(self.hint_of_full_test.iter().map(|it| (hint(it, " (in the full test)"), &[][..])));
-        let steps = self.steps.iter().filter(|step| !self.is_in_hint(step));
+        let steps = self.steps_with_events();
+        let max_lines = max_lines.saturating_add(steps.len() - self.steps.len());
+        let steps = steps.iter().filter(|step| !self.is_in_hint(step));
         entries.extend(steps.map(|step| (ReportLine::Step(line(step)), &step.sites[..])));
         if entries.len() > max_lines {
             // The conclusion is at the end, so omit the middle.
@@ -185,6 +146,9 @@ impl Explanation {
                     shown.push(site);
                 }
             }
+        }
+        for text in trailing_sites.iter().flat_map(Site::lines) {
+            lines.push(ReportLine::Step(format!("{:INDENT$}{text}", "")));
         }
         let missing = |reason: &String| ReportLine::Step(format!("{:INDENT$}No source lines: {reason}.", ""));
         lines.extend(self.missing_sites.iter().map(missing));
@@ -208,6 +172,7 @@ impl Explanation {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::explain::Topic;
 
     #[test]
     fn a_step_that_precedes_the_previous_one_keeps_its_time() {

@@ -32,6 +32,8 @@ pub enum Topic {
     Fact,
     /// An anomaly found by a checker, identified by its name in the results.
     Anomaly(&'static str),
+    /// The replies contradict the requests, so the checker rejected the history.
+    Impossible,
     /// An echo reply differs from its request.
     WrongEcho,
     /// A counter's final read is not a possible sum of the adds.
@@ -80,6 +82,11 @@ impl Topic {
         matches!(self, Self::NoSuccess | Self::Refused)
     }
 
+    /// Returns whether the explanation is about missing updates, which a stalled node may still hold.
+    pub(crate) fn may_follow_stall(self) -> bool {
+        matches!(self, Self::WrongSum | Self::Anomaly("lost" | "unseen"))
+    }
+
     /// Returns the rules of the anomaly, if the explanation is about an anomaly of a workload.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other topics are not about the history")]
     pub(crate) fn anomaly_row(self) -> Option<AnomalyRow> {
@@ -98,7 +105,13 @@ impl Topic {
     /// Returns the label that precedes the explanation's title in a printed report.
     #[must_use]
     pub const fn label(self) -> &'static str {
-        if self.is_unsuccessful() { "unsuccessful" } else { self.name() }
+        if self.is_unsuccessful() {
+            "unsuccessful"
+        } else if matches!(self, Self::Impossible) {
+            "impossible reply"
+        } else {
+            self.name()
+        }
     }
 
     /// Returns the name that identifies the topic in JSON.
@@ -117,6 +130,7 @@ impl Topic {
             Self::Assertion => "assertion",
             Self::Fact => "fact",
             Self::Anomaly(name) => name,
+            Self::Impossible => "undecided",
             Self::WrongEcho => "wrong echo",
             Self::WrongSum => "wrong sum",
             Self::DuplicateId => "duplicate id",

@@ -35,7 +35,7 @@ pub(super) fn undecided(evidence: &Evidence<'_>, error: &CheckError) -> Option<E
     let steps = quoted(evidence, pairs, &focus);
     error
         .is_contradiction()
-        .then(|| Explanation { focus, ..Explanation::new(Topic::Anomaly("undecided"), error.to_string(), steps) })
+        .then(|| Explanation { focus, ..Explanation::new(Topic::Impossible, error.to_string(), steps) })
 }
 
 /// Explains a check that did not pass for the reason `why`.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_inspector::{Frame, Stack};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
@@ -9,7 +10,7 @@ use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
 use super::origins::{MessageOrigin, Origins};
 use super::recorder::{Moment, StackRecorder, Write};
 use super::sources::Sources;
-use crate::explain::{Claim, Evidence, Explanation, ExplanationStep, Hint, NoOrigin, Site, SiteEvent};
+use crate::explain::{Claim, EventOrigin, Evidence, Explanation, ExplanationStep, Hint, NoOrigin, Site, SiteEvent};
 
 /// The maximum number of messages whose senders are looked up.
 const MAX_MESSAGES: usize = 1_000;
@@ -25,6 +26,26 @@ pub(super) fn of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u6
     step.messages.iter().copied().take(MAX_PER_STEP).chain(reply.map(|reply| reply.id)).collect()
 }
 
+/// Returns the IDs of the cited replies whose source lines say nothing about the bug.
+///
+/// Only the result of the last cited operation can show the anomaly, and a final read merely reports a state that went
+/// wrong earlier. The replies of an operation that did not succeed, and those that a hint names, are never routine.
+pub(super) fn routine_replies(evidence: &Evidence<'_>, explanation: &Explanation) -> Vec<u64> {
+    let operations: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.pair(step.op?)).collect();
+    let last_index = operations.iter().filter_map(|(_, end)| end.map(|end| end.index)).max();
+    let mut telling: Vec<_> = explanation.hints.iter().flat_map(Hint::messages).collect();
+    let mut routine = Vec::new();
+    for (invocation, completion) in operations {
+        let Some(completion) = completion.filter(|it| it.kind == OpKind::Ok) else { continue };
+        routine.extend(evidence.exchange(invocation, Some(completion)).replies.iter().map(|reply| reply.id));
+        if Some(completion.index) == last_index && !completion.is_final() {
+            telling.extend(evidence.reply_of(completion.index).map(|reply| reply.id));
+        }
+    }
+    routine.retain(|id| !telling.contains(id));
+    routine
+}
+
 /// Returns the messages from nodes that the explanations name, or whose IDs are in `traced`.
 pub(super) fn named<'a>(
     evidence: &Evidence<'a>,
@@ -34,7 +55,13 @@ pub(super) fn named<'a>(
     let ids = explanations.iter().flat_map(|Explanation { hints, steps, .. }| {
         hints.iter().flat_map(Hint::messages).chain(steps.iter().flat_map(|step| of_step(evidence, step)))
     });
-    let ids: HashSet<u64> = traced.iter().copied().chain(ids).take(MAX_MESSAGES).collect();
+    let mut first = traced.to_vec();
+    for event in explanations.iter().flat_map(|it| &it.events) {
+        if let EventOrigin::Message(id) = event.origin {
+            first.push(id);
+        }
+    }
+    let ids: HashSet<u64> = first.into_iter().chain(ids).take(MAX_MESSAGES).collect();
     let records = evidence.journal.records().iter();
     records.filter(|record| ids.contains(&record.id) && moment(evidence, record).is_some()).collect()
 }

@@ -172,6 +172,7 @@ fn is_about(topic: Topic, kind: &FailureKind) -> bool {
             &[Check::Progress, Check::Evidence, Check::Stats, Check::Availability]
         }
         Topic::MalformedReply => &[Check::Replies, Check::Progress, Check::Evidence, Check::Stats, Check::Availability],
+        Topic::Impossible => &[Check::Workload, Check::Gloomers, Check::Evidence],
         Topic::Anomaly(_) => &[Check::Workload, Check::Gloomers, Check::Checker],
         Topic::WrongEcho | Topic::WrongSum | Topic::DuplicateId | Topic::NotLinearizable | Topic::Vanished => {
             return kind.is_of_history();

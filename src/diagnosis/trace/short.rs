@@ -1,10 +1,12 @@
 //! Picks the rows of a trace that fit into a report.
 
+use gossip_gloomers_simulator::network::MessageRecord;
+
 use super::event::{Event, EventKind};
 use super::events;
 use super::folding::{Folding, Row, fold};
 use super::marks::{TraceSubject, mark};
-use super::ranks::{Ranking, Reason, is_final};
+use super::ranks::{Rank, Ranking, Reason, is_final};
 use super::rows::{INDENT, RowWriter, SendPlaces};
 use crate::evidence::Evidence;
 use crate::excerpt::Focus;
@@ -30,6 +32,8 @@ pub(super) const MAX_OPERATIONS: usize = 50;
 #[derive(Debug, Default)]
 pub struct ShortTrace<'a> {
     events: Vec<Event<'a>>,
+    /// The rank of each event.
+    ranks: Vec<Rank>,
     rows: Vec<Row>,
     omitted: Vec<Row>,
     /// The number of log lines that were left out because they only list a call stack.
@@ -69,12 +73,19 @@ impl<'a> ShortTrace<'a> {
             omitted = rows.split_off((required + MIN_CONTEXT).max(MAX_LINES - 1).min(rows.len()));
             rows.sort_by_key(|row| row.shown);
         }
-        Self { events, rows, omitted, call_stack_lines, unmarked, focus: subject.focus }
+        Self { events, ranks, rows, omitted, call_stack_lines, unmarked, focus: subject.focus }
     }
 
     /// Returns the IDs of the messages that are shown.
     pub fn messages(&self) -> Vec<u64> {
         self.rows.iter().filter_map(|row| Some(self.events[row.shown].message()?.id)).collect()
+    }
+
+    /// Returns all messages, shown or not, starting with those that the reader needs most.
+    pub fn ranked_messages(&self) -> Vec<&'a MessageRecord> {
+        let mut ranked: Vec<_> = self.ranks.iter().zip(&self.events).collect();
+        ranked.sort_by_key(|(rank, _)| **rank);
+        ranked.into_iter().filter_map(|(_, event)| event.message()).collect()
     }
 
     /// Returns the rows, followed by a count of the events that no row stands for.

@@ -277,7 +277,9 @@ impl<'a> CheckPlan<'a> {
                 findings.add_locations(&evidence, &Locations::stored(folder));
                 findings.short_report(&[], folder)
             }
-            None => SelectedFindings { finding: None, context: Findings::of_history(results).full_report() },
+            None => {
+                SelectedFindings { context: Findings::of_history(results).full_report(), ..SelectedFindings::default() }
+            }
         };
         drop(activity);
         self.write_files(&name, || edn.to_json(), Ok(assessment), &ReportLine::texts(&explained.lines()));

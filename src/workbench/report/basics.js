@@ -10,12 +10,24 @@ function make(tag, attributes, ...children) {
   return element;
 }
 
+/**
+ * Returns the parts of a sentence, in which the words between backticks are code. A node's text keeps its backticks,
+ * whether it is a JSON string or comes from a log.
+ */
+function prose(sentence) {
+  const quote = report.verbatim.find((text) => sentence.includes(text));
+  if (quote) return sentence.split(quote).flatMap((part) => [quote, ...prose(part)]).slice(1);
+  // The pattern has one group, so the parts with an odd index are its matches.
+  const parts = sentence.split(/("(?:[^"\\\n]|\\.)*"|`[^`\n]+`)/);
+  return parts.map((part, index) => (index % 2 === 1 && part.startsWith("`") ? make("code", {}, part.slice(1, -1)) : part));
+}
+
 /** A definition list's entries, from pairs of term and value. */
 const define = (entries) => entries.map(([name, value]) => make("div", {}, make("dt", {}, name), make("dd", {}, String(value))));
 
 /** A link to an element of this page that does something there. */
 function linkTo(id, text, act) {
-  const link = make("a", { href: `#${id}` }, text);
+  const link = make("a", { href: `#${id}` }, ...prose(String(text)));
   link.addEventListener("click", (event) => {
     event.preventDefault();
     act();

@@ -48,10 +48,10 @@ function showJourney({ title, steps: given, hints = [], sites = [], missing_site
   describe(-1);
   const panel = find("journey");
   panel.hidden = false;
-  panel.querySelector("h3").textContent = title;
+  panel.querySelector("h3").replaceChildren(...prose(title));
   panel.querySelector("ol").replaceChildren(...steps.map(stepItem));
   const places = sites.map((site) => make("li", {}, ...siteLines([site])));
-  if (missing) places.push(make("li", {}, `No source lines: ${missing}.`));
+  if (missing) places.push(make("li", {}, ...prose(`No source lines: ${missing}.`)));
   panel.querySelector("ul").replaceChildren(...places, ...hints.map((hint) => make("li", {}, ...hintParts(hint))));
   panel.querySelector("pre").textContent = listing.join("\n");
   diagram.filter();
@@ -65,13 +65,13 @@ function goToJourney(journey) {
   find("journey").querySelector("h3").focus({ preventScroll: true });
 }
 
-const hintParts = ({ pattern, sentence }) => [make("strong", {}, pattern), `: ${sentence}`];
+const hintParts = ({ pattern, sentence }) => [make("strong", {}, ...prose(pattern)), ": ", ...prose(sentence)];
 
 /** Returns one line of a site. If the line ends with source code, the code is set below the sentence. */
 function siteLine({ places, woken_at: waker }, line) {
   const source = [...places, waker].map((place) => place?.source).find((code) => code && line.endsWith(` ${code}`));
-  if (!source) return make("span", { class: "site" }, line);
-  return make("span", { class: "site" }, `${line.slice(0, -source.length).trimEnd()}:`, make("code", {}, source));
+  if (!source) return make("span", { class: "site" }, ...prose(line));
+  return make("span", { class: "site" }, ...prose(`${line.slice(0, -source.length).trimEnd()}:`), make("code", {}, source));
 }
 
 /** Returns the lines that describe places in the program's source code. */
@@ -80,7 +80,7 @@ const siteLines = (sites = []) => sites.flatMap((site) => site.lines.map((line) 
 /** A step: the number of its mark, its time, and its sentence, which leads to its messages. */
 function stepItem(step) {
   const { time_us: time, sentence, number, place } = step;
-  if (time === undefined) return make("li", {}, sentence, ...siteLines(step.sites));
+  if (time === undefined) return make("li", {}, ...prose(sentence), ...siteLines(step.sites));
   const go = () => {
     const own = messagesOf(step);
     showTimes([step], own);

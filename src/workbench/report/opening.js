@@ -1,16 +1,16 @@
-// The lines with which the page of a failed test opens: the first finding, its hint, its source line and a command.
+// The lines with which the page of a failed test opens: the first finding, its hint, its source lines, the
+// unusual events and a command.
 
 // oxlint-disable no-unused-vars -- The page's scripts share one scope, and the others use these names.
 
-/** The first explanation that is neither the result of experiments nor a routine exception, if there is one. */
-const firstFinding = report.explanations.find(({ anomaly }, index) => anomaly !== "cause" && !report.routine.includes(index));
+const firstFinding = report.explanations[report.opening?.index];
 
-/** Returns the site to look at first. A message between servers says more about a bug than a reply to a client does. */
-function mainSite({ sites = [], steps }) {
-  const sitesOf = (some) => some.flatMap((step) => step.sites ?? []);
-  const all = [...sites, ...sitesOf(steps.filter(({ op }) => op === undefined)), ...sitesOf(steps)];
-  // The places of a "written" site are not the origin of its message.
-  return all.find(({ event, places }) => event !== "written" && places.length > 0);
+/** Returns the paragraph of an unusual event: its time, its sentence and its source line. */
+function eventParagraph({ time_us: time, sentence, place }) {
+  const paragraph = make("p", { class: "event" }, `${seconds(time)}: `, ...prose(sentence));
+  if (place) paragraph.append(` At ${place.file}:${place.line}`);
+  if (place?.source) paragraph.append(": ", make("code", {}, place.source));
+  return paragraph;
 }
 
 function showOpening() {
@@ -20,14 +20,15 @@ function showOpening() {
   const [reason] = report.remarks;
   if (firstFinding) {
     const { anomaly, hints } = firstFinding;
-    add("finding", make("strong", { class: "bad" }, anomaly), ": ", explanationLink(firstFinding));
+    const { label, sites, events } = report.opening;
+    add("finding", make("strong", { class: "bad" }, label), ": ", explanationLink(firstFinding));
     // The title of a crash lacks the error message.
     if (anomaly === "crashed" && reason) add("reason", reason);
     if (hints.length > 0) add("hint", ...hintParts(hints[0]));
-    const site = mainSite(firstFinding);
-    if (site) add("source", siteLine(site, site.lines[0]));
+    if (sites.length > 0) add("source", ...sites.map(({ site, line }) => siteLine(site, line)));
+    opening.append(...events.toSorted((one, other) => one.time_us - other.time_us).map(eventParagraph));
   } else if (reason) {
-    add("finding", reason);
+    add("finding", ...prose(reason));
   }
   // The terminal shows the command of the full run, so both runs in the page do too.
   if (fullReport.next_step) {

@@ -16,7 +16,7 @@ function header() {
     find("remarks").className = "notes";
     find("remarks-title").textContent = "Notes";
   }
-  find("remarks").querySelector("pre").textContent = report.remarks.join("\n");
+  find("remarks").querySelector("pre").replaceChildren(...prose(report.remarks.join("\n")));
   if (!find("remarks").hidden) find("verdict").href = "#remarks";
   const link = (name) => make("a", { href: runFolder + name.split("/").map(encodeURIComponent).join("/") }, name.replace(/^node-logs\/(.*)\.log$/, "$1"));
   const logs = report.files.findIndex((name) => name.startsWith("node-logs/"));

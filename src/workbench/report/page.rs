@@ -7,8 +7,9 @@
 mod chunks;
 mod compress;
 mod messages;
+mod opening;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Write};
 
 use gossip_gloomers_checker::check::set_full;
@@ -23,6 +24,7 @@ use gossip_gloomers_simulator::nemesis::{Fault, FaultSpan, HistoryPoint};
 use gossip_gloomers_simulator::network::{CrashRecord, DeliveryMode, Endpoint, Journal, Shape, Stderr};
 use gossip_gloomers_simulator::services::Services;
 use messages::MessageColumns;
+use opening::{Opening, verbatim_texts};
 use serde::Serialize;
 
 use super::Run;
@@ -80,6 +82,9 @@ struct Page<'a> {
     verdict: &'static str,
     remarks: &'a [String],
     explanations: Vec<Explanation>,
+    opening: Option<Opening<'a>>,
+    /// The quoted texts of nodes whose backticks do not mark code.
+    verbatim: BTreeSet<String>,
     /// The group of each explanation. Similar explanations share a group.
     causes: Vec<usize>,
     /// The indices of the explanations that are about routine exceptions.
@@ -224,13 +229,16 @@ pub(super) fn write(
     };
     let (staleness_ms, stale_values) = staleness(run);
     let unit = if config.guarantees().obeys_generator { "operation" } else { "turn" };
+    let routine = routine_exceptions(run);
     let page = Page {
         workload: config.workload.name(),
         verdict: assessment.map_or("none", |it| it.conclusion().word),
         remarks,
         explanations: findings.for_page(),
+        opening: Opening::of(findings).filter(|opening| !routine.contains(&opening.index)),
+        verbatim: verbatim_texts(findings, &outcome.journal),
         causes: findings.groups(),
-        routine: routine_exceptions(run),
+        routine,
         unexplained: findings.omitted,
         next_step: next_step.map(|step| [step.introduction.as_str(), step.command.as_str()]),
         files,

@@ -4,13 +4,14 @@ use std::io::{self, Write};
 
 use gossip_gloomers_checker::edn::{self, Value};
 use gossip_gloomers_checker::terminal::Filter;
-use gossip_gloomers_diagnosis::explain::{self, Explanation, ReportLine, SOURCE_SEPARATOR};
+use gossip_gloomers_diagnosis::explain::{self, Explanation, ReportLine, SOURCE_SEPARATOR, SplitExplanation};
 use gossip_gloomers_diagnosis::findings::{MAX_LINES, SelectedFindings, paragraph};
 
 use super::screen::Screen;
+use super::summary::Footer;
 
-/// The number of lines of a small terminal. The end of a report, from its finding on, must fit into them.
-const SCREEN_LINES: usize = 24;
+/// The end of a report, from its finding on, must fit into the 24 rows of a small terminal, above the shell's prompt.
+const MAX_LAST_ROWS: usize = 23;
 
 /// Prints the full results map.
 pub fn print_results(out: &mut dyn Write, results: &Value) -> io::Result<()> {
@@ -18,49 +19,63 @@ pub fn print_results(out: &mut dyn Write, results: &Value) -> io::Result<()> {
     writeln!(out, "\n{}\n", Filter::default().apply(&edn::pretty(&edn::abridged(results))))
 }
 
-/// Prints the part of a report that follows its verdict, with the most useful lines last: the context, the finding, the
-/// `next_step`, the `footer` and the closing line that scripts rely on.
+/// Prints the part of a report that follows its verdict, with the most useful lines last: the context, the run's
+/// folder, the trace, the finding, the `next_step`, the page and the closing line that scripts rely on.
 pub fn print_ending(
     out: &mut dyn Write,
     screen: Screen,
-    SelectedFindings { finding, context }: &SelectedFindings,
+    SelectedFindings { finding, context, timeline }: &SelectedFindings,
     next_step: &[ReportLine],
-    footer: &str,
+    Footer { folder, page }: &Footer,
     closing: &str,
 ) -> io::Result<()> {
-    let last_lines = |finding: Option<&Explanation>| -> io::Result<String> {
-        let mut lines = finding.map(|it| paragraph(it, MAX_LINES)).unwrap_or_default();
-        lines.extend_from_slice(next_step);
-        if !footer.is_empty() && lines.len() + context.len() > 0 {
+    let Some(finding) = finding else {
+        let mut lines = [&context[..], timeline, next_step].concat();
+        if !lines.is_empty() && !folder.is_empty() {
             lines.push(ReportLine::Blank);
         }
-        let mut text = Vec::new();
-        print_lines(&mut text, screen, &lines)?;
-        Ok(format!("{}{footer}\n{closing}\n", String::from_utf8_lossy(&text)))
+        return writeln!(out, "{}{folder}{page}\n{closing}", wrap_lines(screen, &lines));
     };
     print_lines(out, screen, context)?;
-    let mut text = last_lines(finding.as_ref())?;
-    if screen.rows(text.trim_start()) > SCREEN_LINES
-        && let Some(finding) = finding
-    {
-        let (details, gist) = finding.split(MAX_LINES);
-        if details.len() > 1 {
-            writeln!(out)?;
-            print_lines(out, screen, &details)?;
-        }
-        text = last_lines(Some(&gist))?;
+    if !folder.is_empty() {
+        write!(out, "\n{folder}")?;
     }
-    write!(out, "{text}")
+    print_lines(out, screen, timeline)?;
+
+    let last_screen = screen.or_small_terminal();
+    let last_lines = format!("{}{page}\n{closing}\n", wrap_lines(last_screen, next_step));
+    let ending = |finding: &Explanation| wrap_lines(last_screen, &paragraph(finding, usize::MAX)) + &last_lines;
+    let fits = |finding: &Explanation| last_screen.rows(ending(finding).trim_start()) <= MAX_LAST_ROWS;
+    if fits(finding) {
+        return write!(out, "{}", ending(finding));
+    }
+
+    let SplitExplanation { details, gist } = finding.split(fits);
+    let below_title = &details.lines(MAX_LINES)[1..];
+    if !below_title.is_empty() {
+        writeln!(out, "\ndetails of the finding below:")?;
+        print_lines(out, screen, below_title)?;
+    }
+    write!(out, "{}", ending(&gist))
 }
 
-/// Prints explanations. Commands are never wrapped, so that they can be copied.
+/// Prints explanations.
 pub fn print_lines(out: &mut dyn Write, screen: Screen, lines: &[ReportLine]) -> io::Result<()> {
-    lines.iter().try_for_each(|line| match line {
-        ReportLine::Blank => writeln!(out),
-        ReportLine::Title(text) => writeln!(out, "{}", screen.wrap(text, 4)),
-        ReportLine::Step(text) => writeln!(out, "{}", wrap_step(screen, text)),
-        ReportLine::Command(text) | ReportLine::Row(text) => writeln!(out, "{text}"),
-    })
+    lines.iter().try_for_each(|line| writeln!(out, "{}", wrap_line(screen, line)))
+}
+
+fn wrap_lines(screen: Screen, lines: &[ReportLine]) -> String {
+    lines.iter().map(|line| wrap_line(screen, line) + "\n").collect()
+}
+
+/// Commands are never wrapped, so that they can be copied.
+fn wrap_line(screen: Screen, line: &ReportLine) -> String {
+    match line {
+        ReportLine::Blank => String::new(),
+        ReportLine::Title(text) => screen.wrap(text, 4),
+        ReportLine::Step(text) => wrap_step(screen, text),
+        ReportLine::Command(text) | ReportLine::Row(text) => text.clone(),
+    }
 }
 
 /// Wraps a step of an explanation. Source text that does not fit beside its place moves to a line of its own.

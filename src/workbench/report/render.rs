@@ -141,25 +141,26 @@ impl RunReport<'_> {
             ..SummaryContext::default()
         };
         let footer = summarize(config, outcome, judgement, &files, screen).footer;
-        let mut next_step: Vec<_> = self.next_step.iter().flat_map(NextStep::lines).collect();
+        let next_step: Vec<_> = self.next_step.iter().flat_map(NextStep::lines).collect();
         let Some(assessment) = judgement.assessment() else {
             let closing = if judgement.results().is_some() {
                 "There is no verdict, but the history has an anomaly that the crash cannot have caused."
             } else {
                 "There is no verdict: the history is not judged after a crash."
             };
-            return print_ending(out, screen, &self.explained, &next_step, &footer, closing);
+            return print_ending(out, screen, &self.explained, &next_step, &footer, &screen.wrap(closing, 0));
         };
+        let mut explained = self.explained.clone();
         let may_need_fault = assessment.verdict == Verdict::False && !config.virtual_time && config.has_faults();
         if may_need_fault && (!config.has_programs() || virtual_time_obstacle().is_none()) {
             let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
-            next_step.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
+            explained.context.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
         }
         if options.verbose {
             print_results(out, &self.edn)?;
         }
         let is_challenge = Challenge::measures(config) && !config.has_faults();
-        print_ending(out, screen, &self.explained, &next_step, &footer, &closing(assessment, is_challenge, screen))
+        print_ending(out, screen, &explained, &next_step, &footer, &closing(assessment, is_challenge, screen))
     }
 }
 

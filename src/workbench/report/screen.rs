@@ -7,6 +7,9 @@ use gossip_gloomers_checker::quote::one_line;
 /// The column at which text wraps in a file, in a pipe, and on a terminal that is wider than this.
 const MAX_WIDTH: usize = 120;
 
+/// The width of a small terminal.
+const SMALL_WIDTH: usize = 80;
+
 /// The destination of a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Screen {
@@ -88,11 +91,20 @@ impl Screen {
         wrapped
     }
 
-    /// Returns the number of rows that `text` takes at most. A terminal folds a long line, such as a command.
+    /// Returns the screen for the end of a report. Piped output often reaches a small terminal, as with `| tail`.
+    #[must_use]
+    pub const fn or_small_terminal(self) -> Self {
+        match self {
+            Self::Redirected => Self::Terminal { colors: false, width: SMALL_WIDTH },
+            Self::Terminal { .. } => self,
+        }
+    }
+
+    /// Returns the number of rows that `text` takes. A terminal folds a long line, such as a command.
     #[must_use]
     pub fn rows(self, text: &str) -> usize {
         let Self::Terminal { width, .. } = self else { return text.lines().count() };
-        text.lines().map(|line| line.chars().count().div_ceil(width).max(1)).sum()
+        text.lines().map(|line| visible_width(line).div_ceil(width).max(1)).sum()
     }
 
     /// Formats a path as a clickable hyperlink on a color terminal, and as plain text elsewhere.
@@ -136,15 +148,16 @@ fn unbreakable_words(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns the number of characters in `word`, not counting color escape sequences.
-fn visible_width(word: &str) -> usize {
-    let mut in_escape = false;
-    let is_visible = |c: &char| {
-        let was_in_escape = in_escape;
-        in_escape = *c == '\x1b' || in_escape && *c != 'm';
-        !was_in_escape && !in_escape
-    };
-    word.chars().filter(is_visible).count()
+/// Returns the number of characters in `text`, not counting the escape sequences of colors and hyperlinks.
+fn visible_width(text: &str) -> usize {
+    let mut width = 0;
+    let mut rest = text;
+    while let Some((visible, sequence)) = rest.split_once('\x1b') {
+        width += visible.chars().count();
+        let terminator = if sequence.starts_with(']') { "\x1b\\" } else { "m" };
+        rest = sequence.split_once(terminator).map_or("", |(_, after)| after);
+    }
+    width + rest.chars().count()
 }
 
 #[cfg(test)]
@@ -216,5 +229,6 @@ mod tests {
         assert_eq!(Screen::Redirected.link(path), "/my runs/report.html");
         let link = "\x1b]8;;file:///my%20runs/report.html\x1b\\/my runs/report.html\x1b]8;;\x1b\\";
         assert_eq!(NARROW.link(path), link);
+        assert_eq!(NARROW.rows(link), 1);
     }
 }

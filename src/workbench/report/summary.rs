@@ -43,7 +43,38 @@ pub struct Summary {
     /// in a test that was cut short.
     pub header: String,
     /// The run's files.
-    pub footer: String,
+    pub footer: Footer,
+}
+
+/// The lines that name a run's files.
+#[derive(Debug)]
+pub struct Footer {
+    /// The run's folder, and the files in it that are worth a look.
+    pub folder: String,
+    /// The path of the page, and the files that could not be written.
+    pub page: String,
+}
+
+impl Footer {
+    fn of(facts: &SummaryContext, look_at: &[&str], screen: Screen) -> Self {
+        // Paths are not wrapped, because they may contain spaces.
+        let mut folder = SummaryText::new(screen);
+        if let Some(path) = &facts.folder {
+            folder.push(&format!("{:<LABEL_WIDTH$}{}", "results", one_line(&path.to_string_lossy())));
+            if !look_at.is_empty() {
+                folder.line("see also", &look_at.join(", "));
+            }
+        }
+
+        let mut page = SummaryText::new(screen);
+        if let Some(path) = &facts.html_report {
+            page.push(&format!("{:<LABEL_WIDTH$}{}", "report", screen.link(path)));
+        }
+        for error in &facts.write_errors {
+            page.painted("missing", &screen.paint(Color::Red, error));
+        }
+        Self { folder: folder.text, page: page.text }
+    }
 }
 
 /// The width of the label column.
@@ -83,21 +114,18 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
             look_at.push(file);
         }
     }
-    let mut files = SummaryText::new(screen);
-    files.files(facts, &look_at);
     let is_verdict_first = assessment.is_valid() || facts.cut_short.is_some();
     let header = if is_verdict_first { verdict.text + &details.text } else { details.text + &verdict.text };
-    Summary { header, footer: files.text }
+    Summary { header, footer: Footer::of(facts, &look_at, screen) }
 }
 
 /// Summarizes a run that has no verdict because nodes crashed. `nodes` describes them, as in "n2" or "3 nodes".
 pub fn crash_summary(nodes: &str, facts: &SummaryContext, screen: Screen) -> Summary {
-    let (mut header, mut files) = (SummaryText::new(screen), SummaryText::new(screen));
+    let mut header = SummaryText::new(screen);
     header.faults(facts);
     header.notes(facts);
     header.painted("verdict", &format!("{}, because {} crashed", screen.paint(Color::Red, "none"), one_line(nodes)));
-    files.files(facts, &[]);
-    Summary { header: header.text, footer: files.text }
+    Summary { header: header.text, footer: Footer::of(facts, &[], screen) }
 }
 
 /// Returns one sentence for each finding that does not affect the verdict, except for the caveat.
@@ -291,22 +319,6 @@ impl SummaryText {
         }
     }
 
-    fn files(&mut self, facts: &SummaryContext, look_at: &[&str]) {
-        // Paths are not wrapped, because they may contain spaces.
-        if let Some(folder) = &facts.folder {
-            self.push(&format!("{:<LABEL_WIDTH$}{}", "results", one_line(&folder.to_string_lossy())));
-            if !look_at.is_empty() {
-                self.line("see also", &look_at.join(", "));
-            }
-        }
-        if let Some(path) = &facts.html_report {
-            self.push(&format!("{:<LABEL_WIDTH$}{}", "report", self.screen.link(path)));
-        }
-        for error in &facts.write_errors {
-            self.painted("missing", &self.screen.paint(Color::Red, error));
-        }
-    }
-
     fn main_phase(&mut self, throughput: &Throughput) {
         let mut text = throughput.describe();
         if let Some(why) = throughput.shortfall() {
@@ -363,7 +375,7 @@ mod tests {
 
     fn summarized(results: Results, facts: &SummaryContext) -> String {
         let Summary { header, footer } = summary(&assess_results(results, false), facts, Screen::Redirected);
-        header + &footer
+        header + &footer.folder + &footer.page
     }
 
     #[test]

@@ -67,7 +67,7 @@ fn a_failed_test_prints_the_figures_then_the_verdict_then_the_command() {
         ),
     ] {
         let output = run(folder.path(), line, 1);
-        let rest = ["verdict ", finding, "To reproduce the failure", "gloomers test ", "results ", "Analysis invalid!"];
+        let rest = ["verdict ", finding, "To reproduce the failure", "gloomers test ", "report ", "Analysis invalid!"];
         assert_order(&output, &[&figures[..], &rest].concat());
         if !line.contains("--experiments 0") {
             assert_order(&output, &[finding, "cause: ", "gloomers test "]);
@@ -124,7 +124,7 @@ fn a_crash_is_printed_before_the_command_that_checks_its_fix() {
     write_crashing_node(&folder.path().join("echo"));
     let line = "test -w echo --quiet --virtual-time --seed 1 --node-count 2 --time-limit 2 --bin ./echo";
     let output = run(folder.path(), line, 255);
-    assert_order(&output, &["verdict ", "gloomers test ", "crashed: ", "gloomers regress ", "results "]);
+    assert_order(&output, &["verdict ", "gloomers test ", "results ", "crashed: ", "gloomers regress ", "report "]);
     let replay = run(folder.path(), &format!("{} --quiet --experiments 0", commands(&output)[0]), 255);
     assert!(mentions(&replay, "the index is out of range"), "{replay}");
 }

@@ -119,7 +119,9 @@ fn the_last_24_lines_have_the_finding_its_source_line_one_command_and_the_page()
         let end = lines[lines.len().saturating_sub(24)..].join("\n");
         let (_, from_finding) = end.rsplit_once(words[0]).expect(&report);
         assert_eq!(from_finding.matches("\ngloomers ").count(), 1, "{report}");
-        for part in [words[1], "early_ends.py:", "report.html"] {
+        // All replies of this node pass through one line, which is therefore innocent.
+        assert_eq!(from_finding.contains("early_ends.py:"), matches!(mode, "prints" | "crashes"), "{report}");
+        for part in [words[1], "report.html"] {
             assert!(from_finding.contains(part), "{part} is missing at the end of {report}");
         }
     }

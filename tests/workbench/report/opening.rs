@@ -51,3 +51,17 @@ fn twenty_steps_over_many_seconds_each_have_a_visible_mark() {
     assert_holds(&mut browser, are_apart);
     assert_no_errors(&mut browser);
 }
+
+#[test]
+fn the_opening_has_the_dropped_message_and_sets_code_without_backticks() {
+    let Some(store) = failed_run() else { return };
+    let Some(mut browser) = open_report(store) else { return };
+    let event = browser.text("#opening .event");
+    assert!(event.contains("was dropped") && event.contains("node.send(peer"), "{event}");
+    assert_eq!(browser.text("#opening .event code"), "news");
+    assert_holds(&mut browser, "!document.querySelector('main').innerText.includes('`')");
+
+    browser.evaluate("report.verbatim.push('called `unwrap`')");
+    let html = browser.evaluate(r#"make('p', {}, ...prose('`<b>` has "`a`": called `unwrap`')).innerHTML"#);
+    assert_eq!(html, r#"<code>&lt;b&gt;</code> has "`a`": called `unwrap`"#);
+}

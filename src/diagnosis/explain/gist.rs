@@ -1,0 +1,169 @@
+//! Shortens an explanation to what the end of a report and the top of a page show.
+
+use gossip_gloomers_simulator::cluster::crash_output::cause;
+
+use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, SiteEvent, StepFact, Topic};
+use crate::trace::Story;
+
+/// The maximum number of sites in a gist. A deadlock has at least two.
+const MAX_SITES: usize = 3;
+
+/// An explanation in two parts.
+#[derive(Debug)]
+pub struct SplitExplanation {
+    /// Everything that the gist does not have in full.
+    pub details: Explanation,
+    /// The title, the first hint, the node's error, the main sites and the unusual events.
+    pub gist: Explanation,
+}
+
+impl Explanation {
+    /// Returns the explanation without the source lines that say nothing about the bug: those of routine replies, and
+    /// those that every message passes through.
+    #[must_use]
+    pub fn without_innocent_sites(&self) -> Self {
+        let mut kept = self.clone();
+        kept.sites.retain(|site| !self.is_innocent(site));
+        for step in &mut kept.steps {
+            step.sites.retain(|site| !self.is_innocent(site));
+        }
+        kept
+    }
+
+    fn is_innocent(&self, site: &Site) -> bool {
+        let is_writer = matches!(site.event, SiteEvent::Written { .. }) && !site.places.is_empty();
+        is_writer || site.message().is_some_and(|id| self.routine_replies.contains(&id))
+    }
+
+    /// Returns the places in the program to look at first, apart from those of the unusual events.
+    #[must_use]
+    pub fn main_sites(&self) -> Vec<Site> {
+        // A reply to a client is usually further from the bug than other messages are.
+        let mut steps: Vec<_> = self.steps.iter().collect();
+        steps.sort_by_key(|step| step.op.is_some());
+        let mut sites: Vec<_> = self.sites.iter().chain(steps.iter().flat_map(|step| &step.sites)).collect();
+        sites.retain(|site| !site.places.is_empty() && !self.is_innocent(site));
+
+        // A wait, a crash or the message of a hint points at the bug. Any other message is only a last resort.
+        let hinted = self.hints.first().map(Hint::messages).unwrap_or_default();
+        let is_telling = |site: &&Site| site.message().is_none_or(|id| hinted.contains(&id));
+        if sites.iter().any(is_telling) {
+            sites.retain(is_telling);
+        } else if self.events.iter().any(|event| event.place.is_some()) {
+            sites.clear();
+        } else {
+            sites.truncate(1);
+        }
+
+        let mut main: Vec<Site> = Vec::new();
+        for site in sites {
+            let is_of_event =
+                self.events.iter().any(|event| event.place.is_some() && event.place.as_ref() == site.origin());
+            if !is_of_event && main.iter().all(|earlier| earlier.places != site.places) {
+                main.push(site.clone());
+            }
+        }
+        main.truncate(MAX_SITES);
+        main
+    }
+
+    /// Returns the explanation without the steps that only retell what a trace shows.
+    #[must_use]
+    pub fn beside_trace(&self) -> Self {
+        let has_switch =
+            |step: &ExplanationStep| step.sites.iter().any(|site| matches!(site.event, SiteEvent::Switched { .. }));
+        let is_in_trace = |step: &ExplanationStep| match step.claim {
+            _ if has_switch(step) => false,
+            Claim::Sent { .. } | Claim::Had => true,
+            Claim::Operation { .. } | Claim::Has | Claim::Lacks => {
+                self.value.is_some() || self.topic == Topic::WrongSum
+            }
+            Claim::Remark { .. } => matches!(step.fact(), Some(StepFact::AnsweredNobody { .. })),
+            Claim::NotSent | Claim::Outage => false,
+        };
+        self.without_steps(is_in_trace)
+    }
+
+    /// Returns the explanation without the last input of a node, if the story has that.
+    #[must_use]
+    pub fn beside_story(&self, story: &Story) -> Self {
+        let is_in_story = |id: &u64| story.rows.iter().any(|row| row.message == Some(*id));
+        self.without_steps(|step| step.claim == Claim::Had && step.messages.iter().all(is_in_story))
+    }
+
+    /// Removes steps, but keeps the main sites.
+    fn without_steps(&self, is_removed: impl Fn(&ExplanationStep) -> bool) -> Self {
+        let mut shortened = self.clone();
+        shortened.steps.retain(|step| !is_removed(step));
+        for site in self.main_sites() {
+            if !shortened.sites.contains(&site) && shortened.steps.iter().all(|step| !step.sites.contains(&site)) {
+                shortened.sites.push(site);
+            }
+        }
+        shortened
+    }
+
+    /// Splits an explanation that is too long for the end of a report, and shortens the gist until it `fits`.
+    #[must_use]
+    pub fn split(&self, fits: impl Fn(&Self) -> bool) -> SplitExplanation {
+        let mut details = self.without_repetitions();
+        let mut gist = Self::new(self.topic, self.title.clone(), Vec::new());
+        gist.sites = self.main_sites();
+        gist.events = std::mem::take(&mut details.events);
+        gist.hint_of_full_test = details.hint_of_full_test.take();
+        if !details.hints.is_empty() {
+            gist.hints.push(details.hints.remove(0));
+        }
+        if let Some(position) = details.main_step() {
+            gist.steps.push(ExplanationStep { sites: Vec::new(), ..details.steps.remove(position) });
+        }
+        if let Some((node, stderr)) = self.quoted_stderr()
+            && let Some(error) = cause(&stderr)
+        {
+            gist.steps.push(ExplanationStep::remark(format!("The error on {node} was: {error}")));
+        }
+
+        if !fits(&gist) {
+            for place in gist.sites.iter_mut().flat_map(|site| &mut site.places) {
+                *place = place.abbreviated();
+            }
+        }
+        while !fits(&gist) {
+            let Some(shorter) = gist.without_least_part() else { break };
+            gist = shorter;
+        }
+
+        details.sites.retain(|site| !gist.sites.contains(site));
+        for step in &mut details.steps {
+            step.sites.retain(|site| !gist.sites.contains(site));
+        }
+        details.events = self.events[gist.events.len()..].to_vec();
+        SplitExplanation { details, gist }
+    }
+
+    /// Returns the position of the step without which the title is hard to understand.
+    fn main_step(&self) -> Option<usize> {
+        if self.introduces_example() {
+            return Some(0);
+        }
+        let invalid_line = self.steps.iter().position(ExplanationStep::quotes_invalid_line);
+        invalid_line.or_else(|| self.steps.iter().position(|step| step.claim == Claim::Outage))
+    }
+
+    /// Returns a gist without its least useful part, or `None` if only one place or one event is left.
+    fn without_least_part(&self) -> Option<Self> {
+        let mut gist = self.clone();
+        if gist.events.len() > gist.sites.len().max(1) {
+            gist.events.pop();
+        } else if let Some(site) = gist.sites.iter_mut().rfind(|site| site.places.len() > 1) {
+            site.places.pop();
+        } else if gist.sites.len() > 1 {
+            gist.sites.pop();
+        } else if gist.sites.len() + gist.events.len() > 1 {
+            gist.events.pop();
+        } else {
+            return None;
+        }
+        Some(gist)
+    }
+}

@@ -1,0 +1,276 @@
+//! Picks the few unusual events that a report shows with its first finding. They claim no cause.
+//!
+//! Any event of a small plan qualifies, in the order of its trace's ranks. A larger run has many harmless drops and
+//! refusals, so only the messages that the finding cites qualify there.
+
+use std::collections::HashSet;
+
+use gossip_gloomers_checker::quote::quote;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::crash_output::{cause, own_location};
+use gossip_gloomers_simulator::cluster::warnings::{Warning, Warnings, noteworthy};
+use gossip_gloomers_simulator::network::{Fate, MessageRecord, StepEffect};
+use serde::Serialize;
+
+use crate::excerpt::body_excerpt;
+use crate::explain::requests::{describe_fate, error_text};
+use crate::explain::{Evidence, Explanation, Place, Topic};
+use crate::trace::Citation;
+
+/// The maximum number of events. With their source lines, they take about half of a small terminal.
+const MAX_EVENTS: usize = 3;
+/// The number of messages that are examined. Each may need a search of the journal.
+const MAX_CANDIDATES: usize = 500;
+/// The number of characters that are quoted from a request: one row of a small terminal.
+const MAX_BODY: usize = 68;
+/// An event about a refusal also names the caller's next message, if that follows within this time.
+const MAX_REACTION: Duration = Duration::from_secs(1);
+/// The error code with which a service answers the first read of every key.
+const KEY_DOES_NOT_EXIST: u64 = 20;
+
+/// An event that stands out from the routine of a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct UnusualEvent {
+    pub(super) time_us: i64,
+    pub(super) sentence: String,
+    /// The ID of the message that the event is about.
+    #[serde(skip)]
+    pub(super) message: Option<u64>,
+    #[serde(skip)]
+    pub(crate) origin: EventOrigin,
+    /// The source line of the origin, once it has been found.
+    pub(crate) place: Option<Place>,
+}
+
+/// The part of a program that is behind an event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum EventOrigin {
+    /// The line that sent the message with this ID.
+    Message(u64),
+    /// The line that a stack trace names.
+    StackTrace {
+        file: String,
+        line: u32,
+    },
+    Unknown,
+}
+
+/// The ways in which a message can be unusual.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Oddity {
+    Dropped,
+    /// It was duplicated or postponed.
+    Mistimed,
+    Stale,
+    Refusal,
+    Unanswered,
+}
+
+/// Returns the unusual events for a finding, most relevant first. `ranked` has the messages of a small plan, and is
+/// empty for any other run.
+pub(crate) fn unusual_events<'a>(
+    evidence: &Evidence<'a>,
+    finding: &Explanation,
+    ranked: &[&'a MessageRecord],
+) -> Vec<UnusualEvent> {
+    // A flood leaves arbitrary requests unanswered.
+    if finding.topic == Topic::Flood {
+        return Vec::new();
+    }
+    let mut cited = Vec::new();
+    for citation in finding.trace_subject().citations {
+        if let Citation::Message(id) = citation {
+            cited.extend(evidence.message(id));
+        }
+    }
+    let search = EventSearch { evidence, finding, cited, is_small_plan: !ranked.is_empty() };
+    let mut events = search.of_messages(if search.is_small_plan { ranked } else { &search.cited });
+
+    // The node's own complaint comes second, so that a series of messages cannot displace it.
+    let mut logged = search.of_logs().into_iter();
+    if let Some(first) = logged.next() {
+        events.insert(events.len().min(1), first);
+    }
+    events.extend(logged);
+    events.truncate(MAX_EVENTS);
+    events
+}
+
+struct EventSearch<'a, 'run> {
+    evidence: &'a Evidence<'run>,
+    finding: &'a Explanation,
+    cited: Vec<&'run MessageRecord>,
+    is_small_plan: bool,
+}
+
+impl<'run> EventSearch<'_, 'run> {
+    /// Returns the first event of each oddity and type of message.
+    fn of_messages(&self, candidates: &[&'run MessageRecord]) -> Vec<UnusualEvent> {
+        let mut events = Vec::new();
+        let mut seen = HashSet::new();
+        for &record in candidates.iter().take(MAX_CANDIDATES) {
+            let Some(oddity) = self.oddity(record) else { continue };
+            let request = self.request_of(record).unwrap_or(record);
+            if !seen.insert((oddity, request.kind())) {
+                continue;
+            }
+            // A service has no source code, so its reply leads to the line that called it.
+            let origin = if self.evidence.is_node(&record.src) { record } else { request };
+            events.push(UnusualEvent {
+                time_us: self.evidence.us(record.sent),
+                sentence: self.describe(oddity, record, request),
+                message: Some(record.id),
+                origin: EventOrigin::Message(origin.id),
+                place: None,
+            });
+        }
+        events
+    }
+
+    fn oddity(&self, record: &MessageRecord) -> Option<Oddity> {
+        let has_effect = |effect: StepEffect| self.evidence.step_effects(record.id).any(|it| it == effect);
+        if record.fates.iter().all(|(_, fate)| *fate == Fate::Ignored) {
+            // The message is still in flight, or its sender is muted.
+            return None;
+        }
+        if !record.has_arrived() {
+            // The steps of a timeout list all that the node sent meanwhile, including messages that expect no reply.
+            let is_one_way = record.header.msg_id.is_none() && !record.header.is_reply();
+            let is_incidental = is_one_way && self.finding.topic.is_unsuccessful() && !self.is_small_plan;
+            return if is_incidental { None } else { Some(Oddity::Dropped) };
+        }
+
+        if record.is_duplicated || has_effect(StepEffect::Postponed) {
+            Some(Oddity::Mistimed)
+        } else if has_effect(StepEffect::StaleReply) {
+            Some(Oddity::Stale)
+        } else if self.is_notable_refusal(record) {
+            Some(Oddity::Refusal)
+        } else if self.is_unanswered(record) {
+            Some(Oddity::Unanswered)
+        } else {
+            None
+        }
+    }
+
+    fn is_cited(&self, record: &MessageRecord) -> bool {
+        self.cited.iter().any(|it| it.id == record.id)
+    }
+
+    /// Correct nodes also read missing keys and refuse clients, so these errors count only if the finding cites them.
+    fn is_notable_refusal(&self, record: &MessageRecord) -> bool {
+        if record.header.kind_or_empty() != "error" {
+            return false;
+        }
+        let Some(request) = self.request_of(record) else { return false };
+        let is_missing_key = record.member("code").is_some_and(|code| code == KEY_DOES_NOT_EXIST);
+        let is_first_read = is_missing_key && request.header.kind_or_empty() == "read";
+        let is_routine = is_first_read || self.evidence.is_client(&record.dest);
+        !is_routine || self.is_cited(record)
+    }
+
+    /// Returns whether a message is a request that needed a reply and got none.
+    fn is_unanswered(&self, request: &MessageRecord) -> bool {
+        let Self { evidence, finding, .. } = self;
+        let is_request = request.header.msg_id.is_some() && !request.header.is_reply();
+        let is_about_waiting = finding.topic.is_unsuccessful() || finding.topic == Topic::Waiting;
+        let is_awaited = if evidence.is_client(&request.src) {
+            // An early end leaves the last requests open, and a finding about a timeout already shows its example.
+            let is_example = finding.topic.is_unsuccessful() && self.is_cited(request);
+            evidence.setting.settled_at_ns.is_none() && !is_example
+        } else {
+            // Gossip may have an ID without expecting a reply.
+            is_about_waiting && self.is_cited(request)
+        };
+        let may_lack_reply = evidence.journal.truncated_at().iter().any(Option::is_some);
+        if !is_request || !is_awaited || may_lack_reply {
+            return false;
+        }
+
+        let is_reply = |it: &MessageRecord| it.dest == request.src && it.header.replies_to(&request.header);
+        let (_, later) = self.around(request);
+        !evidence.has_crashed_or_is_muted(&request.dest) && !later.iter().any(is_reply)
+    }
+
+    /// Splits the journal into the messages before this one and the rest.
+    fn around(&self, record: &MessageRecord) -> (&'run [MessageRecord], &'run [MessageRecord]) {
+        let records = self.evidence.journal.records();
+        records.split_at(records.partition_point(|it| it.id < record.id))
+    }
+
+    fn request_of(&self, reply: &MessageRecord) -> Option<&'run MessageRecord> {
+        if !reply.header.is_reply() {
+            return None;
+        }
+        let (earlier, _) = self.around(reply);
+        earlier.iter().rfind(|it| it.src == reply.dest && it.dest == reply.src && reply.header.replies_to(&it.header))
+    }
+
+    /// Returns the first message that a node sent after a reply had reached it.
+    fn reaction_to(&self, reply: &MessageRecord) -> Option<&'run MessageRecord> {
+        if !self.evidence.is_node(&reply.dest) {
+            return None;
+        }
+        let arrival = reply.arrivals().next()?;
+        let (_, later) = self.around(reply);
+        let mut soon = later.iter().take_while(|it| it.sent <= arrival + MAX_REACTION);
+        soon.find(|it| it.src == reply.dest && it.sent >= arrival)
+    }
+
+    fn describe(&self, oddity: Oddity, record: &MessageRecord, request: &MessageRecord) -> String {
+        let MessageRecord { src, dest, .. } = record;
+        match oddity {
+            Oddity::Dropped | Oddity::Mistimed => {
+                format!("{src}'s {} to {dest} was {}.", noun(record), describe_fate(self.evidence, record))
+            }
+            Oddity::Stale => format!("{src} answered {dest}'s {} from an old state.", noun(request)),
+            Oddity::Unanswered => {
+                format!("{src}'s request to {dest} got no matching reply: {}", body_excerpt(record, MAX_BODY, &[]))
+            }
+            Oddity::Refusal => {
+                let refusal = format!("{src} refused {dest}'s {}: {}.", noun(request), error_text(record));
+                match self.reaction_to(record) {
+                    Some(next) => format!("{refusal} Next came {dest}'s {} to {}.", noun(next), next.dest),
+                    None => refusal,
+                }
+            }
+        }
+    }
+
+    /// Returns the warnings and exceptions in the nodes' logs, unless the finding already quotes a log.
+    fn of_logs(&self) -> Vec<UnusualEvent> {
+        let journal = self.evidence.journal;
+        // Servers with sockets log an exception whenever a peer is unreachable.
+        if self.finding.quoted_stderr().is_some() || !journal.transfers().is_empty() {
+            return Vec::new();
+        }
+        let mut warnings: Vec<_> = noteworthy(journal).collect();
+        if self.is_small_plan {
+            // Faults make a correct node warn too, but the few faults of a plan are part of the failure.
+            let mut all = Warnings::default();
+            all.add_stderr(journal);
+            all.kept.retain(|it| warnings.iter().all(|known| known.text != it.text));
+            warnings.extend(all.kept);
+        }
+        warnings.iter().filter_map(|warning| self.of_warning(warning)).collect()
+    }
+
+    fn of_warning(&self, Warning { text, first, .. }: &Warning) -> Option<UnusualEvent> {
+        let (first, journal) = (first.as_ref()?, self.evidence.journal);
+        let mut traces = journal.stderr().iter().flat_map(|(_, stderr)| &stderr.traces).map(|(_, lines)| lines);
+        let trace = traces.find(|lines| cause(lines).is_some_and(|error| quote(&error) == *text));
+        let location = trace.and_then(|lines| own_location(lines));
+        Some(UnusualEvent {
+            time_us: self.evidence.us(journal.zero() + first.at),
+            sentence: format!("{} logged: {text}", first.node),
+            message: None,
+            origin: location.map_or(EventOrigin::Unknown, |(file, line)| EventOrigin::StackTrace { file, line }),
+            place: None,
+        })
+    }
+}
+
+/// Names a message by its type.
+fn noun(record: &MessageRecord) -> String {
+    record.kind().map_or_else(|| "untyped message".to_owned(), |kind| format!("`{kind}`"))
+}
