@@ -254,7 +254,7 @@ impl Findings {
         others.retain(|other| Some(*other) != self.first());
         others.truncate(MAX_SHOWN - 1);
         let cause = self.explanations.iter().find(|it| it.topic.is_cause());
-        let mut finding = self.main_finding().map(|it| it.without_innocent_sites());
+        let mut finding = self.main_finding().map(|it| it.without_innocent_sites().without_unrelated_messages());
         let mut context = Vec::new();
         let mut timeline = Vec::new();
         let mut shown = usize::from(finding.is_some() && self.of_minimal_test.is_none());

@@ -30,6 +30,23 @@ impl Explanation {
         kept
     }
 
+    /// Returns the explanation without the messages that may belong to other requests, if it shows where the node
+    /// waits. The unusual events keep those that the node may be waiting for.
+    #[must_use]
+    pub fn without_unrelated_messages(mut self) -> Self {
+        let is_caveat = |step: &ExplanationStep| matches!(step.fact(), Some(StepFact::ConcurrentRequests { .. }));
+        let is_silence = |step: &ExplanationStep| matches!(step.fact(), Some(StepFact::NeverAnswered { .. }));
+        let shows_wait = self.sites.iter().any(|site| matches!(site.event, SiteEvent::Waiting { .. }));
+        // The messages lie between these two steps.
+        if shows_wait
+            && let Some(start) = self.steps.iter().position(is_caveat)
+            && let Some(count) = self.steps[start..].iter().position(is_silence)
+        {
+            self.steps.drain(start..start + count);
+        }
+        self
+    }
+
     fn is_innocent(&self, site: &Site) -> bool {
         let is_writer = matches!(site.event, SiteEvent::Written { .. }) && !site.places.is_empty();
         is_writer || site.message().is_some_and(|id| self.routine_replies.contains(&id))
@@ -165,5 +182,25 @@ impl Explanation {
             return None;
         }
         Some(gist)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::explain::Place;
+
+    #[test]
+    fn a_gist_has_a_few_distinct_sites_and_the_details_have_the_rest() {
+        let wait = |line| Site {
+            event: SiteEvent::Waiting { node: "n0".into(), time_us: 0, count: 1, task: "thread".into() },
+            places: vec![Place { file: "n.py".into(), line, function: None, source: None }],
+        };
+        let sites = [1, 1, 2, 3, 4].map(wait).to_vec();
+        let finding = Explanation { sites, ..Explanation::new(Topic::Stopped, String::new(), Vec::new()) };
+        let SplitExplanation { details, gist } = finding.split(|_| true);
+        assert_eq!(gist.sites.len(), MAX_SITES);
+        assert_eq!(details.sites, [wait(4)]);
+        assert_eq!(finding.split(|_| false).gist.sites, [wait(1)]);
     }
 }
