@@ -420,7 +420,10 @@ mod tests {
 
     #[test]
     fn a_hint_that_several_findings_share_is_given_once() {
-        let hinted = |topic| Explanation { hints: vec![Hint::NoCommunication], ..explanation(topic, "title") };
+        let hinted = |topic| Explanation {
+            hints: vec![Hint::NoCommunication { has_ended_early: false }],
+            ..explanation(topic, "title")
+        };
         let findings = Findings::from(vec![hinted(Topic::NotLinearizable), hinted(Topic::Vanished)]);
         let lines = findings.short_report(&[], Path::new("run")).lines();
         assert_eq!(lines.iter().filter(|line| line.text().contains("hint:")).count(), 1);

@@ -91,7 +91,8 @@ impl Explanation {
             |step: &ExplanationStep| step.sites.iter().any(|site| matches!(site.event, SiteEvent::Switched { .. }));
         let is_in_trace = |step: &ExplanationStep| match step.claim {
             _ if has_switch(step) => false,
-            Claim::Sent { .. } | Claim::Had => true,
+            // The messages of a flood are its decisive events.
+            Claim::Sent { .. } | Claim::Had => self.topic != Topic::Flood,
             Claim::Operation { .. } | Claim::Has | Claim::Lacks => {
                 self.value.is_some() || self.topic == Topic::WrongSum
             }

@@ -177,7 +177,7 @@ impl<'run> EventSearch<'_, 'run> {
         let is_awaited = if evidence.is_client(&request.src) {
             // An early end leaves the last requests open, and a finding about a timeout already shows its example.
             let is_example = finding.topic.is_unsuccessful() && self.is_cited(request);
-            evidence.setting.settled_at_ns.is_none() && !is_example
+            !evidence.setting.has_ended_early() && !is_example
         } else {
             // Gossip may have an ID without expecting a reply.
             is_about_waiting && self.is_cited(request)
