@@ -26,7 +26,7 @@ impl TestConfig {
     /// Returns whether `gloomers test` ends this test at a final failure of this kind. A swarm's test goes on there,
     /// because the swarm may have passed over a known failure in it. After a flood, going on is too expensive.
     pub fn ends_at(&self, kind: &FailureKind) -> bool {
-        self.has_challenge_rules && !self.rules.excuses_faults || kind.is_of(&[Check::Flood])
+        (self.has_challenge_rules && !self.rules.excuses_faults) || kind.is_of(&[Check::Flood])
     }
 }
 
@@ -95,6 +95,8 @@ pub(super) fn keep_final(checks: &mut Vec<CheckOutcome>, standard: Standard) {
         outcome.anomalies.retain(|anomaly| outcome.check.is_final(*anomaly));
     }
     checks.retain(|it| it.result == CheckResult::Failed && !it.anomalies.is_empty());
+    // A flood must not end a plain test, whose verdict is left to Maelstrom's checks.
+    checks.retain(|it| standard.counts(it) || !it.check.is_caveat());
     if !checks.iter().any(|it| standard.counts(it)) {
         checks.push(CheckOutcome::undecided(Check::Workload, "skipped", SKIPPED.to_owned()));
     }
