@@ -18,7 +18,7 @@ mod replies;
 mod sample;
 mod traffic;
 
-use experiment::{Experiment, Occasion, Surroundings};
+use experiment::{Experiment, Finding, Occasion, Surroundings};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use limit::WorkLimit;
 use polls::PollWatch;
@@ -40,6 +40,9 @@ const WORK_GROWTH: u64 = 4;
 /// Traffic that may be a loop is examined again once its repeats so far have grown by this factor.
 const REPEAT_GROWTH: usize = 2;
 
+/// Followers may pass requests around until they have a leader, so such a loop must outlast an election.
+const ELECTION_TIME: Duration = Duration::from_secs(5);
+
 /// A message with a random latency rarely takes longer than this many times the mean.
 const MAX_LATENCIES: u32 = 10;
 
@@ -60,6 +63,9 @@ pub(crate) struct FloodWatch {
     steady_windows: usize,
     /// See [`Surroundings::max_hold`]. It ends before the clients' requests time out.
     max_hold: Duration,
+    /// The time for which a loop must go on before it is confirmed, and when the current loop will have done so.
+    min_loop_time: Duration,
+    confirms_at: Option<Time>,
     experiment: Option<Experiment>,
     /// The result of the last experiment, for as long as the traffic stays heavy.
     found: Option<SlowFlood>,
@@ -75,6 +81,7 @@ impl FloodWatch {
         let timeout = config.client_timeout.unwrap_or(TIMEOUT);
         let patience = if config.expects_flood { WINDOW } else { timeout };
         let steady_windows = if config.expects_flood { WINDOWS / 2 } else { WINDOWS };
+        let may_elect = config.workload.descriptor().data.may_have_leader();
         Self {
             nodes,
             latency,
@@ -85,7 +92,9 @@ impl FloodWatch {
             expensive_work: Some(EXPENSIVE_WORK),
             next_repeats: None,
             steady_windows: steady_windows as usize,
-            max_hold: timeout.saturating_sub(WINDOW),
+            max_hold: config.client_timeout.unwrap_or_else(|| config.default_client_timeout()).saturating_sub(WINDOW),
+            min_loop_time: if may_elect { ELECTION_TIME } else { Duration::ZERO },
+            confirms_at: None,
             experiment: None,
             found: None,
             held_for: Duration::ZERO,
@@ -178,6 +187,7 @@ impl FloodWatch {
         if self.expensive_work.is_some() && is_any_node_stopped() {
             self.end_experiment(now, work);
             self.meter.forget();
+            self.confirms_at = None;
         } else if let Some(experiment) = &mut self.experiment {
             let test = Surroundings {
                 network,
@@ -187,16 +197,30 @@ impl FloodWatch {
                 max_hold: self.max_hold,
             };
             if let Some(finding) = experiment.advance(&test, now) {
-                self.found = finding.flood;
-                self.next_repeats = if finding.is_open { Some(REPEAT_GROWTH * self.meter.repeats) } else { None };
+                self.record(finding, now);
                 self.end_experiment(now, work);
             }
         } else if self.is_heavy() {
             self.consider_early_experiment(network, now);
         } else {
             self.found = None;
+            self.confirms_at = None;
         }
         Ok(())
+    }
+
+    /// Keeps the result of an experiment. A loop stays unconfirmed until it has gone on for long enough.
+    fn record(&mut self, finding: Finding, now: Time) {
+        self.next_repeats = if finding.is_open { Some(REPEAT_GROWTH * self.meter.repeats) } else { None };
+        self.found = finding.flood;
+
+        let confirms_at = self.confirms_at.take().unwrap_or(now + self.min_loop_time);
+        if let Some(SlowFlood::Forwarding(rate)) = self.found
+            && now < confirms_at
+        {
+            self.found = Some(SlowFlood::Messages(rate));
+            self.confirms_at = Some(confirms_at);
+        }
     }
 
     /// Begins an experiment during the test, if the traffic is unexplained and has changed enough since the last one.
@@ -205,7 +229,8 @@ impl FloodWatch {
         let Some(work) = self.meter.unexplained_work(self.steady_windows) else { return };
         let is_newly_expensive = self.found.is_none() && work >= expensive_work;
         let is_due_again = self.next_repeats.is_some_and(|repeats| self.meter.repeats >= repeats);
-        if !is_newly_expensive && !is_due_again {
+        let may_confirm = self.confirms_at.is_some_and(|at| now >= at);
+        if !is_newly_expensive && !is_due_again && !may_confirm {
             return;
         }
 

@@ -24,6 +24,8 @@ const LONG_SILENCE: Duration = Duration::from_secs(2);
 /// A backlog is at most the messages of this many seconds, each passed on to every node. More messages come from a
 /// thread that never pauses, which would stop the clock without jitter.
 const MAX_BACKLOG_SECONDS: usize = 4;
+/// Loops end by themselves if one in this many of the messages that have recently been repeating is gone.
+const REPEATS_PER_ENDED: usize = 5;
 
 /// Traffic that keeps itself going, without clients, timers or faults.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -251,7 +253,11 @@ impl Experiment {
             if self.caller.is_some() {
                 return Some(Finding { flood: Some(self.suspected.clone()), is_open: false });
             }
-            self.begin_sample(test, now);
+            let held = self.held(test);
+            if self.occasion != Occasion::AfterTest && have_loops_ended(&held, test.meter) {
+                return Some(Finding { flood: None, is_open: true });
+            }
+            self.begin_sample(held, test, now);
         }
         None
     }
@@ -282,8 +288,12 @@ impl Experiment {
         self.caller.is_none() && has_calls && has_cycle(links)
     }
 
-    fn begin_sample(&mut self, test: &Surroundings<'_>, now: Time) {
-        let mut held = self.held(test);
+    fn begin_sample(&mut self, mut held: Vec<Held>, test: &Surroundings<'_>, now: Time) {
+        // A timer also explains the copies of its message that other nodes relay, unless they come back.
+        let mut relayed: BTreeSet<_> = self.timed.iter().map(|(_, fingerprint)| *fingerprint).collect();
+        relayed.retain(|fingerprint| !has_cycle(test.meter.links_repeating(*fingerprint)));
+        held.retain(|it| !relayed.contains(&it.fingerprint) || self.timed.contains(&(it.link, it.fingerprint)));
+
         let has_stopped_at_once = self.end == self.began + SETTLING + self.silence;
         self.had_short_hops = has_stopped_at_once && self.has_short_hops(&held, test.latency);
 
@@ -321,8 +331,17 @@ impl Experiment {
 
         // Calls that work off a backlog have short hops too, but they do not outlast the test.
         let may_be_backlog = self.occasion != Occasion::AfterTest && !self.baseline.has_many_contents;
-        let is_flood = is_forwarded || self.had_short_hops && !may_be_backlog;
+        let is_flood = is_forwarded || (self.had_short_hops && !may_be_backlog);
         let flood = if is_flood { Some(self.suspected.clone()) } else { None };
         Finding { flood, is_open: !sample.has_died_down() }
     }
+}
+
+/// Returns whether repeated messages have stopped by themselves, as rumors do that each node forwards a few times. The
+/// nodes are silent, so every message that still circulates is among the `held` ones.
+fn have_loops_ended(held: &[Held], meter: &Meter) -> bool {
+    let repeats = meter.recent_repeats();
+    let circulating: BTreeSet<_> = held.iter().map(|it| it.fingerprint).collect();
+    let ended = repeats.difference(&circulating).count();
+    REPEATS_PER_ENDED * ended > repeats.len()
 }

@@ -326,6 +326,19 @@ impl Meter {
         self.copies.get(&content).is_some_and(|copies| copies.is_repeating() && copies.longest_gap < period)
     }
 
+    /// Returns the fingerprints of the messages that were repeating at some time in the last [`MAX_GAP`] of traffic.
+    pub(super) fn recent_repeats(&self) -> BTreeSet<u64> {
+        let end = self.copies.values().map(|copies| copies.last).max().unwrap_or_default();
+        let recent = self.copies.iter().filter(|(_, copies)| copies.is_repeating() && end.since(copies.last) < MAX_GAP);
+        recent.map(|((_, fingerprint), _)| *fingerprint).collect()
+    }
+
+    /// Returns the links on which the message with this fingerprint was sent more than once in a series.
+    pub(super) fn links_repeating(&self, fingerprint: u64) -> BTreeSet<[usize; 2]> {
+        let repeats = |link: &[usize; 2]| self.copies.get(&(*link, fingerprint)).is_some_and(|copies| copies.count > 1);
+        self.links.keys().copied().filter(repeats).collect()
+    }
+
     /// Returns the work per window, if the traffic has been heavy for this many windows and the clients' requests do
     /// not explain it.
     pub(super) fn unexplained_work(&self, windows: usize) -> Option<u64> {
@@ -337,7 +350,11 @@ impl Meter {
         let is_repeating = last.recurs() && last.repeats as usize > per_request * last.requests;
         let may_be_backlog = self.repeats <= per_request * self.requests;
 
-        if is_refused || is_repeating && !may_be_backlog { steady.iter().map(|window| window.work).min() } else { None }
+        if is_refused || (is_repeating && !may_be_backlog) {
+            steady.iter().map(|window| window.work).min()
+        } else {
+            None
+        }
     }
 }
 

@@ -85,6 +85,34 @@ fn every_flood_in_the_table_ends_its_test_and_every_correct_program_passes() {
     TABLE[SAMPLE..].iter().for_each(assert_verdict);
 }
 
+/// Runs a strict test of `finite_loops.py`, unless Python or tracing is unavailable.
+fn run_finite_loop(arguments: [&str; 2], options: &str) -> Option<Run> {
+    let (_folder, node) = program("finite_loops.py")?;
+    Some(run_without_search(&node, 1, &format!("--strict --latency 10 {options}"), &arguments.map(Path::new)))
+}
+
+#[test]
+#[ignore = "slow: run by .ci/thorough"]
+fn rumors_that_die_out_and_the_relayed_messages_of_timers_are_no_flood() {
+    for (arguments, options) in [
+        (["rumor", "14"], "-w broadcast --node-count 3 --rate 100 --time-limit 3"),
+        (["relay", "0.15"], "-w broadcast --node-count 20 --rate 10 --time-limit 3"),
+    ] {
+        let Some(run) = run_finite_loop(arguments, options) else { return };
+        assert_eq!(run.status, 0, "{arguments:?}: {}", run.stdout);
+    }
+}
+
+#[test]
+#[ignore = "slow: run by .ci/thorough"]
+fn nodes_that_may_have_a_leader_are_flooding_only_if_their_loop_outlasts_an_election() {
+    for (seconds, is_flood) in [("4", false), ("999", true)] {
+        let options = "-w txn-rw-register --node-count 3 --rate 30 --time-limit 3";
+        let Some(run) = run_finite_loop(["election", seconds], options) else { return };
+        assert_eq!(run.reports("messages kept circulating"), is_flood, "{}", run.stdout);
+    }
+}
+
 #[test]
 fn messages_that_circulate_are_named_above_the_closing_line_and_fail_a_strict_test() {
     // The contents of the second kind change with every hop.
