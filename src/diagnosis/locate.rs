@@ -239,7 +239,7 @@ impl Locations {
             EventOrigin::Message(id) => self.sites.iter().find(|site| site.message() == Some(*id))?.origin(),
             EventOrigin::StackTrace { file, line } => {
                 let mut places = self.sites.iter().flat_map(|site| &site.places);
-                places.find(|place| file.ends_with(&place.file) && place.line == *line)
+                places.find(|place| Path::new(file).ends_with(&place.file) && place.line == *line)
             }
             EventOrigin::Unknown => None,
         }

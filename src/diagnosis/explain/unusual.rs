@@ -220,6 +220,13 @@ impl<'run> EventSearch<'_, 'run> {
     fn describe(&self, oddity: Oddity, record: &MessageRecord, request: &MessageRecord) -> String {
         let MessageRecord { src, dest, .. } = record;
         match oddity {
+            Oddity::Mistimed if !record.is_duplicated => {
+                format!(
+                    "{src}'s {} to {dest} was postponed, and {}.",
+                    noun(record),
+                    describe_fate(self.evidence, record)
+                )
+            }
             Oddity::Dropped | Oddity::Mistimed => {
                 format!("{src}'s {} to {dest} was {}.", noun(record), describe_fate(self.evidence, record))
             }
