@@ -5,7 +5,7 @@
 //! The nodes have no jitter meanwhile, so even slow nodes finish their backlog at once. If they fall silent, a
 //! [`Sample`] of the held messages shows whether they pass messages on without a pause.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -140,8 +140,8 @@ pub(super) struct Experiment {
     /// The number of watched messages during the silence, and the number that a stopped loop may have.
     sent: u32,
     max_sent: u32,
-    /// The watched messages since the nodes have settled, which only timers can have sent.
-    timed: BTreeSet<Content>,
+    /// The watched messages since the nodes have settled, which only timers can have sent, with their counts.
+    timed: BTreeMap<Content, usize>,
     /// Whether the held messages [show short hops](Self::has_short_hops).
     had_short_hops: bool,
     /// Whether the suspects of the sample are more than tokens.
@@ -193,7 +193,7 @@ impl Experiment {
             caller,
             backlog: 0,
             sent: 0,
-            timed: BTreeSet::new(),
+            timed: BTreeMap::new(),
             had_short_hops: false,
             has_many_suspects: false,
             sample: None,
@@ -210,7 +210,7 @@ impl Experiment {
             self.backlog += 1;
         } else if is_watched {
             self.sent += 1;
-            self.timed.insert((link, message.header.fingerprint));
+            *self.timed.entry((link, message.header.fingerprint)).or_default() += 1;
         }
     }
 
@@ -281,7 +281,7 @@ impl Experiment {
     /// timeouts, and look like timers until the last of them has finished.
     fn has_cycle_of_waiting_calls(&self, test: &Surroundings<'_>) -> bool {
         let mut links = self.baseline.unanswered_links.clone();
-        for (link, _) in &self.timed {
+        for (link, _) in self.timed.keys() {
             links.remove(link);
         }
         let has_calls = self.held(test).iter().any(|it| it.is_call && links.contains(&it.link));
@@ -290,16 +290,17 @@ impl Experiment {
 
     fn begin_sample(&mut self, mut held: Vec<Held>, test: &Surroundings<'_>, now: Time) {
         // A timer also explains the copies of its message that other nodes relay, unless they come back.
-        let mut relayed: BTreeSet<_> = self.timed.iter().map(|(_, fingerprint)| *fingerprint).collect();
+        let mut relayed: BTreeSet<_> = self.timed.keys().map(|(_, fingerprint)| *fingerprint).collect();
         relayed.retain(|fingerprint| !has_cycle(test.meter.links_repeating(*fingerprint)));
-        held.retain(|it| !relayed.contains(&it.fingerprint) || self.timed.contains(&(it.link, it.fingerprint)));
+        held.retain(|it| !relayed.contains(&it.fingerprint));
+        self.timed.retain(|(_, fingerprint), _| !relayed.contains(fingerprint));
 
         let has_stopped_at_once = self.end == self.began + SETTLING + self.silence;
         self.had_short_hops = has_stopped_at_once && self.has_short_hops(&held, test.latency);
 
         // The silence proves nothing about a message that a timer has sent, or that a slower timer may send.
         if self.baseline.recurs {
-            held.retain(|it| !self.timed.contains(&(it.link, it.fingerprint)));
+            held.retain(|it| !self.timed.contains_key(&(it.link, it.fingerprint)));
             held.retain(|it| test.meter.repeats_within((it.link, it.fingerprint), self.silence));
         }
         self.has_many_suspects = held.len() > self.max_tokens(&held);
@@ -318,7 +319,7 @@ impl Experiment {
     /// By Little's law, their number is their rate times the duration of a hop. Nodes that sleep between a reply and
     /// their next call also fall silent, but their hops take longer.
     fn has_short_hops(&self, held: &[Held], latency: Duration) -> bool {
-        let messages = held.len().saturating_sub(self.sent as usize);
+        let messages = held.len().saturating_sub(self.timed.values().sum());
         let max_messages = ((latency * 3 / 2 + MIN_PAUSE) * self.baseline.rate).as_secs();
         messages > self.max_tokens(held) && messages as u64 <= max_messages
     }
