@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A broadcast node with heavy traffic. The arguments are its event loop, `plain` or `asyncio`, and its mode.
 
-The modes `grows`, `circles` and `awaits` forward values forever. All other modes are correct.
+The modes `grows`, `circles`, `calls` and `awaits` forward values forever. All other modes are correct.
 """
 import asyncio
 import itertools
@@ -81,6 +81,8 @@ def spread(value, src, reply):
         return
     if MODE == "circles":
         send(peers[0], body)
+    elif MODE == "calls":
+        call(peers[0], body, lambda: None)
     elif MODE == "grows" or src not in peers:
         for peer in peers:
             send(peer, body)

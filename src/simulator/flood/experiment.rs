@@ -116,6 +116,8 @@ struct Baseline {
     rate: u32,
     /// Whether most of the watched messages had been sent before.
     recurs: bool,
+    /// Whether more different messages take turns on the links than tokens explain.
+    is_cycling: bool,
     /// Whether the links pass on more different messages than tokens explain, however few are in flight at once.
     has_many_contents: bool,
     /// The links that kept repeating a message while most messages got no answer.
@@ -166,6 +168,7 @@ impl Experiment {
         let baseline = Baseline {
             rate,
             recurs: caller.is_some() || last.recurs(),
+            is_cycling: last.is_cycling(),
             // A node that makes its calls one after the other also has many contents, but only one in flight.
             has_many_contents: last.is_cycling() && !last.is_answered(),
             unanswered_links: if last.is_answered() { BTreeSet::new() } else { last.rapid_links.clone() },
@@ -303,7 +306,8 @@ impl Experiment {
             held.retain(|it| !self.timed.contains_key(&(it.link, it.fingerprint)));
             held.retain(|it| test.meter.repeats_within((it.link, it.fingerprint), self.silence));
         }
-        self.has_many_suspects = held.len() > self.max_tokens(&held);
+        // The sample tells forwarding from successive calls, so it does not matter whether the messages get answers.
+        self.has_many_suspects = self.baseline.is_cycling || held.len() > self.max_tokens(&held);
         self.sample = Some(Sample::new(held.iter().map(|it| it.id).collect(), self.nodes, now));
     }
 

@@ -31,11 +31,12 @@ const fn correct(arguments: &'static str) -> Row {
 
 /// The number of rows at the start of the table that run before each merge.
 const SAMPLE: usize = 2;
-const TABLE: [Row; 18] = [
+const TABLE: [Row; 19] = [
     flood("forwards.py", "asyncio circles"),
     correct("plain drains"),
     flood("forwards.py", "asyncio grows"),
     flood("forwards.py", "asyncio awaits"),
+    flood("forwards.py", "asyncio calls"),
     flood("forwards.py", "plain circles"),
     flood("forwards.py", "plain grows"),
     flood("forwards.py", "plain awaits"),
