@@ -18,7 +18,7 @@ mod replies;
 mod sample;
 mod traffic;
 
-use experiment::{Experiment, Finding, Occasion, Surroundings};
+use experiment::{Experiment, ExperimentResult, Occasion, Surroundings};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use limit::WorkLimit;
 use polls::PollWatch;
@@ -210,7 +210,7 @@ impl FloodWatch {
     }
 
     /// Keeps the result of an experiment. A loop stays unconfirmed until it has gone on for long enough.
-    fn record(&mut self, finding: Finding, now: Time) {
+    fn record(&mut self, finding: ExperimentResult, now: Time) {
         self.next_repeats = if finding.is_open { Some(REPEAT_GROWTH * self.meter.repeats) } else { None };
         self.found = finding.flood;
 

@@ -20,11 +20,11 @@ use crate::trace::Citation;
 /// The maximum number of events. With their source lines, they take about half of a small terminal.
 const MAX_EVENTS: usize = 3;
 /// The number of messages that are examined. Each may need a search of the journal.
-const MAX_CANDIDATES: usize = 500;
+pub(super) const MAX_CANDIDATES: usize = 500;
 /// The number of characters that are quoted from a request: one row of a small terminal.
 const MAX_BODY: usize = 68;
 /// An event about a refusal also names the caller's next message, if that follows within this time.
-const MAX_REACTION: Duration = Duration::from_secs(1);
+pub(super) const MAX_REACTION: Duration = Duration::from_secs(1);
 /// The error code with which a service answers the first read of every key.
 const KEY_DOES_NOT_EXIST: u64 = 20;
 
@@ -263,10 +263,14 @@ impl<'run> EventSearch<'_, 'run> {
     }
 
     fn of_warning(&self, Warning { text, first, .. }: &Warning) -> Option<UnusualEvent> {
-        let (first, journal) = (first.as_ref()?, self.evidence.journal);
+        let first = first.as_ref()?;
+        let journal = self.evidence.journal;
+
+        // A warning holds only the error, so its place comes from the stack trace that has this error.
         let mut traces = journal.stderr().iter().flat_map(|(_, stderr)| &stderr.traces).map(|(_, lines)| lines);
         let trace = traces.find(|lines| cause(lines).is_some_and(|error| quote(&error) == *text));
         let location = trace.and_then(|lines| own_location(lines));
+
         Some(UnusualEvent {
             time_us: self.evidence.us(journal.zero() + first.at),
             sentence: format!("{} logged: {text}", first.node),

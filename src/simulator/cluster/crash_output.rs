@@ -19,7 +19,7 @@ use traces::access;
 use crate::network::Stderr;
 
 pub(crate) use dead_thread::DeadThread;
-pub(super) use dead_thread::{DeadThreadParser, Origin};
+pub(super) use dead_thread::{DeadThreadParser, TraceOrigin};
 pub use identity::CrashIdentity;
 pub(super) use tracebacks::Piece;
 pub(super) use traces::{Trace, TraceParser};

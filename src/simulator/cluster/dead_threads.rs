@@ -10,14 +10,14 @@ use std::rc::Rc;
 
 use gossip_gloomers_runtime::time::Time;
 
-use super::crash_output::{DeadThread, DeadThreadParser, Origin, Piece, Writer};
+use super::crash_output::{DeadThread, DeadThreadParser, Piece, TraceOrigin, Writer};
 
 /// The dead threads of the watched hosts. The hosts' logs feed it, and the test reads it through a clone.
 #[derive(Debug, Clone, Default)]
-pub struct DeadThreads(Rc<RefCell<Hosts>>);
+pub struct DeadThreads(Rc<RefCell<WatchedHosts>>);
 
 #[derive(Debug, Default)]
-struct Hosts {
+struct WatchedHosts {
     parsers: BTreeMap<usize, DeadThreadParser>,
     /// The ID of each host's first process, in real time.
     pids: BTreeMap<usize, u32>,
@@ -52,7 +52,7 @@ impl DeadThreads {
     }
 
     /// Forgets the dead threads of a running host whose process `has_exited`.
-    pub(super) fn forget(&self, host: usize, has_exited: impl Fn(&Origin) -> bool) {
+    pub(super) fn forget(&self, host: usize, has_exited: impl Fn(&TraceOrigin) -> bool) {
         if let Some(parser) = self.0.borrow_mut().parsers.get_mut(&host) {
             parser.found.retain(|dead| !has_exited(&dead.origin));
         }
@@ -61,7 +61,7 @@ impl DeadThreads {
     /// Forgets the exceptions of the Python scripts that a running host no longer runs in real time.
     pub(crate) fn forget_exited_scripts(&self, host: usize) {
         let Some(pid) = self.0.borrow().pids.get(&host).copied() else { return };
-        self.forget(host, |origin| matches!(origin, Origin::Script(script) if runs(pid, script) == Some(false)));
+        self.forget(host, |origin| matches!(origin, TraceOrigin::Script(script) if runs(pid, script) == Some(false)));
     }
 }
 

@@ -21,7 +21,7 @@ use mio::unix::pipe::{Receiver, Sender};
 
 use crate::cluster::assertions::{Collector, OUTPUT_VARIABLE};
 use crate::cluster::backlog::Backlog;
-use crate::cluster::crash_output::{MAX_STDERR_LINE, Origin, Writer};
+use crate::cluster::crash_output::{MAX_STDERR_LINE, TraceOrigin, Writer};
 use crate::cluster::facts::FactChecker;
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
@@ -254,7 +254,8 @@ impl TracedCluster {
     /// Forgets the dead threads of the processes that a node has outlived.
     fn forget_exited_children(&self, node: usize) {
         if self.tracer.status(node) == tracer::Status::Alive {
-            let has_exited = |origin: &Origin| matches!(origin, Origin::Process(it) if self.tracer.has_exited(*it));
+            let has_exited =
+                |origin: &TraceOrigin| matches!(origin, TraceOrigin::Process(it) if self.tracer.has_exited(*it));
             self.launch.dead_threads.forget(node, has_exited);
         }
     }

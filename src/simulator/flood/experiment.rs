@@ -85,7 +85,7 @@ pub(super) enum Occasion {
 
 /// The result of an experiment.
 #[derive(Debug, Default)]
-pub(super) struct Finding {
+pub(super) struct ExperimentResult {
     pub(super) flood: Option<SlowFlood>,
     /// Whether the traffic may be a loop that a later experiment confirms.
     pub(super) is_open: bool,
@@ -237,28 +237,28 @@ impl Experiment {
     }
 
     /// Takes the step that is due. Returns the result once it is certain. Timers end the experiment early.
-    pub(super) fn advance(&mut self, test: &Surroundings<'_>, now: Time) -> Option<Finding> {
+    pub(super) fn advance(&mut self, test: &Surroundings<'_>, now: Time) -> Option<ExperimentResult> {
         if let Some(sample) = &self.sample {
             return if now >= sample.end { Some(self.conclude(sample)) } else { None };
         }
         if self.backlog > MAX_BACKLOG_SECONDS * self.baseline.rate as usize * self.nodes {
-            return Some(Finding::default());
+            return Some(ExperimentResult::default());
         }
 
         if self.sent > self.max_sent {
             let has_time = now.since(self.began) + self.silence <= test.max_hold;
             if !has_time || !self.has_cycle_of_waiting_calls(test) {
-                return Some(Finding::default());
+                return Some(ExperimentResult::default());
             }
             self.sent = 0;
             self.end = now + self.silence;
         } else if now >= self.end {
             if self.caller.is_some() {
-                return Some(Finding { flood: Some(self.suspected.clone()), is_open: false });
+                return Some(ExperimentResult { flood: Some(self.suspected.clone()), is_open: false });
             }
             let held = self.held(test);
             if self.occasion != Occasion::AfterTest && have_loops_ended(&held, test.meter) {
-                return Some(Finding { flood: None, is_open: true });
+                return Some(ExperimentResult { flood: None, is_open: true });
             }
             self.begin_sample(held, test, now);
         }
@@ -328,17 +328,17 @@ impl Experiment {
         messages > self.max_tokens(held) && messages as u64 <= max_messages
     }
 
-    fn conclude(&self, sample: &Sample) -> Finding {
+    fn conclude(&self, sample: &Sample) -> ExperimentResult {
         let is_forwarded = self.has_many_suspects && sample.shows_loop();
         if is_forwarded && self.occasion == Occasion::DuringTest {
-            return Finding { flood: Some(SlowFlood::Forwarding(self.baseline.rate)), is_open: false };
+            return ExperimentResult { flood: Some(SlowFlood::Forwarding(self.baseline.rate)), is_open: false };
         }
 
         // Calls that work off a backlog have short hops too, but they do not outlast the test.
         let may_be_backlog = self.occasion != Occasion::AfterTest && !self.baseline.has_many_contents;
         let is_flood = is_forwarded || (self.had_short_hops && !may_be_backlog);
         let flood = if is_flood { Some(self.suspected.clone()) } else { None };
-        Finding { flood, is_open: !sample.has_died_down() }
+        ExperimentResult { flood, is_open: !sample.has_died_down() }
     }
 }
 

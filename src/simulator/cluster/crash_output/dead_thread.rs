@@ -18,7 +18,7 @@ use super::{file_and_line, python_source};
 
 /// The process of a dead thread, as far as it is known.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::cluster) enum Origin {
+pub(in crate::cluster) enum TraceOrigin {
     /// The process of a [`Writer`].
     Process(usize),
     /// A process that runs this Python script.
@@ -41,7 +41,7 @@ pub(crate) struct DeadThread {
     pub(crate) at: Time,
     /// The stack trace, without the log lines of other threads.
     pub(crate) trace: Vec<String>,
-    pub(in crate::cluster) origin: Origin,
+    pub(in crate::cluster) origin: TraceOrigin,
     writer: Option<Writer>,
     death: Death,
     /// Whether more lines of the trace may follow. Rust and Java print the frames after the error.
@@ -52,7 +52,7 @@ pub(crate) struct DeadThread {
 
 impl DeadThread {
     fn new(at: Time, writer: Option<Writer>, death: Death, trace: Vec<String>) -> Self {
-        let origin = writer.map_or(Origin::Unknown, |writer| Origin::Process(writer.process));
+        let origin = writer.map_or(TraceOrigin::Unknown, |writer| TraceOrigin::Process(writer.process));
         Self { at, trace, origin, writer, death, awaits_frames: false, other_lines: 0 }
     }
 
@@ -76,8 +76,8 @@ impl DeadThread {
             "_run_module_as_main" => Some(dead(Death::MainException)),
             "<module>" if python_source::is_uncaught(file.as_ref(), line, &traceback.class) => {
                 let mut main = dead(Death::MainException);
-                if main.origin == Origin::Unknown {
-                    main.origin = Origin::Script(file.into());
+                if main.origin == TraceOrigin::Unknown {
+                    main.origin = TraceOrigin::Script(file.into());
                 }
                 Some(main)
             }

@@ -76,11 +76,19 @@ fn may_match(head: &Statement, error: &str) -> bool {
     let clause = head.code.split(':').next().unwrap_or_default();
     let paths = clause.split([' ', '\t', ',', '(', ')']).filter(|word| !word.is_empty()).skip(1);
     let classes: Vec<_> = paths.take_while(|word| *word != "as").filter_map(|path| path.rsplit('.').next()).collect();
-    let is_unrelated = |class: &&str| {
-        let is_specific = class.ends_with("Error") && !BROAD_CLASSES.contains(class);
-        *class != error && (NARROW_CLASSES.contains(class) || is_specific && PLAIN_ERRORS.contains(&error))
-    };
-    classes.is_empty() || !classes.iter().all(is_unrelated)
+    classes.is_empty() || classes.iter().any(|class| may_be_instance(error, class))
+}
+
+/// Returns whether an `error` may be an instance of this class, as far as their names tell.
+fn may_be_instance(error: &str, class: &str) -> bool {
+    if class == error {
+        return true;
+    }
+    if NARROW_CLASSES.contains(&class) {
+        return false;
+    }
+    let is_specific = class.ends_with("Error") && !BROAD_CLASSES.contains(&class);
+    !is_specific || !PLAIN_ERRORS.contains(&error)
 }
 
 fn always_raises_again(body: &[Statement]) -> bool {

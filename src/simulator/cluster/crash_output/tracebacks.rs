@@ -63,8 +63,8 @@ impl Traceback {
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Tracebacks {
     /// The lines of all threads together.
-    shared: Option<Unfinished>,
-    by_thread: BTreeMap<usize, Unfinished>,
+    shared: Option<OpenTraceback>,
+    by_thread: BTreeMap<usize, OpenTraceback>,
     /// The functions that the dying threads were started with, from `Exception in thread Thread-1 (follow):`.
     targets: BTreeSet<String>,
 }
@@ -107,7 +107,7 @@ impl Tracebacks {
                 Vec::from_iter(shared.read_single(at, line, is_bystander).or(own))
             }
         };
-        if self.shared.as_ref().is_some_and(Unfinished::is_over) {
+        if self.shared.as_ref().is_some_and(OpenTraceback::is_over) {
             self.shared = None;
             self.targets.clear();
         }
@@ -121,7 +121,7 @@ impl Tracebacks {
     }
 
     fn begin(&mut self, at: Time, thread: Option<usize>) {
-        let empty = || Unfinished { began: at, grew: at, ..Unfinished::default() };
+        let empty = || OpenTraceback { began: at, grew: at, ..OpenTraceback::default() };
         self.shared.take_if(|shared| at.since(shared.grew) > MAX_PAUSE);
         self.shared.get_or_insert_with(empty).headings += 1;
 
@@ -129,7 +129,7 @@ impl Tracebacks {
             if self.by_thread.len() == MAX_THREADS {
                 self.by_thread.pop_first();
             }
-            self.by_thread.insert(thread, Unfinished { headings: 1, ..empty() });
+            self.by_thread.insert(thread, OpenTraceback { headings: 1, ..empty() });
         }
     }
 
@@ -147,7 +147,7 @@ impl Tracebacks {
 
 /// The start of a traceback, or the mixed lines of several.
 #[derive(Debug, Default)]
-struct Unfinished {
+struct OpenTraceback {
     began: Time,
     grew: Time,
     /// The numbers of tracebacks that have begun, that start at the top of a thread, and that have ended.
@@ -165,7 +165,7 @@ struct Unfinished {
     outermost_frame: Option<String>,
 }
 
-impl Unfinished {
+impl OpenTraceback {
     fn is_over(&self) -> bool {
         self.errors >= self.headings || self.other_lines >= MAX_OTHER_LINES
     }

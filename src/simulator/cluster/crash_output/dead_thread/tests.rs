@@ -141,7 +141,7 @@ fn writers_separate_tracebacks_that_are_mixed_within_their_lines() {
     node.write(Some(2), &format!("{PYTHON_HEADING}\n{FRAME}\nTimeout"));
     node.write(Some(1), "Error\n");
     let origins: Vec<_> = node.parser.found.into_iter().map(|dead| dead.origin).collect();
-    assert_eq!(origins, [Origin::Process(1)]);
+    assert_eq!(origins, [TraceOrigin::Process(1)]);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn the_oldest_of_too_many_writers_is_forgotten() {
             node.write(Some(thread), text);
         }
     }
-    assert_eq!(node.parser.found[0].origin, Origin::Process(1));
+    assert_eq!(node.parser.found[0].origin, TraceOrigin::Process(1));
 
     node.write(Some(0), "thread 'a' panicked at src/main.rs:3:5:\n");
     assert_eq!(node.parser.found.len(), MAX_THREADS);
