@@ -82,7 +82,34 @@ impl Run {
         self.asked(question).expect("the question has an answer")
     }
 
-    fn asked(mut self, question: Option<&Question>) -> Result<Vec<Explanation>, QuestionError> {
+    fn asked(self, question: Option<&Question>) -> Result<Vec<Explanation>, QuestionError> {
+        self.with_evidence(|evidence| {
+            if let Some(question) = question {
+                return question.answer(evidence);
+            }
+            let report = gossip_gloomers_checker::check::set_full::check(evidence.history).expect("a report");
+            Ok(ExplainedAnomalies::of(evidence, Some(&report), AddedFindings::default()).explanations)
+        })
+    }
+
+    /// Returns the sentences of the unusual events, with the messages ranked by their order.
+    fn unusual_events(self) -> Vec<String> {
+        self.with_evidence(|evidence| {
+            let finding = Explanation::new(Topic::WrongSum, String::new(), Vec::new());
+            let ranked: Vec<_> = evidence.journal.records().iter().collect();
+            unusual::unusual_events(evidence, &finding, &ranked).into_iter().map(|event| event.sentence).collect()
+        })
+    }
+
+    /// Lets n1 refuse a call from n0. The refusal arrives at 120 ms.
+    fn refuse_call(&mut self) {
+        self.send("n0", "n1", r#"{"type":"lock","msg_id":1}"#, 100);
+        self.deliver(110);
+        self.send("n1", "n0", r#"{"type":"error","code":11,"in_reply_to":1}"#, 110);
+        self.deliver(120);
+    }
+
+    fn with_evidence<T>(mut self, read: impl FnOnce(&Evidence<'_>) -> T) -> T {
         let all = self.network.take_journal(Time::ZERO);
         let (records, unheard, ends) =
             (all.records().to_vec(), all.ignored_messages().to_vec(), [self.truncated_at; 2]);
@@ -111,12 +138,7 @@ impl Run {
             violations: Vec::new(),
             fact_violations: Vec::new(),
         };
-        let evidence = Evidence::new(&setting, &history, &journal);
-        let report = gossip_gloomers_checker::check::set_full::check(&history).expect("a report");
-        question.map_or_else(
-            || Ok(ExplainedAnomalies::of(&evidence, Some(&report), AddedFindings::default()).explanations),
-            |it| it.answer(&evidence),
-        )
+        read(&Evidence::new(&setting, &history, &journal))
     }
 }
 
@@ -343,4 +365,27 @@ fn many_frequent_errors_do_not_displace_the_operation_that_never_succeeded() {
     run.op(3, "invoke", "0", "read", "nil");
     run.op(3, "fail", "0", "read", "nil, :error :not-supported");
     assert_eq!(run.explained(None)[0].symptom, "read not-supported");
+}
+
+#[test]
+fn only_the_highest_ranked_messages_are_searched_for_unusual_events() {
+    for (routine, expected) in [(unusual::MAX_CANDIDATES - 2, 1), (unusual::MAX_CANDIDATES - 1, 0)] {
+        let mut run = Run::new(0.0);
+        for _ in 0..routine {
+            run.send("n2", "n3", r#"{"type":"beat"}"#, 1);
+        }
+        run.refuse_call();
+        assert_eq!(run.unusual_events().len(), expected);
+    }
+}
+
+#[test]
+fn a_refusal_names_the_callers_next_message_only_if_that_follows_soon() {
+    let limit_ms = u64::try_from(unusual::MAX_REACTION.as_millis()).expect("a short time");
+    for (delay_ms, is_named) in [(limit_ms, true), (limit_ms + 1, false)] {
+        let mut run = Run::new(0.0);
+        run.refuse_call();
+        run.send("n0", "n1", r#"{"type":"unlock"}"#, 120 + delay_ms);
+        assert_eq!(run.unusual_events()[0].contains("`unlock`"), is_named);
+    }
 }

@@ -93,7 +93,7 @@ fn a_failure_is_reported_as_figures_then_verdict_then_command_then_closing_line(
     assert_eq!(status, INVALID);
     assert!(text.contains("verdict         invalid\n                workload check: "), "{text}");
     let command = options(line).config.command(None);
-    assert_order(&text, &["operations", "verdict", REPRODUCE, &command, "results", "report", "Analysis invalid!"]);
+    assert_order(&text, &["operations", "verdict", "results", REPRODUCE, &command, "report", "Analysis invalid!"]);
     assert_eq!(text.matches("--seed").count(), 1, "{text}");
 }
 
@@ -109,8 +109,8 @@ fn only_a_failed_test_prints_a_command() {
 fn a_crash_leaves_a_history_but_no_verdict() {
     let (status, text, root) = finished(crashed(&[("n2", "oh no")]), "-w unique-ids");
     assert_eq!(status, BROKEN);
-    assert!(text.starts_with("verdict         none, because n2 crashed\n\ncrashed: "), "{text}");
-    assert_order(&text, &["             oh no", "results", "report", "There is no verdict"]);
+    assert!(text.starts_with("verdict         none, because n2 crashed\n\nresults "), "{text}");
+    assert_order(&text, &["\ncrashed: ", "             oh no", "report", "There is no verdict"]);
     assert_eq!(text.matches("oh no").count(), 1, "{text}");
     let path = text.lines().find_map(|line| line.strip_prefix("report          ")).expect("a path");
     assert!(path.ends_with("/report.html") && Path::new(path).is_file(), "{path}");
