@@ -109,10 +109,11 @@ mod tests {
 
     #[test]
     fn a_tick_at_the_end_of_a_wait_does_not_interrupt_the_next_call() {
-        let ticks = Ticks::every_ms(0).expect("start the ticks");
-        for _ in 0..200 {
+        // Ticks without a pause could arrive faster than the thread handles them, and it would never go on.
+        let ticks = Ticks::every_ms(1).expect("start the ticks");
+        while ticks.count() < 200 {
             assert!(ticks.wait(-1, false).is_ok());
-            assert_eq!(poll(&mut [], Some(&Timespec { tv_sec: 0, tv_nsec: 1_000 })), Ok(0));
+            assert_eq!(poll(&mut [], Some(&Timespec { tv_sec: 0, tv_nsec: 0 })), Ok(0));
         }
     }
 }
