@@ -307,7 +307,9 @@ impl Experiment {
             held.retain(|it| test.meter.repeats_within((it.link, it.fingerprint), self.silence));
         }
         // The sample tells forwarding from successive calls, so it does not matter whether the messages get answers.
-        self.has_many_suspects = self.baseline.is_cycling || held.len() > self.max_tokens(&held);
+        // Cheap traffic after the test needs more messages, or its minimal plan would pass once they have random IDs.
+        let is_expensive_cycle = self.baseline.is_cycling && self.occasion != Occasion::AfterTest;
+        self.has_many_suspects = is_expensive_cycle || held.len() > self.max_tokens(&held);
         self.sample = Some(Sample::new(held.iter().map(|it| it.id).collect(), self.nodes, now));
     }
 
