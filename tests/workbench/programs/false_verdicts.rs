@@ -29,14 +29,17 @@ fn a_certain_strict_finding_misses_a_challenge_and_only_warns_in_a_plain_test() 
 }
 
 #[test]
-fn below_read_atomic_only_a_concurrent_write_may_hide_a_transactions_own() {
+fn below_read_atomic_only_a_concurrent_or_replicated_write_may_hide_a_transactions_own() {
     let op = |process, kind, steps| format!("{{:process {process} :type :{kind} :f :txn :value [{steps}]}}\n");
     let other = [op(1, "invoke", "[:w 1 2]"), op(1, "ok", "[:w 1 2]")];
     let own = [op(0, "invoke", "[:w 1 1] [:r 1 nil]"), op(0, "ok", "[:w 1 1] [:r 1 2]")];
     let reader = op(2, "invoke", "[:r 1 nil]") + &op(2, "ok", "[:r 1 2]");
-    for (middle, status) in [([&*other[1], &own[0]], 1), ([&own[0], &other[1]], 0)] {
+    let earlier = [&*other[0], &other[1], &own[0], &own[1]];
+    let concurrent = [&*other[0], &own[0], &other[1], &own[1]];
+    let later = [&*own[0], &own[1], &other[0], &other[1]];
+    for (order, status) in [(earlier, 0), (concurrent, 0), (later, 1)] {
         let folder = folder();
-        let history = [&*other[0], middle[0], middle[1], &own[1], &reader].concat();
+        let history = order.concat() + &reader;
         std::fs::write(folder.path().join("h.edn"), history).expect("write the history");
         let check = "check -w txn-rw-register --strict --consistency-models read-uncommitted h.edn";
         assert_ends(&folder, check, status, if status == 1 { "internal" } else { "valid" });

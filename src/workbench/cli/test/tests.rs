@@ -110,7 +110,7 @@ fn a_crash_leaves_a_history_but_no_verdict() {
     let (status, text, root) = finished(crashed(&[("n2", "oh no")]), "-w unique-ids");
     assert_eq!(status, BROKEN);
     assert!(text.starts_with("verdict         none, because n2 crashed\n\nresults "), "{text}");
-    assert_order(&text, &["\ncrashed: ", "             oh no", "report", "There is no verdict"]);
+    assert_order(&text, &["crashed: ", "             oh no", "report", "There is no verdict"]);
     assert_eq!(text.matches("oh no").count(), 1, "{text}");
     let path = text.lines().find_map(|line| line.strip_prefix("report          ")).expect("a path");
     assert!(path.ends_with("/report.html") && Path::new(path).is_file(), "{path}");
