@@ -18,6 +18,8 @@ use super::{Tracer, mount_table};
 
 /// The resident memory that every process appears to have, in KiB. `getrusage` reports the same value.
 const RESIDENT_KIB: u64 = 10_240;
+/// The virtual memory that every process appears to have, in KiB. The real size can differ by a page between two runs.
+const VIRTUAL_KIB: u64 = 102_400;
 /// The unit of the times in `/proc`, in nanoseconds.
 const TICK_NS: u64 = 10_000_000;
 /// The memory of the machine. `sysinfo` reports the same values.
@@ -145,9 +147,10 @@ impl Tracer {
             found.map_or(1, |found| self.processes[found].virtual_pid).to_string()
         };
         let pages = RESIDENT_KIB * 1024 / rustix::param::page_size() as u64;
+        let virtual_pages = VIRTUAL_KIB * 1024 / rustix::param::page_size() as u64;
         match name {
             "mountinfo" => mount_table::renumbered(real),
-            "statm" => format!("{} {pages} 0 0 0 0 0\n", real.split(' ').next().unwrap_or("0")),
+            "statm" => format!("{virtual_pages} {pages} 0 0 0 0 0\n"),
             "stat" => {
                 let (head, fields) = real.trim_end().rsplit_once(") ").unwrap_or_default();
                 let cpu_time = self.cpu_time_ns(process);
@@ -158,6 +161,7 @@ impl Tracer {
                     8 => "-1".to_owned(),
                     14 => (cpu_time / TICK_NS).to_string(),
                     22 => (self.monotonic_ns(node).saturating_sub(cpu_time) / TICK_NS).to_string(),
+                    23 => (VIRTUAL_KIB * 1024).to_string(),
                     24 => pages.to_string(),
                     7 | 9..=13 | 15..=19 | 29 | 30 | 35 | 39 | 42..=44 | 52 => "0".to_owned(),
                     _ => real.to_owned(),
@@ -171,6 +175,7 @@ impl Tracer {
                     "Tgid" | "NStgid" => pid.to_string(),
                     "Pid" | "NSpid" => id.to_string(),
                     "PPid" | "NSpgid" | "NSsid" => translate(real),
+                    "VmPeak" | "VmSize" | "VmData" => format!("{VIRTUAL_KIB:8} kB"),
                     "VmRSS" | "VmHWM" | "RssAnon" => format!("{RESIDENT_KIB:8} kB"),
                     "RssFile" | "RssShmem" | "VmPTE" | "VmSwap" => format!("{:8} kB", 0),
                     "TracerPid" | "Ngid" | "voluntary_ctxt_switches" | "nonvoluntary_ctxt_switches" => "0".to_owned(),
