@@ -58,7 +58,8 @@ impl<'a> FinishedTest<'a> {
         if finding.topic == Topic::Crashed {
             return journal.crashes().iter().all(|crash| crash.at > cut_at);
         }
-        finding.steps.iter().any(|step| step.time_us > Some(self.evidence().us(cut_at)))
+        let cut_us = self.evidence().us(cut_at);
+        finding.steps.iter().any(|step| step.time_us > Some(cut_us))
     }
 
     /// Returns whether the user or the caller stopped the test.

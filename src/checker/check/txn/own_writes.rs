@@ -1,6 +1,6 @@
 //! Finds reads that miss an earlier write of their own transaction, which even the weakest models forbid.
 //!
-//! Those models let another transaction overwrite a register between the two steps. With several nodes, the other
+//! Weak models let another transaction overwrite a register between the two steps. With several nodes, the other
 //! transaction may have completed long before, because a replicated write takes effect only when it arrives.
 
 use std::collections::BTreeMap;
@@ -43,6 +43,9 @@ pub(super) fn find(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
         } else if other_writer.is_some_and(|it| it.process == reader.process && it.kind == OpKind::Ok) {
             of_same_client.push(read);
         }
+    }
+    if unexplained.is_empty() && of_same_client.is_empty() {
+        return;
     }
 
     // A client's earlier write can return from a peer at just that moment, but not every time.
