@@ -62,7 +62,7 @@ impl ShrinkGoal {
 
     /// Returns whether a run has the kind. This is cheaper than explaining the run.
     pub(super) fn fits(&self, outcome: &Outcome, judgement: &Judgement) -> bool {
-        let mut checks = judgement.assessment().into_iter().flat_map(|it| it.checks.iter().chain(&it.warnings));
+        let mut checks = judgement.assessment().into_iter().flat_map(|it| it.checks.iter().chain(&it.strict_findings));
         if self.is_doubt {
             return checks.any(|it| self.kind.is_of(&[it.check]) && it.verdict() != Verdict::True);
         }

@@ -41,7 +41,7 @@ pub struct Assessment {
     /// The checks that determine the verdict, in the order of the results map.
     pub checks: Vec<CheckOutcome>,
     /// The strict checks that failed but do not affect the verdict, because `--strict` is off.
-    pub warnings: Vec<CheckOutcome>,
+    pub strict_findings: Vec<CheckOutcome>,
     /// The strict checks that do not affect the verdict, and were excused or undecided.
     pub(super) unchecked: Vec<CheckOutcome>,
     /// The checks that failed and that no standard counts.
@@ -70,19 +70,19 @@ impl Assessment {
         }
 
         let advice = all.extract_if(.., |it| it.check.row().counts == Counted::Never).collect();
-        let (mut checks, mut warnings, mut unchecked) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut checks, mut strict_findings, mut unchecked) = (Vec::new(), Vec::new(), Vec::new());
         let mut verdict = Verdict::True;
         for outcome in all {
             if standard.counts(&outcome) {
                 verdict = verdict.merge(outcome.verdict());
                 checks.push(outcome);
             } else if outcome.result == CheckResult::Failed {
-                warnings.push(outcome);
+                strict_findings.push(outcome);
             } else if outcome.result != CheckResult::Passed {
                 unchecked.push(outcome);
             }
         }
-        Self { results, checks, warnings, unchecked, advice, verdict, standard, early_end }
+        Self { results, checks, strict_findings, unchecked, advice, verdict, standard, early_end }
     }
 
     /// Returns whether the verdict is valid, without a [caveat](Self::caveat).
@@ -109,7 +109,7 @@ impl Assessment {
     /// Returns the checks that would not pass with `--strict`. Failed checks precede undecided ones, and a cause
     /// precedes its effects.
     pub fn strict_findings(&self) -> Vec<&CheckOutcome> {
-        let all = self.checks.iter().chain(&self.warnings).chain(&self.unchecked);
+        let all = self.checks.iter().chain(&self.strict_findings).chain(&self.unchecked);
         let mut findings: Vec<_> = all.filter(|it| it.verdict() != Verdict::True).collect();
         findings.sort_by_key(|it| (it.verdict() != Verdict::False, it.check.row().rank));
         findings
@@ -121,7 +121,7 @@ impl Assessment {
         if self.verdict != Verdict::True {
             return None;
         }
-        let caveats = self.warnings.iter().filter(|warning| warning.check.is_caveat());
+        let caveats = self.strict_findings.iter().filter(|warning| warning.check.is_caveat());
         caveats.min_by_key(|caveat| caveat.check.row().rank)
     }
 

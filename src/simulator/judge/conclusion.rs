@@ -250,13 +250,13 @@ impl Assessment {
         // Only a failure ends a run early.
         self.results.is_partial
             || self.results.check_error().is_some_and(CheckError::is_contradiction)
-            || self.warnings.iter().any(|warning| warning.check != Check::Evidence)
+            || self.strict_findings.iter().any(|warning| warning.check != Check::Evidence)
     }
 
     /// Returns the full results map, as written to `results.edn` and `results.json`.
     pub fn to_edn(&self) -> Value {
         let is_listed = |check: Check| check.exceeds_maelstrom() || check.row().required_by == RequiredBy::Availability;
-        let strict = self.not_passed().filter(|outcome| is_listed(outcome.check)).chain(&self.warnings);
+        let strict = self.not_passed().filter(|outcome| is_listed(outcome.check)).chain(&self.strict_findings);
         let mut judged = vec![
             ("maelstrom-valid?", self.results.maelstrom_verdict().unwrap_or(Verdict::Unknown).to_value()),
             ("strict-findings", Value::Vector(strict.map(CheckOutcome::to_edn).collect())),

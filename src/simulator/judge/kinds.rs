@@ -73,9 +73,9 @@ fn of_each_crash(outcome: &Outcome) -> Vec<Failure> {
 }
 
 fn of_checks(outcome: &Outcome, assessment: &Assessment) -> Vec<Failure> {
-    let Assessment { results, checks, warnings, .. } = assessment;
+    let Assessment { results, checks, strict_findings, .. } = assessment;
     // A caveat fails a regression test even without `--strict`.
-    let all = checks.iter().chain(warnings.iter().filter(|it| it.check.is_caveat()));
+    let all = checks.iter().chain(strict_findings.iter().filter(|it| it.check.is_caveat()));
     let mut failed: Vec<_> = all.filter(|it| it.result == CheckResult::Failed).collect();
     failed.sort_by_key(|it| it.check.row().rank);
     let mut failures = Vec::new();

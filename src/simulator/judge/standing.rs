@@ -22,7 +22,7 @@ impl Assessment {
             return RunStanding::Invalid(outcome);
         }
 
-        let caveats = self.warnings.iter().filter(|it| it.check.is_caveat());
+        let caveats = self.strict_findings.iter().filter(|it| it.check.is_caveat());
         if let Some(outcome) = failed.chain(caveats).min_by_key(|it| it.check.row().rank) {
             return RunStanding::Missed(outcome);
         }

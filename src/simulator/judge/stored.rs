@@ -275,7 +275,7 @@ impl StoredJudgement {
 
     /// Returns the full results map. `name` identifies the history.
     pub fn to_edn(&self, name: &str) -> Value {
-        let Assessment { results, warnings, verdict, .. } = &self.assessment;
+        let Assessment { results, strict_findings, verdict, .. } = &self.assessment;
         let findings = |outcomes: &mut dyn Iterator<Item = &CheckOutcome>| {
             Value::Vector(outcomes.map(CheckOutcome::to_edn).collect())
         };
@@ -283,7 +283,7 @@ impl StoredJudgement {
             ("history", Value::str(name)),
             ("maelstrom-valid?", results.verdict().to_value()),
             ("findings", findings(&mut self.assessment.not_passed())),
-            ("warnings", findings(&mut warnings.iter())),
+            ("warnings", findings(&mut strict_findings.iter())),
             ("remarks", Value::lines(self.notes.iter().map(ToString::to_string).collect())),
         ]);
         Value::record(results.entries().chain([(Check::Gloomers.name(), judged), ("valid?", verdict.to_value())]))

@@ -132,14 +132,19 @@ fn without_strict_a_stall_adds_a_caveat_to_maelstroms_verdict() {
         (plain.caveat().map(|caveat| caveat.check), plain.conclusion().word),
         (Some(Check::Progress), "stalled")
     );
-    assert!(plain.warnings.iter().any(|warning| warning.anomaly_names() == ["no-final-read"]), "{:?}", plain.warnings);
+    assert!(
+        plain.strict_findings.iter().any(|warning| warning.anomaly_names() == ["no-final-read"]),
+        "{:?}",
+        plain.strict_findings
+    );
 }
 
 #[test]
 fn a_stall_is_found_even_if_the_test_ends_soon_afterwards_during_a_partition() {
     for workload in WorkloadKind::MAELSTROM {
         let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, Rules::default()) };
-        let has_stalled = |config| assessed(&config).warnings.iter().any(|warning| warning.check == Check::Progress);
+        let has_stalled =
+            |config| assessed(&config).strict_findings.iter().any(|warning| warning.check == Check::Progress);
         assert!(has_stalled(breaking(config.clone(), Breakdown::Replies { code: 13 }, |_| true)), "{workload:?}");
         assert!(!has_stalled(config), "{workload:?}");
     }

@@ -298,7 +298,8 @@ impl ChallengeResult {
             None
         };
 
-        let warnings = assessment.warnings.iter().chain(&assessment.advice).filter(|it| Some(*it) != shown_check);
+        let warnings =
+            assessment.strict_findings.iter().chain(&assessment.advice).filter(|it| Some(*it) != shown_check);
         let counts: Vec<OutcomeCounts> = results.stats.expected_to_succeed().map(|(_, counts)| counts).collect();
         Self {
             grade,

@@ -69,7 +69,7 @@ pub fn write(file: Option<&Path>, section: impl FnOnce() -> String) -> Option<St
 
 /// Formats the verdict on a history. `title` is Markdown, and the other arguments are those of a [`RunSummary`].
 pub fn section(title: &str, assessment: Option<&Assessment>, broken: Option<&str>, explained: &[String]) -> String {
-    let failed = assessment.iter().flat_map(|assessment| assessment.not_passed().chain(&assessment.warnings));
+    let failed = assessment.iter().flat_map(|assessment| assessment.not_passed().chain(&assessment.strict_findings));
     let verdict = assessment.map_or("no verdict", |it| it.conclusion().word);
     let mark = match assessment.filter(|assessment| assessment.verdict == Verdict::True) {
         Some(assessment) if assessment.is_valid() => "✅",

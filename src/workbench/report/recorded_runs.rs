@@ -166,7 +166,7 @@ fn our_verdicts_and_statistics_equal_those_of_maelstrom() {
         assert_same(&ours.to_edn(), results, &context);
         let invalid = run.is_invalid();
         assert_eq!(ours.verdict, Verdict::from(!invalid), "{context}");
-        assert!(invalid || ours.warnings.is_empty(), "{context}: {:?}", ours.warnings);
+        assert!(invalid || ours.strict_findings.is_empty(), "{context}: {:?}", ours.strict_findings);
     }
 }
 

@@ -102,7 +102,7 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
         }
     } else if assessment.early_end.is_none() {
         let has_own_lines = |check| matches!(check, Check::Flood | Check::Converged | Check::Muted | Check::Unread);
-        for warning in assessment.warnings.iter().filter(|it| !has_own_lines(it.check)) {
+        for warning in assessment.strict_findings.iter().filter(|it| !has_own_lines(it.check)) {
             details.line("also found", &warning.brief());
         }
     }
@@ -134,7 +134,7 @@ pub fn warnings(assessment: &Assessment) -> Vec<String> {
 }
 
 fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
-    let others = assessment.warnings.iter().filter(|warning| Some(*warning) != assessment.caveat());
+    let others = assessment.strict_findings.iter().filter(|warning| Some(*warning) != assessment.caveat());
     let sentence = |warning: &CheckOutcome| {
         if assessment.verdict == Verdict::False {
             return format!("also found: {}", warning.brief());
@@ -247,7 +247,7 @@ impl SummaryText {
         }
         // A flood is the likely cause of the other findings, and its explanation takes long.
         let floods =
-            assessment.warnings.iter().filter(|it| it.check == Check::Flood && Some(*it) != assessment.caveat());
+            assessment.strict_findings.iter().filter(|it| it.check == Check::Flood && Some(*it) != assessment.caveat());
         floods.for_each(|flood| self.line("", &format!("also flooded: {}", flood.why)));
     }
 

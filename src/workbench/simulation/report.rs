@@ -123,7 +123,7 @@ impl Report {
     /// Returns one sentence for each failed check, including the extended checks.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
-        let failed = self.assessment.not_passed().chain(&self.assessment.warnings);
+        let failed = self.assessment.not_passed().chain(&self.assessment.strict_findings);
         let failed = failed.map(|outcome| format!("{}: {}", outcome.check.name(), outcome.why));
         let failed = failed.chain(self.fails_determinism_check().then(|| NONDETERMINISTIC.to_owned()));
         self.crash.iter().map(|crash| format!("crashed: {crash}")).chain(failed).collect()

@@ -191,7 +191,7 @@ mod tests {
         let config = TestConfig::default();
         let mut assessment = assess(&Outcome::default(), &config, SearchBudget::default());
         assessment.checks = [Check::Stats, Check::Workload].map(failed).into();
-        assessment.warnings = [Check::Converged, Check::Muted].map(failed).into();
+        assessment.strict_findings = [Check::Converged, Check::Muted].map(failed).into();
         let mut summary = ShortReport::new(&config);
         summary.findings(None, &assessment);
         assert_eq!(summary.lines, ["invalid: muted", "also: workload", "also: converged", "also not passed: stats"]);

@@ -76,7 +76,7 @@ impl Exposure {
         let mut remarks = judgement.results().into_iter().flat_map(|it| &it.extended).flat_map(|it| &it.remarks);
         let mut warnings = BTreeMap::new();
         if let Some(assessment) = judgement.assessment().filter(|it| it.is_valid()) {
-            for warning in assessment.warnings.iter().chain(&assessment.advice) {
+            for warning in assessment.strict_findings.iter().chain(&assessment.advice) {
                 let first = (config.seed, warning.brief());
                 warnings.insert(warning.check.name().to_owned(), WarningCount { tests: 1, first });
             }
