@@ -140,6 +140,26 @@ struct StoredMute {
     line: String,
     reason: String,
     unknown: Option<String>,
+    /// Journals of earlier releases lack this key.
+    second_init_ok: Option<bool>,
+}
+
+impl StoredMute {
+    /// How the reason for a second `init_ok` begins in the journals that have no key for it.
+    const OLD_SECOND_INIT_OK: &str = "a second init_ok";
+
+    fn restored(self) -> MuteRecord {
+        let is_second_init_ok =
+            self.second_init_ok.unwrap_or_else(|| self.reason.starts_with(Self::OLD_SECOND_INIT_OK));
+        MuteRecord {
+            at: Time::from_nanos(self.at_ns),
+            node: self.node.into(),
+            line: self.line,
+            reason: self.reason,
+            unknown: self.unknown,
+            is_second_init_ok,
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -183,6 +203,7 @@ pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
         line: mute.line.clone(),
         reason: mute.reason.clone(),
         unknown: mute.unknown.clone(),
+        second_init_ok: Some(mute.is_second_init_ok),
     });
     let died = journal.crashes().iter().map(|CrashRecord { at, node, status, stderr_excerpt: wrote }| StoredCrash {
         at_ns: at.as_nanos(),
@@ -297,11 +318,7 @@ fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJourn
             (false, false) => records.push(record),
         }
     }
-    let mute = |StoredMute { at_ns, node, line, reason, unknown }| {
-        let (at, node) = (Time::from_nanos(at_ns), String::into(node));
-        MuteRecord { at, node, line, reason, unknown }
-    };
-    let mutes = header.muted.into_iter().map(mute).collect();
+    let mutes = header.muted.into_iter().map(StoredMute::restored).collect();
     let crash = |StoredCrash { at_ns, node, status, wrote }| {
         let (at, node) = (Time::from_nanos(at_ns), node.into());
         CrashRecord { at, node, status, stderr_excerpt: wrote }
@@ -346,6 +363,20 @@ mod tests {
     }
 
     #[test]
+    fn a_second_init_ok_is_recognized_by_its_key_or_in_an_earlier_journal_by_its_text() {
+        for (members, expected) in [
+            (r#""reason":"any words","second_init_ok":true"#, true),
+            (r#""reason":"a second init_ok","second_init_ok":false"#, false),
+            (r#""reason":"a second init_ok (it answered init twice)""#, true),
+            (r#""reason":"an empty line""#, false),
+        ] {
+            let text = format!(r#"{{"at_ns":0,"node":"n0","line":"","unknown":null,{members}}}"#);
+            let stored: StoredMute = serde_json::from_str(&text).expect("a muted node");
+            assert_eq!(stored.restored().is_second_init_ok, expected, "{members}");
+        }
+    }
+
+    #[test]
     fn an_endless_line_is_refused() {
         let limits = JournalLimits { text_bytes: 1 << 16, messages: MAX_MESSAGES };
         for start in ["", HEADER] {
@@ -375,8 +406,14 @@ mod tests {
         ];
         let unheard = vec![record(4, "{}", None, &[(4, Fate::Ignored)])];
         let (reason, unknown) = ("bad".to_owned(), Some("c4".to_owned()));
-        let mutes =
-            vec![MuteRecord { at: Time::from_millis(3), node: "n0".into(), line: "oops".into(), reason, unknown }];
+        let mutes = vec![MuteRecord {
+            at: Time::from_millis(3),
+            node: "n0".into(),
+            line: "oops".into(),
+            reason,
+            unknown,
+            is_second_init_ok: true,
+        }];
         let ends = [None, Some(Time::from_millis(9))];
         let journal = Journal::stored(Time::from_millis(2), records, unheard, mutes, vec![(3, 0)], ends);
         let (status, wrote) = ("exit status: 1".into(), vec!["KeyError: 4".into()]);

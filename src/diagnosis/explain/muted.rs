@@ -1,6 +1,6 @@
 //! Explains why a node was muted: the offending line, the rule that it broke, and how to fix it.
 
-use gossip_gloomers_simulator::network::{BadLine, MessageRecord, MuteRecord};
+use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
 
 use crate::evidence::Evidence;
 use crate::explain::{Explanation, ExplanationStep, Hint, StepFact, Topic};
@@ -12,7 +12,7 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanati
 }
 
 fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
-    let MuteRecord { at, node, line, reason, unknown } = mute;
+    let MuteRecord { at, node, line, reason, unknown, is_second_init_ok } = mute;
     let at = evidence.us(*at);
     let when = if at < 0 { "during its start".to_owned() } else { format!("at {}", seconds(at)) };
     let title = format!("{node} was muted {when}, so all of its later output was ignored");
@@ -26,7 +26,7 @@ fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
     {
         steps.push(late(evidence, client, last, at));
         hints.push(Hint::LateReply { node: node.to_string(), client: client.clone(), time_us: at });
-    } else if *reason != BadLine::SecondInitOk.to_string() {
+    } else if !is_second_init_ok {
         steps.push(StepFact::OutputRule.step());
     }
     let unheard = evidence.journal.ignored_messages().iter().filter(|record| record.src == *node);

@@ -242,7 +242,14 @@ fn drops_duplicates_timeouts_faults_mutes_and_crashes_are_named() {
     run.entry(5, ":type :fail, :process 2, :f :read, :value nil, :error :net-timeout");
     run.fault(5, "resume", r#"{"n1" :resumed, "n2" :resumed}"#);
     let (line, reason) = ("\x1b[1m".into(), "no JSON".into());
-    run.mutes.push(MuteRecord { at: Time::from_millis(6), node: "n1".into(), line, reason, unknown: None });
+    run.mutes.push(MuteRecord {
+        at: Time::from_millis(6),
+        node: "n1".into(),
+        line,
+        reason,
+        unknown: None,
+        is_second_init_ok: false,
+    });
     let (at, status) = (Time::from_millis(7), "exit status: 1".into());
     run.crashes.push(CrashRecord { at, node: "n0".into(), status, stderr_excerpt: Vec::new() });
     run.log(7, "bye");

@@ -160,6 +160,8 @@ pub struct MuteRecord {
     pub reason: String,
     /// The unknown `src` or `dest`, if that was the reason.
     pub unknown: Option<String>,
+    /// Whether the reason was a second reply to `init`.
+    pub is_second_init_ok: bool,
 }
 
 /// The journal entry for a node that exited or crashed without being killed by the nemesis.
@@ -341,8 +343,14 @@ impl Journal {
     pub(super) fn muted(&mut self, at: Time, Muted { node, line, reason, .. }: &Muted) {
         let unknown =
             if let BadLine::UnknownDest(name) | BadLine::UnknownSrc(name) = reason { Some(name) } else { None };
-        let (node, line, reason, unknown) = (Rc::clone(node), line.clone(), reason.to_string(), unknown.cloned());
-        self.mutes.push(MuteRecord { at, node, line, reason, unknown });
+        self.mutes.push(MuteRecord {
+            at,
+            node: Rc::clone(node),
+            line: line.clone(),
+            reason: reason.to_string(),
+            unknown: unknown.cloned(),
+            is_second_init_ok: matches!(reason, BadLine::SecondInitOk),
+        });
     }
 
     pub(super) fn assign(&mut self, client: usize, thread: usize) {
