@@ -10,6 +10,7 @@ mod log;
 mod open;
 mod processes;
 mod read;
+mod txn_steps;
 mod write;
 
 use std::borrow::Cow;
@@ -24,6 +25,7 @@ pub use entry::{NO_TIME, name, parse_op};
 #[cfg(feature = "command")]
 pub use open::{decoded, open};
 pub use read::read;
+pub use txn_steps::{TxnStep, txn_steps};
 pub use write::{Format, write};
 
 use crate::edn::Value;

@@ -20,6 +20,7 @@ pub mod json;
 pub mod quote;
 pub mod terminal;
 pub mod text_file;
+pub mod words;
 
 pub mod history;
 
