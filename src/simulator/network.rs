@@ -15,7 +15,9 @@ mod journal;
 mod late;
 mod latency;
 mod line;
+mod line_splitter;
 mod message_faults;
+mod node_lines;
 mod output;
 mod packet_faults;
 mod restart;
@@ -33,10 +35,11 @@ use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Time;
 use inbox::Inbox;
 use init_replies::InitReplies;
-use journal::Slot;
+use journal::{Slot, abridged_init};
 use late::LateMessages;
 use latency::Latencies;
 use message_faults::MessageFaults;
+use node_lines::MutedOutput;
 use output::{Copies, Written};
 use smallvec::SmallVec;
 
@@ -51,8 +54,10 @@ pub use late::log_uniform_ms;
 pub use latency::{Latency, Shape};
 pub use line::MAX_LINE_BYTES;
 pub(crate) use line::SECOND_INIT_OK;
-pub use line::{BadLine, EmbeddedList, LineSplitter};
+pub use line::{BadLine, EmbeddedList};
+pub use line_splitter::LineSplitter;
 pub use message_faults::{FaultCounts, MessagePosition};
+pub use node_lines::{Muted, TrailingText};
 pub use selection::Selection;
 pub use socket_links::SocketLinks;
 
@@ -94,6 +99,11 @@ impl Message {
         format!("{} -> {} {}", self.src, self.dest, body.as_deref().unwrap_or(&self.body))
     }
 
+    /// Returns the link of a message between servers.
+    fn link(&self) -> Option<[usize; 2]> {
+        Some([self.from?, self.receiver?])
+    }
+
     /// Appends the message to a buffer as a line of input for a node, including the newline.
     pub fn write(&self, line: &mut Vec<u8>) {
         // Writing to a `Vec` cannot fail.
@@ -120,62 +130,32 @@ pub struct Conditions {
     pub duplication: f64,
 }
 
-/// A node whose output is ignored because it printed an invalid line (protocol §1.7).
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Muted {
-    /// The node's ID.
-    pub node: Rc<str>,
-    /// The offending line, shortened and escaped.
-    pub line: String,
-    /// The reason why the line is invalid.
-    pub reason: BadLine,
-    /// Whether the line was addressed to a client that had already been replaced.
-    pub late_reply: bool,
-}
-
-impl Muted {
-    /// Describes the event in one sentence.
-    #[must_use]
-    pub fn in_words(&self) -> String {
-        format!("Node {} was muted (ignored from then on) because it printed {}: {}", self.node, self.reason, self.line)
-    }
-}
-
-/// A node that printed extra text after a message on the same line. The extra text is ignored (protocol §1.7).
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TrailingText {
-    /// The node's ID.
-    pub node: Rc<str>,
-    /// The number of such lines.
-    pub lines: usize,
-    /// The extra text on the first such line, shortened and escaped.
-    pub first: String,
-}
-
-impl TrailingText {
-    /// Formats a warning for the user.
-    pub fn describe(&self) -> String {
-        let Self { node, lines, first } = self;
-        let lines = if *lines == 1 { "on one line".to_owned() } else { format!("on {lines} lines") };
-        format!("Node {node} printed extra text after a message {lines}. The text was ignored. First case: {first}")
-    }
-}
-
 /// The ID of the random stream reserved for message loss and duplication.
 const FAULT_STREAM: u64 = 100;
 /// The ID of the random stream reserved for traffic on the nodes' own sockets.
 const SOCKET_STREAM: u64 = 101;
-
-/// The number of lines that are kept from a node's output after an invalid line.
-const TRACE_LINES: usize = 3;
-/// The maximum length of each of those lines, in bytes.
-const TRACE_BYTES: usize = 200;
 
 /// The participant that a name refers to.
 #[derive(Debug, Clone, Copy)]
 enum Participant {
     Receiver(usize),
     Client(usize),
+}
+
+impl Participant {
+    const fn receiver(self) -> Option<usize> {
+        match self {
+            Self::Receiver(index) => Some(index),
+            Self::Client(_) => None,
+        }
+    }
+
+    const fn client(self) -> Option<usize> {
+        match self {
+            Self::Receiver(_) => None,
+            Self::Client(number) => Some(number),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -187,29 +167,6 @@ struct Receiver {
     spoofed_src: Option<Rc<str>>,
     /// The output that followed the line that muted this receiver; `None` if it is not muted.
     muted: Option<MutedOutput>,
-}
-
-/// The last lines that a node printed after an invalid line. They are kept because the invalid line may be the start of
-/// a stack trace, and explains little on its own.
-#[derive(Debug, Default)]
-struct MutedOutput {
-    lines: VecDeque<String>,
-    /// Whether the node has since printed a line that looks like a message, after which no more lines are kept.
-    is_over: bool,
-}
-
-impl MutedOutput {
-    fn keep(&mut self, line: &[u8]) {
-        self.is_over |= line.starts_with(b"{");
-        if self.is_over {
-            return;
-        }
-        if self.lines.len() == TRACE_LINES {
-            self.lines.pop_front();
-        }
-        let start = &line[..line.len().min(TRACE_BYTES)];
-        self.lines.push_back(String::from_utf8_lossy(start).replace(char::is_control, " ").trim_end().to_owned());
-    }
 }
 
 /// The network of one test.
@@ -319,56 +276,6 @@ impl Network {
         &self.receivers[receiver].name
     }
 
-    /// Parses and sends a line that `node` printed, given without its newline.
-    ///
-    /// An invalid line mutes the node and returns an error. Later lines from a muted node are ignored and return
-    /// `None`.
-    pub fn accept(&mut self, node: usize, line: &[u8], now: Time) -> Result<Option<Message>, &Muted> {
-        if let Some(trace) = &mut self.receivers[node].muted {
-            trace.keep(line);
-            let id = self.next_id;
-            if let Some(journal) = &mut self.journal {
-                journal.ignored(line, id, now);
-            }
-            return Ok(None);
-        }
-        // Plain validation is much faster than the lossy conversion.
-        let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Into::into);
-        let sent = line::parse_with(&line, &mut self.lists).and_then(|envelope| {
-            let sent = self.route(Some(node), &envelope.src, &envelope.dest, envelope.body, envelope.array, now)?;
-            if !envelope.rest.is_empty() {
-                self.note_unread(node, envelope.rest);
-            }
-            let Receiver { name, spoofed_src, .. } = &mut self.receivers[node];
-            if spoofed_src.is_none() && sent.src != *name {
-                *spoofed_src = Some(Rc::clone(&sent.src));
-            }
-            self.init_replies.on_sent(name, &sent);
-            Ok(sent)
-        });
-        let reason = match sent {
-            Ok(sent) => return Ok(Some(sent)),
-            Err(reason) => reason,
-        };
-        let late_reply = matches!(&reason, BadLine::UnknownDest(dest) if self.may_have_timed_out(dest));
-        let receiver = &mut self.receivers[node];
-        receiver.muted = Some(MutedOutput::default());
-        let muted = Muted { node: Rc::clone(&receiver.name), line: quote(&line), reason, late_reply };
-        if let Some(journal) = &mut self.journal {
-            journal.muted(now, &muted);
-        }
-        self.muted.push(muted);
-        Err(self.muted.last().expect("an entry was just pushed"))
-    }
-
-    fn note_unread(&mut self, node: usize, rest: &str) {
-        let name = &self.receivers[node].name;
-        match self.unread.iter_mut().find(|unread| unread.node == *name) {
-            Some(unread) => unread.lines += 1,
-            None => self.unread.push(TrailingText { node: Rc::clone(name), lines: 1, first: quote(rest) }),
-        }
-    }
-
     /// Sends a message between registered participants. `body` is the text of a JSON object (protocol §6.2).
     pub fn send(&mut self, src: &str, dest: &str, body: &str, now: Time) -> Result<Message, BadLine> {
         self.route(None, src, dest, body, None, now)
@@ -390,60 +297,74 @@ impl Network {
         let Some((src, from)) = self.participants.get_key_value(src) else {
             return Err(BadLine::UnknownSrc(quote(src)));
         };
-        let (src, dest, to) = (Rc::clone(src), Rc::clone(dest), *to);
-        let from = match *from {
-            Participant::Receiver(index) => Some(index),
-            Participant::Client(_) => None,
-        };
-        let has_client = touches_client(&src, &dest);
+        let has_client = touches_client(src, dest);
         let deadline = if has_client { now } else { now + self.latencies.next_latency() };
+
         if *self.latest_body != *body {
             self.latest_body = body.into();
         }
-        let (id, body) = (self.next_id, Rc::clone(&self.latest_body));
-        let (to_end, receiver, client) = match to {
-            Participant::Receiver(index) => (Endpoint::Receiver(index), Some(index), None),
-            Participant::Client(number) => (Endpoint::Clients, None, Some(number)),
+        let body_without_list = match &array {
+            Some(array) => array.elide(body).into(),
+            None => Rc::clone(&self.latest_body),
         };
-        let ends = [from.map_or(Endpoint::Clients, Endpoint::Receiver), to_end];
-        let short = array.as_ref().map_or_else(|| Rc::clone(&body), |array| array.elide(&body).into());
-        let header = Header::parse(&short, array.as_ref());
-        let record = || MessageRecord {
-            id,
-            src: Rc::clone(&src),
-            dest: Rc::clone(&dest),
-            body: short,
-            header: header.clone(),
-            array: array.clone().map(Box::new),
+        let mut message = Message {
+            id: self.next_id,
+            src: Rc::clone(src),
+            dest: Rc::clone(dest),
+            body: Rc::clone(&self.latest_body),
+            header: Header::parse(&body_without_list, array.as_ref()),
+            array,
+            client: to.client(),
+            receiver: to.receiver(),
+            staleness: None,
             sent: now,
-            fates: SmallVec::new(),
-            is_duplicated: false,
+            deadline,
+            from: from.receiver(),
+            slot: None,
         };
-        let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, has_client, record));
-        let (sent, staleness) = (now, None);
-        let message =
-            Message { id, src, dest, body, header, array, client, receiver, staleness, sent, deadline, from, slot };
-        let sent = message.clone();
         self.next_id += 1;
+        message.slot = self.record_sent(&message, body_without_list, has_client);
+
+        if has_client {
+            self.submit(message.clone(), Copies::default(), writer, now);
+        } else {
+            self.submit_with_faults(message.clone(), writer, now);
+        }
+        Ok(message)
+    }
+
+    /// Counts, logs and records a message that was just sent. Returns its slot if the journal has recorded it.
+    fn record_sent(&mut self, message: &Message, body_without_list: Rc<str>, has_client: bool) -> Option<Slot> {
         count_sent(&mut self.counts, has_client);
         if self.log_send {
-            self.log.push(log_line(":send", &message));
+            self.log.push(log_line(":send", message));
         }
-        if has_client {
-            self.submit(message, Copies::default(), writer, now);
-        } else {
-            self.submit_with_faults(message, ends, writer, now);
-        }
-        Ok(sent)
+
+        let journal = self.journal.as_mut()?;
+        journal.count_on_link(Endpoint::new(message.from), Endpoint::new(message.receiver));
+        journal.record(has_client, || {
+            let abridged = if message.from.is_none() { abridged_init(&body_without_list) } else { None };
+            MessageRecord {
+                id: message.id,
+                src: Rc::clone(&message.src),
+                dest: Rc::clone(&message.dest),
+                body: abridged.map_or(body_without_list, Rc::from),
+                header: message.header.clone(),
+                array: message.array.clone().map(Box::new),
+                sent: message.sent,
+                fates: SmallVec::new(),
+                is_duplicated: false,
+            }
+        })
     }
 
     /// Removes the next message for `receiver` if it is due by `now`, and returns it with its due time.
     pub fn take(&mut self, receiver: usize, now: Time) -> Option<(Time, Message)> {
         let taken = self.receivers[receiver].inbox.take(now, &mut self.delays);
         self.on_inbox_changed(receiver, now, Fate::Partitioned);
-        let taken = taken?;
-        self.received(&taken.1, now);
-        Some(taken)
+        let (due, message) = taken?;
+        self.record_received(&message, now);
+        Some((due, message))
     }
 
     /// Returns when the next message for `receiver` is due.
@@ -460,7 +381,7 @@ impl Network {
     /// Removes the next message from the mailbox of a waiting client. The message counts as received at `now`.
     pub fn take_mail(&mut self, client: usize, now: Time) -> Option<Message> {
         let message = self.mail[client].pop_front()?;
-        self.received(&message, now);
+        self.record_received(&message, now);
         Some(message)
     }
 
@@ -503,16 +424,20 @@ impl Network {
 
     /// Records that a message is a request of the operation with this index.
     pub(crate) fn attribute(&mut self, message: u64, operation: u64) {
-        self.journal.iter_mut().for_each(|journal| journal.attribute(message, operation));
+        if let Some(journal) = &mut self.journal {
+            journal.attribute(message, operation);
+        }
     }
 
     /// Updates a receiver's cached due time, and records `fate` for the messages that its inbox has dropped.
     fn on_inbox_changed(&mut self, receiver: usize, now: Time, fate: Fate) {
         let inbox = &mut self.receivers[receiver].inbox;
         self.due[receiver] = inbox.due();
-        let dropped = inbox.dropped();
+        let dropped = inbox.drain_dropped();
         if let Some(journal) = &mut self.journal {
-            dropped.for_each(|slot| journal.settle(slot, now, fate));
+            for slot in dropped {
+                journal.settle(slot, now, fate);
+            }
         }
     }
 
@@ -522,46 +447,12 @@ impl Network {
         }
     }
 
-    /// Returns the muted nodes, in the order in which they were muted.
-    pub fn muted(&self) -> &[Muted] {
-        &self.muted
-    }
-
-    /// Returns a remark for each node that sent a message with another participant's name as `src`.
-    pub fn spoofing_remarks(&self) -> impl Iterator<Item = String> {
-        self.receivers.iter().filter_map(|Receiver { name, spoofed_src, .. }| {
-            let other = spoofed_src.as_ref()?;
-            Some(format!("{name} sent messages with src set to {other}, so replies go to {other}, as in Maelstrom"))
-        })
-    }
-
-    /// Returns a remark for each muted node. The remark quotes the last lines that the node printed after its invalid
-    /// line.
-    pub fn traces(&self) -> impl Iterator<Item = String> {
-        self.receivers.iter().filter_map(|receiver| {
-            let lines = &receiver.muted.as_ref()?.lines;
-            let last = lines.iter().map(String::as_str).collect::<Vec<_>>().join(" / ");
-            (!lines.is_empty()).then(|| format!("the output that muted {} ends with: {last}", receiver.name))
-        })
-    }
-
-    /// Returns the reason why a node is currently muted, if it is.
-    pub fn muted_now(&self, node: usize) -> Option<&Muted> {
-        let Receiver { name, muted, .. } = &self.receivers[node];
-        self.muted.iter().rev().find(|why| muted.is_some() && why.node == *name)
-    }
-
-    /// Returns the nodes that printed extra text after a message, in order of first occurrence.
-    pub fn unread(&self) -> &[TrailingText] {
-        &self.unread
-    }
-
     /// Removes and returns the log lines enabled by [`Network::log`].
     pub fn drain_log(&mut self) -> impl Iterator<Item = String> {
         self.log.drain(..)
     }
 
-    fn received(&mut self, message: &Message, now: Time) {
+    fn record_received(&mut self, message: &Message, now: Time) {
         assert!(message.sent <= now, "message {} was delivered before it was sent", message.id);
         self.settle(message.slot, now, Fate::Delivered);
         count_received(&mut self.counts, touches_client(&message.src, &message.dest));
@@ -591,7 +482,7 @@ fn log_line(event: &str, message: &Message) -> String {
     let mut line = event.as_bytes().to_vec();
     line.push(b' ');
     message.write(&mut line);
-    line.pop();
+    line.pop(); // the newline
     String::from_utf8_lossy(&line).into_owned()
 }
 

@@ -21,8 +21,11 @@ impl Network {
     /// Like [`Network::cut`], but the indices after those of the nodes stand for client programs, not for services.
     pub fn cut_hosts(&mut self, grudges: &[Vec<usize>]) {
         let nodes = self.node_count();
-        let only_nodes = |senders: &Vec<usize>| senders.iter().copied().filter(|sender| *sender < nodes).collect();
-        self.cut(&grudges.iter().take(nodes).map(only_nodes).collect::<Vec<_>>());
+        let mut among_nodes = Vec::new();
+        for senders in grudges.iter().take(nodes) {
+            among_nodes.push(senders.iter().copied().filter(|sender| *sender < nodes).collect());
+        }
+        self.cut(&among_nodes);
         self.links.cut(grudges);
     }
 
@@ -33,23 +36,24 @@ impl Network {
         }
     }
 
-    /// Drops a message from or to a client program if a partition blocks it. Returns whether it did.
-    pub(super) fn drops_for_client(&mut self, message: &Message, now: Time) -> bool {
-        if message.from.is_some() && message.receiver.is_some() {
+    /// Returns whether a partition blocks a message from or to a client program.
+    pub(super) fn is_cut_for_client(&self, message: &Message) -> bool {
+        if message.link().is_some() {
             return false;
         }
+        let Some(from) = self.host_index(message.from, &message.src) else { return false };
+        let Some(to) = self.host_index(message.receiver, &message.dest) else { return false };
+        self.links.is_cut(from, to)
+    }
+
+    /// Returns the index that one end of a message has in [`Network::cut_hosts`], or `None` for a service.
+    fn host_index(&self, receiver: Option<usize>, name: &str) -> Option<usize> {
         let nodes = self.node_count();
-        let host = |receiver: Option<usize>, name: &str| match receiver {
-            Some(receiver) => (receiver < nodes).then_some(receiver),
-            None => client_id(name).map(|client| nodes + client),
-        };
-        let ends = host(message.from, &message.src).zip(host(message.receiver, &message.dest));
-        let is_cut = ends.is_some_and(|(from, to)| self.links.is_cut(from, to));
-        if is_cut {
-            self.links.count_partitioned();
-            self.settle(message.slot, now, Fate::Partitioned);
+        match receiver {
+            Some(node) if node < nodes => Some(node),
+            Some(_) => None,
+            None => Some(nodes + client_id(name)?),
         }
-        is_cut
     }
 
     const fn node_count(&self) -> usize {

@@ -62,6 +62,10 @@ pub(super) type Faults = SmallVec<[MessageFault; 2]>;
 
 /// Adds a fault to those of one message. It replaces the others unless `combines` is set.
 pub(super) fn add(faults: &mut Faults, fault: MessageFault, combines: bool) {
-    faults.retain(|other| combines && *other != fault);
+    if combines {
+        faults.retain(|other| *other != fault);
+    } else {
+        faults.clear();
+    }
     faults.push(fault);
 }

@@ -22,10 +22,11 @@ pub enum RequestId {
 
 impl RequestId {
     fn parse(text: &str) -> Option<Self> {
-        text.parse().map(Self::Number).ok().or_else(|| {
-            let value: serde_json::Value = serde_json::from_str(text).ok()?;
-            (!value.is_null()).then(|| Self::Other(value.to_string().into()))
-        })
+        if let Ok(number) = text.parse() {
+            return Some(Self::Number(number));
+        }
+        let value: serde_json::Value = serde_json::from_str(text).ok()?;
+        if value.is_null() { None } else { Some(Self::Other(value.to_string().into())) }
     }
 }
 
@@ -53,7 +54,8 @@ pub struct Header {
 impl Header {
     /// Parses the header of a body from which the long list `array` has been removed.
     pub fn parse(body: &str, array: Option<&EmbeddedList>) -> Self {
-        let (mut header, mut hasher) = (Self::default(), FixedState::default().build_hasher());
+        let mut header = Self::default();
+        let mut hasher = FixedState::default().build_hasher();
         for (key, value) in json::members(body).unwrap_or_default() {
             match &*key {
                 "msg_id" => header.msg_id = RequestId::parse(value.get()),
@@ -62,7 +64,9 @@ impl Header {
                 _ => (key, value.get()).hash(&mut hasher),
             }
         }
-        (&header.kind, array.map(|array| array.list().len())).hash(&mut hasher);
+
+        header.kind.hash(&mut hasher);
+        array.map(|array| array.list().len()).hash(&mut hasher);
         Self { fingerprint: hasher.finish(), ..header }
     }
 

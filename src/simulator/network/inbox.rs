@@ -99,6 +99,13 @@ impl Admission {
     }
 }
 
+/// The deadline of a message, before and after jitter was added.
+#[derive(Debug, Default)]
+struct JitteredDeadline {
+    planned: Time,
+    due: Time,
+}
+
 #[derive(Debug)]
 pub(super) struct Inbox {
     pub(super) admission: Admission,
@@ -107,8 +114,8 @@ pub(super) struct Inbox {
     delivery: Delivery,
     /// The queued messages, ordered by deadline and then by the order of sending.
     queue: BTreeMap<(Time, u64), Message>,
-    /// With `Free` delivery, the deadline of each server's last message, without and with jitter.
-    latest: BTreeMap<usize, (Time, Time)>,
+    /// With `Free` delivery, the deadline of each server's last message.
+    latest: BTreeMap<usize, JitteredDeadline>,
     /// The number of messages pushed so far, which breaks ties between equal deadlines.
     pushed: u64,
     /// With `Held` delivery, the message that the thread is holding and its delivery time; `None` only if the queue is
@@ -116,7 +123,7 @@ pub(super) struct Inbox {
     held: Option<(Time, Message)>,
     /// The indices of the senders whose messages are dropped because of a partition.
     blocked: Vec<usize>,
-    /// The messages that were dropped since the last call to [`Inbox::dropped`].
+    /// The messages that were dropped since the last call to [`Inbox::drain_dropped`].
     dropped: Vec<Slot>,
     /// The number of messages that partitions have dropped.
     pub(super) partitioned: u64,
@@ -124,18 +131,16 @@ pub(super) struct Inbox {
 
 impl Inbox {
     pub(super) fn new(delivery: Delivery) -> Self {
-        let (queue, blocked, dropped) = (BTreeMap::new(), Vec::new(), Vec::new());
-        let (admission, early) = (Admission::Everyone, VecDeque::new());
         Self {
-            admission,
-            early,
+            admission: Admission::Everyone,
+            early: VecDeque::new(),
             delivery,
-            queue,
+            queue: BTreeMap::new(),
             latest: BTreeMap::new(),
             pushed: 0,
             held: None,
-            blocked,
-            dropped,
+            blocked: Vec::new(),
+            dropped: Vec::new(),
             partitioned: 0,
         }
     }
@@ -149,18 +154,26 @@ impl Inbox {
     pub(super) fn clear(&mut self) {
         self.retain_early(|_| false);
         self.latest.clear();
-        let queued = std::mem::take(&mut self.queue).into_values();
-        self.dropped.extend(queued.chain(self.held.take().map(|(_, held)| held)).filter_map(|message| message.slot));
+        for message in std::mem::take(&mut self.queue).into_values() {
+            self.dropped.extend(message.slot);
+        }
+        if let Some((_, message)) = self.held.take() {
+            self.dropped.extend(message.slot);
+        }
     }
 
     /// Drops the messages that arrived too early and are no longer wanted.
     pub(super) fn retain_early(&mut self, is_wanted: impl Fn(&Message) -> bool) {
-        self.dropped.extend(self.early.iter().filter(|(_, it)| !is_wanted(it)).filter_map(|(_, it)| it.slot));
+        for (_, message) in &self.early {
+            if !is_wanted(message) {
+                self.dropped.extend(message.slot);
+            }
+        }
         self.early.retain(|(_, message)| is_wanted(message));
     }
 
     /// Returns the messages that were dropped since the last call.
-    pub(super) fn dropped(&mut self) -> std::vec::Drain<'_, Slot> {
+    pub(super) fn drain_dropped(&mut self) -> std::vec::Drain<'_, Slot> {
         self.dropped.drain(..)
     }
 
@@ -168,19 +181,29 @@ impl Inbox {
     pub(super) fn push(&mut self, mut message: Message, now: Time, order: LinkOrder, delays: &mut Delays) {
         assert!(message.sent <= message.deadline, "message {} has a negative latency", message.id);
         if self.delivery == Delivery::Free {
-            let planned = message.deadline;
-            message.deadline = delays.delivery(planned, ThreadState::Sleeping);
-            if let Some(from) = message.from.filter(|_| order != LinkOrder::Random) {
-                let (last_planned, last_due) = self.latest.entry(from).or_default();
-                if order == LinkOrder::Kept || planned >= *last_planned {
-                    message.deadline = message.deadline.max(*last_due);
-                }
-                (*last_planned, *last_due) = (planned, message.deadline);
-            }
+            message.deadline = self.schedule_free_delivery(&message, order, delays);
         }
         self.queue.insert((message.deadline, self.pushed), message);
         self.pushed += 1;
         self.hold(now, ThreadState::Idle, delays);
+    }
+
+    /// Returns when a message is due under `Free` delivery: after its jitter, and after any earlier message on its link
+    /// that it must not overtake.
+    fn schedule_free_delivery(&mut self, message: &Message, order: LinkOrder, delays: &mut Delays) -> Time {
+        let planned = message.deadline;
+        let mut due = delays.delivery(planned, ThreadState::Sleeping);
+        if order != LinkOrder::Random
+            && let Some(from) = message.from
+        {
+            let previous = self.latest.entry(from).or_default();
+            let must_follow_previous = order == LinkOrder::Kept || planned >= previous.planned;
+            if must_follow_previous {
+                due = due.max(previous.due);
+            }
+            *previous = JitteredDeadline { planned, due };
+        }
+        due
     }
 
     /// Removes the next message if it is due by `now`, and returns it with its due time.
@@ -227,7 +250,8 @@ impl Inbox {
     /// Returns when [`Inbox::take`] will next deliver or drop a message.
     pub(super) fn due(&self) -> Option<Time> {
         if let Some(index) = self.first_admitted() {
-            return Some(self.early[index].0);
+            let (arrived, _) = self.early[index];
+            return Some(arrived);
         }
         match self.delivery {
             Delivery::Held => self.held.as_ref().map(|(due, _)| *due),
@@ -251,8 +275,9 @@ impl Inbox {
             if self.is_blocked(&message) {
                 self.drop_blocked(&message);
             } else {
-                let sleep = message.deadline.since(now + WAKING).as_millis();
-                let sleep = Duration::from_millis(u64::try_from(sleep).unwrap_or(u64::MAX));
+                // Maelstrom sleeps for whole milliseconds.
+                let sleep_ms = message.deadline.since(now + WAKING).as_millis();
+                let sleep = Duration::from_millis(u64::try_from(sleep_ms).unwrap_or(u64::MAX));
                 let thread = if sleep.is_zero() { thread } else { ThreadState::Sleeping };
                 self.held = Some((delays.delivery(now + sleep, thread), message));
             }

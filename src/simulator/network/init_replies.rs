@@ -18,7 +18,11 @@ pub(crate) struct InitReplies {
 impl InitReplies {
     pub(super) fn on_sent(&mut self, node: &str, message: &Message) {
         let is_init_ok = message.client.is_some() && message.header.kind_or_empty() == "init_ok";
-        if is_init_ok && !self.answered.insert(Rc::clone(&message.dest)) {
+        if !is_init_ok {
+            return;
+        }
+        let is_first = self.answered.insert(Rc::clone(&message.dest));
+        if !is_first {
             self.repeated_by.get_or_insert_with(|| node.to_owned());
         }
     }

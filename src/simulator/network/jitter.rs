@@ -61,41 +61,69 @@ const RECENT_STALLS: u64 = 8;
 #[derive(Debug, Default)]
 struct RecentStalls(RefCell<Vec<Option<NumberedStall>>>);
 
-type NumberedStall = (u64, Range<Time>);
+#[derive(Debug, Clone)]
+struct NumberedStall {
+    number: u64,
+    period: Range<Time>,
+}
 
 impl RecentStalls {
+    /// Returns the stall of `owner` with this number, and calls `draw` only if that stall is not cached.
     fn get(&self, owner: u64, number: u64, draw: impl FnOnce() -> Range<Time>) -> Range<Time> {
         let index = usize::try_from(owner * RECENT_STALLS + number % RECENT_STALLS).expect("a test has few nodes");
         let mut stalls = self.0.borrow_mut();
         if stalls.len() <= index {
             stalls.resize(index + 1, None);
         }
-        stalls[index].take_if(|(other, _)| *other != number);
-        stalls[index].get_or_insert_with(|| (number, draw())).1.clone()
+        if let Some(cached) = &stalls[index]
+            && cached.number == number
+        {
+            return cached.period.clone();
+        }
+
+        let period = draw();
+        stalls[index] = Some(NumberedStall { number, period: period.clone() });
+        period
     }
 }
 
 impl Stalls {
     /// Postpones an event that is due at `at` to the end of any stall in progress. `owner` selects the machine or a
     /// node.
-    fn end(&self, seed: u64, owner: u64, at: Time, recent: &RecentStalls) -> Time {
-        let interval = u64::try_from(self.interval.as_nanos()).expect("an interval is at most a second");
-        let present = at.as_nanos() / interval;
-        (present.saturating_sub(1)..=present).fold(at, |at, number| {
-            let Range { start, end } = recent.get(owner, number, || {
-                let mut rng = stream(seed, STALL_STREAMS | owner << 40 | number);
-                let start = Time::from_nanos(number * interval) + Duration::from_nanos(rng.random_range(0..interval));
-                start..start + sample(self.length, &mut rng)
-            });
-            if start <= at { at.max(end) } else { at }
-        })
+    fn end(&self, seed: u64, owner: u64, mut at: Time, recent: &RecentStalls) -> Time {
+        let current_interval = at.as_nanos() / self.interval_ns();
+        // The stall of the previous interval may reach into the current one.
+        for number in current_interval.saturating_sub(1)..=current_interval {
+            let stall = recent.get(owner, number, || self.draw(seed, owner, number));
+            if stall.contains(&at) {
+                at = stall.end;
+            }
+        }
+        at
+    }
+
+    /// Draws the stall that `owner` has in the interval with this number.
+    fn draw(&self, seed: u64, owner: u64, number: u64) -> Range<Time> {
+        let mut rng = stream(seed, STALL_STREAMS | (owner << STALL_NUMBER_BITS) | number);
+        let offset = Duration::from_nanos(rng.random_range(0..self.interval_ns()));
+        let start = Time::from_nanos(number * self.interval_ns()) + offset;
+        start..start + sample(self.length, &mut rng)
+    }
+
+    fn interval_ns(&self) -> u64 {
+        u64::try_from(self.interval.as_nanos()).expect("an interval is at most a second")
     }
 }
 
 /// The first random stream ID for stalls. Each stall has its own stream.
 const STALL_STREAMS: u64 = 1 << 63;
+/// The low bits of a stall's stream ID, which hold its number. The bits above them hold its owner.
+const STALL_NUMBER_BITS: u32 = 40;
 /// The first random stream ID for [`ProgramDelays`].
 const PROGRAM_STREAMS: u64 = 1 << 62;
+const PACKET_STREAM: u64 = PROGRAM_STREAMS;
+const SYNC_STREAM: u64 = PROGRAM_STREAMS + 1;
+const CALL_STREAM: u64 = PROGRAM_STREAMS + 2;
 /// The owner ID for stalls of the whole machine. A node's owner ID is its index plus one.
 const MACHINE: u64 = 0;
 
@@ -151,6 +179,12 @@ struct DelayGenerator {
 }
 
 impl DelayGenerator {
+    /// Returns a generator with its own random stream, which adds up one sample from each distribution in `parts`.
+    fn sum_of_delays(&self, stream_id: u64, parts: Vec<&'static Quantiles>) -> Box<dyn FnMut() -> Duration> {
+        let mut rng = stream(self.seed, stream_id);
+        Box::new(move || parts.iter().map(|part| sample(part, &mut rng)).sum())
+    }
+
     /// Postpones an event by a random delay, and then until any stall of the machine has ended.
     fn postpone(&mut self, at: Time, delays: &Quantiles) -> Time {
         self.profile.machine.end(self.seed, MACHINE, at + sample(delays, &mut self.rng), &self.recent)
@@ -208,9 +242,14 @@ impl Delays {
         reader.busy_until = reader.busy_until.max(written);
         if let Self(Some(source)) = self {
             let reading = &source.profile.reading;
-            let in_burst = if reader.lines <= COLD_LINES { reading.within_cold_burst } else { reading.within_burst };
-            reader.busy_until =
-                source.postpone(reader.busy_until, if is_idle { reading.after_waiting } else { in_burst });
+            let delays = if is_idle {
+                reading.after_waiting
+            } else if reader.lines <= COLD_LINES {
+                reading.within_cold_burst
+            } else {
+                reading.within_burst
+            };
+            reader.busy_until = source.postpone(reader.busy_until, delays);
         }
         reader.busy_until
     }
@@ -228,15 +267,11 @@ impl Delays {
     /// Returns independent generators for the delays of a program's I/O, or `None` if there is no jitter.
     pub fn for_programs(&self) -> Option<ProgramDelays> {
         let source = self.0.as_ref()?;
-        let sum = |number: u64, parts: Vec<&'static Quantiles>| -> Box<dyn FnMut() -> Duration> {
-            let mut rng = stream(source.seed, PROGRAM_STREAMS | number);
-            Box::new(move || parts.iter().map(|part| sample(part, &mut rng)).sum())
-        };
         Some(ProgramDelays {
-            packet: sum(0, vec![PACKET]),
+            packet: source.sum_of_delays(PACKET_STREAM, vec![PACKET]),
             // A thread that blocked on the disk also wakes up late.
-            sync: sum(1, vec![source.profile.syncing, source.profile.waking]),
-            call: sum(2, vec![CALL]),
+            sync: source.sum_of_delays(SYNC_STREAM, vec![source.profile.syncing, source.profile.waking]),
+            call: source.sum_of_delays(CALL_STREAM, vec![CALL]),
             has_instant_logs: source.has_instant_logs,
         })
     }
@@ -251,7 +286,9 @@ impl Delays {
         let source = self.0.as_ref().map(|source| (source.profile, source.seed, Rc::clone(&source.recent)));
         move |node, at| {
             let Some((profile, seed, recent)) = &source else { return at };
-            profile.machine.end(*seed, MACHINE, profile.node.end(*seed, node as u64 + 1, at, recent), recent)
+            let owner = MACHINE + 1 + node as u64;
+            let after_node_stall = profile.node.end(*seed, owner, at, recent);
+            profile.machine.end(*seed, MACHINE, after_node_stall, recent)
         }
     }
 }
@@ -263,11 +300,15 @@ pub fn stream(seed: u64, stream_id: u64) -> ChaCha8Rng {
     rng
 }
 
+/// Draws a random rank, and interpolates its delay between the two quantiles around it.
 fn sample(quantiles: &Quantiles, rng: &mut ChaCha8Rng) -> Duration {
-    let share = rng.random_range(0..ALL);
-    let above = quantiles.partition_point(|(end, _)| *end <= share);
-    let [(from, low), (to, high)] = [quantiles[above - 1], quantiles[above]];
-    Duration::from_nanos(1_000 * low + 1_000 * (high - low) * (share - from) / (to - from))
+    const NS_PER_US: u64 = 1_000;
+    let rank = rng.random_range(0..ALL);
+    let above = quantiles.partition_point(|(quantile_rank, _)| *quantile_rank <= rank);
+    let (low_rank, low_us) = quantiles[above - 1];
+    let (high_rank, high_us) = quantiles[above];
+    let extra_ns = NS_PER_US * (high_us - low_us) * (rank - low_rank) / (high_rank - low_rank);
+    Duration::from_nanos(NS_PER_US * low_us + extra_ns)
 }
 
 #[cfg(test)]

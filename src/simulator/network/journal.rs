@@ -5,16 +5,16 @@
 //! Messages beyond the size limit are only counted. Client messages and server messages have separate limits, so that
 //! the former cannot crowd out the latter.
 
+mod records;
 mod sequel;
 
-use std::borrow::Cow;
 use std::rc::Rc;
 
-use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Time;
-use smallvec::SmallVec;
+use smallvec::smallvec;
 
-use super::{BadLine, EmbeddedList, Header, MessageFault, Muted, StepEffect, line};
+use super::{Header, MessageFault, StepEffect, line};
+pub use records::{CrashRecord, Fate, MessageRecord, MuteRecord, Stderr, Transfer};
 use sequel::EarlierMessages;
 
 /// The maximum number of messages recorded, applied separately to client and server messages. This is twice what is
@@ -32,167 +32,6 @@ const MAX_INIT_BYTES: usize = 4 << 10;
 /// The maximum number of messages recorded from muted nodes: enough to show what was ignored.
 const MAX_IGNORED: usize = 1_000;
 
-/// The final outcome for one copy of a message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
-    /// The message was delivered.
-    Delivered,
-    /// The message was dropped by a partition.
-    Partitioned,
-    /// The message was dropped by random or scripted message loss.
-    Lost,
-    /// The message was queued for a killed node, and was discarded when the node restarted.
-    Discarded,
-    /// The message was never sent because its sender was muted.
-    Ignored,
-}
-
-impl Fate {
-    /// All fates.
-    pub const ALL: [Self; 5] = [Self::Delivered, Self::Partitioned, Self::Lost, Self::Discarded, Self::Ignored];
-
-    /// Returns the name used in reports and stored runs.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Delivered => "delivered",
-            Self::Partitioned => "refused",
-            Self::Lost => "lost",
-            Self::Discarded => "discarded",
-            Self::Ignored => "ignored",
-        }
-    }
-}
-
-/// The journal entry for one message.
-#[derive(Debug, Clone)]
-pub struct MessageRecord {
-    /// The message ID.
-    pub id: u64,
-    /// The sender.
-    pub src: Rc<str>,
-    /// The receiver.
-    pub dest: Rc<str>,
-    /// The body as the text of a JSON object, with `array` replaced by an empty list.
-    pub body: Rc<str>,
-    pub header: Header,
-    /// The long list of integers in the body, if there is one.
-    pub array: Option<Box<EmbeddedList>>,
-    /// When the message was sent.
-    pub sent: Time,
-    /// The time and fate of each copy. A copy without an entry was still in flight at the end of the test.
-    pub fates: SmallVec<[(Time, Fate); 1]>,
-    /// Whether the message was duplicated, so that there are two copies.
-    pub is_duplicated: bool,
-}
-
-impl MessageRecord {
-    /// Returns the `type` field of the body, if there is one.
-    pub fn kind(&self) -> Option<String> {
-        self.header.kind.as_deref().map(str::to_owned)
-    }
-
-    /// Returns a field of the body.
-    pub fn member(&self, name: &str) -> Option<serde_json::Value> {
-        let members = json::members(&self.body).ok()?;
-        serde_json::from_str(members.iter().rfind(|(key, _)| key == name)?.1.get()).ok()
-    }
-
-    /// Returns the body without its `msg_id`. The result is the same for a message and its retransmissions.
-    #[cfg(feature = "command")]
-    pub fn content(&self) -> String {
-        match serde_json::from_str(&self.body) {
-            Ok(serde_json::Value::Object(mut members)) => {
-                members.remove("msg_id");
-                serde_json::Value::Object(members).to_string()
-            }
-            _ => self.body.to_string(),
-        }
-    }
-
-    /// Returns the time of each delivery of the message. There are at most two.
-    pub fn arrivals(&self) -> impl Iterator<Item = Time> {
-        self.fates.iter().filter(|(_, fate)| *fate == Fate::Delivered).map(|(at, _)| *at)
-    }
-
-    /// Returns whether the message was delivered at least once.
-    #[cfg(feature = "command")]
-    pub fn has_arrived(&self) -> bool {
-        self.arrivals().next().is_some()
-    }
-
-    /// Returns at least the first `max_bytes` bytes of the original body, and the body's full length.
-    #[must_use]
-    pub fn body_prefix(&self, max_bytes: usize) -> (Cow<'_, str>, usize) {
-        self.array.as_ref().map_or((Cow::Borrowed(&*self.body), self.body.len()), |array| {
-            (Cow::Owned(array.reinsert(&self.body, max_bytes)), array.original_length(&self.body))
-        })
-    }
-}
-
-/// Data that one node sent to another over its own socket.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Transfer {
-    /// The index of the sender.
-    pub from: usize,
-    /// The index of the receiver.
-    pub to: usize,
-    /// The port on the listening side of the connection.
-    pub port: u16,
-    /// The size of the data, in bytes.
-    pub bytes: usize,
-    /// When the data was sent.
-    pub sent: Time,
-    /// The time and fate of the transfer; `None` if it was still in flight at the end of the test.
-    pub end: Option<(Time, Fate)>,
-}
-
-/// The journal entry for a node that was muted.
-#[derive(Debug, Clone)]
-pub struct MuteRecord {
-    /// When the node was muted.
-    pub at: Time,
-    /// The node's ID.
-    pub node: Rc<str>,
-    /// The offending line, shortened and escaped.
-    pub line: String,
-    /// The reason why the line is invalid.
-    pub reason: String,
-    /// The unknown `src` or `dest`, if that was the reason.
-    pub unknown: Option<String>,
-    /// Whether the reason was a second reply to `init`.
-    pub is_second_init_ok: bool,
-}
-
-/// The journal entry for a node that exited or crashed without being killed by the nemesis.
-#[derive(Debug, Clone)]
-pub struct CrashRecord {
-    /// When the crash was detected.
-    pub at: Time,
-    /// The node's ID.
-    pub node: Rc<str>,
-    /// A description of the exit status.
-    pub status: String,
-    /// The excerpt of the node's stderr that explains the crash.
-    pub stderr_excerpt: Vec<String>,
-}
-
-/// The captured stderr output of a node.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Stderr {
-    /// The first lines of the output, each terminated by a newline.
-    pub text: String,
-    /// When each line in `text` was written.
-    pub times: Vec<Time>,
-    /// For each line, the number of lines that the node had printed to stdout in the same instant before it began
-    /// the work that logged the line. This orders lines among messages. Earlier releases did not record it.
-    pub printed_before: Vec<u32>,
-    /// The number of further lines that were omitted.
-    pub left: usize,
-    /// Each exception, crash or data race, as its time and the lines that give a cause or a source location.
-    pub traces: Vec<(Time, Vec<String>)>,
-}
-
 /// The index of a message in the journal.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Slot(usize);
@@ -207,6 +46,12 @@ pub enum Endpoint {
 }
 
 impl Endpoint {
+    /// Returns the endpoint of the receiver with this index, or that of the clients if there is no index.
+    pub(super) fn new(receiver: Option<usize>) -> Self {
+        receiver.map_or(Self::Clients, Self::Receiver)
+    }
+
+    /// Returns the endpoint's position in the table of links.
     const fn row(self) -> usize {
         match self {
             Self::Clients => 0,
@@ -214,11 +59,8 @@ impl Endpoint {
         }
     }
 
-    const fn of(row: usize) -> Self {
-        match row.checked_sub(1) {
-            None => Self::Clients,
-            Some(index) => Self::Receiver(index),
-        }
+    fn from_row(row: usize) -> Self {
+        Self::new(row.checked_sub(1))
     }
 }
 
@@ -263,50 +105,46 @@ struct Quota {
 }
 
 impl Quota {
-    fn admits(&mut self, bytes: usize) -> bool {
-        self.full = self.full || self.messages == MAX_RECORDS || self.bytes + bytes > MAX_BYTES;
-        if !self.full {
-            self.messages += 1;
-            self.bytes += bytes;
+    /// Reserves space for a body of this size. After one failure, every further call fails too.
+    fn try_reserve(&mut self, bytes: usize) -> bool {
+        if self.full || self.messages == MAX_RECORDS || self.bytes + bytes > MAX_BYTES {
+            self.full = true;
+            return false;
         }
-        !self.full
+        self.messages += 1;
+        self.bytes += bytes;
+        true
     }
 }
 
 impl Journal {
-    /// Counts a message, records it if there is space, and returns its slot. `client` is whether either end is a
-    /// client.
-    pub(super) fn sent(
-        &mut self,
-        ends: [Endpoint; 2],
-        client: bool,
-        record: impl FnOnce() -> MessageRecord,
-    ) -> Option<Slot> {
-        let [from, to] = ends.map(Endpoint::row);
-        if self.links.len() <= from {
-            self.links.resize_with(from + 1, Vec::new);
+    /// Counts a message on its link, whether or not there is space to record it.
+    pub(super) fn count_on_link(&mut self, from: Endpoint, to: Endpoint) {
+        if self.links.len() <= from.row() {
+            self.links.resize_with(from.row() + 1, Vec::new);
         }
-        let row = &mut self.links[from];
-        if row.len() <= to {
-            row.resize(to + 1, 0);
+        let counts = &mut self.links[from.row()];
+        if counts.len() <= to.row() {
+            counts.resize(to.row() + 1, 0);
         }
-        row[to] = row[to].saturating_add(1);
-        let quota = if client { &mut self.clients } else { &mut self.servers };
+        counts[to.row()] = counts[to.row()].saturating_add(1);
+    }
+
+    /// Records a message if there is space, and returns its slot. `has_client` is whether either end is a client.
+    pub(super) fn record(&mut self, has_client: bool, make_record: impl FnOnce() -> MessageRecord) -> Option<Slot> {
+        let quota = if has_client { &mut self.clients } else { &mut self.servers };
         if quota.full {
             return None;
         }
-        let mut record = record();
-        if ends[0] == Endpoint::Clients
-            && let Some(body) = abridged_init(&record.body)
-        {
-            record.body = body.into();
-        }
-        if !quota.admits(record.body.len()) {
-            self.truncated_at[usize::from(!client)] = Some(record.sent);
+        let record = make_record();
+        if !quota.try_reserve(record.body.len()) {
+            self.truncated_at[usize::from(!has_client)] = Some(record.sent);
             return None;
         }
+
+        let slot = Slot(self.earlier.count + self.records.len());
         self.records.push(record);
-        Some(Slot(self.earlier.count + self.records.len() - 1))
+        Some(slot)
     }
 
     /// Records the fate of one copy of a message.
@@ -334,23 +172,14 @@ impl Journal {
     }
 
     /// Records a message that a muted node printed.
-    pub(super) fn ignored(&mut self, line: &[u8], id: u64, now: Time) {
+    pub(super) fn record_ignored(&mut self, line: &[u8], id: u64, now: Time) {
         if self.ignored.len() < MAX_IGNORED {
             self.ignored.extend(ignored_record(line, id, now));
         }
     }
 
-    pub(super) fn muted(&mut self, at: Time, Muted { node, line, reason, .. }: &Muted) {
-        let unknown =
-            if let BadLine::UnknownDest(name) | BadLine::UnknownSrc(name) = reason { Some(name) } else { None };
-        self.mutes.push(MuteRecord {
-            at,
-            node: Rc::clone(node),
-            line: line.clone(),
-            reason: reason.to_string(),
-            unknown: unknown.cloned(),
-            is_second_init_ok: matches!(reason, BadLine::SecondInitOk),
-        });
+    pub(super) fn record_mute(&mut self, mute: MuteRecord) {
+        self.mutes.push(mute);
     }
 
     pub(super) fn assign(&mut self, client: usize, thread: usize) {
@@ -366,19 +195,20 @@ impl Journal {
 
     /// Adds the nodes that crashed.
     #[must_use]
-    pub fn with_crashes(self, deaths: Vec<CrashRecord>) -> Self {
-        Self { crashes: deaths, ..self }
+    pub fn with_crashes(self, crashes: Vec<CrashRecord>) -> Self {
+        Self { crashes, ..self }
     }
 
-    /// Adds the transfers over the nodes' own sockets as pseudo-messages, with IDs that start at `messages`.
+    /// Adds the transfers over the nodes' own sockets as pseudo-messages, with IDs that start at `first_id`.
     #[must_use]
-    pub fn with_transfers(self, nodes: &[String], messages: usize, transfers: &[Transfer]) -> Self {
+    pub fn with_transfers(self, nodes: &[String], first_id: usize, transfers: &[Transfer]) -> Self {
         let names: Vec<Rc<str>> = nodes.iter().map(|name| name.as_str().into()).collect();
-        let record = |(index, transfer): (usize, &Transfer)| {
+        let mut records = Vec::new();
+        for (index, transfer) in transfers.iter().take(MAX_RECORDS).enumerate() {
             let Transfer { from, to, port, bytes, sent, end } = *transfer;
             let body = format!(r#"{{"type":"socket","port":{port},"bytes":{bytes}}}"#);
-            MessageRecord {
-                id: (messages + index) as u64,
+            records.push(MessageRecord {
+                id: (first_id + index) as u64,
                 src: Rc::clone(&names[from]),
                 dest: Rc::clone(&names[to]),
                 header: Header::parse(&body, None),
@@ -387,9 +217,9 @@ impl Journal {
                 sent,
                 fates: end.into_iter().collect(),
                 is_duplicated: false,
-            }
-        };
-        Self { transfers: transfers.iter().take(MAX_RECORDS).enumerate().map(record).collect(), ..self }
+            });
+        }
+        Self { transfers: records, ..self }
     }
 
     /// Adds the socket transfers loaded from a stored run.
@@ -471,19 +301,22 @@ impl Journal {
     }
 
     /// Returns the number of messages sent over a link so far.
-    pub(super) fn count(&self, ends: [Endpoint; 2]) -> u32 {
-        let [from, to] = ends.map(Endpoint::row);
-        self.links.get(from).and_then(|row| row.get(to)).copied().unwrap_or_default()
+    pub(super) fn count(&self, [from, to]: [usize; 2]) -> u32 {
+        let Some(counts) = self.links.get(Endpoint::Receiver(from).row()) else { return 0 };
+        counts.get(Endpoint::Receiver(to).row()).copied().unwrap_or(0)
     }
 
     /// Returns the sender, receiver and message count of each link that carried any messages.
     pub fn links(&self) -> impl Iterator<Item = (Endpoint, Endpoint, u32)> {
-        let row = |(from, row): (usize, &Vec<u32>)| {
-            let cells: Vec<_> =
-                row.iter().enumerate().map(|(to, count)| (Endpoint::of(from), Endpoint::of(to), *count)).collect();
-            cells
-        };
-        self.links.iter().enumerate().flat_map(row).filter(|(_, _, count)| *count > 0)
+        let mut links = Vec::new();
+        for (from, counts) in self.links.iter().enumerate() {
+            for (to, &count) in counts.iter().enumerate() {
+                if count > 0 {
+                    links.push((Endpoint::from_row(from), Endpoint::from_row(to), count));
+                }
+            }
+        }
+        links.into_iter()
     }
 
     /// Returns the start of the history.
@@ -508,13 +341,21 @@ impl Journal {
 fn ignored_record(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
     let line = String::from_utf8_lossy(line);
     let line::Envelope { src, dest, body, .. } = line::parse(&line).ok()?;
-    let fates = std::iter::once((now, Fate::Ignored)).collect();
-    let (src, dest, header, body) = (src.into(), dest.into(), Header::parse(body, None), body.into());
-    Some(MessageRecord { id, src, dest, body, header, array: None, sent: now, fates, is_duplicated: false })
+    Some(MessageRecord {
+        id,
+        src: src.into(),
+        dest: dest.into(),
+        body: body.into(),
+        header: Header::parse(body, None),
+        array: None,
+        sent: now,
+        fates: smallvec![(now, Fate::Ignored)],
+        is_duplicated: false,
+    })
 }
 
 /// Returns the body of an `init` without its list of nodes, if the body exceeds [`MAX_INIT_BYTES`].
-fn abridged_init(body: &str) -> Option<String> {
+pub(super) fn abridged_init(body: &str) -> Option<String> {
     if body.len() <= MAX_INIT_BYTES || !body.starts_with(r#"{"type":"init","#) {
         return None;
     }
@@ -537,22 +378,37 @@ mod tests {
     }
 
     fn record(id: u64, body: &Rc<str>) -> MessageRecord {
-        let (src, dest) = ("n0".into(), "n1".into());
-        let (body, header, fates) = (Rc::clone(body), Header::default(), SmallVec::new());
-        MessageRecord { id, src, dest, body, header, array: None, sent: Time::ZERO, fates, is_duplicated: false }
+        MessageRecord {
+            id,
+            src: "n0".into(),
+            dest: "n1".into(),
+            body: Rc::clone(body),
+            header: Header::default(),
+            array: None,
+            sent: Time::ZERO,
+            fates: smallvec![],
+            is_duplicated: false,
+        }
     }
 
-    fn send(journal: &mut Journal, count: usize, client: bool, body: &Rc<str>) -> usize {
-        let ends = [Endpoint::Receiver(0), if client { Endpoint::Clients } else { Endpoint::Receiver(1) }];
-        (0..count).filter(|_| journal.sent(ends, client, || record(7, body)).is_some()).count()
+    /// Sends `count` messages, and returns how many of them were recorded.
+    fn send(journal: &mut Journal, count: usize, to: Endpoint, body: &Rc<str>) -> usize {
+        let mut recorded = 0;
+        for _ in 0..count {
+            journal.count_on_link(Endpoint::Receiver(0), to);
+            if journal.record(to == Endpoint::Clients, || record(7, body)).is_some() {
+                recorded += 1;
+            }
+        }
+        recorded
     }
 
     #[test]
     fn the_first_messages_of_each_kind_are_recorded_and_all_are_counted() {
         let mut journal = Journal::default();
         let body = "{}".into();
-        assert_eq!(send(&mut journal, MAX_RECORDS + 5, true, &body), MAX_RECORDS);
-        assert_eq!(send(&mut journal, 3, false, &body), 3);
+        assert_eq!(send(&mut journal, MAX_RECORDS + 5, Endpoint::Clients, &body), MAX_RECORDS);
+        assert_eq!(send(&mut journal, 3, Endpoint::Receiver(1), &body), 3);
         assert_eq!(journal.records().len(), MAX_RECORDS + 3);
         let links: Vec<_> = journal.links().collect();
         let max_records = u32::try_from(MAX_RECORDS).expect("the limit fits in a u32");
@@ -564,9 +420,9 @@ mod tests {
     fn a_sequel_shares_the_limits_and_settles_the_messages_in_flight() {
         let mut journal = Journal::default();
         let large = "x".repeat(MAX_BYTES / 4 + 1).into();
-        send(&mut journal, 2, false, &large);
+        send(&mut journal, 2, Endpoint::Receiver(1), &large);
         let mut sequel = journal.sequel();
-        assert_eq!(send(&mut sequel, 10, false, &large), 1);
+        assert_eq!(send(&mut sequel, 10, Endpoint::Receiver(1), &large), 1);
         sequel.duplicate(Slot(1));
         for slot in [1, 1, 2] {
             sequel.settle(Slot(slot), Time::ZERO, Fate::Delivered);
@@ -582,7 +438,11 @@ mod tests {
     fn the_total_size_of_recorded_bodies_is_bounded() {
         let mut journal = Journal::default();
         let large = "x".repeat(MAX_BYTES / 4 + 1).into();
-        assert_eq!(send(&mut journal, 10, false, &large), 3);
-        assert_eq!(send(&mut journal, 10, false, &"{}".into()), 0, "recording does not resume after a gap");
+        assert_eq!(send(&mut journal, 10, Endpoint::Receiver(1), &large), 3);
+        assert_eq!(
+            send(&mut journal, 10, Endpoint::Receiver(1), &"{}".into()),
+            0,
+            "recording does not resume after a gap"
+        );
     }
 }

@@ -40,6 +40,12 @@ struct KeptMessage {
     latency: Duration,
 }
 
+impl KeptMessage {
+    fn new(message: Message, now: Time) -> Self {
+        Self { latency: message.deadline.since(now), message }
+    }
+}
+
 /// The messages that a network keeps.
 #[derive(Debug)]
 pub(super) struct LateMessages {
@@ -80,16 +86,20 @@ impl LateMessages {
         if self.share == 0.0 || faults.contains(&MessageFault::Dropped) {
             return;
         }
-        let before = faults.clone();
-        if let [copy @ MessageFault::Duplicated] = &mut faults[..]
-            && self.rng.random()
-        {
-            *copy = MessageFault::RepeatedAfter(log_uniform_ms(LATE_MS, &mut self.rng));
+
+        let mut is_late = false;
+        // Half of the duplicates arrive late.
+        if faults[..] == [MessageFault::Duplicated] && self.rng.random() {
+            faults[0] = MessageFault::RepeatedAfter(log_uniform_ms(LATE_MS, &mut self.rng));
+            is_late = true;
         }
         if self.rng.random_bool(self.share) {
             faults.push(MessageFault::Postponed(log_uniform_ms(LATE_MS, &mut self.rng)));
+            is_late = true;
         }
-        self.drawn += u64::from(*faults != before);
+        if is_late {
+            self.drawn += 1;
+        }
     }
 
     /// Returns when the next postponed message is due to enter the network.
@@ -107,18 +117,13 @@ impl LateMessages {
 
     /// Returns when the last postponed message of a link is due to enter the network.
     fn last_on(&self, link: [usize; 2]) -> Option<Time> {
-        self.postponed.iter().rev().find(|(_, kept)| link_of(&kept.message) == Some(link)).map(|((at, _), _)| *at)
+        self.postponed.iter().rev().find(|(_, kept)| kept.message.link() == Some(link)).map(|((at, _), _)| *at)
     }
 
     fn postpone(&mut self, kept: KeptMessage, until: Time) {
         self.postponed.insert((until, self.keys), kept);
         self.keys += 1;
     }
-}
-
-/// Returns the indices of the sender and the receiver of a message between servers.
-fn link_of(message: &Message) -> Option<[usize; 2]> {
-    Some([message.from?, message.receiver?])
 }
 
 impl Network {
@@ -142,7 +147,7 @@ impl Network {
     pub fn hold(&mut self, grudges: &[Vec<usize>], now: Time) -> usize {
         self.links.hold(grudges);
         let is_free =
-            |kept: &mut KeptMessage| link_of(&kept.message).is_none_or(|[from, to]| !self.links.is_held(from, to));
+            |kept: &mut KeptMessage| kept.message.link().is_none_or(|[from, to]| !self.links.is_held(from, to));
         let released: Vec<_> = self.late.held.extract_if(.., is_free).collect();
         let count = released.len();
         for kept in released {
@@ -164,34 +169,42 @@ impl Network {
     /// Returns the messages that are kept for `receiver`, each with the end of its latency, unless it is held.
     pub fn kept_for(&self, receiver: usize) -> impl Iterator<Item = (Option<Time>, &Message)> {
         let postponed = self.late.postponed.iter().map(|((at, _), kept)| (Some(*at + kept.latency), &kept.message));
-        let all = postponed.chain(self.late.held.iter().map(|kept| (None, &kept.message)));
-        all.filter(move |(_, message)| message.receiver == Some(receiver))
+        let held = self.late.held.iter().map(|kept| (None, &kept.message));
+        postponed.chain(held).filter(move |(_, message)| message.receiver == Some(receiver))
     }
 
     /// Puts one copy of a message into its receiver's queue, after `wait` and after the faults of its link.
-    pub(super) fn admit(&mut self, message: Message, wait: Duration, now: Time) {
-        let link = link_of(&message);
-        let wait = wait.saturating_add(link.map_or(Duration::ZERO, |[from, to]| self.links.take_lag(from, to)));
-        let earlier = self.late.keeps_order.then(|| self.late.last_on(link?)).flatten();
-        let waits = !wait.is_zero() || earlier.is_some();
-        if !waits && link.is_none_or(|[from, to]| !self.links.is_held(from, to)) {
-            return self.push(message, now);
+    pub(super) fn admit(&mut self, message: Message, mut wait: Duration, now: Time) {
+        let mut is_held = false;
+        let mut predecessor_due = None;
+        if let Some([from, to]) = message.link() {
+            wait = wait.saturating_add(self.links.take_lag(from, to));
+            is_held = self.links.is_held(from, to);
+            if self.late.keeps_order {
+                predecessor_due = self.late.last_on([from, to]);
+            }
         }
-        let kept = KeptMessage { latency: message.deadline.since(now), message };
-        let until = earlier.unwrap_or_default().max(now + wait);
-        if waits { self.late.postpone(kept, until) } else { self.hold_or_release(kept, now) }
+
+        if !wait.is_zero() || predecessor_due.is_some() {
+            let until = predecessor_due.unwrap_or(Time::ZERO).max(now + wait);
+            self.late.postpone(KeptMessage::new(message, now), until);
+        } else if is_held {
+            self.hold_or_release(KeptMessage::new(message, now), now);
+        } else {
+            self.push(message, now);
+        }
     }
 
     /// Ends the wait of the postponed messages that are due by `now`.
     pub(super) fn admit_due(&mut self, now: Time) {
-        while let Some(entry) = self.late.postponed.first_entry().filter(|entry| entry.key().0 <= now) {
-            let kept = entry.remove();
+        while self.late.next().is_some_and(|due| due <= now) {
+            let (_, kept) = self.late.postponed.pop_first().expect("a message is due");
             self.hold_or_release(kept, now);
         }
     }
 
     fn hold_or_release(&mut self, kept: KeptMessage, now: Time) {
-        if link_of(&kept.message).is_some_and(|[from, to]| self.links.is_held(from, to)) {
+        if kept.message.link().is_some_and(|[from, to]| self.links.is_held(from, to)) {
             self.links.count_held();
             self.late.held.push(kept);
         } else {

@@ -6,6 +6,9 @@ use rand::RngExt as _;
 
 use super::jitter::stream;
 
+/// The ID of the random stream reserved for latencies.
+const LATENCY_STREAM: u64 = 0;
+
 /// The shape of a latency distribution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
@@ -49,17 +52,20 @@ impl Latency {
 
 /// Generates the latencies of the messages between servers, in the order in which the messages are sent.
 #[derive(Debug)]
-pub(super) struct Latencies(Latency, ChaCha8Rng);
+pub(super) struct Latencies {
+    distribution: Latency,
+    rng: ChaCha8Rng,
+}
 
 impl Latencies {
     /// Creates the generator that a test with this seed uses.
     pub(super) fn new(latency: Latency, seed: u64) -> Self {
-        Self(latency, stream(seed, 0))
+        Self { distribution: latency, rng: stream(seed, LATENCY_STREAM) }
     }
 
     /// Returns the latency of the next message.
     pub(super) fn next_latency(&mut self) -> Duration {
-        self.0.draw(&mut self.1)
+        self.distribution.draw(&mut self.rng)
     }
 }
 

@@ -34,19 +34,23 @@ pub struct EmbeddedList {
 impl EmbeddedList {
     /// Returns `body` with this list replaced by an empty one.
     pub fn elide(&self, body: &str) -> String {
-        without(body, self.at, self.length)
+        with_empty_list(body, self.at, self.length)
     }
 
     /// Reinserts the list into a body from which it was removed. The result may be truncated after `max_bytes` bytes.
     #[must_use]
     pub fn reinsert(&self, short: &str, max_bytes: usize) -> String {
+        // Split between the brackets of the placeholder.
         let (before, after) = short.split_at(self.at + 1);
         let mut text = before.to_owned();
-        for (place, element) in self.list.iter().enumerate() {
+        for (index, element) in self.list.iter().enumerate() {
             if text.len() > max_bytes {
                 return text;
             }
-            write!(text, "{}{element}", if place > 0 { "," } else { "" }).expect("writing to a String cannot fail");
+            if index > 0 {
+                text.push(',');
+            }
+            write!(text, "{element}").expect("writing to a String cannot fail");
         }
         text + after
     }
@@ -77,21 +81,23 @@ impl EmbeddedList {
 
     /// Returns the elements if `part`, a slice of the shortened body `text`, is the placeholder for this list.
     pub fn list_at(&self, text: &str, part: &str) -> Option<&Ints> {
-        (part == EMPTY && place(text, part) == Some(self.at)).then_some(&self.list)
+        let is_placeholder = part == EMPTY && offset_in(text, part) == Some(self.at);
+        if is_placeholder { Some(&self.list) } else { None }
     }
 }
 
 /// The placeholder for a list that was removed from a body.
 const EMPTY: &str = "[]";
 
-fn without(text: &str, at: usize, length: usize) -> String {
+/// Replaces the list of `length` bytes at the offset `at` with an empty one.
+fn with_empty_list(text: &str, at: usize, length: usize) -> String {
     [&text[..at], EMPTY, &text[at + length..]].concat()
 }
 
 /// Returns the byte offset of `part` if it is a slice of `text`.
-fn place(text: &str, part: &str) -> Option<usize> {
+fn offset_in(text: &str, part: &str) -> Option<usize> {
     let at = part.as_ptr().addr().checked_sub(text.as_ptr().addr())?;
-    (at + part.len() <= text.len()).then_some(at)
+    if at + part.len() <= text.len() { Some(at) } else { None }
 }
 
 /// The reason why a line is invalid and mutes the node that printed it. Quoted text is shortened and escaped.
@@ -157,24 +163,40 @@ impl BadLine {
 
 /// Like [`parse`], but if the line contains a long list of integers, parses only the part of the list that is new.
 pub(super) fn parse_with<'a>(line: &'a str, lists: &mut ListCache) -> Result<Envelope<'a>, BadLine> {
-    parse_around_list(line, lists).map_or_else(|| parse(line), Ok)
+    match parse_around_list(line, lists) {
+        Some(envelope) => Ok(envelope),
+        None => parse(line),
+    }
 }
 
 /// Parses a line with its first list removed. Returns `None` unless that list is a field of a well-formed body.
 fn parse_around_list<'a>(line: &'a str, lists: &mut ListCache) -> Option<Envelope<'a>> {
-    let start = memchr::memchr(b'[', line.as_bytes())?;
-    let (list, length) = lists.read(&line[start..], Separator::Comma)?;
-    let short = without(line, start, length);
-    let Envelope { src, dest, body, rest, .. } = parse(&short).ok()?;
-    let from = place(&short, body)?;
-    if !rest.is_empty() || !(from..from + body.len()).contains(&start) {
+    let list_start = memchr::memchr(b'[', line.as_bytes())?;
+    let (list, length) = lists.read(&line[list_start..], Separator::Comma)?;
+    let short_line = with_empty_list(line, list_start, length);
+    let Envelope { src, dest, body: short_body, rest, .. } = parse(&short_line).ok()?;
+
+    let body_start = offset_in(&short_line, short_body)?;
+    let is_in_body = (body_start..body_start + short_body.len()).contains(&list_start);
+    if !rest.is_empty() || !is_in_body {
         return None;
     }
-    let array = EmbeddedList { at: start - from, length, list };
-    json::members(body).ok()?.iter().find_map(|(_, value)| array.list_at(body, value.get()))?;
-    let body = &line[from..from + body.len() - EMPTY.len() + length];
-    let (src, dest) = (src.into_owned().into(), dest.into_owned().into());
-    Some(Envelope { src, dest, body, array: Some(array), rest: "" })
+
+    // The brackets may also have stood in a string or in a nested object.
+    let array = EmbeddedList { at: list_start - body_start, length, list };
+    let members = json::members(short_body).ok()?;
+    let is_field = members.iter().any(|(_, value)| array.list_at(short_body, value.get()).is_some());
+    if !is_field {
+        return None;
+    }
+
+    Some(Envelope {
+        src: Cow::Owned(src.into_owned()),
+        dest: Cow::Owned(dest.into_owned()),
+        body: &line[body_start..body_start + array.original_length(short_body)],
+        array: Some(array),
+        rest: "",
+    })
 }
 
 /// Parses one line of a node's stdout, given without its newline.
@@ -196,8 +218,15 @@ pub(super) fn parse(line: &str) -> Result<Envelope<'_>, BadLine> {
             Some(Ok(_)) | None => BadLine::NotAnObject,
         });
     }
+    parse_object(line)
+}
+
+/// Parses the envelope on a line that begins with a JSON object.
+fn parse_object(line: &str) -> Result<Envelope<'_>, BadLine> {
     let (members, rest) = json::members_and_rest(line).map_err(|error| not_json(&error))?;
-    let (mut src, mut dest, mut body) = (None, None, "{}");
+    let mut src = None;
+    let mut dest = None;
+    let mut body = "{}";
     for (key, value) in &members {
         match key.as_ref() {
             "src" => src = string(value),
@@ -210,7 +239,9 @@ pub(super) fn parse(line: &str) -> Result<Envelope<'_>, BadLine> {
             unknown => return Err(BadLine::UnknownKey(quote(unknown))),
         }
     }
-    let (src, dest) = (src.ok_or(BadLine::NoAddress("src"))?, dest.ok_or(BadLine::NoAddress("dest"))?);
+
+    let src = src.ok_or(BadLine::NoAddress("src"))?;
+    let dest = dest.ok_or(BadLine::NoAddress("dest"))?;
     Ok(Envelope { src, dest, body, array: None, rest: rest.trim_matches(BLANK) })
 }
 
@@ -221,6 +252,7 @@ fn not_json(error: &serde_json::Error) -> BadLine {
     if error.is_eof() { BadLine::Unfinished } else { BadLine::NotJson(quote(&error.to_string())) }
 }
 
+/// Returns the contents of a JSON string, which are copied only if they have an escape sequence.
 pub(super) fn string(value: &RawValue) -> Option<Cow<'_, str>> {
     let text = value.get();
     let inner = text.strip_prefix('"')?.strip_suffix('"')?;
@@ -230,87 +262,6 @@ pub(super) fn string(value: &RawValue) -> Option<Cow<'_, str>> {
 /// The maximum length of a line in bytes, so that a node that prints endlessly cannot exhaust our memory. No reply in a
 /// realistic test comes close to this.
 pub const MAX_LINE_BYTES: usize = 64 << 20;
-
-/// The capacity in bytes to which the buffer shrinks after a longer line.
-const RETAINED_CAPACITY: usize = 64 << 10;
-
-/// Splits a stream of bytes into lines that end with `\n`, `\r` or `\r\n` (protocol §1.3).
-#[derive(Debug)]
-pub struct LineSplitter {
-    partial: Vec<u8>,
-    /// The length of the unfinished line, including the bytes that were not kept.
-    unended: usize,
-    after_return: bool,
-    max_length: usize,
-}
-
-impl Default for LineSplitter {
-    fn default() -> Self {
-        // Keep one extra byte so that an overlong line can be detected.
-        Self::up_to(MAX_LINE_BYTES + 1)
-    }
-}
-
-impl LineSplitter {
-    /// Creates a splitter that buffers at most `max_length` bytes of a line.
-    pub fn up_to(max_length: usize) -> Self {
-        Self { partial: Vec::new(), unended: 0, after_return: false, max_length }
-    }
-
-    /// Consumes the next bytes of the stream and calls `on_line` with each completed line, without its terminator.
-    pub fn feed(&mut self, mut bytes: &[u8], mut on_line: impl FnMut(&[u8])) {
-        if self.after_return && !bytes.is_empty() {
-            self.after_return = false;
-            bytes = bytes.strip_prefix(b"\n").unwrap_or(bytes);
-        }
-        while let Some(end) = memchr::memchr2(b'\n', b'\r', bytes) {
-            if self.partial.is_empty() {
-                on_line(&bytes[..end]);
-            } else {
-                self.keep(&bytes[..end]);
-                on_line(&self.partial);
-                self.partial.clear();
-                self.partial.shrink_to(RETAINED_CAPACITY);
-            }
-            self.unended = 0;
-            let returned = bytes[end] == b'\r';
-            bytes = &bytes[end + 1..];
-            if returned {
-                self.after_return = bytes.is_empty();
-                bytes = bytes.strip_prefix(b"\n").unwrap_or(bytes);
-            }
-        }
-        self.unended += bytes.len();
-        self.keep(bytes);
-    }
-
-    fn keep(&mut self, bytes: &[u8]) {
-        let capacity = self.max_length.saturating_sub(self.partial.len());
-        self.partial.extend_from_slice(&bytes[..bytes.len().min(capacity)]);
-    }
-
-    /// Returns the bytes received since the last line terminator.
-    pub fn unfinished(&self) -> &[u8] {
-        &self.partial
-    }
-
-    /// Returns the number of bytes received since the last line terminator, whether or not they were kept.
-    #[cfg_attr(
-        not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
-        allow(dead_code, reason = "only a traced program can keep time from advancing")
-    )]
-    pub const fn unended(&self) -> usize {
-        self.unended
-    }
-
-    /// Ends the stream. Any bytes after the last terminator are passed to `on_line` as a final line.
-    pub fn finish(&mut self, mut on_line: impl FnMut(&[u8])) {
-        if !self.partial.is_empty() {
-            on_line(&self.partial);
-            (self.partial, self.unended) = (Vec::new(), 0);
-        }
-    }
-}
 
 #[cfg(test)]
 mod tests {
@@ -383,32 +334,6 @@ mod tests {
         let long = "k".repeat(1 << 20);
         for line in [format!(r#"{{"src":"n1","dest":"n2","{long}":1}}"#), format!("{long}\u{1b}")] {
             assert!(fault(&line).to_string().len() < 2_000);
-        }
-    }
-
-    #[test]
-    fn an_overlong_line_is_truncated() {
-        let mut lines = LineSplitter::default();
-        let mut max_length = 0;
-        for _ in 0..70 {
-            lines.feed(&vec![b'x'; 1 << 20], |_| {});
-        }
-        lines.feed(b"\nnext\n", |line| max_length = max_length.max(line.len()));
-        assert_eq!(max_length, MAX_LINE_BYTES + 1);
-    }
-
-    #[test]
-    fn lf_cr_and_crlf_end_a_line_regardless_of_read_boundaries() {
-        let stream = b"a\nbb\rccc\r\n\nlast";
-        for cut in 0..stream.len() {
-            let mut lines = LineSplitter::default();
-            let mut seen = Vec::new();
-            lines.feed(&stream[..cut], |line| seen.push(line.to_vec()));
-            lines.feed(&stream[cut..], |line| seen.push(line.to_vec()));
-            assert_eq!(lines.unfinished(), b"last");
-            lines.finish(|line| seen.push(line.to_vec()));
-            assert_eq!(seen, [&b"a"[..], b"bb", b"ccc", b"", b"last"], "cut at {cut}");
-            assert_eq!(lines.unfinished(), b"");
         }
     }
 }

@@ -8,7 +8,7 @@ use rand::RngExt as _;
 use super::fault::{Faults, MessageFault, StepEffect, add};
 use super::output::Copies;
 use super::selection::{Selection, Selections};
-use super::{Conditions, Endpoint, Fate, Message, Network};
+use super::{Conditions, Fate, Message, Network};
 
 /// The numbers of messages and socket packets that partitions and random faults have affected.
 #[derive(Debug, Clone, Copy, Default)]
@@ -59,14 +59,18 @@ impl Network {
     /// that link, starting at 1; `None` selects the next message. On a link without messages, the packets of the
     /// programs' sockets take their place.
     pub fn plan(&mut self, [from, to]: [usize; 2], number: Option<u32>, fault: MessageFault) -> MessagePosition {
-        let sent = self.journal.as_ref().map_or(0, |journal| journal.count([from, to].map(Endpoint::Receiver)));
+        let messages_sent = self.journal.as_ref().map_or(0, |journal| journal.count([from, to]));
         let mut packets = self.links.packets();
-        let before = if sent == 0 { packets.sent([from, to]) } else { sent };
-        let position = (from, to, number.unwrap_or(before.saturating_add(1)));
-        if number.is_some() || before == sent {
+        let may_select_packet = messages_sent == 0;
+        let sent = if may_select_packet { packets.sent([from, to]) } else { messages_sent };
+        let position = (from, to, number.unwrap_or(sent.saturating_add(1)));
+
+        // A number that was derived from the count of packets says nothing about messages.
+        let may_select_message = number.is_some() || sent == messages_sent;
+        if may_select_message {
             add(self.faults.planned.entry(position).or_default(), fault, self.faults.combines);
         }
-        if sent == 0 {
+        if may_select_packet {
             packets.plan(position, fault, self.faults.combines);
         }
         position
@@ -105,22 +109,22 @@ impl Network {
 
     /// Returns what partitions and random faults have done so far.
     pub fn fault_counts(&self) -> FaultCounts {
-        let (messages, packets) = (self.faults.counts, self.links.counts());
-        let partitioned: u64 = self.receivers.iter().map(|receiver| receiver.inbox.partitioned).sum();
-        let (partitioned, lost) = (partitioned + packets.partitioned, messages.lost + packets.lost);
-        FaultCounts { partitioned, lost, duplicated: messages.duplicated, postponed: self.late.drawn, ..packets }
+        let on_links = self.links.counts();
+        let partitioned_in_inboxes: u64 = self.receivers.iter().map(|receiver| receiver.inbox.partitioned).sum();
+        FaultCounts {
+            partitioned: partitioned_in_inboxes + on_links.partitioned,
+            lost: self.faults.counts.lost + on_links.lost,
+            duplicated: self.faults.counts.duplicated,
+            postponed: self.late.drawn,
+            held: on_links.held,
+            lagged: on_links.lagged,
+        }
     }
 
     /// Applies faults to a message between servers that was just sent, and submits it unless it is dropped.
-    pub(super) fn submit_with_faults(
-        &mut self,
-        mut message: Message,
-        ends: [Endpoint; 2],
-        writer: Option<usize>,
-        now: Time,
-    ) {
+    pub(super) fn submit_with_faults(&mut self, mut message: Message, writer: Option<usize>, now: Time) {
         let mut copies = Copies::default();
-        for fault in self.pick_faults(ends, &message, now) {
+        for fault in self.pick_faults(&message, now) {
             match fault {
                 MessageFault::Dropped => return self.settle(message.slot, now, Fate::Lost),
                 MessageFault::Duplicated => copies.repeated_after = Some(Duration::ZERO),
@@ -130,6 +134,8 @@ impl Network {
                 MessageFault::Stale(age) => message.staleness = Some(age),
             }
         }
+
+        // A plan needs these times to repeat the run.
         let latency = message.deadline.since(now);
         if latency != Duration::from_millis(self.conditions.latency.mean_ms) {
             self.record_choice(&message, MessageFault::Delayed(latency));
@@ -137,7 +143,9 @@ impl Network {
         if !copies.postponed_by.is_zero() {
             self.record_choice(&message, MessageFault::Postponed(copies.postponed_by));
         }
-        if let Some(after) = copies.repeated_after.filter(|after| !after.is_zero()) {
+        if let Some(after) = copies.repeated_after
+            && !after.is_zero()
+        {
             self.record_choice(&message, MessageFault::RepeatedAfter(after));
         }
         self.submit(message, copies, writer, now);
@@ -157,35 +165,49 @@ impl Network {
         }
     }
 
-    fn pick_faults(&mut self, ends: [Endpoint; 2], message: &Message, now: Time) -> Faults {
-        let is_spared = self.faults.spares_setup && ends.into_iter().any(|end| self.is_setting_up(end));
-        let MessageFaults { planned, applied, selections, counts, .. } = &mut self.faults;
-        let mut faults = Faults::new();
-        if let [Endpoint::Receiver(from), Endpoint::Receiver(to)] = ends {
-            self.links.packets().on_message([from, to]);
-            if !planned.is_empty()
-                && let Some(journal) = &self.journal
-                && !journal.is_sequel
-                && let Some((position, found)) = planned.get_key_value(&(from, to, journal.count(ends)))
-            {
-                applied.extend(found.iter().map(|fault| (*position, *fault)));
-                faults.clone_from(found);
-            }
-            selections.apply([from, to], now, message.header.kind_or_empty(), &mut faults);
+    /// Returns the faults of a message between servers that was just sent. Scripted faults replace random ones.
+    fn pick_faults(&mut self, message: &Message, now: Time) -> Faults {
+        let link = message.link().expect("the message is between servers");
+        self.links.packets().on_message(link);
+
+        let mut scripted = self.apply_planned_faults(link);
+        self.faults.selections.apply(link, now, message.header.kind_or_empty(), &mut scripted);
+        if scripted.is_empty() {
+            return self.draw_faults(link);
         }
+        for fault in &scripted {
+            self.record_step_effect(message, fault.effect());
+        }
+        scripted
+    }
+
+    /// Returns the faults that were planned for the latest message on a link, and marks them as applied.
+    fn apply_planned_faults(&mut self, [from, to]: [usize; 2]) -> Faults {
+        let Some(journal) = &self.journal else { return Faults::new() };
+        // Planned faults end with the history.
+        if self.faults.planned.is_empty() || journal.is_sequel {
+            return Faults::new();
+        }
+
+        let position = (from, to, journal.count([from, to]));
+        let faults = self.faults.planned.get(&position).cloned().unwrap_or_default();
+        for fault in &faults {
+            self.faults.applied.insert((position, *fault));
+        }
+        faults
+    }
+
+    /// Draws the random loss, duplication and lateness of a message on a link.
+    fn draw_faults(&mut self, [from, to]: [usize; 2]) -> Faults {
+        let is_spared = self.faults.spares_setup && (self.is_setting_up(from) || self.is_setting_up(to));
         let Conditions { loss, duplication, .. } = self.conditions;
-        if !faults.is_empty() {
-            for fault in &faults {
-                self.record_step_effect(message, fault.effect());
-            }
-            return faults;
-        }
-        let mut happens = |probability: f64| probability > 0.0 && self.fault_rng.random_bool(probability);
-        if !is_spared && happens(loss) {
-            counts.lost += 1;
+
+        let mut faults = Faults::new();
+        if !is_spared && loss > 0.0 && self.fault_rng.random_bool(loss) {
+            self.faults.counts.lost += 1;
             faults.push(MessageFault::Dropped);
-        } else if happens(duplication) {
-            counts.duplicated += 1;
+        } else if duplication > 0.0 && self.fault_rng.random_bool(duplication) {
+            self.faults.counts.duplicated += 1;
             faults.push(MessageFault::Duplicated);
         }
         if !is_spared {

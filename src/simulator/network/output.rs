@@ -5,7 +5,7 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::{Message, Network};
+use super::{Fate, Message, Network};
 
 /// When the copies of a message enter the network. By default there is one, which enters at once.
 #[derive(Debug, Clone, Copy, Default)]
@@ -25,12 +25,17 @@ pub(super) struct Written {
 impl Network {
     /// Queues a message for its receiver, either now or when the network reads the output of the node `writer`.
     pub(super) fn submit(&mut self, mut message: Message, copies: Copies, writer: Option<usize>, now: Time) {
-        let read = writer.map_or(now, |node| self.delays.reading(&mut self.receivers[node].reader, now));
-        message.deadline = message.deadline + read.since(now);
+        let read_at = match writer {
+            Some(node) => self.delays.reading(&mut self.receivers[node].reader, now),
+            None => now,
+        };
+        message.deadline = message.deadline + read_at.since(now);
         let written = Written { message, copies };
+
         // Earlier output that is read at this very instant goes first.
-        if read > now || writer.is_some() && self.next_read().is_some_and(|next| next <= now) {
-            self.written.insert((read, written.message.id), written);
+        let is_behind_earlier_output = writer.is_some() && self.is_output_due(now);
+        if read_at > now || is_behind_earlier_output {
+            self.written.insert((read_at, written.message.id), written);
         } else {
             self.enqueue(written, now);
         }
@@ -39,6 +44,10 @@ impl Network {
     /// Returns when the network next reads delayed output or admits a postponed message.
     pub fn next_output(&self) -> Option<Time> {
         self.next_read().into_iter().chain(self.late.next()).min()
+    }
+
+    fn is_output_due(&self, now: Time) -> bool {
+        self.next_read().is_some_and(|read_at| read_at <= now)
     }
 
     fn next_read(&self) -> Option<Time> {
@@ -55,8 +64,8 @@ impl Network {
     pub fn read_output(&mut self, now: Time) -> Vec<usize> {
         self.admit_due(now);
         let mut clients = Vec::new();
-        while let Some(entry) = self.written.first_entry().filter(|entry| entry.key().0 <= now) {
-            let written = entry.remove();
+        while self.is_output_due(now) {
+            let (_, written) = self.written.pop_first().expect("a message is due");
             clients.extend(written.message.client);
             self.enqueue(written, now);
         }
@@ -69,13 +78,18 @@ impl Network {
         messages.filter(move |(_, message)| message.receiver == Some(receiver))
     }
 
+    /// Puts a message into its client's mailbox, or admits each of its copies to the network.
     fn enqueue(&mut self, Written { message, copies }: Written, now: Time) {
-        if self.drops_for_client(&message, now) {
+        if self.is_cut_for_client(&message) {
+            self.links.count_partitioned();
+            self.settle(message.slot, now, Fate::Partitioned);
             return;
         }
         if let Some(client) = message.client {
-            return self.mail[client].push_back(message);
+            self.mail[client].push_back(message);
+            return;
         }
+
         if let Some(after) = copies.repeated_after {
             if let (Some(journal), Some(slot)) = (&mut self.journal, message.slot) {
                 journal.duplicate(slot);

@@ -39,15 +39,23 @@ impl PacketFaults {
 
     /// Counts a packet with data, and returns the faults that apply to it.
     pub(super) fn on_packet(&mut self, link @ [from, to]: [usize; 2], is_datagram: bool) -> Faults {
-        let position =
-            (from, to, *self.sent.entry(link).and_modify(|sent| *sent = sent.saturating_add(1)).or_insert(1));
-        let mut faults =
-            self.planned.remove(&position).filter(|_| !self.with_messages.contains(&link)).unwrap_or_default();
-        faults.retain(|fault| {
+        let sent = self.sent.entry(link).or_default();
+        *sent = sent.saturating_add(1);
+        let position = (from, to, *sent);
+        let planned = self.planned.remove(&position).unwrap_or_default();
+        if self.with_messages.contains(&link) {
+            return Faults::new();
+        }
+
+        let mut faults = Faults::new();
+        for fault in planned {
+            // TCP never delivers data twice.
             let applies = is_datagram || !matches!(fault, MessageFault::Duplicated | MessageFault::RepeatedAfter(_));
-            self.met.insert((position, *fault), applies);
-            applies
-        });
+            self.met.insert((position, fault), applies);
+            if applies {
+                faults.push(fault);
+            }
+        }
         faults
     }
 

@@ -3,7 +3,7 @@
 use gossip_gloomers_runtime::time::Time;
 
 use super::inbox::Admission;
-use super::{Endpoint, Fate, Network, OutputReader};
+use super::{Fate, Network, OutputReader};
 
 impl Network {
     /// Resets a receiver whose node is restarting: discards its queue and unmutes it.
@@ -20,9 +20,9 @@ impl Network {
         self.receivers[node].inbox.admission = Admission::Init(self.next_id);
     }
 
-    /// Returns whether this end of a link is a restarted node that does not admit clients yet.
-    pub(super) fn is_setting_up(&self, end: Endpoint) -> bool {
-        matches!(end, Endpoint::Receiver(node) if self.receivers[node].inbox.admission != Admission::Everyone)
+    /// Returns whether this receiver is a restarted node that does not admit clients yet.
+    pub(super) fn is_setting_up(&self, receiver: usize) -> bool {
+        self.receivers[receiver].inbox.admission != Admission::Everyone
     }
 
     /// Lets requests reach a restarted node. Those of closed clients are discarded, because a reply would mute it.

@@ -27,7 +27,7 @@ pub struct Selection {
 
 /// The selections of one link, each with its number.
 #[derive(Debug, Default)]
-struct Link {
+struct LinkSelections {
     /// The selections whose periods have not begun, earliest first.
     pending: VecDeque<(usize, Selection)>,
     /// The selections that are counting messages. Their `nth` is the number of messages that are still to come.
@@ -37,7 +37,7 @@ struct Link {
 /// The selections of a network.
 #[derive(Debug, Default)]
 pub(super) struct Selections {
-    links: HashMap<[usize; 2], Link>,
+    links: HashMap<[usize; 2], LinkSelections>,
     /// For each selection, whether it has met its message.
     matched: Vec<bool>,
     /// Whether a message has been dropped, duplicated or postponed since the flag was last cleared. Varying latencies
@@ -49,9 +49,12 @@ impl Selections {
     /// Adds a selection and returns its number.
     pub(super) fn add(&mut self, selection: Selection) -> usize {
         assert!(selection.nth > 0, "messages are counted from 1");
-        let (number, pending) = (self.matched.len(), &mut self.links.entry(selection.ends).or_default().pending);
-        pending.insert(pending.partition_point(|(_, other)| other.from <= selection.from), (number, selection));
+        let number = self.matched.len();
         self.matched.push(false);
+
+        let pending = &mut self.links.entry(selection.ends).or_default().pending;
+        let position = pending.partition_point(|(_, other)| other.from <= selection.from);
+        pending.insert(position, (number, selection));
         number
     }
 
@@ -64,18 +67,24 @@ impl Selections {
         if self.matched.is_empty() {
             return;
         }
-        let Some(Link { pending, active }) = self.links.get_mut(&ends) else { return };
-        active.extend(pending.drain(..pending.partition_point(|(_, selection)| selection.from <= now)));
+        let Some(LinkSelections { pending, active }) = self.links.get_mut(&ends) else { return };
+
+        let begun = pending.partition_point(|(_, selection)| selection.from <= now);
+        active.extend(pending.drain(..begun));
         active.retain(|(_, selection)| selection.until.is_none_or(|until| now < until));
-        active.retain_mut(|(number, selection)| {
-            selection.nth -= u32::from(selection.kind == kind);
+
+        for (number, selection) in active.iter_mut() {
+            if selection.kind != kind {
+                continue;
+            }
+            selection.nth -= 1;
             if selection.nth == 0 {
                 self.matched[*number] = true;
                 self.has_new_fault |= !matches!(selection.fault, MessageFault::Delayed(_) | MessageFault::Stale(_));
                 faults.push(selection.fault);
             }
-            selection.nth > 0
-        });
+        }
+        active.retain(|(_, selection)| selection.nth > 0);
     }
 }
 

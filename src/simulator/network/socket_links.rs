@@ -35,9 +35,18 @@ struct LinkState {
 
 impl SocketLinks {
     pub(super) fn new(latency: Latency, rng: ChaCha8Rng) -> Self {
-        let counts = FaultCounts::default();
-        let (blocked, held, lagging, lag, packets, watched) = Default::default();
-        let state = LinkState { latency, loss: 0.0, blocked, held, lagging, lag, packets, watched, rng, counts };
+        let state = LinkState {
+            latency,
+            loss: 0.0,
+            blocked: Vec::new(),
+            held: Vec::new(),
+            lagging: Vec::new(),
+            lag: Duration::ZERO,
+            packets: PacketFaults::default(),
+            watched: None,
+            rng,
+            counts: FaultCounts::default(),
+        };
         Self(Rc::new(RefCell::new(state)))
     }
 
@@ -52,13 +61,20 @@ impl SocketLinks {
 
     /// Counts a packet with data that is sent now over a link, and returns the faults that steps have planned for it.
     pub fn on_packet(&self, link: [usize; 2], is_datagram: bool) -> impl Iterator<Item = MessageFault> + use<> {
-        self.0.borrow_mut().watched.iter_mut().for_each(|watched| watched.push(link));
+        if let Some(watched) = &mut self.0.borrow_mut().watched {
+            watched.push(link);
+        }
         self.packets().on_packet(link, is_datagram).into_iter()
     }
 
     /// Returns the links of the packets with data since the last call, and records further ones if `keeps_watching`.
     pub(crate) fn take_watched(&self, keeps_watching: bool) -> Vec<[usize; 2]> {
-        std::mem::replace(&mut self.0.borrow_mut().watched, keeps_watching.then(Vec::new)).unwrap_or_default()
+        let watched = &mut self.0.borrow_mut().watched;
+        let links = watched.take().unwrap_or_default();
+        if keeps_watching {
+            *watched = Some(Vec::new());
+        }
+        links
     }
 
     /// Counts a message of a client program that a partition of these links has dropped.
@@ -82,11 +98,18 @@ impl SocketLinks {
     pub fn latency(&self, from: usize, to: usize) -> Option<Duration> {
         let is_cut = self.is_cut(from, to);
         let LinkState { latency, loss, rng, counts, .. } = &mut *self.0.borrow_mut();
-        let after = latency.draw(rng);
+        let drawn_latency = latency.draw(rng);
         let is_lost = *loss > 0.0 && rng.random_bool(*loss);
-        counts.partitioned += u64::from(is_cut);
-        counts.lost += u64::from(is_lost && !is_cut);
-        (!is_cut && !is_lost).then_some(after)
+
+        if is_cut {
+            counts.partitioned += 1;
+            None
+        } else if is_lost {
+            counts.lost += 1;
+            None
+        } else {
+            Some(drawn_latency)
+        }
     }
 
     /// Returns whether a partition blocks traffic from one node to another.
@@ -114,16 +137,19 @@ impl SocketLinks {
     /// Makes the traffic to each node from the senders listed at its index take `lag` longer.
     pub(super) fn set_lag(&self, grudges: &[Vec<usize>], lag: Duration) {
         let state = &mut *self.0.borrow_mut();
-        (state.lagging, state.lag) = (if lag.is_zero() { Vec::new() } else { grudges.to_vec() }, lag);
+        state.lagging = if lag.is_zero() { Vec::new() } else { grudges.to_vec() };
+        state.lag = lag;
     }
 
     /// Returns the lag of a message or a packet that is sent now from one node to another, and counts it if it has one.
     #[must_use]
     pub fn take_lag(&self, from: usize, to: usize) -> Duration {
         let LinkState { lagging, lag, counts, .. } = &mut *self.0.borrow_mut();
-        let is_lagging = covers(lagging, from, to);
-        counts.lagged += u64::from(is_lagging);
-        if is_lagging { *lag } else { Duration::ZERO }
+        if !covers(lagging, from, to) {
+            return Duration::ZERO;
+        }
+        counts.lagged += 1;
+        *lag
     }
 
     /// Returns whether a link has ever held or lagged a message or a packet.
