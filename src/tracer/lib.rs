@@ -28,6 +28,18 @@ pub use ptrace::{
     withhold_descriptors,
 };
 
+/// The system cannot trace programs. The text says why, and what the user can do.
+#[derive(Debug)]
+pub struct TracingRefused(String);
+
+impl std::fmt::Display for TracingRefused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for TracingRefused {}
+
 /// Damage to the files in the folder of a node that is not running.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {

@@ -11,6 +11,7 @@ use super::outputs::StderrWriters;
 use super::process::{ProcessState, Resume};
 use super::system::{self, IpcNamespace, Waited};
 use super::{Tracer, filter, signals};
+use crate::TracingRefused;
 use crate::kernel::descriptors::WakeReason;
 use crate::network::{Links, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -221,23 +222,24 @@ fn version(release: &str) -> Option<(u32, u32)> {
 
 /// Implements [`Tracer::explain_refusal`] for a given kernel release.
 fn explain_refusal_of(release: &str, allows_real_time: bool, error: io::Error) -> io::Error {
-    match error.raw_os_error() {
+    let reason = match error.raw_os_error() {
         Some(libc::ENOSYS) if version(release).is_some_and(|version| version < MIN_LINUX_VERSION) => {
             let (major, minor) = MIN_LINUX_VERSION;
-            io::Error::other(format!(
+            format!(
                 "running programs in virtual time requires Linux {major}.{minor} or later, but this system has \
                  {release}{}",
                 if allows_real_time { "; run without --virtual-time" } else { "" }
-            ))
+            )
         }
-        Some(libc::EPERM | libc::EACCES | libc::EINVAL | libc::ENOSYS) => io::Error::other(format!(
+        Some(libc::EPERM | libc::EACCES | libc::EINVAL | libc::ENOSYS) => format!(
             "this system does not allow tracing processes (ptrace, seccomp or pidfd_getfd failed: {error}). This \
              happens in some containers, and under a debugger or strace -f. {} tracing (docker run --security-opt \
              seccomp=unconfined)",
             if allows_real_time { "Run without --virtual-time, or allow" } else { "Allow" }
-        )),
-        _ => error,
-    }
+        ),
+        _ => return error,
+    };
+    io::Error::other(TracingRefused(reason))
 }
 
 #[cfg(test)]
