@@ -43,6 +43,7 @@ mod sites;
 mod sockets;
 mod stuck;
 mod suspicions;
+mod symptom;
 pub mod text;
 mod topic;
 mod topology;
@@ -77,6 +78,7 @@ pub use sites::{NoOrigin, Site, SiteEvent};
 pub(crate) use stuck::shows_lasting_silence;
 pub use stuck::silent_nodes;
 pub use suspicions::Suspicion;
+pub use symptom::ObservedSymptom;
 pub use text::ReportLine;
 pub use topic::Topic;
 pub use unexplained::failed_check;
@@ -131,9 +133,9 @@ pub struct Explanation {
     /// The command that reproduces the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// Node output, such as an error or an exception, that distinguishes explanations with the same topic.
+    /// What distinguishes explanations with the same topic.
     #[serde(skip)]
-    pub symptom: String,
+    pub symptom: ObservedSymptom,
     /// The parts that an excerpt of a long message must keep, in addition to the key and the value.
     #[serde(skip)]
     pub focus: Vec<Focus>,
@@ -228,7 +230,7 @@ impl Explanation {
             missing_sites: None,
             listing: Vec::new(),
             command: None,
-            symptom: String::new(),
+            symptom: ObservedSymptom::None,
             focus: Vec::new(),
             title_ops: Vec::new(),
             events: Vec::new(),
@@ -239,13 +241,12 @@ impl Explanation {
     /// Returns whether both explanations have the same cause, in which case a report shows only one of them.
     #[must_use]
     pub fn has_same_cause(&self, other: &Self) -> bool {
-        let symptom = |it: &Self| it.symptom.replace(|letter: char| letter.is_ascii_digit(), "");
         // Ignore the steps of traced values, because values that are lost for the same reason take different paths.
         let shape =
             |it: &Self| it.value.is_none().then(|| it.steps.iter().map(ExplanationStep::shape).collect::<Vec<_>>());
         self.topic == other.topic
             && self.hints.iter().map(discriminant).eq(other.hints.iter().map(discriminant))
-            && symptom(self) == symptom(other)
+            && self.symptom.without_digits() == other.symptom.without_digits()
             && shape(self) == shape(other)
     }
 

@@ -431,8 +431,10 @@ mod tests {
 
     #[test]
     fn explanations_are_grouped_by_topic_hints_and_symptom_and_not_by_wording() {
-        let failed =
-            |title, symptom: &str| Explanation { symptom: symptom.to_owned(), ..explanation(Topic::NoSuccess, title) };
+        let failed = |title, symptom: &str| Explanation {
+            symptom: crate::explain::ObservedSymptom::Output(symptom.to_owned()),
+            ..explanation(Topic::NoSuccess, title)
+        };
         let findings = Findings::from(vec![
             failed("one wording", "KeyError: 4"),
             failed("one wording", "TypeError"),

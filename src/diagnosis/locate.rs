@@ -36,7 +36,7 @@ use recorder::StackRecorder;
 use serde::{Deserialize, Serialize};
 use sources::Sources;
 
-use crate::explain::{EventOrigin, Evidence, Explanation, Hint, Place, Site, SiteEvent, Topic};
+use crate::explain::{EventOrigin, Evidence, Explanation, Hint, ObservedSymptom, Place, Site, SiteEvent, Topic};
 use crate::trace::SendPlaces;
 
 /// The name of the file in a run's folder that holds the [`Locations`].
@@ -223,7 +223,9 @@ impl Locations {
                     failed == node && site.places.iter().any(|it| file.ends_with(&it.file) && it.line == *line)
                 }),
                 SiteEvent::Exited { node } => crashed == Some(node),
-                SiteEvent::Reported { fact, .. } => explanation.topic == Topic::Fact && explanation.symptom == *fact,
+                SiteEvent::Reported { fact, .. } => {
+                    matches!(&explanation.symptom, ObservedSymptom::Fact(name) if name == fact)
+                }
                 _ => site.message().is_some_and(|id| hinted.contains(&id)),
             });
             explanation.sites.extend(sites);

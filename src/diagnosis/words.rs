@@ -3,10 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 
 use gossip_gloomers_checker::history::OpKind;
+pub use gossip_gloomers_checker::words::{MAX_LISTED, counted, list, singular_or_plural};
 use serde::Serialize;
-
-/// The maximum number of items shown in a list.
-pub(crate) const MAX_LISTED: usize = 6;
 
 /// Formats microseconds as seconds, such as `1.31 s`.
 #[must_use]
@@ -33,19 +31,6 @@ pub fn duration(us: i64) -> String {
         10_000..1_000_000 => format!("{} ms", (us + 500) / 1_000),
         0..10_000 => format!("{}.{} ms", us / 1_000, us % 1_000 / 100),
         _ => seconds(us),
-    }
-}
-
-/// Formats a list such as `n0, n1 and n2`. A long list is truncated.
-pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
-    let all: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
-    if all.len() > MAX_LISTED {
-        return format!("{} and {} more", all[..MAX_LISTED - 1].join(", "), all.len() - MAX_LISTED + 1);
-    }
-    match all.split_last() {
-        None => "none".to_owned(),
-        Some((only, [])) => only.clone(),
-        Some((end, others)) => format!("{} and {end}", others.join(", ")),
     }
 }
 
@@ -85,12 +70,6 @@ pub fn times(count: usize) -> String {
         2 => "twice".to_owned(),
         _ => format!("{count} times"),
     }
-}
-
-/// Formats a count and a noun that has a regular plural, such as `1 message` or `2 messages`.
-#[must_use]
-pub fn counted(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Returns the subject and verb for a number of messages: `It was`, `Both were` or `All 3 were`.
@@ -138,14 +117,11 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_is_truncated() {
-        assert_eq!(list(["a", "b", "c"]), "a, b and c");
+    fn omitted_items_are_counted() {
         assert_eq!(
             [not_shown(4, 4, "fault"), not_shown(6, 4, "fault")],
             [None, Some("Not shown: 2 more faults.".to_owned())]
         );
-        assert_eq!(list(1..=9), "1, 2, 3, 4, 5 and 4 more");
-        assert_eq!([list(1..=6), list([7])], ["1, 2, 3, 4, 5 and 6", "7"]);
     }
 
     #[test]

@@ -3,7 +3,9 @@
 use crate::evidence::Evidence;
 use crate::evidence::run_info::LocatedViolation;
 use crate::explain::crashes::last_received;
-use crate::explain::{Explanation, ExplanationStep, Place, Site, SiteEvent, StepFact, Topic, hosts, sort_by_time};
+use crate::explain::{
+    Explanation, ExplanationStep, ObservedSymptom, Place, Site, SiteEvent, StepFact, Topic, hosts, sort_by_time,
+};
 use crate::words::seconds;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::assertions::Violation;
@@ -26,7 +28,7 @@ fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &Loca
     Explanation {
         sites: place.iter().map(site).collect(),
         listing: details.iter().map(|details| format!("details: {details}")).collect(),
-        symptom: assertion.to_string(),
+        symptom: ObservedSymptom::Assertion(assertion.clone()),
         ..Explanation::new(Topic::Assertion, title, steps)
     }
 }

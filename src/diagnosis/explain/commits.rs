@@ -3,14 +3,14 @@
 
 use std::slice::from_ref;
 
-use gossip_gloomers_checker::history::OpKind;
+use gossip_gloomers_checker::history::{OpKind, TxnStep, txn_steps};
 use serde_json::Value as Json;
 
 use crate::evidence::bodies::TracedItem;
 use crate::evidence::{Evidence, OpPair};
 use crate::explain::Hint;
 use crate::explain::calls::{self, KvCall};
-use crate::explain::operations::{parts, written_items};
+use crate::explain::operations::written_items;
 
 /// Returns the first hint that matches the service calls of these transactions.
 pub(super) fn hints(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_>]) -> Vec<Hint> {
@@ -43,14 +43,15 @@ fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Op
     let mut attempts = attempts.into_iter().filter(|call| own.last().is_some_and(|item| call.has(item)));
     let (failed, stored) =
         (attempts.next().filter(|it| it.stored().is_none())?, attempts.find(|it| it.stored().is_some())?);
-    let missed = parts(reader).filter(|[f, ..]| f.as_keyword() == Some("r")).find_map(|[_, key, read]| {
-        let (key, read) = (key.to_json(), read.to_json().parse::<Json>().ok()?);
-        let new = stored.stored()?.get(&key)?;
-        let mut values = new.as_array().map_or(from_ref(new), Vec::as_slice).iter();
-        let item = |value: &Json| TracedItem { key: Some(key.clone()), value: value.to_string() };
-        let is_read = |value: &Json| read.as_array().map_or(read == *value, |list| list.contains(value));
-        values.find(|it| !is_read(it) && !own.contains(&item(it)) && !failed.has(&item(it))).map(item)
-    })?;
+    let missed =
+        txn_steps(&reader.value).filter(TxnStep::is_read).find_map(|TxnStep { key, value: read, .. }| {
+            let (key, read) = (key.to_json(), read.to_json().parse::<Json>().ok()?);
+            let new = stored.stored()?.get(&key)?;
+            let mut values = new.as_array().map_or(from_ref(new), Vec::as_slice).iter();
+            let item = |value: &Json| TracedItem { key: Some(key.clone()), value: value.to_string() };
+            let is_read = |value: &Json| read.as_array().map_or(read == *value, |list| list.contains(value));
+            values.find(|it| !is_read(it) && !own.contains(&item(it)) && !failed.has(&item(it))).map(item)
+        })?;
     let (node, op) = (stored.node.to_owned(), reader.index);
     let [failed, succeeded] = [failed, stored].map(|call| evidence.when(call.request));
     Some(Hint::ReadsOfEarlierAttempt { node, failed, succeeded, key: missed.key?, value: missed.value, op })
@@ -61,7 +62,7 @@ fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Op
 fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_>]) -> Option<Hint> {
     let of = |txn: &OpPair<'_>| {
         let (keys, writes): (Vec<_>, _) =
-            (parts(txn.0).map(|[_, key, _]| key.to_json()).collect(), written_items(txn.0));
+            (txn_steps(&txn.0.value).map(|step| step.key.to_json()).collect(), written_items(txn.0));
         let is_own = |call: &&KvCall<'_>| match call.stored() {
             Some(_) => writes.iter().any(|item| call.has(item)),
             None => call.action == calls::CallKind::Read && keys.iter().any(|key| calls::is_for(&call.key, key)),

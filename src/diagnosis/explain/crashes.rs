@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::network::{CrashRecord, Journal, MessageRecord};
 use crate::evidence::Evidence;
 use crate::excerpt::body_excerpt;
 use crate::explain::requests::{message_step, reply_to};
-use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic};
+use crate::explain::{Claim, Explanation, ExplanationStep, ObservedSymptom, StepFact, Topic};
 use crate::words::{duration, of_nodes, seconds};
 
 /// The maximum number of causes in the one-line summary.
@@ -95,7 +95,7 @@ impl<'a> CrashGroup<'a> {
         let log = StepFact::LogFile { node: node.to_string() }.step();
         let steps = self::wrote(node, wrote).chain(self.last(evidence)).chain([log]);
         let steps = steps.map(|step| step.on(node)).collect();
-        let symptom = CrashIdentity::report_group(wrote, status);
+        let symptom = ObservedSymptom::Output(CrashIdentity::report_group(wrote, status));
         Explanation { symptom, ..Explanation::new(Topic::Crashed, title, steps) }
     }
 }

@@ -9,7 +9,7 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use crate::evidence::Evidence;
 use crate::explain::operations::error_of;
 use crate::explain::requests::{is_ordinary, operation};
-use crate::explain::{Explanation, MAX_EXPLAINED, Topic};
+use crate::explain::{Explanation, MAX_EXPLAINED, ObservedSymptom, Topic};
 
 /// The explanations of the first unsuccessful operation for each combination of operation name and error.
 #[derive(Default)]
@@ -110,7 +110,8 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
 impl FailureGroup<'_> {
     fn explain(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> Option<Explanation> {
         let mut explanation = operation(evidence, self.first.index)?;
-        explanation.symptom = format!("{} {}", self.first.f, self.error);
+        explanation.symptom =
+            ObservedSymptom::FailedOperation { f: self.first.f.to_string(), error: self.error.clone() };
         if let Some(description) = self.malformed_reply {
             explanation.topic = Topic::MalformedReply;
             description.clone_into(&mut explanation.title);

@@ -11,7 +11,7 @@ use crate::evidence::bodies::TracedItem;
 use crate::evidence::faults::{OutageKind, PartitionSpan};
 use crate::explain::requests::describe_fate;
 use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic, outcome_step};
-use crate::words::{counted, duration, list, seconds, subject_and_verb, times};
+use crate::words::{counted, duration, list, seconds, singular_or_plural, subject_and_verb, times};
 
 /// The shortest gap in socket traffic that is reported. It is longer than typical heartbeat intervals.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
@@ -298,7 +298,7 @@ impl<'a> Journey<'a> {
             let since = self.holders.get(&**src).map(|(since, _)| evidence.us(*since));
             let held = since.map_or(String::new(), |since| format!(" held it for {} and then", duration(sent - since)));
             let kind = record.kind().map_or_else(|| "a message".to_owned(), |kind| format!("`{kind}`"));
-            let (id, count) = (list(&ids), if ids.len() == 1 { "message" } else { "messages" });
+            let (id, count) = (list(&ids), singular_or_plural(ids.len(), "message", "messages"));
             let (node, after, took) = (list(&names), duration(at - begun_us), duration(at - sent));
             let sentence = format!(
                 "{node} received {what} {after} after the invocation. {src}{held} sent {kind} ({count} {id}), which \

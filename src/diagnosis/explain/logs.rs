@@ -18,7 +18,6 @@ use crate::evidence::bodies::TracedItem;
 use crate::evidence::{Evidence, OpPair};
 use crate::excerpt::Focus;
 use crate::explain::journey::TracedValue;
-use crate::explain::operations::parts;
 use crate::explain::requests::local_reply;
 use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, StepFact, Topic, calls, sort_by_time,
@@ -120,7 +119,16 @@ fn is_displaced(index: &LogIndex<'_>, key: &Value, message: &Value) -> bool {
 
 /// Returns the key and argument of each micro-operation with this name.
 fn steps_of<'a>(op: &Op, name: &'a str) -> impl Iterator<Item = (Value, Value)> + use<'a> {
-    parts(op).filter(move |[f, ..]| f.as_keyword() == Some(name)).map(|[_, key, argument]| (key, argument))
+    let mut found = Vec::new();
+    for step in op.value.items().into_iter().flatten() {
+        let mut parts = step.items().into_iter().flatten();
+        if parts.next().is_some_and(|f| f.as_keyword() == Some(name)) {
+            let key = parts.next().unwrap_or_default().into_owned();
+            let argument = parts.next().unwrap_or_default().into_owned();
+            found.push((key, argument));
+        }
+    }
+    found.into_iter()
 }
 
 fn pair(value: &Value) -> Option<(i64, Value)> {

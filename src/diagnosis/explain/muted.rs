@@ -3,7 +3,7 @@
 use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
 
 use crate::evidence::Evidence;
-use crate::explain::{Explanation, ExplanationStep, Hint, StepFact, Topic};
+use crate::explain::{Explanation, ExplanationStep, Hint, ObservedSymptom, StepFact, Topic};
 use crate::words::seconds;
 
 /// Returns one explanation for each muted node.
@@ -35,7 +35,11 @@ fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
         let unheard = StepFact::Unheard { count: unheard.count(), message_type: first.kind(), to, time_us };
         steps.push(unheard.step().at(time_us).on(node));
     }
-    Explanation { hints, symptom: line.clone(), ..Explanation::new(Topic::Muted, title, steps) }
+    Explanation {
+        hints,
+        symptom: ObservedSymptom::Output(line.clone()),
+        ..Explanation::new(Topic::Muted, title, steps)
+    }
 }
 
 /// Returns whether a client got the reply to its request, and so did not time out.

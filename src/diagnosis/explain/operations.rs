@@ -2,7 +2,7 @@
 
 use crate::evidence::bodies::TracedItem;
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::Op;
+use gossip_gloomers_checker::history::{Op, TxnStep, txn_steps};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::generator;
 
@@ -31,31 +31,9 @@ pub(super) fn has(read: &Op, value: &Value) -> bool {
     }
 }
 
-/// Returns the name, key and value of each micro-operation.
-pub(super) fn parts(op: &Op) -> impl Iterator<Item = [Value; 3]> + use<> {
-    let read = |step: &Value| {
-        let mut parts = step.items()?.map(std::borrow::Cow::into_owned);
-        Some([parts.next()?, parts.next().unwrap_or_default(), parts.next().unwrap_or_default()])
-    };
-    let steps: Vec<_> = op.value.items().into_iter().flatten().filter_map(|step| read(&step)).collect();
-    steps.into_iter()
-}
-
-/// Returns whether each step of a transaction is a read, with the step's key and value. Unlike [`parts`], this copies
-/// nothing, so it is cheap enough for searching the whole history.
-pub(super) fn steps(op: &Op) -> impl Iterator<Item = (bool, &Value, &Value)> {
-    fn elements(value: &Value) -> &[Value] {
-        if let Value::Vector(all) | Value::List(all) | Value::Set(all) = value { all } else { &[] }
-    }
-    elements(&op.value).iter().filter_map(|step| {
-        let [f, key, value] = elements(step) else { return None };
-        Some((f.as_keyword() == Some("r"), key, value))
-    })
-}
-
 /// Returns the key and value of each write in a transaction.
 pub(super) fn writes(op: &Op) -> impl Iterator<Item = (&Value, &Value)> {
-    steps(op).filter(|(is_read, ..)| !is_read).map(|(_, key, value)| (key, value))
+    txn_steps(&op.value).filter(TxnStep::is_write).map(|step| (step.key, step.value))
 }
 
 /// Returns the values that a transaction writes, each with its key.

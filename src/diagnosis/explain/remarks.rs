@@ -9,13 +9,16 @@ use crate::explain::facts::{
     MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, Transaction, TypeCount, facts,
 };
 use crate::explain::{Outage, PartitionSpan};
-use crate::words::{NodeList, counted, duration, list, seconds};
+use crate::words::{NodeList, counted, duration, list, seconds, singular_or_plural};
 
 facts! {
     /// The fact behind a [remark](super::Claim::Remark). "The value" means the value being explained.
     pub enum StepFact {
         /// A statement about other runs, such as a result of the experiments, which rerun variants of a failed test.
         Note { #[serde(skip)] text: String } => text,
+        /// The number of partitions and outages that the steps omit. It is stored as a note.
+        #[serde(rename = "note")]
+        OmittedFaults { #[serde(skip)] count: usize } => format!("Not shown: {}.", counted(*count, "more fault")),
         /// The journal was truncated before the messages that a claim would need.
         JournalIncomplete => "The run was too long to record every message, so other messages may have been sent.",
 
@@ -158,13 +161,13 @@ facts! {
         HoldersKilled { nodes: Vec<String> } => format!(
             "The value had also reached {}, which {} killed too.",
             list(nodes),
-            if nodes.len() == 1 { "was" } else { "were" }
+            singular_or_plural(nodes.len(), "was", "were")
         ),
         /// These nodes had the value and were not killed.
         HoldersSurvived { nodes: Vec<String> } => format!(
             "The value had also reached {}, which {} not killed afterward.",
             list(nodes),
-            if nodes.len() == 1 { "was" } else { "were" }
+            singular_or_plural(nodes.len(), "was", "were")
         ),
         /// A node returned a number as a string, or vice versa.
         WrongJsonType { node: String, returned: String, value: String } =>

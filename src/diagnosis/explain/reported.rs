@@ -5,7 +5,7 @@ use gossip_gloomers_simulator::cluster::facts::{FactReport, FactViolation};
 
 use crate::evidence::Evidence;
 use crate::explain::assertions::context;
-use crate::explain::{Explanation, Place, Site, SiteEvent, StepFact, Topic, sort_by_time};
+use crate::explain::{Explanation, ObservedSymptom, Place, Site, SiteEvent, StepFact, Topic, sort_by_time};
 
 /// Returns one explanation for each violation, in the order in which they were found.
 pub fn violated_facts(evidence: &Evidence<'_>) -> Vec<Explanation> {
@@ -29,5 +29,9 @@ fn explain(evidence: &Evidence<'_>, violation: &FactViolation) -> Explanation {
         Some(Site { event, places: vec![Place { file, line, function, source: None }] })
     };
     let sites = reports.iter().zip([true, false]).filter_map(site).collect();
-    Explanation { sites, symptom: violation.kind(), ..Explanation::new(Topic::Fact, violation.to_string(), steps) }
+    Explanation {
+        sites,
+        symptom: ObservedSymptom::Fact(violation.kind()),
+        ..Explanation::new(Topic::Fact, violation.to_string(), steps)
+    }
 }

@@ -16,7 +16,7 @@ use crate::explain::{
     Claim, ExplainedAnomalies, Explanation, ExplanationStep, MAX_EXPLAINED, MessageFrom, StepFact, Topic, losses,
     outcome_step,
 };
-use crate::words::{duration, list, seconds, times};
+use crate::words::{duration, list, seconds, singular_or_plural, times};
 
 /// The maximum number of undelivered messages listed when a value cannot be traced.
 const MAX_FAILED: usize = 5;
@@ -114,7 +114,7 @@ impl SetElement<'_, '_> {
         let evidence = self.evidence;
         let name = self.name();
         let mut lacking: Vec<_> = evidence.last_reads().into_iter().filter(|(_, read)| self.lacks(read)).collect();
-        let reads = if lacking.len() == 1 { "read" } else { "reads" };
+        let reads = singular_or_plural(lacking.len(), "read", "reads");
         let nodes = list(lacking.iter().map(|(node, _)| *node));
         let reads =
             if lacking.is_empty() { "read that started last".to_owned() } else { format!("last {reads} on {nodes}") };

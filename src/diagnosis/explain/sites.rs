@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use serde::{Deserialize, Serialize};
 
 use crate::evidence::place::Place;
-use crate::words::{counted, seconds};
+use crate::words::{counted, seconds, singular_or_plural};
 
 /// The reason why no line is shown as the origin of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,7 +144,7 @@ impl Site {
             SiteEvent::Switched { node, .. } => format!("During the operation, a thread of {node} was suspended at"),
             SiteEvent::Unreached { lines } => format!("{} never ran, starting at", counted(*lines, "line")),
             SiteEvent::Waiting { node, time_us, count, task } => {
-                let verb = if *count == 1 { "waits" } else { "wait" };
+                let verb = singular_or_plural(*count, "waits", "wait");
                 format!("At {}, {} of {node} {verb} at", seconds(*time_us), counted(*count, task))
             }
             SiteEvent::Computing { node } => format!("{node} was computing at"),

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use crate::evidence::{Evidence, span};
 use crate::explain::{Claim, ExplanationStep, StepFact, sort_by_time};
-use crate::words::not_shown;
 
 /// The maximum number of faults that are added to one explanation.
 const MAX_FAULTS: usize = 4;
@@ -42,13 +41,15 @@ pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSte
     };
     added.sort_by_key(|step| (!is_kill(step), step.order()));
     // An earlier call may have counted the same faults as omitted.
-    let outdated = not_shown(added.len(), 0, "fault").map(ExplanationStep::remark);
-    steps.retain(|step| Some(step) != outdated.as_ref());
-    let omitted = not_shown(added.len(), MAX_FAULTS, "fault");
+    let outdated = Claim::Remark { fact: Box::new(StepFact::OmittedFaults { count: added.len() }) };
+    steps.retain(|step| step.claim != outdated);
+    let omitted = added.len().saturating_sub(MAX_FAULTS);
     added.truncate(MAX_FAULTS);
     steps.extend(added);
     sort_by_time(steps);
-    steps.extend(omitted.map(ExplanationStep::remark));
+    if omitted > 0 {
+        steps.push(StepFact::OmittedFaults { count: omitted }.step());
+    }
 }
 
 /// Returns a step that lists the nodes to which a node sent data during the first acknowledged operation.

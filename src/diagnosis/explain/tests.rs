@@ -364,7 +364,10 @@ fn many_frequent_errors_do_not_displace_the_operation_that_never_succeeded() {
     }
     run.op(3, "invoke", "0", "read", "nil");
     run.op(3, "fail", "0", "read", "nil, :error :not-supported");
-    assert_eq!(run.explained(None)[0].symptom, "read not-supported");
+    assert_eq!(
+        run.explained(None)[0].symptom,
+        ObservedSymptom::FailedOperation { f: "read".into(), error: "not-supported".into() }
+    );
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use gossip_gloomers_checker::check::txn::{CycleEdge, REALTIME, RW, ReadAnomaly, TxnCase, TxnReport};
 use gossip_gloomers_checker::check::{CheckReport as _, Verdict};
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_checker::history::{Op, OpKind, txn_steps};
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
@@ -14,7 +14,7 @@ use crate::evidence::Evidence;
 use crate::evidence::bodies::TracedItem;
 use crate::excerpt::{Focus, excerpt};
 use crate::explain::journey::TracedValue;
-use crate::explain::operations::{parts, steps, writes, written_items};
+use crate::explain::operations::{writes, written_items};
 use crate::explain::remarks::describe_cycle;
 use crate::explain::{
     Claim, ExplainedAnomalies, Explanation, ExplanationStep, Hint, QuotedOp, StepFact, Topic, Transaction, calls,
@@ -104,7 +104,7 @@ fn focus(case: &TxnCase) -> Vec<Focus> {
                 | ReadAnomaly::Premature { value, .. } => Some(value),
                 ReadAnomaly::Internal { .. } | ReadAnomaly::AfterNil => None,
             };
-            parts(op).nth(*place).map(|[_, key, _]| Focus::item(Some(&key), value)).into_iter().collect()
+            txn_steps(&op.value).nth(*place).map(|step| Focus::item(Some(step.key), value)).into_iter().collect()
         }
         TxnCase::IncompatibleOrder { key, values } => {
             elements_at_fork(values).map(|element| Focus::item(Some(key), Some(&element))).collect()
@@ -220,7 +220,11 @@ fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
         let missed = missed.filter_map(|(reader, edge)| Some((reader, edge.evidence.as_ref()?)));
         missed.filter_map(|(reader, it)| Some((reader, it.key.clone(), it.next.clone()?))).collect()
     } else if let TxnCase::Read { op, place, fault: ReadAnomaly::Dirty { element, .. } } = case {
-        parts(op).nth(*place).map(|[_, key, read]| (op, key, element.clone().unwrap_or(read))).into_iter().collect()
+        txn_steps(&op.value)
+            .nth(*place)
+            .map(|step| (op, step.key.clone(), element.as_ref().unwrap_or(step.value).clone()))
+            .into_iter()
+            .collect()
     } else {
         Vec::new()
     }
@@ -292,7 +296,9 @@ fn fork(lists: &[Value; 2]) -> Option<ExplanationStep> {
 
 /// Returns the first transaction that read `value` from `key`.
 fn reader<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
-    evidence.successes().find(|op| steps(op).any(|step| step == (true, key, value)))
+    evidence
+        .successes()
+        .find(|op| txn_steps(&op.value).any(|step| step.is_read() && step.key == key && step.value == value))
 }
 
 /// Returns the transaction that wrote `value` to `key`.

@@ -7,7 +7,7 @@ use gossip_gloomers_simulator::judge::{Check, Failure, FailureKind, Judgement, K
 use gossip_gloomers_simulator::runner::Outcome;
 
 use crate::diagnose::{FinishedTest, explain};
-use crate::explain::{Explanation, Hint, Topic, failed_check, stalled_majority};
+use crate::explain::{Explanation, Hint, ObservedSymptom, Topic, failed_check, stalled_majority};
 
 /// The failure that a search preserves. The judge's kind decides whether another run has it. One kind can come from
 /// several bugs, so the explanation must stay the same too.
@@ -22,7 +22,7 @@ pub(crate) struct ShrinkGoal {
     pub(super) has_crash: bool,
     topic: Topic,
     /// The error code or the exception, if the explanation is about one.
-    error: Option<String>,
+    error: Option<ObservedSymptom>,
     /// The [bug](bug_of) of the first hint that [blames a write](blames_a_write).
     faulty_write: Option<Discriminant<Hint>>,
 }
@@ -120,7 +120,7 @@ fn doubt(first: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
     (!is_vague || matches!(check, Check::Progress | Check::Completed)).then(|| FailureKind::of(check, ""))
 }
 
-fn error(Explanation { topic, symptom, .. }: &Explanation) -> Option<&String> {
+fn error(Explanation { topic, symptom, .. }: &Explanation) -> Option<&ObservedSymptom> {
     matches!(topic, Topic::NoSuccess | Topic::Refused | Topic::MalformedReply | Topic::Silent).then_some(symptom)
 }
 
@@ -151,11 +151,14 @@ fn names(Explanation { topic, symptom, steps, .. }: &Explanation, kind: &Failure
         let crash = test.outcome.crashes.chunks(1).find(|crash| Some(&crash[0].node) == node);
         return crash.and_then(Failure::of_crashes).is_some_and(|failure| failure.kinds.contains(kind));
     }
-    let mut assertions =
-        test.outcome.extended.assertions.iter().flat_map(|all| &all.violations).map(|it| &it.assertion);
-    is_named(topic.name())
-        || *topic == Topic::Fact && is_named(symptom)
-        || *topic == Topic::Assertion && assertions.any(|it| is_named(&it.message) && it.to_string() == *symptom)
+    if is_named(topic.name()) {
+        return true;
+    }
+    match symptom {
+        ObservedSymptom::Fact(name) => is_named(name),
+        ObservedSymptom::Assertion(assertion) => is_named(&assertion.message),
+        ObservedSymptom::None | ObservedSymptom::Output(_) | ObservedSymptom::FailedOperation { .. } => false,
+    }
 }
 
 /// Returns whether a topic can explain why the check of a kind failed.

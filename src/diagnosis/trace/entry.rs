@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_checker::history::{Op, OpKind, TxnStep, txn_steps};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 
@@ -85,13 +85,9 @@ fn written(op: &Op) -> Vec<TracedItem> {
     match (&*op.f, &parts(&op.value)[..]) {
         ("write", [key, value]) => items.push(TracedItem::keyed(key, value)),
         ("cas", [key, change]) => items.extend(parts(change).last().map(|to| TracedItem::keyed(key, to))),
-        ("txn", steps) => {
-            for step in steps {
-                if let [f, key, value] = &parts(step)[..]
-                    && f.as_keyword() != Some("r")
-                {
-                    items.push(TracedItem::keyed(key, value));
-                }
+        ("txn", _) => {
+            for write in txn_steps(&op.value).filter(TxnStep::is_write) {
+                items.push(TracedItem::keyed(write.key, write.value));
             }
         }
         _ => {}

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io::{BufRead, Write};
 
 use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::words::singular_or_plural;
 use gossip_gloomers_simulator::runner::{Resume, TestConfig, TestSnapshot};
 use gossip_gloomers_simulator::scenario::{
     ACTIONS, Scenario, ScenarioAction, ScenarioStep, format_duration, parse_duration,
@@ -79,7 +80,8 @@ impl Prompt {
         }
         if self.omitted > 0 {
             let omitted = std::mem::take(&mut self.omitted);
-            writeln!(out, "... {omitted} earlier {} not shown", if omitted == 1 { "message" } else { "messages" }).ok();
+            writeln!(out, "... {omitted} earlier {} not shown", singular_or_plural(omitted, "message", "messages"))
+                .ok();
         }
         for line in self.messages.drain(..) {
             writeln!(out, "{line}").ok();

@@ -11,6 +11,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Args, Subcommand};
+use gossip_gloomers_checker::words::singular_or_plural;
 use gossip_gloomers_diagnosis::real_time::default_jobs;
 use gossip_gloomers_diagnosis::workers::default_threads;
 use gossip_gloomers_runtime::time::Duration;
@@ -339,7 +340,7 @@ fn run(plan: &SwarmPlan, build: Option<String>, output: &mut Output<'_>) -> io::
     writeln!(output.writer, "{:<16}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
     if interrupts::is_raised() {
         let of = seeds.map(|seeds| format!(" of {seeds}")).unwrap_or_default();
-        let unit = if seeds.unwrap_or(report.tests as u64) == 1 { "seed" } else { "seeds" };
+        let unit = singular_or_plural(seeds.unwrap_or(report.tests as u64), "seed", "seeds");
         writeln!(output.writer, "Interrupted after {}{of} {unit}.", report.tests)?;
         return Ok(INTERRUPTED);
     }

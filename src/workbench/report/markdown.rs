@@ -7,6 +7,7 @@ use std::path::Path;
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::stats::OutcomeCounts;
 use gossip_gloomers_checker::quote::{one_line, truncate_chars};
+use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::judge::{Assessment, Results};
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -56,7 +57,7 @@ impl RunSummary<'_> {
     fn text(&self) -> String {
         let Self { config, assessment, broken, explained } = *self;
         let (workload, nodes, seed) = (config.workload.name(), config.nodes.len(), config.seed);
-        let nodes = if nodes == 1 { "1 node".to_owned() } else { format!("{nodes} nodes") };
+        let nodes = counted(nodes, "node");
         section(&format!("{workload}, {nodes}, seed {seed}"), assessment, broken, explained)
     }
 }

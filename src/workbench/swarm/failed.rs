@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use gossip_gloomers_checker::words::singular_or_plural;
 use gossip_gloomers_simulator::judge::{
     Aliases, Failure, FailureKind, Judgement, KindSource, KnownKinds, Signature, failures_by_kind,
 };
@@ -151,7 +152,7 @@ impl fmt::Display for FailedCase {
         write_row(f, &format!("seed {}", self.case.seed), self.headline(&self.failure))?;
         write_command(f, &self.case.command)?;
         let kinds: Vec<_> = self.findings().iter().map(|it| it.kind.to_string()).collect();
-        write_row(f, if kinds.len() == 1 { "  kind" } else { "  kinds" }, kinds.join(", "))?;
+        write_row(f, singular_or_plural(kinds.len(), "  kind", "  kinds"), kinds.join(", "))?;
         writeln!(f)
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use gossip_gloomers_checker::history::{Op, OpKind, Process};
+use gossip_gloomers_checker::history::{Op, OpKind, Process, txn_steps};
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::{
@@ -184,6 +184,5 @@ fn is_write(op: &Op) -> bool {
     if op.f != "txn" {
         return matches!(&*op.f, "write" | "cas" | "send");
     }
-    let mut steps = op.value.items().into_iter().flatten();
-    steps.any(|step| step.items().into_iter().flatten().next().is_some_and(|f| f.as_keyword() != Some("r")))
+    txn_steps(&op.value).any(|step| step.is_write())
 }

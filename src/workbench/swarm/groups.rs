@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use gossip_gloomers_checker::quote::{one_line, shell_word};
+use gossip_gloomers_checker::words::singular_or_plural;
 use gossip_gloomers_diagnosis::words::counted;
 use gossip_gloomers_simulator::judge::{Aliases, FailureKind, KnownKinds};
 
@@ -166,7 +167,7 @@ impl KindGroup<'_> {
 
     /// Returns the kind, its standing and its first seeds, as in `workload:lost (known), seeds 3, 7`.
     pub(super) fn summary(&self) -> String {
-        let noun = if self.members.len() == 1 { "seed" } else { "seeds" };
+        let noun = singular_or_plural(self.members.len(), "seed", "seeds");
         format!("{}, {noun} {}", self.title(), self.seeds())
     }
 

@@ -7,6 +7,7 @@ use std::fmt::{self, Write as _};
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::format::Version;
 use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::words::singular_or_plural;
 use gossip_gloomers_diagnosis::words::counted;
 use gossip_gloomers_simulator::judge::KnownKinds;
 use gossip_gloomers_simulator::regression::RegressionTest;
@@ -379,7 +380,7 @@ impl SwarmReport {
         let shards = || match self.shards {
             1 => "interrupted".to_owned(),
             all => {
-                let noun = if numbers.len() == 1 { "shard" } else { "shards" };
+                let noun = singular_or_plural(numbers.len(), "shard", "shards");
                 format!("{noun} {} of {all} (interrupted or missing)", numbers.join(", "))
             }
         };
