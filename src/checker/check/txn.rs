@@ -22,19 +22,19 @@ mod transactions;
 mod visibility;
 
 use std::collections::BTreeMap;
-use std::mem::discriminant;
+use std::mem::{Discriminant, discriminant};
 
-use anomaly::AnomalySet;
+use anomaly::{AnomalySet, ExtraOrder};
 use collector::{CasesByAnomaly, Collector};
-use graph::{Edges, Graph};
+use graph::{Edges, Graph, PROCESS};
 use guarantees::ExtraChecks;
+use register::{EXTENDED_PREFERENCE, MAELSTROM_PREFERENCE, RegisterAnalysis};
 use report::AnomalyVerdict;
 use transactions::{Transactions, Txn};
 use visibility::Examined;
 
 pub use anomaly::Anomaly;
 pub use case::{CycleEdge, ReadAnomaly, TxnCase};
-use graph::PROCESS;
 pub use graph::{REALTIME, RW};
 pub use report::TxnReport;
 pub use transactions::TxnWorkload;
@@ -47,6 +47,9 @@ use crate::history::{History, OpKind};
 /// unless many transactions read the initial state or a version that many others overwrote.
 const MAX_EDGES: usize = 20_000_000;
 
+/// An analysis stops collecting edges beyond this count, because [`bounded_graph`] is certain to reject them.
+const MAX_COLLECTED_EDGES: usize = 2 * MAX_EDGES;
+
 /// The model that is checked by default, as in Maelstrom.
 pub const DEFAULT_MODEL: &str = "strict-serializable";
 
@@ -55,7 +58,7 @@ pub const DEFAULT_MODEL: &str = "strict-serializable";
 /// # Errors
 /// Fails on an unknown name. The error message lists the known names.
 pub fn check_models(names: &[String]) -> Result<(), CheckError> {
-    prohibited(names).map(drop)
+    prohibited_anomalies(names).map(drop)
 }
 
 /// Returns the names of all consistency models, sorted.
@@ -97,48 +100,59 @@ fn check(
     workload: TxnWorkload,
     replication: Replication,
 ) -> Result<TxnReport, CheckError> {
-    let mut prohibited = prohibited(models)?;
+    let default_models = [DEFAULT_MODEL.to_owned()];
+    let models = if models.is_empty() { &default_models } else { models };
+    let mut prohibited = prohibited_anomalies(models)?;
     let transactions = Transactions::new(history, workload)?;
     let input = TxnHistory { history, transactions: &transactions, workload, budget, replication };
-    let default = [DEFAULT_MODEL.to_owned()];
-    let models = if models.is_empty() { &default } else { models };
-    let mut additions = ExtraChecks::of(models, workload, visibility::limits(&transactions));
-    let (extended, examined) = extended_anomalies(input, &prohibited, &additions);
+
+    let mut extra_checks = ExtraChecks::for_models(models, workload, visibility::limits(&transactions));
+    let (extended, examined) = extended_anomalies(input, &prohibited, &extra_checks);
     if !examined.skipped.is_empty() {
         let keys = examined.skipped.iter().map(|key| quoted(transactions.key(*key)));
-        additions.caveats.push(Caveat::AmbiguousKeys(keys.collect()));
+        extra_checks.caveats.push(Caveat::AmbiguousKeys(keys.collect()));
     }
-    let judge = if workload.is_list() { judge_append } else { judge_register };
-    let mut report = match judge(input, &prohibited) {
+
+    let judged = match workload {
+        TxnWorkload::Append => judge_append(input, &prohibited),
+        TxnWorkload::Register => judge_register(input, &prohibited),
+    };
+    let mut report = match judged {
         Ok(report) => report,
         Err(problem) if extended.is_empty() => return Err(problem),
         Err(problem) => TxnReport::undecided(workload, &problem),
     };
-    report.has_checked_guarantees = examined.has_read && !additions.prohibited.is_empty();
-    if !checks_internal(&prohibited, &additions) && extended.contains_key(&Anomaly::Internal) {
-        // The extended order of versions assumes that a transaction sees its own writes, so its cycles mean nothing.
-        report.extended_found = report.found.clone();
-        // Maelstrom's cases include reads that the models allow.
-        report.extended_found.insert(Anomaly::Internal, Vec::new());
+    report.has_checked_guarantees = examined.has_read && !extra_checks.prohibited.is_empty();
+
+    // Under models that allow internal anomalies, the extended rules report only the reads that miss a write of their
+    // own transaction. Every model forbids those.
+    if !checks_internal(&prohibited, &extra_checks) && extended.contains_key(&Anomaly::Internal) {
+        report.prepare_for_missed_own_writes();
         prohibited.insert(Anomaly::Internal);
     }
-    report.extend(extended, &prohibited, additions);
+    report.extend(extended, &prohibited, extra_checks);
     Ok(report)
 }
 
+/// Checks a list-append history under Maelstrom's rules.
 fn judge_append(input: TxnHistory<'_>, prohibited: &AnomalySet) -> Result<TxnReport, CheckError> {
     let transactions = input.transactions;
     reject_duplicate_writes(transactions)?;
-    let append = append::AppendAnalysis::new(transactions);
+    let analysis = append::AppendAnalysis::new(transactions);
+
     let mut collector = Collector::new(input);
-    let graph = append.graph(extra_edges(transactions, prohibited))?;
-    collector.add_cycles(&graph, |from, to, label| append.explain_edge(from, to, label));
+    let graph = analysis.graph(extra_edges(transactions, prohibited))?;
+    collector.add_cycles(&graph, |from, to, label| analysis.explain_edge(from, to, label));
+    // The graph can be very large, and the remaining checks do not need it.
     drop(graph);
-    append::find(&append, input, &mut collector);
-    let mut report = TxnReport::of(collector, TxnWorkload::Append, prohibited);
-    if let Some((key, element)) = append.unwritten() {
-        let (key, element) = (quoted(transactions.key(key)), quoted(transactions.value(element)));
-        report.maelstrom = AnomalyVerdict::none();
+    append::find(&analysis, input, &mut collector);
+
+    let mut report = TxnReport::from_collector(collector, TxnWorkload::Append, prohibited);
+    // Elle gives up on a history in which an element has no writer.
+    if let Some((key, element)) = analysis.unwritten() {
+        let key = quoted(transactions.key(key));
+        let element = quoted(transactions.value(element));
+        report.maelstrom = AnomalyVerdict::unknown();
         report.error = Some(format!(
             "element {element} of key {key} appears in a read or a request, but no reply reports that it was appended"
         ));
@@ -146,62 +160,90 @@ fn judge_append(input: TxnHistory<'_>, prohibited: &AnomalySet) -> Result<TxnRep
     Ok(report)
 }
 
+/// Checks a register history twice: with the version order that Maelstrom infers, and with the extended order.
 fn judge_register(input: TxnHistory<'_>, prohibited: &AnomalySet) -> Result<TxnReport, CheckError> {
-    let transactions = input.transactions;
-    reject_mixed_key_types(transactions)?;
-    let register = register::RegisterAnalysis::new(transactions)?;
-    let judge = |register: &register::RegisterAnalysis, preference: &[u8]| {
-        let mut collector = Collector::new(input);
-        let graph = register.graph(extra_edges(transactions, prohibited), preference)?;
-        collector.add_cycles(&graph, |from, to, label| register.explain_edge(transactions, from, to, label));
-        register::find(register, input, &mut collector);
-        Ok::<_, CheckError>(collector)
-    };
-    let mut report =
-        TxnReport::of(judge(&register, &register::MAELSTROM_PREFERENCE)?, TxnWorkload::Register, prohibited);
+    reject_mixed_key_types(input.transactions)?;
+    let analysis = RegisterAnalysis::new(input.transactions)?;
+
+    let collector = register_anomalies(input, &analysis, prohibited, &MAELSTROM_PREFERENCE)?;
+    let mut report = TxnReport::from_collector(collector, TxnWorkload::Register, prohibited);
     if report.error.is_none() {
         // For registers, Maelstrom reports an inconclusive check as invalid rather than unknown.
         report.maelstrom.verdict = Verdict::from(report.maelstrom.reported.is_empty());
     }
-    let mut observed = register.with_process_order(transactions);
-    if requires_real_time(prohibited) {
-        observed.add_real_time_order(transactions);
-    }
-    let strict = judge(&observed, &register::EXTENDED_PREFERENCE)?;
-    report.extended_found = strict.found;
-    // These cycles take a longer argument, so they are sought only if there is no plainer anomaly.
-    if prohibited.contains(&Anomaly::GSingleItemRealtime)
-        && report.extended_found.keys().all(|anomaly| !prohibited.contains(anomaly))
-        && transactions.written_twice.is_none()
-        && observed.add_update_order()
-        && let Ok(further) = judge(&observed, &register::EXTENDED_PREFERENCE)
-    {
-        report.extended_found = further.found;
-    }
+
+    report.extended_found = extended_register_anomalies(input, analysis, prohibited)?;
     Ok(report)
+}
+
+/// Extends the version order of Maelstrom's `analysis`, and finds the anomalies under the extended order.
+fn extended_register_anomalies(
+    input: TxnHistory<'_>,
+    mut analysis: RegisterAnalysis,
+    prohibited: &AnomalySet,
+) -> Result<CasesByAnomaly, CheckError> {
+    let transactions = input.transactions;
+    analysis.add_process_order(transactions);
+    if required_order(prohibited) == ExtraOrder::RealTime {
+        analysis.add_real_time_order(transactions);
+    }
+    let found = register_anomalies(input, &analysis, prohibited, &EXTENDED_PREFERENCE)?.found;
+
+    // Cycles through the update order are harder to explain, so they are sought only if there is no other violation.
+    let has_violation = found.keys().any(|anomaly| prohibited.contains(anomaly));
+    let can_order_updates = prohibited.contains(&Anomaly::GSingleItemRealtime) && transactions.written_twice.is_none();
+    if has_violation || !can_order_updates {
+        return Ok(found);
+    }
+
+    let has_grown = analysis.add_update_order();
+    if !has_grown {
+        return Ok(found);
+    }
+    match register_anomalies(input, &analysis, prohibited, &EXTENDED_PREFERENCE) {
+        Ok(collector) => Ok(collector.found),
+        // The graph now has too many edges, but the first search still holds.
+        Err(_) => Ok(found),
+    }
+}
+
+/// Finds all anomalies under the version order of `analysis`. Fails if the graph has too many edges.
+fn register_anomalies<'a>(
+    input: TxnHistory<'a>,
+    analysis: &RegisterAnalysis,
+    prohibited: &AnomalySet,
+    label_preference: &[u8],
+) -> Result<Collector<'a>, CheckError> {
+    let transactions = input.transactions;
+    let graph = analysis.graph(extra_edges(transactions, prohibited), label_preference)?;
+
+    let mut collector = Collector::new(input);
+    collector.add_cycles(&graph, |from, to, label| analysis.explain_edge(transactions, from, to, label));
+    register::find(analysis, input, &mut collector);
+    Ok(collector)
 }
 
 /// Finds the prohibited anomalies that Maelstrom does not detect.
 fn extended_anomalies(
     input: TxnHistory<'_>,
     prohibited: &AnomalySet,
-    additions: &ExtraChecks,
+    extra_checks: &ExtraChecks,
 ) -> (CasesByAnomaly, Examined) {
     let mut collector = Collector::new(input);
     steps::invented(input, &mut collector);
     steps::mismatched_replies(input, &mut collector);
-    if checks_internal(prohibited, additions) {
+    if checks_internal(prohibited, extra_checks) {
         steps::reads_after_nil(input, &mut collector);
     } else {
         own_writes::find(input, &mut collector);
     }
-    let examined = visibility::find(input, &additions.guarantees, &mut collector);
+    let examined = visibility::find(input, &extra_checks.guarantees, &mut collector);
     (collector.found, examined)
 }
 
 /// Returns whether the models forbid every read that contradicts an earlier step of its transaction.
-fn checks_internal(prohibited: &AnomalySet, additions: &ExtraChecks) -> bool {
-    prohibited.contains(&Anomaly::Internal) || additions.implied.contains(&Anomaly::Internal)
+fn checks_internal(prohibited: &AnomalySet, extra_checks: &ExtraChecks) -> bool {
+    prohibited.contains(&Anomaly::Internal) || extra_checks.implied.contains(&Anomaly::Internal)
 }
 
 /// A history and its parsed transactions.
@@ -221,9 +263,8 @@ enum Replication {
     Impossible,
 }
 
-fn prohibited(models: &[String]) -> Result<AnomalySet, CheckError> {
-    let default = [DEFAULT_MODEL.to_owned()];
-    let models = if models.is_empty() { &default } else { models };
+/// Returns the anomalies that any of `models` prohibits. Fails on an unknown model.
+fn prohibited_anomalies(models: &[String]) -> Result<AnomalySet, CheckError> {
     models::prohibited(models).map_err(|models::UnknownModel(name)| {
         let known = model_names().join(", ");
         CheckError::Invalid(format!("unknown consistency model {name:?}; the known models are {known}"))
@@ -243,72 +284,86 @@ fn written_twice(key: &str, value: &str) -> CheckError {
 /// Rejects register keys of mixed types, as Elle does. This happens, for example, if a node returns a numeric key as a
 /// string.
 fn reject_mixed_key_types(transactions: &Transactions) -> Result<(), CheckError> {
-    let Some(one) = transactions.keys.values().first() else { return Ok(()) };
-    let class = |key: &Value| {
-        if let Value::Ints(_) | Value::List(_) = key { discriminant(&Value::Vector(vec![])) } else { discriminant(key) }
-    };
-    let Some(other) = transactions.keys.values().iter().find(|key| class(key) != class(one)) else { return Ok(()) };
-    let (one, other) = (quoted(one), quoted(other));
-    Err(CheckError::Invalid(format!("the keys {one} and {other} have different types")))
+    let Some((first, others)) = transactions.keys.values().split_first() else { return Ok(()) };
+    let Some(other) = others.iter().find(|key| key_type(key) != key_type(first)) else { return Ok(()) };
+    Err(CheckError::Invalid(format!("the keys {} and {} have different types", quoted(first), quoted(other))))
 }
 
-/// Returns whether the models require real-time order.
-fn requires_real_time(prohibited: &AnomalySet) -> bool {
-    prohibited.iter().any(|anomaly| anomaly.name().ends_with("-realtime"))
+/// Returns the type of a key. All representations of a sequence count as vectors.
+fn key_type(key: &Value) -> Discriminant<Value> {
+    if matches!(key, Value::Ints(_) | Value::List(_)) {
+        return discriminant(&Value::Vector(Vec::new()));
+    }
+    discriminant(key)
+}
+
+/// Returns the strongest order that any prohibited anomaly takes into account.
+fn required_order(prohibited: &AnomalySet) -> ExtraOrder {
+    let orders = prohibited.iter().map(|anomaly| anomaly.split_order()).map(|(_, order)| order);
+    orders.max().unwrap_or(ExtraOrder::None)
 }
 
 /// Returns the real-time or process edges, if the models require either order.
 fn extra_edges(transactions: &Transactions, prohibited: &AnomalySet) -> Edges {
-    let mut edges = Vec::new();
-    if requires_real_time(prohibited) {
-        realtime(transactions.numbered(), &mut edges);
-    } else if prohibited.iter().any(|anomaly| anomaly.name().ends_with("-process")) {
-        process(transactions, &mut edges);
+    match required_order(prohibited) {
+        ExtraOrder::None => Edges::new(),
+        ExtraOrder::Process => process_edges(transactions),
+        ExtraOrder::RealTime => real_time_edges(transactions.numbered()),
+    }
+}
+
+/// Returns real-time edges from each acknowledged transaction to the transactions invoked after it completed.
+/// Transitive edges are omitted, so a transaction has at most one incoming edge per client. The transactions must be in
+/// completion order.
+fn real_time_edges<'a>(transactions: impl Iterator<Item = (u32, &'a Txn)>) -> Edges {
+    let mut invocations: Vec<(usize, u32)> = Vec::new();
+    let mut acknowledged: Vec<(u32, &Txn)> = Vec::new();
+    for (txn_id, transaction) in transactions {
+        invocations.push((transaction.begin, txn_id));
+        if transaction.kind == OpKind::Ok {
+            assert!(acknowledged.last().is_none_or(|(_, last)| last.end < transaction.end), "not in completion order");
+            acknowledged.push((txn_id, transaction));
+        }
+    }
+    invocations.sort_unstable();
+
+    // The part of `acknowledged` that completed before the current invocation, and that no completed transaction
+    // follows.
+    let mut frontier = 0..0;
+    let mut edges = Edges::new();
+    for (begin, txn_id) in invocations {
+        while let Some((_, newest)) = acknowledged.get(frontier.end)
+            && newest.end < begin
+        {
+            frontier.end += 1;
+            // A transaction that precedes `newest` reaches all later ones through it.
+            while let Some((_, oldest)) = acknowledged.get(frontier.start)
+                && oldest.end < newest.begin
+            {
+                frontier.start += 1;
+            }
+        }
+        for (earlier, _) in &acknowledged[frontier.clone()] {
+            edges.push((*earlier, txn_id, REALTIME));
+        }
     }
     edges
 }
 
-/// Adds real-time edges from each acknowledged transaction to the transactions invoked after it completed. Transitive
-/// edges are omitted, so a transaction has at most one incoming edge per client. The transactions must be in completion
-/// order.
-fn realtime<'a>(transactions: impl Iterator<Item = (u32, &'a Txn)>, edges: &mut Edges) {
-    let mut begins: Vec<(usize, u32)> = Vec::new();
-    let mut completed: Vec<(u32, &Txn)> = Vec::new();
-    for (txn_id, transaction) in transactions {
-        begins.push((transaction.begin, txn_id));
-        if transaction.kind == OpKind::Ok {
-            assert!(completed.last().is_none_or(|(_, last)| last.end < transaction.end), "not in completion order");
-            completed.push((txn_id, transaction));
-        }
-    }
-    begins.sort_unstable();
-    // `completed[first..next]` are the transactions that have completed, and that no completed transaction follows.
-    let (mut first, mut next) = (0, 0);
-    for (begin, txn_id) in begins {
-        while let Some((_, latest)) = completed.get(next).filter(|(_, transaction)| transaction.end < begin) {
-            while completed[first].1.end < latest.begin {
-                first += 1;
-            }
-            next += 1;
-        }
-        for (earlier, _) in &completed[first..next] {
-            edges.push((*earlier, txn_id, REALTIME));
-        }
-    }
-}
-
-/// Adds a process edge from each acknowledged transaction to the next one by the same process.
-fn process(transactions: &Transactions, edges: &mut Edges) {
-    let mut last = BTreeMap::new();
+/// Returns a process edge from each acknowledged transaction to the next one by the same process.
+fn process_edges(transactions: &Transactions) -> Edges {
+    let mut edges = Edges::new();
+    let mut latest_by_process = BTreeMap::new();
     for (txn_id, transaction) in transactions.acknowledged() {
-        if let Some(earlier) = last.insert(transaction.process, txn_id) {
+        if let Some(earlier) = latest_by_process.insert(transaction.process, txn_id) {
             edges.push((earlier, txn_id, PROCESS));
         }
     }
+    edges
 }
 
 /// Builds the graph, or fails if there are more than [`MAX_EDGES`] edges.
-fn bounded(vertices: usize, edges: Edges, preference: &[u8]) -> Result<Graph, CheckError> {
+fn bounded_graph(vertices: usize, edges: Edges, preference: &[u8]) -> Result<Graph, CheckError> {
     if edges.len() > MAX_EDGES {
         return Err(CheckError::TooManyEdges { limit: MAX_EDGES });
     }

@@ -16,6 +16,36 @@ pub(super) type AnomalySet = BTreeSet<Anomaly>;
 /// The plain, `-process` and `-realtime` variants of an anomaly. Each variant implies the next.
 type Family = [Anomaly; 3];
 
+/// The order that a variant of an anomaly takes into account besides the data dependencies, from weakest to strongest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ExtraOrder {
+    None,
+    Process,
+    RealTime,
+}
+
+impl ExtraOrder {
+    const ALL: [Self; 3] = [Self::None, Self::Process, Self::RealTime];
+
+    /// Returns the variant in a family that takes this order into account.
+    const fn variant(self, [plain, process, real_time]: Family) -> Anomaly {
+        match self {
+            Self::None => plain,
+            Self::Process => process,
+            Self::RealTime => real_time,
+        }
+    }
+
+    /// Returns the mask of the edge labels that express this order.
+    const fn labels(self) -> u8 {
+        match self {
+            Self::None => 0,
+            Self::Process => PROCESS,
+            Self::RealTime => REALTIME,
+        }
+    }
+}
+
 const G0: Family = [Anomaly::G0, Anomaly::G0Process, Anomaly::G0Realtime];
 const G1: Family = [Anomaly::G1, Anomaly::G1Process, Anomaly::G1Realtime];
 const G1C: Family = [Anomaly::G1c, Anomaly::G1cProcess, Anomaly::G1cRealtime];
@@ -51,24 +81,32 @@ const OTHERS: [(Anomaly, &[Anomaly]); 6] = [
 ];
 
 /// Returns every pair `(a, b)` in which `a` directly implies `b`.
-fn implications() -> impl Iterator<Item = (Anomaly, Anomaly)> {
-    let of_family = |(family, implied): (Family, &'static [Family])| {
-        let with_order = (1..3).map(move |order| (family[order - 1], family[order]));
-        let weaker = implied.iter().flat_map(move |weaker| (0..3).map(move |order| (family[order], weaker[order])));
-        with_order.chain(weaker)
-    };
-    let others = OTHERS.into_iter().flat_map(|(anomaly, implied)| implied.iter().map(move |weaker| (anomaly, *weaker)));
-    FAMILIES.into_iter().flat_map(of_family).chain(others)
+fn implications() -> Vec<(Anomaly, Anomaly)> {
+    let mut pairs = Vec::new();
+    for (family, weaker_families) in FAMILIES {
+        let [plain, process, real_time] = family;
+        pairs.extend([(plain, process), (process, real_time)]);
+        for weaker_family in weaker_families {
+            pairs.extend(family.into_iter().zip(*weaker_family));
+        }
+    }
+
+    for (anomaly, weaker_anomalies) in OTHERS {
+        pairs.extend(weaker_anomalies.iter().map(|weaker| (anomaly, *weaker)));
+    }
+    pairs
 }
 
 /// Returns the given anomalies and every anomaly that they imply.
 pub(super) fn implied_by(anomalies: impl IntoIterator<Item = Anomaly>) -> AnomalySet {
-    reachable(anomalies, |anomaly| implications().filter(move |(from, _)| *from == anomaly).map(|(_, to)| to))
+    let pairs = implications();
+    reachable(anomalies, |anomaly| pairs.iter().filter(move |(from, _)| *from == anomaly).map(|(_, to)| *to))
 }
 
 /// Returns the given anomalies and every anomaly that implies one of them.
 pub(super) fn implying(anomalies: impl IntoIterator<Item = Anomaly>) -> AnomalySet {
-    reachable(anomalies, |anomaly| implications().filter(move |(_, to)| *to == anomaly).map(|(from, _)| from))
+    let pairs = implications();
+    reachable(anomalies, |anomaly| pairs.iter().filter(move |(_, to)| *to == anomaly).map(|(from, _)| *from))
 }
 
 /// Returns the vertices that are reachable from `from`, including the starting vertices.
@@ -105,43 +143,58 @@ pub(super) struct CycleClass {
     /// The mask of edge labels that the cycle may contain.
     pub(super) labels: u8,
     /// A label that the cycle must contain. The search starts from edges with this label.
-    pub(super) through: u8,
+    pub(super) required_label: u8,
 }
 
 const WW_WR: u8 = WW | WR;
-const ALL: u8 = WW | WR | RW;
+const WW_WR_RW: u8 = WW | WR | RW;
 
 /// Returns the cycle classes in search order, in which each class precedes the classes that it implies.
 pub(super) fn classes() -> impl Iterator<Item = CycleClass> {
-    [0, PROCESS, REALTIME].into_iter().enumerate().flat_map(|(index, order)| {
-        let class = |family: Family, anti_dependencies, labels, through| CycleClass {
-            anomaly: family[index],
-            anti_dependencies,
-            labels: labels | order,
-            through,
-        };
-        [
-            class(G0, AntiDependencies::None, WW, if order == 0 { WW } else { order }),
-            class(SINGLE_ITEM, AntiDependencies::One, ALL, RW),
-            class(NONADJACENT_ITEM, AntiDependencies::Nonadjacent, ALL, RW),
-            class(G1C, AntiDependencies::None, WW_WR, WR),
-            class(G2_ITEM, AntiDependencies::Adjacent, ALL, RW),
-        ]
-    })
+    ExtraOrder::ALL.into_iter().flat_map(classes_with_order)
+}
+
+/// Returns the classes of the cycles that consist of data dependencies and edges of `order`, in search order.
+fn classes_with_order(order: ExtraOrder) -> [CycleClass; 5] {
+    let class = |family: Family, anti_dependencies, data_labels: u8, required_label| CycleClass {
+        anomaly: order.variant(family),
+        anti_dependencies,
+        labels: data_labels | order.labels(),
+        required_label,
+    };
+    // A write cycle without an edge of `order` would be a plain G0.
+    let required_by_g0 = if order == ExtraOrder::None { WW } else { order.labels() };
+    [
+        class(G0, AntiDependencies::None, WW, required_by_g0),
+        class(SINGLE_ITEM, AntiDependencies::One, WW_WR_RW, RW),
+        class(NONADJACENT_ITEM, AntiDependencies::Nonadjacent, WW_WR_RW, RW),
+        class(G1C, AntiDependencies::None, WW_WR, WR),
+        class(G2_ITEM, AntiDependencies::Adjacent, WW_WR_RW, RW),
+    ]
 }
 
 /// Returns the anomaly for a cycle with the given edge labels.
 pub(super) fn classify(labels: &[u8]) -> Anomaly {
-    let count = |label| labels.iter().map(|found| usize::from(*found == label)).sum::<usize>();
-    let follow = labels.iter().zip(labels.iter().cycle().skip(1)).any(|pair| pair == (&RW, &RW));
-    let family = match count(RW) {
-        0 if count(WR) == 0 => G0,
-        0 => G1C,
+    let rw_count = labels.iter().copied().filter(|label| *label == RW).count();
+    // The last edge of a cycle is adjacent to the first.
+    let next_labels = labels.iter().cycle().skip(1);
+    let has_adjacent_rw = labels.iter().zip(next_labels).any(|(label, next)| *label == RW && *next == RW);
+    let family = match rw_count {
+        0 if labels.contains(&WR) => G1C,
+        0 => G0,
         1 => SINGLE_ITEM,
-        _ if follow => G2_ITEM,
+        _ if has_adjacent_rw => G2_ITEM,
         _ => NONADJACENT_ITEM,
     };
-    family[if count(REALTIME) > 0 { 2 } else { usize::from(count(PROCESS) > 0) }]
+
+    let order = if labels.contains(&REALTIME) {
+        ExtraOrder::RealTime
+    } else if labels.contains(&PROCESS) {
+        ExtraOrder::Process
+    } else {
+        ExtraOrder::None
+    };
+    order.variant(family)
 }
 
 /// A rule stating that `model` prohibits cycles made of `labels`. With `extended_by_rw`, the cycle may also contain rw
@@ -154,25 +207,31 @@ pub(super) struct CycleRule {
     pub(super) extended_by_rw: bool,
 }
 
-const fn rule(anomaly: Anomaly, model: &'static str, labels: u8, extended_by_rw: bool) -> CycleRule {
-    CycleRule { anomaly, model, labels, extended_by_rw }
+impl CycleRule {
+    const fn with_nonadjacent_rw(self) -> Self {
+        Self { extended_by_rw: true, ..self }
+    }
+}
+
+const fn rule(anomaly: Anomaly, model: &'static str, labels: u8) -> CycleRule {
+    CycleRule { anomaly, model, labels, extended_by_rw: false }
 }
 
 /// The rules behind the `-cycle-exists` anomalies, which rule out a model without classifying the cycle.
 pub(super) const CYCLE_RULES: [CycleRule; 13] = [
-    rule(Anomaly::Pl1Cycle, "read-uncommitted", WW, false),
-    rule(Anomaly::Pl2Cycle, "read-committed", WW_WR, false),
-    rule(Anomaly::PlSiCycle, "snapshot-isolation", WW_WR, true),
-    rule(Anomaly::Pl299Cycle, "repeatable-read", ALL, false),
-    rule(Anomaly::Pl3Cycle, "serializable", ALL, false),
-    rule(Anomaly::StrongSessionPl1Cycle, "strong-session-read-uncommitted", WW | PROCESS, false),
-    rule(Anomaly::StrongSessionPl2Cycle, "strong-session-read-committed", WW_WR | PROCESS, false),
-    rule(Anomaly::StrongSessionSiCycle, "strong-session-snapshot-isolation", WW_WR | PROCESS, true),
-    rule(Anomaly::StrongSessionSerializableCycle, "strong-session-serializable", ALL | PROCESS, false),
-    rule(Anomaly::StrongPl1Cycle, "strong-read-uncommitted", WW | REALTIME, false),
-    rule(Anomaly::StrongPl2Cycle, "strong-read-committed", WW_WR | REALTIME, false),
-    rule(Anomaly::StrongSiCycle, "strong-snapshot-isolation", WW_WR | REALTIME, true),
-    rule(Anomaly::PlSsCycle, "strong-serializable", ALL | REALTIME, false),
+    rule(Anomaly::Pl1Cycle, "read-uncommitted", WW),
+    rule(Anomaly::Pl2Cycle, "read-committed", WW_WR),
+    rule(Anomaly::PlSiCycle, "snapshot-isolation", WW_WR).with_nonadjacent_rw(),
+    rule(Anomaly::Pl299Cycle, "repeatable-read", WW_WR_RW),
+    rule(Anomaly::Pl3Cycle, "serializable", WW_WR_RW),
+    rule(Anomaly::StrongSessionPl1Cycle, "strong-session-read-uncommitted", WW | PROCESS),
+    rule(Anomaly::StrongSessionPl2Cycle, "strong-session-read-committed", WW_WR | PROCESS),
+    rule(Anomaly::StrongSessionSiCycle, "strong-session-snapshot-isolation", WW_WR | PROCESS).with_nonadjacent_rw(),
+    rule(Anomaly::StrongSessionSerializableCycle, "strong-session-serializable", WW_WR_RW | PROCESS),
+    rule(Anomaly::StrongPl1Cycle, "strong-read-uncommitted", WW | REALTIME),
+    rule(Anomaly::StrongPl2Cycle, "strong-read-committed", WW_WR | REALTIME),
+    rule(Anomaly::StrongSiCycle, "strong-snapshot-isolation", WW_WR | REALTIME).with_nonadjacent_rw(),
+    rule(Anomaly::PlSsCycle, "strong-serializable", WW_WR_RW | REALTIME),
 ];
 
 impl Anomaly {
@@ -181,20 +240,35 @@ impl Anomaly {
         CYCLE_RULES.iter().find(|rule| rule.anomaly == self)
     }
 
+    /// Splits an anomaly such as `G0-process` into its plain variant and the order that it takes into account.
+    pub(super) fn split_order(self) -> (Self, ExtraOrder) {
+        for ([plain, process, real_time], _) in FAMILIES {
+            if self == process {
+                return (plain, ExtraOrder::Process);
+            }
+            if self == real_time {
+                return (plain, ExtraOrder::RealTime);
+            }
+        }
+        (self, ExtraOrder::None)
+    }
+
     /// Returns a short description of the anomaly for users.
     pub fn description(self) -> String {
         if let Some(rule) = self.cycle_rule() {
             return format!("transactions form a dependency cycle, which {} prohibits", rule.model);
         }
-        let (name, order) = match self.name().strip_suffix("-process") {
-            Some(name) => (name, ", taking process order into account"),
-            None => match self.name().strip_suffix("-realtime") {
-                Some(name) => (name, ", taking real-time order into account"),
-                None => (self.name(), ""),
-            },
+
+        let (plain, order) = self.split_order();
+        let description = match DESCRIPTIONS.iter().find(|(anomaly, _)| *anomaly == plain) {
+            Some((_, description)) => description,
+            None => plain.name(),
         };
-        let plain = DESCRIPTIONS.iter().find(|(other, _)| other.name() == name).map_or(name, |(_, plain)| plain);
-        format!("{plain}{order}")
+        match order {
+            ExtraOrder::None => description.to_owned(),
+            ExtraOrder::Process => format!("{description}, taking process order into account"),
+            ExtraOrder::RealTime => format!("{description}, taking real-time order into account"),
+        }
     }
 }
 
@@ -237,14 +311,23 @@ mod tests {
 
     #[test]
     fn anomalies_are_sorted_by_name_and_each_has_a_description() {
-        let of = |anomaly: &Anomaly| anomaly.name();
-        let known: Vec<_> =
+        let mut by_order: Vec<_> =
             classes().map(|class| class.anomaly).chain(DESCRIPTIONS.map(|(anomaly, _)| anomaly)).collect();
-        let (mut by_name, mut by_order) = (known.clone(), known);
-        by_name.sort_by_key(of);
+        let mut by_name = by_order.clone();
+        by_name.sort_by_key(|anomaly| anomaly.name());
         by_order.sort();
         assert_eq!(by_name, by_order);
         assert!(by_order.iter().all(|anomaly| !anomaly.description().starts_with(anomaly.name())));
+    }
+
+    #[test]
+    fn the_order_of_an_anomaly_agrees_with_its_name() {
+        for anomaly in Anomaly::ALL {
+            let (plain, order) = anomaly.split_order();
+            assert_eq!(anomaly.name().ends_with("-process"), order == ExtraOrder::Process, "{anomaly:?}");
+            assert_eq!(anomaly.name().ends_with("-realtime"), order == ExtraOrder::RealTime, "{anomaly:?}");
+            assert_eq!(anomaly.name().trim_end_matches("-process").trim_end_matches("-realtime"), plain.name());
+        }
     }
 
     #[test]

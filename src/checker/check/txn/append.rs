@@ -9,8 +9,8 @@ use smallvec::SmallVec;
 use super::case::EdgeEvidence;
 use super::graph::{Edges, Graph, PROCESS, REALTIME, RW, WR, WW};
 use super::transactions::{MicroOp, MicroOpKind, Transactions, writes};
-use super::{CheckError, MAX_EDGES, bounded};
-use crate::check::{IdMap, IdSet, to_u32};
+use super::{CheckError, MAX_COLLECTED_EDGES, bounded_graph};
+use crate::check::{IdMap, to_u32};
 use crate::history::OpKind;
 
 pub(super) use anomalies::find;
@@ -33,50 +33,100 @@ pub(super) struct AppendAnalysis<'a> {
     readers: IdMap<(u32, Option<u32>), SmallVec<[u32; 2]>>,
 }
 
+/// Counts the appends to one key, as far as is needed to recognize a key that has exactly one.
+#[derive(Clone, Copy)]
+enum KeyAppends<T> {
+    None,
+    One(T),
+    Several,
+}
+
+impl<T> KeyAppends<T> {
+    fn record(&mut self, element: T) {
+        *self = match self {
+            Self::None => Self::One(element),
+            Self::One(_) | Self::Several => Self::Several,
+        };
+    }
+}
+
+/// An edge that leads to a step.
+#[derive(Clone, Copy)]
+struct StepDependency {
+    source: u32,
+    label: u8,
+    /// The last element of the list that the source wrote or read, or `None` for the empty list.
+    version: Option<u32>,
+    /// The element that the step appends to that list, or `None` if the step is a read.
+    appended: Option<u32>,
+}
+
 impl<'a> AppendAnalysis<'a> {
+    /// Indexes the reads and appends of the transactions that may have committed, and infers the order of each key.
     pub(super) fn new(transactions: &'a Transactions) -> Self {
-        let keys = transactions.keys.values().len();
-        let (order, index, writers, readers) = Default::default();
-        let mut new = Self { transactions, lists: vec![Vec::new(); keys], order, index, writers, readers };
-        // The number of appends to each key, and the last element as a list.
-        let mut appends: Vec<(usize, &'a [u32])> = vec![(0, &[]); keys];
+        let key_count = transactions.keys.values().len();
+        let mut analysis = Self {
+            transactions,
+            lists: vec![Vec::new(); key_count],
+            order: Vec::new(),
+            index: IdMap::default(),
+            writers: IdMap::default(),
+            readers: IdMap::default(),
+        };
+
+        let mut appends_by_key = vec![KeyAppends::None; key_count];
         for (txn_id, transaction) in transactions.possible() {
             for step in &transaction.steps {
-                let key = step.key as usize;
                 match &step.action {
-                    MicroOpKind::Write(value) => {
-                        new.writers.insert((step.key, *value), txn_id);
-                        appends[key] = (appends[key].0 + 1, std::slice::from_ref(value));
+                    MicroOpKind::Write(element) => {
+                        analysis.writers.insert((step.key, *element), txn_id);
+                        appends_by_key[step.key as usize].record(element);
                     }
+                    // An unacknowledged read has no result, so its nil is not a read of the initial state.
+                    MicroOpKind::Read(None) if transaction.kind != OpKind::Ok => {}
                     MicroOpKind::Read(seen) => {
-                        let list = seen.as_deref().unwrap_or_default();
-                        if !list.is_empty() && new.lists[key].last() != Some(&list) {
-                            new.lists[key].push(list);
-                        }
-                        // An unacknowledged read has no result, so its nil is not a read of the initial state.
-                        if transaction.kind == OpKind::Ok || seen.is_some() {
-                            new.readers.entry((step.key, list.last().copied())).or_default().push(txn_id);
-                        }
+                        analysis.record_read(txn_id, step.key, seen.as_deref().unwrap_or_default());
                     }
                 }
             }
         }
-        for ((key, lists), (count, appended)) in (0..).zip(&mut new.lists).zip(appends) {
-            if lists.is_empty() && count == 1 {
-                lists.push(appended);
+
+        // The only append to a key must come first, even if no read shows it.
+        for (lists, appends) in analysis.lists.iter_mut().zip(appends_by_key) {
+            if lists.is_empty()
+                && let KeyAppends::One(element) = appends
+            {
+                lists.push(std::slice::from_ref(element));
             }
+        }
+        analysis.infer_orders();
+        analysis
+    }
+
+    fn record_read(&mut self, txn_id: u32, key: u32, list: &'a [u32]) {
+        let lists = &mut self.lists[key as usize];
+        if !list.is_empty() && lists.last() != Some(&list) {
+            lists.push(list);
+        }
+        self.readers.entry((key, list.last().copied())).or_default().push(txn_id);
+    }
+
+    /// Sorts the lists of each key, and takes the key's order from the longest. A repeated element counts only once.
+    fn infer_orders(&mut self) {
+        for (key, lists) in (0..).zip(&mut self.lists) {
             lists.sort_unstable_by_key(|list| (list.len(), *list));
             lists.dedup();
+            let longest = lists.last().copied().unwrap_or_default();
+
             let mut order = Vec::new();
-            for element in lists.last().copied().unwrap_or_default() {
-                if let Entry::Vacant(index) = new.index.entry((key, *element)) {
-                    index.insert(to_u32(order.len()));
-                    order.push(*element);
+            for &element in longest {
+                if let Entry::Vacant(entry) = self.index.entry((key, element)) {
+                    entry.insert(to_u32(order.len()));
+                    order.push(element);
                 }
             }
-            new.order.push(order);
+            self.order.push(order);
         }
-        new
     }
 
     /// Returns the element that precedes `element`, if any. An element that was never read is ordered after all the
@@ -91,33 +141,50 @@ impl<'a> AppendAnalysis<'a> {
     /// requested for its key. Elle assumes that every element of a key's longest list has a writer, and gives up
     /// otherwise.
     pub(super) fn unwritten(&self) -> Option<(u32, u32)> {
-        let failed = self.transactions.all.iter().filter(|transaction| transaction.kind == OpKind::Fail);
-        let aborted: IdSet<(u32, u32)> = failed.flat_map(|transaction| writes(&transaction.steps)).collect();
-        // The number of attempts to append to each key, and the last element.
-        let mut attempts = vec![(0_usize, 0); self.order.len()];
-        for (key, value) in self.transactions.attempts().flat_map(|(_, steps)| writes(steps)) {
-            attempts[key as usize] = (attempts[key as usize].0 + 1, value);
+        let aborted = self.transactions.aborted_writes();
+        let is_unwritten = |append: (u32, u32)| !self.writers.contains_key(&append) && !aborted.contains(&append);
+        for (key, order) in (0..).zip(&self.order) {
+            if let Some(&element) = order.iter().find(|element| is_unwritten((key, **element))) {
+                return Some((key, element));
+            }
         }
-        let read = (0..).zip(&self.order).flat_map(|(key, order)| order.iter().map(move |element| (key, *element)));
-        let only_append = (0..).zip(attempts.iter().zip(&self.order));
-        let only_append = only_append.filter(|(_, ((count, _), order))| *count == 1 && order.is_empty());
-        let only_append = only_append.map(|(key, ((_, element), _))| (key, *element));
-        read.chain(only_append).find(|element| !self.writers.contains_key(element) && !aborted.contains(element))
+
+        let mut attempts_by_key = vec![KeyAppends::None; self.order.len()];
+        for (key, element) in self.transactions.attempts().flat_map(|(_, steps)| writes(steps)) {
+            attempts_by_key[key as usize].record(element);
+        }
+        for (key, attempts) in (0..).zip(attempts_by_key) {
+            if let KeyAppends::One(element) = attempts
+                && self.order[key as usize].is_empty()
+                && is_unwritten((key, element))
+            {
+                return Some((key, element));
+            }
+        }
+        None
     }
 
-    /// Calls `visit` with the source, the label and the old and new versions of each edge that leads to a step. The old
-    /// version is the one that the source wrote or read. The source may be the step's own transaction.
-    fn dependencies(&self, MicroOp { key, action }: &MicroOp, mut visit: impl FnMut(u32, u8, [Option<u32>; 2])) {
-        let (known, next, label) = match action {
-            MicroOpKind::Write(element) => (self.previous(*key, *element), Some(*element), WW),
-            MicroOpKind::Read(seen) => (seen.as_ref().and_then(|list| list.last()).copied(), None, WR),
-        };
-        if let Some(writer) = known.and_then(|known| self.writers.get(&(*key, known))) {
-            visit(*writer, label, [known, next]);
-        }
-        if let Some(readers) = next.and_then(|_| self.readers.get(&(*key, known))) {
-            for reader in readers {
-                visit(*reader, RW, [known, next]);
+    /// Calls `visit` with each edge that leads to a step. The source may be the step's own transaction.
+    fn dependencies(&self, step: &MicroOp, mut visit: impl FnMut(StepDependency)) {
+        let writer_of = |version: Option<u32>| self.writers.get(&(step.key, version?)).copied();
+        match step.action {
+            MicroOpKind::Read(_) => {
+                let version = step.latest_value();
+                if let Some(source) = writer_of(version) {
+                    visit(StepDependency { source, label: WR, version, appended: None });
+                }
+            }
+            // An append follows the writer and all readers of the version that it extends.
+            MicroOpKind::Write(element) => {
+                let version = self.previous(step.key, element);
+                if let Some(source) = writer_of(version) {
+                    visit(StepDependency { source, label: WW, version, appended: Some(element) });
+                }
+                if let Some(readers) = self.readers.get(&(step.key, version)) {
+                    for &source in readers {
+                        visit(StepDependency { source, label: RW, version, appended: Some(element) });
+                    }
+                }
             }
         }
     }
@@ -126,41 +193,50 @@ impl<'a> AppendAnalysis<'a> {
     pub(super) fn graph(&self, mut edges: Edges) -> Result<Graph, CheckError> {
         for (txn_id, transaction) in self.transactions.possible() {
             for step in &transaction.steps {
-                self.dependencies(step, |from, label, _| {
-                    if from != txn_id {
-                        edges.push((from, txn_id, label));
+                self.dependencies(step, |StepDependency { source, label, .. }| {
+                    if source != txn_id {
+                        edges.push((source, txn_id, label));
                     }
                 });
             }
-            if edges.len() > 2 * MAX_EDGES {
+            if edges.len() > MAX_COLLECTED_EDGES {
                 break;
             }
         }
-        bounded(self.transactions.all.len(), edges, &PREFERENCE)
+        bounded_graph(self.transactions.all.len(), edges, &PREFERENCE)
     }
 
     /// Returns the steps and versions that cause an edge.
     pub(super) fn explain_edge(&self, from: u32, to: u32, label: u8) -> Option<EdgeEvidence> {
-        let (index, [known, next]) = self.transactions.of(to).steps.iter().enumerate().find_map(|(index, step)| {
-            let mut found = None;
-            self.dependencies(step, |source, kind, versions| {
-                if (source, kind) == (from, label) {
-                    found = Some((index, versions));
-                }
+        let transactions = self.transactions;
+        for (target_index, target_step) in transactions.txn(to).steps.iter().enumerate() {
+            let Some(StepDependency { version, appended, .. }) = self.dependency_on(target_step, from, label) else {
+                continue;
+            };
+
+            // The source of an anti-dependency read the version. Any other source wrote it.
+            let source_reads = label == RW;
+            let source_index = transactions.txn(from).steps.iter().position(|step| {
+                step.key == target_step.key && step.is_read() == source_reads && step.latest_value() == version
             });
-            found
-        })?;
-        let key = self.transactions.of(to).steps[index].key;
-        let is_evidence = |step: &MicroOp| {
-            step.key == key
-                && match &step.action {
-                    MicroOpKind::Write(element) => label != RW && Some(*element) == known,
-                    MicroOpKind::Read(seen) => {
-                        label == RW && seen.as_ref().and_then(|list| list.last()).copied() == known
-                    }
-                }
-        };
-        let evidence = self.transactions.of(from).steps.iter().position(is_evidence);
-        Some(EdgeEvidence::new(self.transactions, key, [known, next], [evidence, Some(index)]))
+            return Some(EdgeEvidence {
+                key: transactions.key(target_step.key).clone(),
+                value: version.map(|element| transactions.value(element).clone()),
+                next: appended.map(|element| transactions.value(element).clone()),
+                steps: [source_index, Some(target_index)],
+            });
+        }
+        None
+    }
+
+    /// Returns the edge with `label` that leads from the transaction `source` to a step, if there is one.
+    fn dependency_on(&self, step: &MicroOp, source: u32, label: u8) -> Option<StepDependency> {
+        let mut found = None;
+        self.dependencies(step, |dependency| {
+            if dependency.source == source && dependency.label == label {
+                found = Some(dependency);
+            }
+        });
+        found
     }
 }

@@ -5,10 +5,11 @@ use std::borrow::Cow;
 use super::anomaly::{Anomaly, CycleRule};
 use super::cycles::CycleSearchTimeout;
 use super::graph::{PROCESS, REALTIME, RW, WR, WW};
-use super::transactions::{Transactions, TxnWorkload};
+use super::transactions::TxnWorkload;
 use crate::check::quoted;
 use crate::edn::Value;
-use crate::history::{Op, OpKind};
+use crate::history::{Op, OpKind, TxnStep, txn_steps};
+use crate::words::counted;
 
 /// The maximum number of mismatched steps that are listed for one reply.
 const MAX_STEPS_LISTED: usize = 4;
@@ -96,19 +97,6 @@ pub struct EdgeEvidence {
     pub steps: [Option<usize>; 2],
 }
 
-impl EdgeEvidence {
-    /// Creates evidence from interned key and value IDs.
-    pub(super) fn new(
-        transactions: &Transactions,
-        key: u32,
-        versions: [Option<u32>; 2],
-        steps: [Option<usize>; 2],
-    ) -> Self {
-        let [value, next] = versions.map(|version| version.map(|value| transactions.value(value).clone()));
-        Self { key: transactions.key(key).clone(), value, next, steps }
-    }
-}
-
 /// A strongly connected component of transactions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Component {
@@ -120,7 +108,7 @@ pub struct Component {
     pub first: Vec<Op>,
 }
 
-const fn name_of(label: u8) -> &'static str {
+const fn label_name(label: u8) -> &'static str {
     match label {
         WW => "ww",
         WR => "wr",
@@ -131,28 +119,31 @@ const fn name_of(label: u8) -> &'static str {
 }
 
 impl TxnCase {
+    /// Converts the case to Elle's format.
     pub(super) fn to_edn(&self, anomaly: Anomaly, workload: TxnWorkload) -> Value {
-        let ellipsis = || Value::Symbol("...".into());
         let entries = match self {
             Self::EmptyGraph => return true.into(),
             Self::SearchTimeout(unsearched) => return Value::str(unsearched.to_string()),
             Self::Cycle(cycle) => cycle.to_edn(anomaly, workload),
             Self::Component(component) => component.to_edn(anomaly),
-            Self::Read { op, place: index, fault } => {
-                [vec![("op", op.to_value()), ("mop", step(op, *index))], fault.to_edn()].concat()
+            Self::Read { op, place, fault } => {
+                let mut entries = vec![("op", op.to_value()), ("mop", step_value(op, *place))];
+                entries.extend(fault.to_edn());
+                entries
             }
             Self::IncompatibleOrder { key, values } => {
                 vec![("key", key.clone()), ("values", Value::Vector(values.to_vec()))]
             }
             Self::DirtyUpdate { key, values, aborted, writer } => {
-                let between = Value::Vector(vec![aborted.to_value(), ellipsis(), writer.to_value()]);
-                vec![("key", key.clone()), ("values", values.clone()), ("txns", between)]
+                let txns = Value::Vector(vec![aborted.to_value(), ellipsis(), writer.to_value()]);
+                vec![("key", key.clone()), ("values", values.clone()), ("txns", txns)]
             }
             Self::LostUpdate { key, value, txns } => {
                 let txns = Value::Vector(txns.iter().map(Op::to_value).collect());
                 vec![("key", key.clone()), ("value", value.clone()), ("txns", txns)]
             }
             Self::CyclicVersions { key, values } => {
+                // These are Elle's names for the rules that nil comes first and that writes follow reads.
                 let sources = Value::Vector(["initial-state", "wfr-keys"].map(Value::keyword).into());
                 vec![("key", key.clone()), ("scc", Value::Set(values.clone())), ("sources", sources)]
             }
@@ -163,67 +154,47 @@ impl TxnCase {
 
     /// Returns the lines that explain this case.
     pub(super) fn lines(&self, anomaly: Anomaly, workload: TxnWorkload) -> Vec<String> {
-        let line = match self {
-            Self::EmptyGraph => return Vec::new(),
-            Self::SearchTimeout(unsearched) => unsearched.to_string(),
-            Self::Cycle(cycle) => return cycle.lines(),
-            Self::Component(component) => return component.lines(),
-            Self::Read { op, place: index, fault } => {
-                let Parts { key, value, .. } = parts(&step(op, *index));
-                let what = fault.in_words(anomaly, workload);
-                format!("{}, step {}: the read of key {key} returned {value}, {what}", name(op), index + 1)
-            }
-            Self::IncompatibleOrder { key, values: [one, other] } => format!(
+        match self {
+            Self::EmptyGraph => Vec::new(),
+            Self::SearchTimeout(unsearched) => vec![unsearched.to_string()],
+            Self::Cycle(cycle) => cycle.lines(),
+            Self::Component(component) => component.lines(),
+            Self::Read { op, place, fault } => vec![describe_read(op, *place, &fault.in_words(anomaly, workload))],
+            Self::IncompatibleOrder { key, values: [one, other] } => vec![format!(
                 "key {} was read as {} and as {}, and neither list is a prefix of the other",
                 quoted(key),
                 quoted(one),
                 quoted(other)
-            ),
-            Self::DirtyUpdate { key, aborted, writer, .. } => format!(
+            )],
+            Self::DirtyUpdate { key, aborted, writer, .. } => vec![format!(
                 "{} appended to key {} on top of an append by {}, which was aborted",
-                name(writer),
+                txn_name(writer),
                 quoted(key),
-                name(aborted)
-            ),
-            Self::LostUpdate { key, value, txns } => {
-                let (key, value) = (quoted(key), quoted(value));
-                let first = format!(
-                    "these transactions all read {value} from key {key} and then updated it, so an update was lost:"
-                );
-                return std::iter::once(first).chain(txns.iter().map(|op| format!("  {}", name(op)))).collect();
-            }
-            Self::CyclicVersions { key, values } => {
-                let (values, key) = (quoted(&Value::Set(values.clone())), quoted(key));
-                if anomaly == Anomaly::ConflictingOrder {
-                    format!(
-                        "no single order of the values {values} of key {key} is consistent with the \
-                         observations of every process"
-                    )
-                } else {
-                    format!("the values {values} of key {key} overwrote each other in a cycle")
-                }
-            }
-            Self::MismatchedReply { op, requested, wrong } => return changed(op, requested, wrong, workload),
-        };
-        vec![line]
+                txn_name(aborted)
+            )],
+            Self::LostUpdate { key, value, txns } => lost_update_lines(key, value, txns),
+            Self::CyclicVersions { key, values } => vec![describe_cyclic_versions(anomaly, key, values)],
+            Self::MismatchedReply { op, requested, wrong } => mismatch_lines(op, requested, wrong, workload),
+        }
     }
 }
 
 impl ReadAnomaly {
+    /// Returns the entries that the anomaly adds to its case in the results.
     fn to_edn(&self) -> Vec<(&'static str, Value)> {
         match self {
-            Self::Dirty { writer, element, .. } => {
-                let element = element.clone().map(|element| ("element", element));
-                std::iter::once(("writer", writer.to_value())).chain(element).collect()
+            Self::Dirty { writer, element: None, .. } => vec![("writer", writer.to_value())],
+            Self::Dirty { writer, element: Some(element), .. } => {
+                vec![("writer", writer.to_value()), ("element", element.clone())]
             }
             Self::Duplicates(counts) => {
                 let counts = counts.iter().map(|(element, count)| (element.clone(), Value::count(*count)));
                 vec![("duplicates", Value::Map(counts.collect()))]
             }
-            Self::Internal { expected, whole } => {
-                let end = expected.items().into_iter().flatten().map(Cow::into_owned);
-                let end = || std::iter::once(Value::Symbol("...".into())).chain(end).collect();
-                vec![("expected", if *whole { expected.clone() } else { end() })]
+            Self::Internal { expected, whole: true } => vec![("expected", expected.clone())],
+            Self::Internal { expected, whole: false } => {
+                let suffix = expected.items().into_iter().flatten().map(Cow::into_owned);
+                vec![("expected", std::iter::once(ellipsis()).chain(suffix).collect())]
             }
             Self::Future(element) => vec![("element", element.clone())],
             Self::Invented { key, value } => vec![("key", key.clone()), ("value", value.clone())],
@@ -233,23 +204,18 @@ impl ReadAnomaly {
         }
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "all other anomalies name the writer")]
+    /// Returns the clause that completes the sentence "the read of key K returned V, …".
     fn in_words(&self, anomaly: Anomaly, workload: TxnWorkload) -> String {
         match self {
             Self::Dirty { own: true, .. } => {
                 "an intermediate write in the transaction's own request, which the reply does not match".to_owned()
             }
-            Self::Dirty { writer, .. } if anomaly == Anomaly::G1b => {
-                let later_write =
-                    if workload.is_list() { "later appended to the key again" } else { "later overwrote it" };
-                let later_write =
-                    if writer.kind == OpKind::Ok { later_write } else { "requested a later write to the key" };
-                format!("an intermediate state of {}, which {later_write}", name(writer))
+            Self::Dirty { writer, .. } if anomaly == Anomaly::G1b => describe_intermediate_state(writer, workload),
+            Self::Dirty { writer, element: Some(element), .. } => {
+                format!("including the element {} written by {}, which was aborted", quoted(element), txn_name(writer))
             }
-            Self::Dirty { writer, element, .. } => {
-                let element = element.as_ref().map(|element| format!("including the element {}", quoted(element)));
-                let element = element.unwrap_or_else(|| "a value".to_owned());
-                format!("{element} written by {}, which was aborted", name(writer))
+            Self::Dirty { writer, element: None, .. } => {
+                format!("a value written by {}, which was aborted", txn_name(writer))
             }
             Self::Duplicates(_) => "which contains a duplicate element".to_owned(),
             Self::Internal { expected, whole: true } => {
@@ -265,27 +231,41 @@ impl ReadAnomaly {
                 "but the transaction had just read null from that key and had not written to it since".to_owned()
             }
             Self::Premature { value, writer } => {
-                format!("but {} was written only later, by {}", quoted(value), name(writer))
+                format!("but {} was written only later, by {}", quoted(value), txn_name(writer))
             }
-            Self::Missed { value, source } => {
-                let (value, source) = (quoted(value), name(source));
-                match anomaly {
-                    Anomaly::ReorderedAppend => {
-                        format!("but one of these elements must be preceded by {value}, from {source}")
-                    }
-                    Anomaly::NonmonotonicRead => format!("which misses the value {value} read by {source}"),
-                    Anomaly::StaleRead => {
-                        format!("which misses the value {value}, already acknowledged or read by {source}")
-                    }
-                    _ => format!("which misses the value {value} written by {source}"),
-                }
-            }
+            Self::Missed { value, source } => describe_missed_value(anomaly, value, source),
         }
+    }
+}
+
+/// Says why the state that a read observed is not the final state of its `writer`.
+fn describe_intermediate_state(writer: &Op, workload: TxnWorkload) -> String {
+    let later_write = if writer.kind != OpKind::Ok {
+        "requested a later write to the key"
+    } else if workload.is_list() {
+        "later appended to the key again"
+    } else {
+        "later overwrote it"
+    };
+    format!("an intermediate state of {}, which {later_write}", txn_name(writer))
+}
+
+/// Says which value a read missed. `source` is the transaction that wrote or read the value.
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other anomalies name the writer")]
+fn describe_missed_value(anomaly: Anomaly, value: &Value, source: &Op) -> String {
+    let value = quoted(value);
+    let source = txn_name(source);
+    match anomaly {
+        Anomaly::ReorderedAppend => format!("but one of these elements must be preceded by {value}, from {source}"),
+        Anomaly::NonmonotonicRead => format!("which misses the value {value} read by {source}"),
+        Anomaly::StaleRead => format!("which misses the value {value}, already acknowledged or read by {source}"),
+        _ => format!("which misses the value {value} written by {source}"),
     }
 }
 
 impl TxnCycle {
     fn to_edn(&self, anomaly: Anomaly, workload: TxnWorkload) -> Vec<(&'static str, Value)> {
+        // Elle repeats the first transaction at the end of a cycle.
         let ops = self.transactions.iter().chain(self.transactions.first()).map(Op::to_value);
         let steps = self.transactions.iter().zip(&self.edges).map(|(op, edge)| edge.to_edn(op, workload));
         vec![
@@ -298,61 +278,86 @@ impl TxnCycle {
     /// Explains the cycle: names the transactions T1, T2 and so on, then gives the evidence for each edge.
     fn lines(&self) -> Vec<String> {
         let count = self.transactions.len();
-        let short = |index: usize| format!("T{}", index % count.max(1) + 1);
-        let order: Vec<_> = (0..=count).map(short).collect();
+        let aliases: Vec<_> = (1..=count).map(|number| format!("T{number}")).collect();
         let size = if count == 1 { "one transaction".to_owned() } else { format!("{count} transactions") };
-        let mut lines = vec![format!("{}, a cycle of {size}", order.join(" < "))];
-        lines.extend(
-            self.transactions.iter().enumerate().map(|(index, op)| format!("{} is {}", short(index), name(op))),
-        );
-        lines.extend(self.edges.iter().enumerate().map(|(index, edge)| {
-            let (a, b) = (short(index), short(index + 1));
-            let ops = [index, index + 1].map(|index| &self.transactions[index % count]);
-            format!("{a} < {b}: {}", edge.describe([&a, &b], ops))
-        }));
+        let mut lines = vec![format!("{} < T1, a cycle of {size}", aliases.join(" < "))];
+
+        for (alias, op) in aliases.iter().zip(&self.transactions) {
+            lines.push(format!("{alias} is {}", txn_name(op)));
+        }
+        for (from, edge) in self.edges.iter().enumerate() {
+            let to = (from + 1) % count;
+            let ops = [&self.transactions[from], &self.transactions[to]];
+            let reason = edge.describe([&aliases[from], &aliases[to]], ops);
+            lines.push(format!("{} < {}: {reason}", aliases[from], aliases[to]));
+        }
         lines
     }
 }
 
+impl EdgeEvidence {
+    /// Converts a data dependency with this evidence to Elle's format.
+    fn to_edn(&self, label: u8, workload: TxnWorkload) -> Value {
+        let value = match &self.value {
+            Some(value) => value.clone(),
+            None if workload.is_list() => Value::keyword("elle.list-append/init"),
+            None => Value::Nil,
+        };
+        let mut entries = vec![("key", self.key.clone()), ("value", value)];
+        if let Some(next) = &self.next {
+            entries.push(("value'", next.clone()));
+        }
+
+        // Elle puts the type first, except in the ww and rw edges of registers.
+        let type_entry = ("type", Value::keyword(label_name(label)));
+        if workload.is_list() || label == WR {
+            entries.insert(0, type_entry);
+        } else {
+            entries.push(type_entry);
+        }
+
+        let [source_step, target_step] = self.steps;
+        entries.push(("a-mop-index", source_step.map_or(Value::Nil, Value::count)));
+        entries.push(("b-mop-index", target_step.map_or(Value::Nil, Value::count)));
+        Value::record(entries)
+    }
+}
+
 impl CycleEdge {
+    /// Converts the edge, which leaves the transaction `from`, to Elle's format.
     fn to_edn(&self, from: &Op, workload: TxnWorkload) -> Value {
-        let kind = ("type", Value::keyword(name_of(self.label)));
+        let kind = ("type", Value::keyword(self.kind()));
         match (self.label, &self.evidence) {
             (REALTIME, _) => Value::record([kind, ("a'", from.to_value()), ("b", self.target_invocation.to_value())]),
             (PROCESS, _) => Value::record([kind, ("process", from.process.to_value())]),
             (_, None) => Value::record([kind]),
-            (label, Some(EdgeEvidence { key, value, next, steps })) => {
-                let initial = || if workload.is_list() { Value::keyword("elle.list-append/init") } else { Value::Nil };
-                let index = |index: Option<usize>| index.map_or(Value::Nil, Value::count);
-                let mut entries = vec![("key", key.clone()), ("value", value.clone().unwrap_or_else(initial))];
-                entries.extend(next.clone().map(|next| ("value'", next)));
-                let first = workload.is_list() || label == WR;
-                entries.insert(if first { 0 } else { entries.len() }, kind);
-                entries.extend([("a-mop-index", index(steps[0])), ("b-mop-index", index(steps[1]))]);
-                Value::record(entries)
-            }
+            (label, Some(evidence)) => evidence.to_edn(label, workload),
         }
     }
 
     /// Returns the dependency type as it is named in the results.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
-        name_of(self.label)
+        label_name(self.label)
     }
 
-    /// Explains why the transaction named `a` must precede the one named `b`, quoting the relevant steps from `ops`.
-    pub fn describe(&self, [a, b]: [&str; 2], ops: [&Op; 2]) -> String {
-        let Some(EdgeEvidence { key, value, next, steps }) = &self.evidence else {
+    /// Explains why the transaction named `a` must precede the one named `b`, quoting the relevant step of each.
+    pub fn describe(&self, [a, b]: [&str; 2], [a_op, b_op]: [&Op; 2]) -> String {
+        let Some(EdgeEvidence { key, value, next, steps: [a_index, b_index] }) = &self.evidence else {
             return match self.label {
                 REALTIME => format!("{a} completed before {b} was invoked"),
                 PROCESS => format!("The same process executed {a} before {b}"),
                 _ => format!("{b} depends on {a}"),
             };
         };
-        let shown = |of: usize| steps[of].map(|index| format!(" in step {}", quoted(&step(ops[of], index))));
-        let [a_step, b_step] = [0, 1].map(|of| shown(of).unwrap_or_default());
-        let [key, old, new] = [Some(key), value.as_ref(), next.as_ref()].map(|it| it.map_or("nothing".into(), quoted));
+
+        let a_step = step_citation(a_op, *a_index);
+        let b_step = step_citation(b_op, *b_index);
+        let key = quoted(key);
+        let old = value.as_ref().map_or("nothing".into(), quoted);
+        let new = next.as_ref().map_or("nothing".into(), quoted);
         let precedes = format!("the history implies that this version precedes the value {new} that {b} wrote{b_step}");
+
         match self.label {
             WW => format!("{a} wrote {old} to key {key}{a_step}, and {precedes}"),
             WR => format!("{a} wrote {old} to key {key}{a_step}, and {b} read it{b_step}"),
@@ -368,15 +373,17 @@ impl CycleEdge {
 }
 
 impl Component {
+    /// Returns the entries of a `-cycle-exists` case in Elle's format.
     fn to_edn(&self, anomaly: Anomaly) -> Vec<(&'static str, Value)> {
         let CycleRule { model, labels, extended_by_rw, .. } = self.rule;
-        let names = [WW, WR, RW, PROCESS, REALTIME].into_iter().filter(|label| labels & label != 0).map(name_of);
+        let names = [WW, WR, RW, PROCESS, REALTIME].into_iter().filter(|label| labels & label != 0).map(label_name);
         let union = Value::Vector(std::iter::once("union").chain(names).map(Value::keyword).collect());
         let subgraph = if *extended_by_rw {
             Value::Vector(vec![Value::keyword("extension"), union, Value::keyword("rw")])
         } else {
             union
         };
+
         let indices = self.indices.iter().map(|index| Value::Int(index.cast_signed()));
         vec![
             ("type", Value::keyword(anomaly.name())),
@@ -389,67 +396,110 @@ impl Component {
 
     fn lines(&self) -> Vec<String> {
         let first = format!("there is a cycle among {} transactions, including:", self.indices.len());
-        std::iter::once(first).chain(self.first.iter().map(name)).collect()
+        std::iter::once(first).chain(self.first.iter().map(txn_name)).collect()
     }
 }
 
-/// Explains how a reply differs from its request.
-fn changed(op: &Op, requested: &Value, wrong: &[usize], workload: TxnWorkload) -> Vec<String> {
-    let count = |value: &Value| value.items().map_or(0, |steps| steps.len());
-    let (requested_count, replied) = (count(requested), count(&op.value));
-    let mut lines = vec![format!("{} is the reply to the request {}", name(op), quoted(requested))];
-    if requested_count != replied {
-        let steps = if replied == 1 { "step" } else { "steps" };
+/// Describes the read at step `index` of a transaction. `objection` is a clause that says why the result is illegal.
+fn describe_read(op: &Op, index: usize, objection: &str) -> String {
+    let read = nth_step(&op.value, index);
+    let key = quoted(read.key);
+    let value = quoted(read.value);
+    format!("{}, step {}: the read of key {key} returned {value}, {objection}", txn_name(op), index + 1)
+}
 
-        lines.push(format!("the reply has {replied} {steps}, but the request has {requested_count}"));
+fn lost_update_lines(key: &Value, value: &Value, updaters: &[Op]) -> Vec<String> {
+    let mut lines = vec![format!(
+        "these transactions all read {} from key {} and then updated it, so an update was lost:",
+        quoted(value),
+        quoted(key)
+    )];
+    lines.extend(updaters.iter().map(|op| format!("  {}", txn_name(op))));
+    lines
+}
+
+fn describe_cyclic_versions(anomaly: Anomaly, key: &Value, values: &[Value]) -> String {
+    let key = quoted(key);
+    let values = quoted(&Value::Set(values.to_vec()));
+    if anomaly == Anomaly::ConflictingOrder {
+        format!(
+            "no single order of the values {values} of key {key} is consistent with the observations of every process"
+        )
+    } else {
+        format!("the values {values} of key {key} overwrote each other in a cycle")
     }
+}
+
+/// Explains how a reply differs from its request. `wrong_steps` holds the indices of the steps that differ.
+fn mismatch_lines(reply: &Op, request: &Value, wrong_steps: &[usize], workload: TxnWorkload) -> Vec<String> {
+    let mut lines = vec![format!("{} is the reply to the request {}", txn_name(reply), quoted(request))];
+    let request_len = txn_steps(request).count();
+    let reply_len = txn_steps(&reply.value).count();
+    let has_same_len = request_len == reply_len;
+    if !has_same_len {
+        lines.push(format!("the reply has {}, but the request has {request_len}", counted(reply_len, "step")));
+    }
+
     // A missing step shifts all later steps, so only the first difference is meaningful.
-    let listed = if requested_count == replied { MAX_STEPS_LISTED } else { 1 };
-    let difference = |index: &usize| {
-        let (request, reply) = (parts(&step_of(requested, *index)), parts(&step(op, *index)));
-        let (is_read, was_read) = (request.is_read, reply.is_read);
-        let (verb, noun) = if workload.is_list() { ("append", "an append") } else { ("write", "a write") };
-        let target = if request.key == reply.key { "it".to_owned() } else { format!("key {}", reply.key) };
-        let requested = if is_read {
-            format!("read key {}", request.key)
-        } else {
-            format!("{verb} {} to key {}", request.value, request.key)
-        };
-        let replied =
-            if was_read { format!("a read of {target}") } else { format!("{noun} of {} to {target}", reply.value) };
-        format!("step {}: the request was to {requested}, but the reply has {replied}", index + 1)
-    };
-    lines.extend(wrong.iter().take(listed).map(difference));
-    if requested_count == replied && wrong.len() > listed {
-        let more = wrong.len() - listed;
-        lines.push(format!("and {more} more {}", if more == 1 { "step" } else { "steps" }));
+    let max_listed = if has_same_len { MAX_STEPS_LISTED } else { 1 };
+    for &index in wrong_steps.iter().take(max_listed) {
+        let difference = describe_mismatched_step(nth_step(request, index), nth_step(&reply.value, index), workload);
+        lines.push(format!("step {}: {difference}", index + 1));
+    }
+    if has_same_len && wrong_steps.len() > max_listed {
+        lines.push(format!("and {}", counted(wrong_steps.len() - max_listed, "more step")));
     }
     lines
 }
 
-/// A micro-operation with its key and value formatted for display.
-struct Parts {
-    is_read: bool,
-    key: String,
-    value: String,
+/// Contrasts a requested step with the step that the reply has in its place.
+fn describe_mismatched_step(requested: TxnStep<'_>, replied: TxnStep<'_>, workload: TxnWorkload) -> String {
+    let (write_verb, write_noun) = match workload {
+        TxnWorkload::Append => ("append", "an append"),
+        TxnWorkload::Register => ("write", "a write"),
+    };
+
+    let requested_key = quoted(requested.key);
+    let request = if requested.is_read() {
+        format!("read key {requested_key}")
+    } else {
+        format!("{write_verb} {} to key {requested_key}", quoted(requested.value))
+    };
+
+    let replied_key = quoted(replied.key);
+    let target = if replied_key == requested_key { "it".to_owned() } else { format!("key {replied_key}") };
+    let reply = if replied.is_read() {
+        format!("a read of {target}")
+    } else {
+        format!("{write_noun} of {} to {target}", quoted(replied.value))
+    };
+    format!("the request was to {request}, but the reply has {reply}")
 }
 
-fn parts(step: &Value) -> Parts {
-    let part = |index: usize| step_of(step, index);
-    Parts { is_read: part(0).as_keyword() == Some("r"), key: quoted(&part(1)), value: quoted(&part(2)) }
+/// Returns one step of a transaction that the checker has parsed.
+fn nth_step(transaction: &Value, index: usize) -> TxnStep<'_> {
+    txn_steps(transaction).nth(index).expect("a case refers only to well-formed steps")
 }
 
-/// Returns an element of a list, or nil if the index is out of range.
-fn step_of(steps: &Value, index: usize) -> Value {
-    steps.items().and_then(|mut steps| steps.nth(index)).map_or(Value::Nil, Cow::into_owned)
+/// Returns one step of a transaction as it is written in the history, or nil if the index is out of range.
+fn step_value(op: &Op, index: usize) -> Value {
+    op.value.items().and_then(|mut steps| steps.nth(index)).map_or(Value::Nil, Cow::into_owned)
 }
 
-/// Returns one micro-operation of a transaction.
-fn step(op: &Op, index: usize) -> Value {
-    step_of(&op.value, index)
+/// Returns a phrase such as ` in step ["r",1,null]`, or the empty string if the step is unknown.
+fn step_citation(op: &Op, index: Option<usize>) -> String {
+    match index {
+        Some(index) => format!(" in step {}", quoted(&step_value(op, index))),
+        None => String::new(),
+    }
+}
+
+/// Returns the symbol with which Elle marks omitted elements.
+fn ellipsis() -> Value {
+    Value::Symbol("...".into())
 }
 
 /// Identifies a transaction for users by its process, history index and micro-operations.
-fn name(op: &Op) -> String {
+fn txn_name(op: &Op) -> String {
     format!("process {}'s transaction {} {}", op.process.to_value(), op.index, quoted(&op.value))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::TxnHistory;
 use super::anomaly::{Anomaly, CycleRule};
-use super::case::{self, Component, CycleEdge, EdgeEvidence, TxnCase};
+use super::case::{Component, CycleEdge, EdgeEvidence, TxnCase, TxnCycle};
 use super::cycles::{CycleSearchResult, CycleSearchTimeout, GraphCycle, search};
 use super::graph::Graph;
 
@@ -36,31 +36,47 @@ impl<'a> Collector<'a> {
         if graph.is_empty() {
             self.add(Anomaly::EmptyGraph, TxnCase::EmptyGraph);
         }
-        let TxnHistory { history, transactions, budget, .. } = self.input;
-        let CycleSearchResult { cycles, components, unsearched } = search(graph, budget);
+
+        let CycleSearchResult { cycles, components, unsearched } = search(graph, self.input.budget);
         self.unsearched = unsearched;
-        if let Some(unsearched) = unsearched {
-            self.add(Anomaly::Timeout, TxnCase::SearchTimeout(unsearched));
+        if let Some(progress) = unsearched {
+            self.add(Anomaly::Timeout, TxnCase::SearchTimeout(progress));
         }
-        let ops = |numbers: &[u32]| numbers.iter().map(|txn_id| self.input.op(*txn_id)).collect::<Vec<_>>();
-        let component = |(rule, numbers): (&'static CycleRule, Vec<u32>)| {
-            let mut indices: Vec<u64> =
-                numbers.iter().map(|id| history.ops()[transactions.of(*id).end].index).collect();
-            indices.sort_unstable();
-            let first = ops(&numbers[..numbers.len().min(MAX_EXPLAINED)]);
-            (rule.anomaly, TxnCase::Component(Component { rule, indices, first }))
-        };
-        let cycle = |GraphCycle { anomaly, transactions: numbers, labels }: GraphCycle| {
-            let edge = |(pair, label): (&[u32], &u8)| {
-                let began = history.ops()[transactions.of(pair[1]).begin].clone();
-                CycleEdge { label: *label, evidence: explain_edge(pair[0], pair[1], *label), target_invocation: began }
-            };
-            let edges = numbers.windows(2).zip(&labels).map(edge).collect();
-            (anomaly, TxnCase::Cycle(case::TxnCycle { transactions: ops(&numbers[..labels.len()]), edges }))
-        };
-        let cases: Vec<_> = components.into_iter().map(component).chain(cycles.into_iter().map(cycle)).collect();
-        for (anomaly, case) in cases {
-            self.add(anomaly, case);
+
+        for (rule, txn_ids) in components {
+            self.add(rule.anomaly, component_case(self.input, rule, &txn_ids));
+        }
+        for cycle in cycles {
+            self.add(cycle.anomaly, cycle_case(self.input, &cycle, &explain_edge));
         }
     }
+}
+
+/// Creates the case for a strongly connected component that violates `rule`.
+fn component_case(input: TxnHistory<'_>, rule: &'static CycleRule, txn_ids: &[u32]) -> TxnCase {
+    let ops = input.history.ops();
+    let mut indices: Vec<u64> = txn_ids.iter().map(|txn_id| ops[input.transactions.txn(*txn_id).end].index).collect();
+    indices.sort_unstable();
+
+    let first = txn_ids.iter().take(MAX_EXPLAINED).map(|txn_id| input.op(*txn_id)).collect();
+    TxnCase::Component(Component { rule, indices, first })
+}
+
+/// Creates the case for a cycle. `explain_edge` takes the source, the target and the label of an edge.
+fn cycle_case(
+    input: TxnHistory<'_>,
+    cycle: &GraphCycle,
+    explain_edge: impl Fn(u32, u32, u8) -> Option<EdgeEvidence>,
+) -> TxnCase {
+    let mut transactions = Vec::with_capacity(cycle.labels.len());
+    let mut edges = Vec::with_capacity(cycle.labels.len());
+    // The cycle repeats its first transaction at the end, so every label lies between two transactions.
+    for (index, &label) in cycle.labels.iter().enumerate() {
+        let from = cycle.transactions[index];
+        let to = cycle.transactions[index + 1];
+        let target_invocation = input.history.ops()[input.transactions.txn(to).begin].clone();
+        transactions.push(input.op(from));
+        edges.push(CycleEdge { label, evidence: explain_edge(from, to, label), target_invocation });
+    }
+    TxnCase::Cycle(TxnCycle { transactions, edges })
 }

@@ -6,12 +6,14 @@
 
 mod paths;
 
+use std::ops::ControlFlow;
+
 use thiserror::Error;
 
 use super::anomaly::{
     Anomaly, AnomalySet, AntiDependencies, CYCLE_RULES, CycleClass, CycleRule, classes, classify, implied_by,
 };
-use super::graph::{Components, Edge, Graph, NO_VERTEX, RW};
+use super::graph::{Components, Edge, Graph, NO_VERTEX, RW, after_anti, after_plain, vertex_of_state};
 use super::models::{ModelNames, stronger};
 use crate::check::SearchBudget;
 
@@ -50,113 +52,192 @@ pub(super) struct CycleSearchResult {
     pub(super) unsearched: Option<CycleSearchTimeout>,
 }
 
-/// Searches all components of a graph.
+/// Searches all components of a graph. If the budget runs out, the result holds the findings up to that point.
 pub(super) fn search(graph: &Graph, budget: &SearchBudget) -> CycleSearchResult {
-    let mut search = CycleSearchResult::default();
-    let mut numbers = vec![NO_VERTEX; graph.len()];
+    let mut result = CycleSearchResult::default();
+    let mut scratch = vec![NO_VERTEX; graph.len()];
     let components = Components::new(graph, |_| true).nontrivial();
-    for (done, members) in components.iter().enumerate() {
-        search.unsearched = Some(CycleSearchTimeout { done, all: components.len() });
-        let part = graph.subgraph(members, &mut numbers);
-        let named = |vertices: &[u32]| vertices.iter().map(|vertex| members[*vertex as usize]).collect();
-        let mut redundant = ModelNames::new();
-        for rule in &CYCLE_RULES {
-            if redundant.contains(rule.model) {
-                continue;
-            }
-            if let Some(vertices) = component(&part, rule) {
-                redundant.extend(stronger([rule.model]));
-                search.components.push((rule, named(&vertices)));
-            }
-            if budget.is_exhausted() {
-                return search;
-            }
-        }
-        let mut redundant = AnomalySet::new();
-        for class in classes() {
-            if redundant.contains(&class.anomaly) {
-                continue;
-            }
-            if let Some(vertices) = cycle(&part, class, budget) {
-                redundant.extend(implied_by([class.anomaly]));
-                let (transactions, labels) = (named(&vertices), labels_of(&part, &vertices));
-                search.cycles.push(GraphCycle { anomaly: class.anomaly, transactions, labels });
-            }
-            if budget.is_exhausted() {
-                return search;
-            }
+    for (done, txn_ids) in components.iter().enumerate() {
+        let subgraph = graph.subgraph(txn_ids, &mut scratch);
+        let progress = search_component(&subgraph, txn_ids, budget, &mut result);
+        if progress.is_break() {
+            result.unsearched = Some(CycleSearchTimeout { done, all: components.len() });
+            break;
         }
     }
-    search.unsearched = None;
-    search
+    result
+}
+
+/// Adds the violated rules and the cycles of one strongly connected component to `result`. `txn_ids` holds the
+/// transaction of each vertex. Breaks if the budget runs out.
+fn search_component(
+    component: &Graph,
+    txn_ids: &[u32],
+    budget: &SearchBudget,
+    result: &mut CycleSearchResult,
+) -> ControlFlow<()> {
+    let to_txn_ids = |vertices: &[u32]| vertices.iter().map(|vertex| txn_ids[*vertex as usize]).collect();
+
+    // Weaker models come first, and a violation of one also rules out the stronger models.
+    let mut ruled_out = ModelNames::new();
+    for rule in &CYCLE_RULES {
+        if ruled_out.contains(rule.model) {
+            continue;
+        }
+        if let Some(vertices) = smallest_violation(component, rule) {
+            ruled_out.extend(stronger([rule.model]));
+            result.components.push((rule, to_txn_ids(&vertices)));
+        }
+        if budget.is_exhausted() {
+            return ControlFlow::Break(());
+        }
+    }
+
+    // Specific classes come first, and a cycle of one also proves the more general anomalies.
+    let mut proven = AnomalySet::new();
+    for class in classes() {
+        if proven.contains(&class.anomaly) {
+            continue;
+        }
+        if let Some(vertices) = ClassSearch::new(component, class).short_cycle(budget) {
+            proven.extend(implied_by([class.anomaly]));
+            let labels = labels_of(component, &vertices);
+            result.cycles.push(GraphCycle { anomaly: class.anomaly, transactions: to_txn_ids(&vertices), labels });
+        }
+        if budget.is_exhausted() {
+            return ControlFlow::Break(());
+        }
+    }
+    ControlFlow::Continue(())
 }
 
 /// Returns the smallest strongly connected component that uses only the edge labels in `rule`. A single vertex counts
 /// if it has a self-loop.
-fn component(part: &Graph, rule: &CycleRule) -> Option<Vec<u32>> {
+fn smallest_violation(graph: &Graph, rule: &CycleRule) -> Option<Vec<u32>> {
     let allowed = |edge: &Edge| edge.labels & rule.labels != 0;
-    let smallest = |components: Components| components.nontrivial().into_iter().min_by_key(Vec::len);
-    if !rule.extended_by_rw {
-        let itself = |vertex: &u32| part.edge(*vertex, *vertex).is_some_and(|edge| allowed(&edge));
-        let alone = (0..part.count()).find(itself).map(|vertex| vec![vertex]);
-        return alone.or_else(|| smallest(Components::new(part, allowed)));
+    if rule.extended_by_rw {
+        let doubled = graph.without_adjacent_anti(allowed, |edge| edge.labels & RW != 0);
+        let states = Components::new(&doubled, |_| true).nontrivial().into_iter().min_by_key(Vec::len)?;
+        // The states are sorted, so the two states of a vertex are neighbors.
+        let mut vertices: Vec<_> = states.into_iter().map(vertex_of_state).collect();
+        vertices.dedup();
+        return Some(vertices);
     }
-    let doubled = part.without_adjacent_anti(allowed, |edge| edge.labels & RW != 0);
-    let mut vertices: Vec<_> = smallest(Components::new(&doubled, |_| true))?.iter().map(|state| state / 2).collect();
-    vertices.dedup();
-    Some(vertices)
+
+    for vertex in 0..graph.count() {
+        if graph.edge(vertex, vertex).is_some_and(|edge| allowed(&edge)) {
+            return Some(vec![vertex]);
+        }
+    }
+    Components::new(graph, allowed).nontrivial().into_iter().min_by_key(Vec::len)
 }
 
-fn labels_of(part: &Graph, cycle: &[u32]) -> Vec<u8> {
-    let labels = cycle.windows(2).map(|pair| part.edge(pair[0], pair[1]).expect("a cycle follows edges").label);
+fn labels_of(graph: &Graph, cycle: &[u32]) -> Vec<u8> {
+    let labels = cycle.windows(2).map(|pair| graph.edge(pair[0], pair[1]).expect("a cycle follows edges").label);
     labels.collect()
 }
 
-/// Returns a short cycle of the given class, with the first vertex repeated at the end. Returns `None` if there is
-/// none, or if the deadline passes before one is found.
-fn cycle(part: &Graph, class: CycleClass, budget: &SearchBudget) -> Option<Vec<u32>> {
-    let allowed = |edge: &Edge| edge.label & class.labels != 0;
-    let plain = |edge: &Edge| allowed(edge) && edge.label != RW;
-    let is_nonadjacent = class.anti_dependencies == AntiDependencies::Nonadjacent;
-    let doubled = is_nonadjacent.then(|| part.without_adjacent_anti(plain, |edge| edge.label == RW));
-    let graph = doubled.as_ref().unwrap_or(part);
-    // The doubled graph has two states per vertex, and an rw edge leads from an even state to an odd state.
-    let states = |from: u32, to: u32| if is_nonadjacent { (2 * from, 2 * to + 1) } else { (from, to) };
-    let components = Components::new(graph, allowed);
-    let mut candidates = Vec::new();
-    for from in 0..part.count() {
-        let through = part.out(from).iter().filter(|edge| edge.label & class.through != 0);
-        candidates.extend(
-            through.map(|edge| states(from, edge.to)).filter(|(from, to)| components.same_component(*from, *to)),
-        );
-    }
-    if class.anti_dependencies == AntiDependencies::One {
-        candidates = paths::with_path_back(part, &candidates, &components, plain, MAX_CANDIDATES, budget);
-    }
-    let mut paths = paths::PathSearch::new(graph.len());
-    let mut shortest: Option<Vec<u32>> = None;
-    for (tried, (from, to)) in candidates.into_iter().enumerate() {
-        if tried >= MAX_CANDIDATES && shortest.is_some() || budget.is_exhausted() {
-            break;
-        }
-        let longest = shortest.as_ref().map_or(usize::MAX, |cycle| cycle.len() - 2);
-        let is_step =
-            |edge: &Edge| if class.anti_dependencies == AntiDependencies::One { plain(edge) } else { allowed(edge) };
-        let Some(back) = paths.shortest(graph, to, from, longest, is_step) else { continue };
-        let vertices = std::iter::once(from).chain(back).map(|state| if is_nonadjacent { state / 2 } else { state });
-        let vertices: Vec<u32> = vertices.collect();
-        let shorter = shortest.as_ref().is_none_or(|cycle| vertices.len() < cycle.len());
-        if shorter && is_simple(&vertices) && classify(&labels_of(part, &vertices)) == class.anomaly {
-            shortest = Some(vertices);
-        }
-        if shortest.as_ref().is_some_and(|cycle| cycle.len() <= 3) {
-            break;
-        }
-    }
-    shortest
+/// The search for one class of cycles in one strongly connected component.
+struct ClassSearch<'a> {
+    component: &'a Graph,
+    class: CycleClass,
+    /// The [doubled](Graph::without_adjacent_anti) component, if the rw edges of the class must not be adjacent.
+    doubled: Option<Graph>,
+    /// The mask of the labels that the path back from a candidate edge may use.
+    path_labels: u8,
 }
 
-/// Returns whether a cycle visits each vertex only once.
+impl<'a> ClassSearch<'a> {
+    fn new(component: &'a Graph, class: CycleClass) -> Self {
+        let plain_labels = class.labels & !RW;
+        let mut search = Self { component, class, doubled: None, path_labels: class.labels };
+        match class.anti_dependencies {
+            // The search starts from the only rw edge, so the path back must have none.
+            AntiDependencies::One => search.path_labels = plain_labels,
+            AntiDependencies::Nonadjacent => {
+                let is_plain = |edge: &Edge| edge.label & plain_labels != 0;
+                search.doubled = Some(component.without_adjacent_anti(is_plain, |edge| edge.label == RW));
+            }
+            AntiDependencies::None | AntiDependencies::Adjacent => {}
+        }
+        search
+    }
+
+    /// Returns the graph in which paths are sought.
+    fn graph(&self) -> &Graph {
+        self.doubled.as_ref().unwrap_or(self.component)
+    }
+
+    /// Returns a short cycle of the class, with the first vertex repeated at the end. Returns `None` if there is none,
+    /// or if the budget runs out before one is found.
+    fn short_cycle(&self, budget: &SearchBudget) -> Option<Vec<u32>> {
+        /// The length of a cycle of two transactions, which is short enough to end the search.
+        const SHORT_ENOUGH: usize = 3;
+
+        let candidates = self.candidates(budget);
+        let mut paths = paths::PathSearch::new(self.graph().len());
+        let mut shortest: Option<Vec<u32>> = None;
+        for (tried, (from, to)) in candidates.into_iter().enumerate() {
+            let has_tried_enough = tried >= MAX_CANDIDATES && shortest.is_some();
+            if has_tried_enough || budget.is_exhausted() {
+                break;
+            }
+
+            // A new cycle must be shorter than the best so far, and has one vertex more than its path back.
+            let max_cycle_len = shortest.as_ref().map_or(usize::MAX, |cycle| cycle.len() - 1);
+            let Some(path_back) = paths.shortest(self.graph(), to, from, max_cycle_len - 1, self.path_labels) else {
+                continue;
+            };
+            let Some(cycle) = self.close_cycle(from, path_back) else { continue };
+            if cycle.len() <= SHORT_ENOUGH {
+                return Some(cycle);
+            }
+            shortest = Some(cycle);
+        }
+        shortest
+    }
+
+    /// Returns the `(from, to)` edges of [`Self::graph`] that have the class's required label and lie on a cycle.
+    fn candidates(&self, budget: &SearchBudget) -> Vec<(u32, u32)> {
+        let CycleClass { labels, required_label, anti_dependencies, .. } = self.class;
+        let regions = Components::new(self.graph(), |edge| edge.label & labels != 0);
+
+        let mut candidates = Vec::new();
+        for vertex in 0..self.component.count() {
+            for edge in self.component.out(vertex).iter().filter(|edge| edge.label == required_label) {
+                let (from, to) = match self.doubled {
+                    // A class that needs the doubled graph requires an rw edge.
+                    Some(_) => (after_plain(vertex), after_anti(edge.to)),
+                    None => (vertex, edge.to),
+                };
+                if regions.same_component(from, to) {
+                    candidates.push((from, to));
+                }
+            }
+        }
+
+        if anti_dependencies == AntiDependencies::One {
+            // Sharing a region is not enough, because the path back must avoid the region's other rw edges.
+            let allowed = |edge: &Edge| edge.label & self.path_labels != 0;
+            return paths::with_path_back(self.component, &candidates, &regions, allowed, MAX_CANDIDATES, budget);
+        }
+        candidates
+    }
+
+    /// Returns the component's cycle that leaves `start` and returns along `path_back`, if it is a simple cycle of the
+    /// class. The arguments are vertices of [`Self::graph`].
+    fn close_cycle(&self, start: u32, path_back: Vec<u32>) -> Option<Vec<u32>> {
+        let states = std::iter::once(start).chain(path_back);
+        let cycle: Vec<u32> =
+            if self.doubled.is_some() { states.map(vertex_of_state).collect() } else { states.collect() };
+        if !is_simple(&cycle) || classify(&labels_of(self.component, &cycle)) != self.class.anomaly {
+            return None;
+        }
+        Some(cycle)
+    }
+}
+
+/// Returns whether a cycle visits each vertex only once, apart from repeating the first at the end.
 fn is_simple(cycle: &[u32]) -> bool {
     let mut visited = cycle[1..].to_vec();
     visited.sort_unstable();

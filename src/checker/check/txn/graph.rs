@@ -40,34 +40,48 @@ impl Graph {
     pub(super) fn new(vertices: usize, mut edges: Edges, preference: &[u8]) -> Self {
         let is_empty = edges.is_empty();
         edges.retain(|(from, to, label)| from != to || *label == WR);
+
         let mut graph = Self { is_empty, ..Self::grouped(vertices, edges) };
-        let (mut start, mut kept) = (0, 0);
-        for vertex in 0..vertices {
-            let end = graph.starts[vertex + 1];
-            graph.edges[start..end].sort_unstable_by_key(|edge| (edge.to, edge.label));
-            let first = kept;
-            for index in start..end {
-                let edge = graph.edges[index];
-                if kept > first && graph.edges[kept - 1].to == edge.to {
-                    graph.edges[kept - 1].labels |= edge.label;
-                } else {
-                    graph.edges[kept] = edge;
-                    kept += 1;
-                }
+        graph.merge_parallel_edges();
+        let with_several_labels = graph.edges.iter_mut().filter(|edge| edge.labels != edge.label);
+        for edge in with_several_labels {
+            if let Some(preferred) = preference.iter().copied().find(|label| edge.labels & label != 0) {
+                edge.label = preferred;
             }
-            (start, graph.starts[vertex + 1]) = (end, kept);
-        }
-        graph.edges.truncate(kept);
-        for edge in graph.edges.iter_mut().filter(|edge| edge.labels != edge.label) {
-            let preferred = preference.iter().copied().find(|label| edge.labels & label != 0);
-            edge.label = preferred.unwrap_or(edge.label);
         }
         graph
     }
 
+    /// Sorts the edges of each vertex by target, and merges those with the same target into one edge with all labels.
+    fn merge_parallel_edges(&mut self) {
+        // The edges are compacted in place: `self.edges[..kept]` is finished, and never overtakes the unread edges.
+        let mut kept = 0;
+        let mut old_start = 0;
+        for vertex in 0..self.len() {
+            let old_end = self.starts[vertex + 1];
+            self.edges[old_start..old_end].sort_unstable_by_key(|edge| (edge.to, edge.label));
+
+            let new_start = kept;
+            for index in old_start..old_end {
+                let edge = self.edges[index];
+                let is_parallel = kept > new_start && self.edges[kept - 1].to == edge.to;
+                if is_parallel {
+                    self.edges[kept - 1].labels |= edge.label;
+                } else {
+                    self.edges[kept] = edge;
+                    kept += 1;
+                }
+            }
+
+            self.starts[vertex + 1] = kept;
+            old_start = old_end;
+        }
+        self.edges.truncate(kept);
+    }
+
     /// Groups edges by their source with a counting sort. The edges of one vertex are neither sorted nor merged.
     fn grouped(vertices: usize, edges: Edges) -> Self {
-        // `starts[v + 1]` begins as the start of vertex v, and has advanced to its end once all edges are placed.
+        // Counting the edges of vertex v in `starts[v + 2]` leaves its start in `starts[v + 1]` after the prefix sum.
         let mut starts = vec![0; vertices + 2];
         for (from, ..) in &edges {
             starts[*from as usize + 2] += 1;
@@ -75,12 +89,16 @@ impl Graph {
         for vertex in 1..starts.len() {
             starts[vertex] += starts[vertex - 1];
         }
+
+        // Placing the edges advances `starts[v + 1]` to the end of vertex v, which is the start of vertex v + 1.
         let mut grouped = vec![Edge { to: NO_VERTEX, labels: 0, label: 0 }; edges.len()];
         for (from, to, label) in edges {
             let next = &mut starts[from as usize + 1];
             grouped[*next] = Edge { to, labels: label, label };
             *next += 1;
         }
+
+        // The last slot was needed only for counting.
         starts.pop();
         Self { starts, edges: grouped, is_empty: false }
     }
@@ -108,45 +126,70 @@ impl Graph {
         out.binary_search_by_key(&to, |edge| edge.to).ok().map(|index| out[index])
     }
 
-    /// Builds a graph from the outgoing edges of each vertex.
-    fn of_rows<R: IntoIterator<Item = Edge>>(rows: impl Iterator<Item = R>, is_empty: bool) -> Self {
-        let mut graph = Self { starts: vec![0], edges: Vec::new(), is_empty };
-        for row in rows {
-            graph.edges.extend(row);
-            graph.starts.push(graph.edges.len());
-        }
-        graph
-    }
-
-    /// Returns the subgraph induced by `vertices`, renumbered from 0. `numbers` is scratch space that must be filled
+    /// Returns the subgraph induced by `vertices`, renumbered from 0. `new_ids` is scratch space that must be filled
     /// with [`NO_VERTEX`], and is restored before returning.
-    pub(super) fn subgraph(&self, vertices: &[u32], numbers: &mut [u32]) -> Self {
-        for (index, vertex) in (0..).zip(vertices) {
-            numbers[*vertex as usize] = index;
+    pub(super) fn subgraph(&self, vertices: &[u32], new_ids: &mut [u32]) -> Self {
+        for (new_id, vertex) in (0..).zip(vertices) {
+            new_ids[*vertex as usize] = new_id;
         }
-        let renumbered = |edge: &Edge| Edge { to: numbers[edge.to as usize], ..*edge };
-        let row = |vertex: &u32| self.out(*vertex).iter().map(renumbered).filter(|edge| edge.to != NO_VERTEX);
-        let subgraph = Self::of_rows(vertices.iter().map(row), self.is_empty);
+
+        let mut starts = vec![0];
+        let mut edges = Vec::new();
         for vertex in vertices {
-            numbers[*vertex as usize] = NO_VERTEX;
+            for edge in self.out(*vertex) {
+                let to = new_ids[edge.to as usize];
+                if to != NO_VERTEX {
+                    edges.push(Edge { to, ..*edge });
+                }
+            }
+            starts.push(edges.len());
         }
-        subgraph
+
+        for vertex in vertices {
+            new_ids[*vertex as usize] = NO_VERTEX;
+        }
+        Self { starts, edges, is_empty: self.is_empty }
     }
 
-    /// Returns a doubled graph in which no path has two adjacent anti-dependencies. Each original vertex v becomes two
-    /// vertices: 2v + 1 if it is reached by an anti-dependency, and 2v if it is reached by any other edge.
-    pub(super) fn without_adjacent_anti(&self, plain: impl Fn(&Edge) -> bool, anti: impl Fn(&Edge) -> bool) -> Self {
-        let row = |state: u32| {
-            let as_plain = |edge: &Edge| plain(edge).then_some(Edge { to: 2 * edge.to, ..*edge });
-            let as_anti =
-                |edge: &Edge| (state.is_multiple_of(2) && anti(edge)).then_some(Edge { to: 2 * edge.to + 1, ..*edge });
-            self.out(state / 2)
-                .iter()
-                .flat_map(|edge| as_plain(edge).into_iter().chain(as_anti(edge)))
-                .collect::<Vec<_>>()
-        };
-        Self::of_rows((0..2 * self.count()).map(row), self.is_empty)
+    /// Returns a doubled graph in which no path has two adjacent anti-dependencies. Each vertex becomes two states,
+    /// [`after_plain`] and [`after_anti`], which record the kind of edge that led to it. An edge may be of both kinds.
+    pub(super) fn without_adjacent_anti(
+        &self,
+        is_plain: impl Fn(&Edge) -> bool,
+        is_anti: impl Fn(&Edge) -> bool,
+    ) -> Self {
+        let mut starts = vec![0];
+        let mut edges = Vec::new();
+        for state in 0..2 * self.count() {
+            let vertex = vertex_of_state(state);
+            let may_take_anti = state == after_plain(vertex);
+            for edge in self.out(vertex) {
+                if is_plain(edge) {
+                    edges.push(Edge { to: after_plain(edge.to), ..*edge });
+                }
+                if may_take_anti && is_anti(edge) {
+                    edges.push(Edge { to: after_anti(edge.to), ..*edge });
+                }
+            }
+            starts.push(edges.len());
+        }
+        Self { starts, edges, is_empty: self.is_empty }
     }
+}
+
+/// Returns the state of a doubled graph in which `vertex` was reached by an edge other than an anti-dependency.
+pub(super) const fn after_plain(vertex: u32) -> u32 {
+    2 * vertex
+}
+
+/// Returns the state of a doubled graph in which `vertex` was reached by an anti-dependency.
+pub(super) const fn after_anti(vertex: u32) -> u32 {
+    2 * vertex + 1
+}
+
+/// Returns the original vertex for a state of a doubled graph.
+pub(super) const fn vertex_of_state(state: u32) -> u32 {
+    state / 2
 }
 
 /// A sentinel for a missing vertex, such as one outside a subgraph.
@@ -159,61 +202,67 @@ pub(super) const NO_VERTEX: u32 = u32::MAX;
 #[derive(Debug)]
 pub(super) struct Components {
     /// The component ID of each vertex. An edge between components always leads to a lower ID.
-    pub(super) of: Vec<u32>,
+    ids: Vec<u32>,
     pub(super) sizes: Vec<u32>,
 }
 
 impl Components {
-    /// Computes the components, using only the `allowed` edges.
+    /// Computes the components with Tarjan's algorithm, using only the `allowed` edges.
     pub(super) fn new(graph: &Graph, allowed: impl Fn(&Edge) -> bool) -> Self {
-        let vertices = graph.len();
-        // Finds a vertex's next allowed successor at or after `position`, and the position at which to resume.
-        let next = |vertex: u32, position: usize| {
-            let out = &graph.out(vertex)[position..];
-            out.iter().position(&allowed).map(|found| (out[found].to, position + found + 1))
-        };
-        let mut found = Self { of: vec![NO_VERTEX; vertices], sizes: Vec::new() };
-        let (mut index, mut low) = (vec![0_u32; vertices], vec![0_u32; vertices]);
-        let (mut stack, mut path) = (Vec::new(), Vec::new());
-        let mut count = 0;
+        const UNVISITED: u32 = 0;
+        let mut components = Self { ids: vec![NO_VERTEX; graph.len()], sizes: Vec::new() };
+        let mut preorder = vec![UNVISITED; graph.len()];
+        let mut low_link = vec![UNVISITED; graph.len()];
+        let mut visited_count = 0;
+        // Tarjan's stack: the visited vertices that belong to no component yet.
+        let mut stack = Vec::new();
+        // The depth-first path, which replaces recursion. Each vertex comes with the edges that it has yet to follow.
+        let mut path = Vec::new();
+
         for root in 0..graph.count() {
-            if index[root as usize] != 0 {
+            if preorder[root as usize] != UNVISITED {
                 continue;
             }
-            path.push((root, 0));
-            while let Some((vertex, position)) = path.pop() {
-                let v = vertex as usize;
-                if index[v] == 0 {
-                    count += 1;
-                    (index[v], low[v]) = (count, count);
+            path.push((root as usize, graph.out(root).iter()));
+            while let Some((vertex, remaining_edges)) = path.last_mut() {
+                let vertex = *vertex;
+                if preorder[vertex] == UNVISITED {
+                    visited_count += 1;
+                    preorder[vertex] = visited_count;
+                    low_link[vertex] = visited_count;
                     stack.push(vertex);
                 }
-                if let Some((to, position)) = next(vertex, position) {
-                    path.push((vertex, position));
-                    if index[to as usize] == 0 {
-                        path.push((to, 0));
-                    } else if found.of[to as usize] == NO_VERTEX {
-                        low[v] = low[v].min(index[to as usize]);
+
+                if let Some(edge) = remaining_edges.find(|edge| allowed(edge)) {
+                    let target = edge.to as usize;
+                    if preorder[target] == UNVISITED {
+                        path.push((target, graph.out(edge.to).iter()));
+                    } else if components.ids[target] == NO_VERTEX {
+                        // The target is still on the stack.
+                        low_link[vertex] = low_link[vertex].min(preorder[target]);
                     }
                     continue;
                 }
-                if low[v] == index[v] {
-                    found.pop_component(vertex, &mut stack);
+
+                // All edges have been followed, so return to the parent.
+                path.pop();
+                if low_link[vertex] == preorder[vertex] {
+                    components.pop_component(vertex, &mut stack);
                 }
-                if let Some((parent, _)) = path.last() {
-                    let parent = *parent as usize;
-                    low[parent] = low[parent].min(low[v]);
+                if let Some(&(parent, _)) = path.last() {
+                    low_link[parent] = low_link[parent].min(low_link[vertex]);
                 }
             }
         }
-        found
+        components
     }
 
-    fn pop_component(&mut self, root: u32, stack: &mut Vec<u32>) {
-        let index = to_u32(self.sizes.len());
+    /// Moves `root` and the vertices above it from `stack` into a new component.
+    fn pop_component(&mut self, root: usize, stack: &mut Vec<usize>) {
+        let id = to_u32(self.sizes.len());
         let mut size = 0;
         while let Some(vertex) = stack.pop() {
-            self.of[vertex as usize] = index;
+            self.ids[vertex] = id;
             size += 1;
             if vertex == root {
                 break;
@@ -224,14 +273,16 @@ impl Components {
 
     /// Returns the vertices of each component that has two or more. Components are ordered by their first vertex.
     pub(super) fn nontrivial(&self) -> Vec<Vec<u32>> {
-        let mut indices = vec![NO_VERTEX; self.sizes.len()];
+        const UNLISTED: u32 = u32::MAX;
         let mut nontrivial: Vec<Vec<u32>> = Vec::new();
-        for (vertex, component) in (0..).zip(&self.of) {
-            let component = *component as usize;
+        // The index of each component in `nontrivial`.
+        let mut indices = vec![UNLISTED; self.sizes.len()];
+        for (vertex, id) in (0..).zip(&self.ids) {
+            let component = *id as usize;
             if self.sizes[component] < 2 {
                 continue;
             }
-            if indices[component] == NO_VERTEX {
+            if indices[component] == UNLISTED {
                 indices[component] = to_u32(nontrivial.len());
                 nontrivial.push(Vec::new());
             }
@@ -240,9 +291,14 @@ impl Components {
         nontrivial
     }
 
+    /// Returns the ID of the component that contains `vertex`.
+    pub(super) fn id(&self, vertex: u32) -> u32 {
+        self.ids[vertex as usize]
+    }
+
     /// Returns whether two vertices are in the same component.
     pub(super) fn same_component(&self, a: u32, b: u32) -> bool {
-        self.of[a as usize] == self.of[b as usize]
+        self.id(a) == self.id(b)
     }
 }
 
@@ -266,7 +322,7 @@ mod tests {
         let graph = Graph::new(6, edges.iter().map(|(a, b)| (*a, *b, WW)).collect(), &PREFERENCE);
         let components = Components::new(&graph, |edge| edge.labels & WW != 0);
         assert_eq!(components.nontrivial(), [vec![0, 1, 2], vec![3, 4]]);
-        assert!(components.of[2] > components.of[3], "an edge between components leads to a lower number");
+        assert!(components.id(2) > components.id(3), "an edge between components leads to a lower number");
         assert!(Components::new(&graph, |edge| edge.labels & WR != 0).nontrivial().is_empty());
     }
 

@@ -93,40 +93,55 @@ pub(super) struct ExtraChecks {
 
 impl ExtraChecks {
     /// Determines the extra checks for the named models. Requesting an additional model never removes a check.
-    pub(super) fn of(names: &[String], workload: TxnWorkload, limits: HistoryLimits) -> Self {
-        let models = || names.iter().filter_map(|name| Some((name, canonical(name)?)));
-        let covered =
-            weaker(models().map(|(_, model)| model).filter(|model| coverage(model, workload) == Coverage::Elle));
-        let mut additions = Self::default();
-        for (name, model) in models() {
-            let implied = weaker([model]);
-            let mut gaps = Vec::new();
-            match coverage(model, workload) {
-                Coverage::Elle => additions.add_implied(&implied, workload),
-                Coverage::Partial(gap @ ModelGap::Everything(_)) => gaps.push(gap),
-                Coverage::Guarantees => additions.add_requested(&implied),
-                Coverage::Partial(gap) => {
-                    additions.add_requested(&implied);
-                    gaps.push(gap);
-                }
+    pub(super) fn for_models(names: &[String], workload: TxnWorkload, limits: HistoryLimits) -> Self {
+        let requested = names.iter().filter_map(|name| canonical(name));
+        let covered_by_elle = weaker(requested.filter(|model| coverage(model, workload) == Coverage::Elle));
+
+        let mut extra_checks = Self::default();
+        for name in names {
+            let Some(model) = canonical(name) else { continue };
+            let mut gaps = extra_checks.add_model(model, workload, limits);
+            if covered_by_elle.contains(model) {
+                // The check of a stronger model closes the gaps, except that none can infer a register's version order.
+                gaps.retain(|gap| matches!(gap, ModelGap::UnorderedValues | ModelGap::RegisterOrder(_)));
             }
-            if coverage(model, workload) != Coverage::Elle {
-                gaps.extend((limits.is_too_large && implied.contains("causal")).then_some(ModelGap::Transitivity));
-                gaps.extend((limits.has_retried_write && implied.contains("PRAM")).then_some(ModelGap::AbortedReads));
-            }
-            // The caveats about register version order always remain, because no model's check can infer that order.
-            gaps.retain(|gap| {
-                !covered.contains(model) || matches!(gap, ModelGap::UnorderedValues | ModelGap::RegisterOrder(_))
-            });
-            additions.caveats.extend(gaps.into_iter().map(|gap| Caveat::Model(name.clone(), gap)));
+            extra_checks.caveats.extend(gaps.into_iter().map(|gap| Caveat::Model(name.clone(), gap)));
         }
+
+        // Drop the checks that this history does not permit.
         if limits.is_too_large {
-            additions.guarantees.remove(&Guarantee::Causal);
+            extra_checks.guarantees.remove(&Guarantee::Causal);
         }
         if limits.has_retried_write {
-            additions.prohibited.remove(&Anomaly::G1a);
+            extra_checks.prohibited.remove(&Anomaly::G1a);
         }
-        additions
+        extra_checks
+    }
+
+    /// Adds the checks for one model, and returns the parts of the model that remain unchecked.
+    fn add_model(&mut self, model: &'static str, workload: TxnWorkload, limits: HistoryLimits) -> Vec<ModelGap> {
+        let implied_models = weaker([model]);
+        let mut gaps = Vec::new();
+        match coverage(model, workload) {
+            Coverage::Elle => {
+                self.add_implied(&implied_models, workload);
+                return Vec::new();
+            }
+            Coverage::Guarantees => self.add_requested(&implied_models),
+            Coverage::Partial(gap @ ModelGap::Everything(_)) => gaps.push(gap),
+            Coverage::Partial(gap) => {
+                self.add_requested(&implied_models);
+                gaps.push(gap);
+            }
+        }
+
+        if limits.is_too_large && implied_models.contains("causal") {
+            gaps.push(ModelGap::Transitivity);
+        }
+        if limits.has_retried_write && implied_models.contains("PRAM") {
+            gaps.push(ModelGap::AbortedReads);
+        }
+        gaps
     }
 
     /// Adds the checks for a model that Elle does not cover. `models` holds that model and all weaker ones.
@@ -148,10 +163,16 @@ impl ExtraChecks {
         if models.contains("repeatable-read") {
             self.implied.insert(Anomaly::Internal);
         }
-        for (_, single) in REGISTER_GUARANTEES.iter().filter(|(model, _)| !workload.is_list() && models.contains(model))
-        {
-            self.guarantees.extend(guarantees(&weaker([*single])));
-            self.implied.extend(GUARANTEE_ANOMALIES);
+
+        // For lists, the dependency graph already covers the guarantees below.
+        if workload.is_list() {
+            return;
+        }
+        for (transactional_model, single_operation_model) in REGISTER_GUARANTEES {
+            if models.contains(transactional_model) {
+                self.guarantees.extend(guarantees(&weaker([single_operation_model])));
+                self.implied.extend(GUARANTEE_ANOMALIES);
+            }
         }
     }
 }
@@ -171,9 +192,10 @@ enum Coverage {
     Partial(ModelGap),
 }
 
+/// Returns how much of a model is checked. A model named in a gap is a stronger one, which the caveat recommends.
 fn coverage(model: &str, workload: TxnWorkload) -> Coverage {
-    let order = if workload.is_list() { ModelGap::TotalOrder } else { ModelGap::RegisterOrder };
-    Coverage::Partial(match model {
+    let order_gap = if workload.is_list() { ModelGap::TotalOrder } else { ModelGap::RegisterOrder };
+    let gap = match model {
         "read-your-writes" | "monotonic-reads" | "monotonic-atomic-view" | "read-atomic" | "update-atomic" => {
             if workload.is_list() {
                 return Coverage::Guarantees;
@@ -183,8 +205,8 @@ fn coverage(model: &str, workload: TxnWorkload) -> Coverage {
         "monotonic-writes" | "writes-follow-reads" if workload.is_list() => ModelGap::AcrossKeys,
         // A register read reveals only one write, so no sequence of register reads can violate these models.
         "monotonic-writes" | "writes-follow-reads" => ModelGap::Everything("strong-session-serializable"),
-        "PRAM" | "causal" | "sequential" => order("strong-session-serializable"),
-        "linearizable" => order("strict-serializable"),
+        "PRAM" | "causal" | "sequential" => order_gap("strong-session-serializable"),
+        "linearizable" => order_gap("strict-serializable"),
         "causal-cerone" | "parallel-snapshot-isolation" | "prefix" => ModelGap::Causality,
         "1SR" | "session-serializable" => ModelGap::Everything("strict-serializable"),
         "view-serializable" => ModelGap::Everything("serializable"),
@@ -193,7 +215,8 @@ fn coverage(model: &str, workload: TxnWorkload) -> Coverage {
         "forward-consistent-view" => ModelGap::Anomaly("G-SIb"),
         "update-serializable" => ModelGap::Anomaly("G-update"),
         _ => return Coverage::Elle,
-    })
+    };
+    Coverage::Partial(gap)
 }
 
 #[cfg(test)]
@@ -206,7 +229,7 @@ mod tests {
         for name in names().into_iter().map(|name| [name.to_owned()]) {
             for workload in [TxnWorkload::Append, TxnWorkload::Register] {
                 let ExtraChecks { guarantees, caveats, .. } =
-                    ExtraChecks::of(&name, workload, HistoryLimits::default());
+                    ExtraChecks::for_models(&name, workload, HistoryLimits::default());
                 let is_reported = matches!(&caveats[..], [Caveat::Model(_, ModelGap::Everything(_))]);
                 assert!(!prohibited(&name).expect("known").is_empty() || !guarantees.is_empty() || is_reported);
             }
@@ -231,22 +254,24 @@ mod tests {
 
     #[test]
     fn a_second_model_removes_caveats_but_no_checks() {
-        let of = |names: &[String], workload| ExtraChecks::of(names, workload, HistoryLimits::default());
-        for (name, workload) in
-            names().into_iter().flat_map(|it| [(it, TxnWorkload::Append), (it, TxnWorkload::Register)])
-        {
-            let (alone, both) = (of(&[name.into()], workload), of(&[name.into(), "PL-SS".into()], workload));
-            assert!(both.guarantees.is_superset(&alone.guarantees), "{name}");
-            assert!(both.prohibited.is_superset(&alone.prohibited), "{name}");
-            assert!(both.caveats.is_empty() || !workload.is_list(), "{name}");
+        for name in names() {
+            for workload in [TxnWorkload::Append, TxnWorkload::Register] {
+                let alone = ExtraChecks::for_models(&[name.into()], workload, HistoryLimits::default());
+                let both = ExtraChecks::for_models(&[name.into(), "PL-SS".into()], workload, HistoryLimits::default());
+                assert!(both.guarantees.is_superset(&alone.guarantees), "{name}");
+                assert!(both.prohibited.is_superset(&alone.prohibited), "{name}");
+                assert!(both.caveats.is_empty() || !workload.is_list(), "{name}");
+            }
         }
     }
 
     #[test]
     fn a_history_too_large_for_vector_clocks_gets_a_caveat() {
         let limits = HistoryLimits { is_too_large: true, ..HistoryLimits::default() };
-        let additions = ExtraChecks::of(&["causal".into()], TxnWorkload::Append, limits);
-        assert!(additions.guarantees.contains(&Guarantee::Pram) && !additions.guarantees.contains(&Guarantee::Causal));
-        assert!(additions.caveats.contains(&Caveat::Model("causal".into(), ModelGap::Transitivity)));
+        let extra_checks = ExtraChecks::for_models(&["causal".into()], TxnWorkload::Append, limits);
+        assert!(
+            extra_checks.guarantees.contains(&Guarantee::Pram) && !extra_checks.guarantees.contains(&Guarantee::Causal)
+        );
+        assert!(extra_checks.caveats.contains(&Caveat::Model("causal".into(), ModelGap::Transitivity)));
     }
 }

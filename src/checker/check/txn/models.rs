@@ -154,22 +154,23 @@ pub(super) fn stronger(models: impl IntoIterator<Item = &'static str>) -> ModelN
 /// Returns the anomalies that any of `models` prohibits.
 pub(super) fn prohibited(models: &[String]) -> Result<AnomalySet, UnknownModel> {
     let canonical = models.iter().map(|name| canonical(name).ok_or_else(|| UnknownModel(name.clone())));
-    let all = weaker(canonical.collect::<Result<Vec<_>, _>>()?);
-    let direct = PROHIBITED.iter().filter(|(model, _)| all.contains(model)).flat_map(|(_, forbidden)| *forbidden);
+    let required = weaker(canonical.collect::<Result<Vec<_>, _>>()?);
+    let direct = PROHIBITED.iter().filter(|(model, _)| required.contains(model)).flat_map(|(_, forbidden)| *forbidden);
     Ok(implying(direct.copied()))
 }
 
 /// Returns the models that these anomalies rule out.
 pub(super) fn ruled_out(anomalies: impl IntoIterator<Item = A>) -> ModelNames {
-    let all = implied_by(anomalies);
-    let direct = PROHIBITED.iter().filter(|(_, forbidden)| forbidden.iter().any(|anomaly| all.contains(anomaly)));
+    let implied = implied_by(anomalies);
+    let direct = PROHIBITED.iter().filter(|(_, forbidden)| forbidden.iter().any(|anomaly| implied.contains(anomaly)));
     stronger(direct.map(|(model, _)| *model))
 }
 
 /// Splits the ruled-out models into the weakest ones (Elle's `:not`) and the rest (`:also-not`).
 pub(super) fn boundary(anomalies: impl IntoIterator<Item = A>) -> (ModelNames, ModelNames) {
-    let all = ruled_out(anomalies);
-    all.iter().partition(|model| weaker([**model]).intersection(&all).count() == 1)
+    let violated = ruled_out(anomalies);
+    // `weaker` includes the model itself.
+    violated.iter().partition(|model| weaker([**model]).intersection(&violated).count() == 1)
 }
 
 #[cfg(test)]

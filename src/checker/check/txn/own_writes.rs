@@ -26,38 +26,49 @@ struct ReadAfterWrite<'a> {
 /// Reports the reads that miss their transaction's write, unless an overwrite can explain them.
 pub(super) fn find(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
-    let mut writers: IdMap<(u32, u32), u32> = IdMap::default();
-    for (txn_id, transaction) in transactions.numbered() {
-        writers.extend(writes(&transaction.steps).map(|write| (write, txn_id)));
-    }
-
+    let writers = transactions.writers();
     let reads = reads_after_writes(transactions);
+
     let mut unexplained = Vec::new();
-    let mut of_same_client = Vec::new();
+    let mut overwritten_by_same_client = Vec::new();
     for read in reads.iter().filter(|read| !read.sees_write()) {
-        let reader = transactions.of(read.txn_id);
-        let writer_id = read.seen.first().and_then(|value| writers.get(&(read.key, *value)));
-        let other_writer = writer_id.filter(|id| **id != read.txn_id).map(|id| transactions.of(*id));
-        if !other_writer.is_some_and(|writer| may_overwrite(input, writer, reader)) {
+        let Some(overwriter) = possible_overwriter(input, &writers, read) else {
             unexplained.push(read);
-        } else if other_writer.is_some_and(|it| it.process == reader.process && it.kind == OpKind::Ok) {
-            of_same_client.push(read);
+            continue;
+        };
+        if overwriter.kind == OpKind::Ok && overwriter.process == transactions.txn(read.txn_id).process {
+            overwritten_by_same_client.push(read);
         }
     }
-    if unexplained.is_empty() && of_same_client.is_empty() {
-        return;
-    }
 
-    // A client's earlier write can return from a peer at just that moment, but not every time.
-    let (anomaly, mut wrong) = if unexplained.is_empty() && !sees_any_overwrite(transactions, &reads) {
-        (Anomaly::IgnoredOverwrite, of_same_client)
-    } else {
+    let (anomaly, mut wrong_reads) = if !unexplained.is_empty() {
         (Anomaly::Internal, unexplained)
+    } else if !overwritten_by_same_client.is_empty() && !sees_any_overwrite(transactions, &reads) {
+        // A peer can send a client's earlier write back between the two steps, but not after every overwrite.
+        (Anomaly::IgnoredOverwrite, overwritten_by_same_client)
+    } else {
+        return;
     };
-    wrong.dedup_by_key(|read| read.txn_id);
-    for read in wrong {
+    wrong_reads.dedup_by_key(|read| read.txn_id);
+    for read in wrong_reads {
         collector.add(anomaly, read.to_case(input));
     }
+}
+
+/// Returns the other transaction whose value `read` returned, if it can have overwritten the reader's own write.
+/// `writers` maps each `(key, value)` to the transaction that wrote it.
+fn possible_overwriter<'a>(
+    input: TxnHistory<'a>,
+    writers: &IdMap<(u32, u32), u32>,
+    read: &ReadAfterWrite<'_>,
+) -> Option<&'a Txn> {
+    let value = *read.seen.first()?;
+    let writer_id = *writers.get(&(read.key, value))?;
+    let writer = input.transactions.txn(writer_id);
+    if writer_id == read.txn_id || !may_overwrite(input, writer, input.transactions.txn(read.txn_id)) {
+        return None;
+    }
+    Some(writer)
 }
 
 /// Returns whether a write of `writer` can have replaced a value while `reader` was running.
@@ -69,6 +80,7 @@ fn may_overwrite(input: TxnHistory<'_>, writer: &Txn, reader: &Txn) -> bool {
     is_concurrent || input.replication == Replication::Possible
 }
 
+/// Returns the acknowledged reads of keys that their own transaction has written, unless it last wrote nil or false.
 fn reads_after_writes(transactions: &Transactions) -> Vec<ReadAfterWrite<'_>> {
     let mut reads = Vec::new();
     for (txn_id, transaction) in transactions.acknowledged().filter(|(_, it)| may_repeat_key(&it.steps)) {
@@ -101,7 +113,7 @@ fn sees_any_overwrite(transactions: &Transactions, reads: &[ReadAfterWrite<'_>])
         }
     }
     reads.iter().any(|read| {
-        let client = transactions.of(read.txn_id).process;
+        let client = transactions.txn(read.txn_id).process;
         read.sees_write() && first_writers[&(client, read.key)] != read.txn_id
     })
 }
@@ -117,6 +129,6 @@ impl ReadAfterWrite<'_> {
         } else {
             ReadAnomaly::Internal { expected: input.transactions.value(self.written).clone(), whole: true }
         };
-        input.read(self.txn_id, self.mop_index, fault)
+        input.read_case(self.txn_id, self.mop_index, fault)
     }
 }

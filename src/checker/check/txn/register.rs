@@ -11,12 +11,13 @@ use std::iter::successors;
 use super::anomaly::Anomaly;
 use super::case::{EdgeEvidence, ReadAnomaly, TxnCase};
 use super::collector::Collector;
-use super::graph::{Components, Edges, Graph, NO_VERTEX, PROCESS, REALTIME, RW, WR, WW};
+use super::graph::{Components, Edges, Graph, PROCESS, REALTIME, RW, WR, WW};
 use super::steps::{dirty_reads, lost_updates};
 use super::transactions::{MicroOp, MicroOpKind, Transactions, Txn, writes};
-use super::{CheckError, MAX_EDGES, TxnHistory, bounded, realtime, written_twice};
+use super::{CheckError, MAX_COLLECTED_EDGES, TxnHistory, bounded_graph, real_time_edges, written_twice};
 use crate::check::{quoted, to_u32};
 use crate::edn::Value;
+use crate::history::Process;
 
 /// If an edge is both wr and ww, Maelstrom reports it as wr. Every ww edge that Maelstrom infers is also a wr edge.
 pub(super) const MAELSTROM_PREFERENCE: [u8; 5] = [WR, WW, RW, PROCESS, REALTIME];
@@ -26,118 +27,177 @@ pub(super) const EXTENDED_PREFERENCE: [u8; 5] = [WW, WR, RW, PROCESS, REALTIME];
 /// A value of a key; `None` is nil.
 type RegisterVersion = Option<u32>;
 
+/// A key and one of its versions.
+type KeyedRegisterVersion = (u32, RegisterVersion);
+
+/// The `(earlier, later)` pairs among the versions of one key. Nil is never the later version.
+pub(super) type VersionPairs = BTreeSet<(RegisterVersion, u32)>;
+
+/// The reads and writes by which a transaction interacts with others, indexed by key.
+#[derive(Clone, Default)]
+struct ExternalSteps {
+    /// The first version that the transaction read from each key before writing that key.
+    reads: BTreeMap<u32, RegisterVersion>,
+    /// The last version that the transaction wrote to each key. A buggy reply may claim to have written nil.
+    writes: BTreeMap<u32, RegisterVersion>,
+}
+
+impl ExternalSteps {
+    fn new(transactions: &Transactions, transaction: &Txn) -> Self {
+        let mut external = Self::default();
+        for step in &transaction.steps {
+            let version = version_of(transactions, step);
+            if !step.is_read() {
+                external.writes.insert(step.key, version);
+            } else if !external.writes.contains_key(&step.key) {
+                external.reads.entry(step.key).or_insert(version);
+            }
+        }
+        external
+    }
+
+    /// Returns the last value that the transaction wrote to `key`, unless that was nil.
+    fn written_value(&self, key: u32) -> Option<u32> {
+        self.writes.get(&key).copied().flatten()
+    }
+}
+
+/// The versions of a key that make one transaction depend on another.
+struct RegisterDependency {
+    key: u32,
+    /// The version that the earlier transaction read or wrote.
+    version: RegisterVersion,
+    /// The value with which the later transaction overwrote that version, or `None` if it read the version.
+    next: Option<u32>,
+}
+
 /// The external reads and writes of each version, and the inferred order of the versions.
-#[derive(Clone)]
+#[derive(Default)]
 pub(super) struct RegisterAnalysis {
-    /// Each acknowledged transaction's external reads: the first value it read from each key before writing that key.
-    reads: Vec<BTreeMap<u32, RegisterVersion>>,
-    /// Each acknowledged transaction's external writes: the last value written to each key.
-    writes: Vec<BTreeMap<u32, RegisterVersion>>,
-    readers: BTreeMap<(u32, RegisterVersion), Vec<u32>>,
-    writers: BTreeMap<(u32, RegisterVersion), Vec<u32>>,
+    /// The external steps of each transaction. They are empty unless the transaction was acknowledged.
+    external: Vec<ExternalSteps>,
+    readers: BTreeMap<KeyedRegisterVersion, Vec<u32>>,
+    writers: BTreeMap<KeyedRegisterVersion, Vec<u32>>,
     /// The pairs of consecutive versions of each key.
-    after: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>>,
+    order: BTreeMap<u32, VersionPairs>,
     /// Version pairs that only the real-time models infer. They produce only rw edges, because other edges already
     /// connect their writers.
-    real_time_order: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>>,
+    real_time_order: BTreeMap<u32, VersionPairs>,
     /// The cycles in the inferred version order, as `(key, versions)`.
     cyclic: Vec<(u32, Vec<u32>)>,
 }
 
 impl RegisterAnalysis {
+    /// Indexes the acknowledged transactions, and infers Maelstrom's version order. Fails if a version that was read
+    /// has several writers.
     pub(super) fn new(transactions: &Transactions) -> Result<Self, CheckError> {
-        let count = transactions.all.len();
-        let mut new = Self {
-            reads: vec![BTreeMap::new(); count],
-            writes: vec![BTreeMap::new(); count],
-            readers: BTreeMap::new(),
-            writers: BTreeMap::new(),
-            after: BTreeMap::new(),
-            real_time_order: BTreeMap::new(),
-            cyclic: Vec::new(),
-        };
+        let mut analysis = Self { external: vec![ExternalSteps::default(); transactions.all.len()], ..Self::default() };
         for (txn_id, transaction) in transactions.acknowledged() {
-            let (reads, writes) = external(transactions, transaction);
-            for (key, value) in &reads {
-                new.readers.entry((*key, *value)).or_default().push(txn_id);
+            let external = ExternalSteps::new(transactions, transaction);
+            for (&key, &version) in &external.reads {
+                analysis.readers.entry((key, version)).or_default().push(txn_id);
             }
-            for (key, value) in &writes {
-                new.writers.entry((*key, *value)).or_default().push(txn_id);
+            for (&key, &version) in &external.writes {
+                analysis.writers.entry((key, version)).or_default().push(txn_id);
             }
-            new.reads[txn_id as usize] = reads;
-            new.writes[txn_id as usize] = writes;
+            analysis.external[txn_id as usize] = external;
         }
-        for ((key, value), writers) in &new.writers {
-            if writers.len() > 1 && new.readers.contains_key(&(*key, *value)) {
-                let value = value.map_or(&Value::Nil, |value| transactions.value(value));
-                return Err(written_twice(&quoted(transactions.key(*key)), &quoted(value)));
+
+        analysis.reject_ambiguous_reads(transactions)?;
+        analysis.add_initial_order();
+        analysis.add_writes_follow_reads_order();
+        Ok(analysis)
+    }
+
+    fn reject_ambiguous_reads(&self, transactions: &Transactions) -> Result<(), CheckError> {
+        for (&(key, version), writers) in &self.writers {
+            if writers.len() > 1 && self.readers.contains_key(&(key, version)) {
+                let value = version.map_or(&Value::Nil, |value| transactions.value(value));
+                return Err(written_twice(&quoted(transactions.key(key)), &quoted(value)));
             }
         }
-        for (key, value) in new.writers.keys() {
-            if let Some(value) = value {
-                new.after.entry(*key).or_default().insert((None, *value));
+        Ok(())
+    }
+
+    /// Orders nil before every written value.
+    fn add_initial_order(&mut self) {
+        for &(key, version) in self.writers.keys() {
+            if let Some(value) = version {
+                self.order.entry(key).or_default().insert((None, value));
             }
         }
-        let mut following: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>> = BTreeMap::new();
-        for (reads, writes) in new.reads.iter().zip(&new.writes) {
-            for (key, read) in reads.iter().filter(|(_, read)| read.is_some()) {
-                if let Some(written) = writes.get(key).copied().flatten() {
-                    following.entry(*key).or_default().insert((*read, written));
+    }
+
+    /// Orders each written value after the value that its transaction had read from the key. If that order is cyclic
+    /// for any key, records the cycles instead, and leaves the order of all keys unchanged.
+    fn add_writes_follow_reads_order(&mut self) {
+        let mut pairs_by_key: BTreeMap<u32, VersionPairs> = BTreeMap::new();
+        for external in &self.external {
+            for (&key, &read) in &external.reads {
+                if read.is_some()
+                    && let Some(written) = external.written_value(key)
+                {
+                    pairs_by_key.entry(key).or_default().insert((read, written));
                 }
             }
         }
-        for (key, pairs) in &following {
-            new.cyclic.extend(cycles_of(pairs).into_iter().map(|cycle| (*key, cycle)));
-        }
-        if new.cyclic.is_empty() {
-            new.add(following);
-        }
-        Ok(new)
-    }
 
-    fn add(&mut self, pairs: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>>) {
-        for (key, pairs) in pairs {
-            self.after.entry(key).or_default().extend(pairs);
+        for (&key, pairs) in &pairs_by_key {
+            self.cyclic.extend(cycles_of(pairs).into_iter().map(|cycle| (key, cycle)));
+        }
+        if self.cyclic.is_empty() {
+            self.extend_order(pairs_by_key);
         }
     }
 
-    /// Returns a copy that also orders each key's versions as each process observed them. Keys with contradictory
-    /// observations are left unchanged.
-    pub(super) fn with_process_order(&self, transactions: &Transactions) -> Self {
-        let mut latest: BTreeMap<_, u32> = BTreeMap::new();
-        let mut pairs: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>> = self.after.clone();
-        let mut reverted = BTreeSet::new();
+    fn extend_order(&mut self, pairs_by_key: BTreeMap<u32, VersionPairs>) {
+        for (key, pairs) in pairs_by_key {
+            self.order.entry(key).or_default().extend(pairs);
+        }
+    }
+
+    /// Orders each key's versions as each process observed them. Keys with contradictory observations are left
+    /// unchanged.
+    pub(super) fn add_process_order(&mut self, transactions: &Transactions) {
+        // The known pairs are included, because an observation may contradict them too.
+        let mut pairs_by_key = self.order.clone();
+        let mut last_observed: BTreeMap<(Process, u32), u32> = BTreeMap::new();
+        let mut reverted_to_nil = BTreeSet::new();
         for (txn_id, transaction) in transactions.acknowledged() {
             for (key, version) in self.observed(transactions, txn_id) {
-                let observer = (transaction.process, key);
                 let Some(value) = version else {
-                    if latest.contains_key(&observer) {
-                        reverted.insert(key);
+                    if last_observed.contains_key(&(transaction.process, key)) {
+                        reverted_to_nil.insert(key);
                     }
                     continue;
                 };
-                if let Some(before) = latest.insert(observer, value).filter(|before| *before != value) {
-                    pairs.entry(key).or_default().insert((Some(before), value));
+
+                let previous = last_observed.insert((transaction.process, key), value);
+                if previous.is_some_and(|previous| previous != value) {
+                    pairs_by_key.entry(key).or_default().insert((previous, value));
                 }
             }
         }
-        let mut new = self.clone();
-        pairs.retain(|key, pairs| !reverted.contains(key) && cycles_of(pairs).is_empty());
-        new.add(pairs);
-        new
+
+        pairs_by_key.retain(|key, pairs| !reverted_to_nil.contains(key) && cycles_of(pairs).is_empty());
+        self.extend_order(pairs_by_key);
     }
 
     /// Adds the version order implied by the real-time order of the writers.
     pub(super) fn add_real_time_order(&mut self, transactions: &Transactions) {
-        let mut writers: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
-        for ((key, _), numbers) in &self.writers {
-            writers.entry(*key).or_default().extend(numbers);
+        let mut writers_by_key: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
+        for ((key, _), txn_ids) in &self.writers {
+            writers_by_key.entry(*key).or_default().extend(txn_ids);
         }
-        for (key, numbers) in writers {
-            let mut edges = Edges::new();
-            realtime(numbers.iter().map(|txn_id| (*txn_id, transactions.of(*txn_id))), &mut edges);
-            let version = |txn_id: u32| self.writes[txn_id as usize][&key];
-            let pairs = edges.into_iter().filter_map(|(from, to, _)| Some((version(from), version(to)?)));
+
+        for (key, txn_ids) in writers_by_key {
+            let edges = real_time_edges(txn_ids.iter().map(|txn_id| (*txn_id, transactions.txn(*txn_id))));
+            let pairs = edges.into_iter().filter_map(|(from, to, _)| {
+                let earlier = self.external[from as usize].writes[&key];
+                // Nil is never ordered after another version.
+                let later = self.external[to as usize].written_value(key)?;
+                Some((earlier, later))
+            });
             self.real_time_order.insert(key, pairs.collect());
         }
     }
@@ -147,28 +207,18 @@ impl RegisterAnalysis {
     /// A transaction that reads a version and overwrites it creates the very next version. A chain of such updates
     /// therefore precedes every other version that follows a part of the chain. Written values must be unique.
     pub(super) fn add_update_order(&mut self) -> bool {
-        let mut next = BTreeMap::new();
-        for (reads, writes) in self.reads.iter().zip(&self.writes) {
-            next.extend(reads.iter().filter_map(|(key, read)| Some(((*key, *read), (*writes.get(key)?)?))));
-        }
-        let updates: BTreeSet<_> = next.iter().map(|((key, _), written)| (*key, Some(*written))).collect();
-        // Maps each version in a chain to the last version of that chain.
-        let mut ends = BTreeMap::new();
-        for &(key, first) in next.keys().filter(|it| !updates.contains(it) && !self.writers.contains_key(&(it.0, None)))
-        {
-            let chain = || {
-                successors(Some(first), |version| next.get(&(key, *version)).copied().map(Some)).take(next.len() + 1)
-            };
-            let end = chain().last().flatten();
-            ends.extend(chain().map(|version| ((key, version), end)));
-        }
+        let chain_ends = self.update_chain_ends();
         let mut inferred = Vec::new();
-        for (key, pairs) in self.after.iter().chain(&self.real_time_order) {
-            for (before, after) in pairs {
-                let end = ends.get(&(*key, *before)).filter(|end| ends.get(&(*key, Some(*after))) != Some(end));
-                inferred.extend(end.filter(|end| *end != before).map(|end| (*key, (*end, *after))));
+        for (&key, pairs) in self.order.iter().chain(&self.real_time_order) {
+            for &(earlier, later) in pairs {
+                let Some(&chain_end) = chain_ends.get(&(key, earlier)) else { continue };
+                let is_in_same_chain = chain_ends.get(&(key, Some(later))) == Some(&chain_end);
+                if !is_in_same_chain && chain_end != earlier {
+                    inferred.push((key, (chain_end, later)));
+                }
             }
         }
+
         let mut has_grown = false;
         for (key, pair) in inferred {
             has_grown |= self.real_time_order.entry(key).or_default().insert(pair);
@@ -176,47 +226,89 @@ impl RegisterAnalysis {
         has_grown
     }
 
-    /// Returns the versions that a transaction reads or writes, in step order. Its intermediate writes are omitted,
-    /// because no other transaction may observe them.
-    fn observed(&self, transactions: &Transactions, txn_id: u32) -> Vec<(u32, RegisterVersion)> {
-        let steps = &transactions.of(txn_id).steps;
-        let written: BTreeSet<(u32, u32)> = writes(steps).collect();
-        let version = |step: &MicroOp| match &step.action {
-            MicroOpKind::Read(seen) => seen.as_ref().and_then(|seen| seen.first()).copied(),
-            MicroOpKind::Write(value) => version(transactions, *value),
-        };
-        let is_own = |key: u32, value: u32| written.contains(&(key, value));
-        let is_left = |key: u32, value: u32| self.writes[txn_id as usize].get(&key) == Some(&Some(value));
-        let observed = steps.iter().map(|step| (step.key, version(step)));
-        observed
-            .filter(|(key, version)| version.is_none_or(|value| !is_own(*key, value) || is_left(*key, value)))
-            .collect()
-    }
-
-    /// Builds the dependency graph from `edges` plus the ww, wr and rw dependencies.
-    pub(super) fn graph(&self, mut edges: Edges, preference: &[u8]) -> Result<Graph, CheckError> {
-        let none = Vec::new();
-        let writers = |key: u32, version: RegisterVersion| self.writers.get(&(key, version)).unwrap_or(&none);
-        for ((key, version), readers) in &self.readers {
-            for writer in writers(*key, *version) {
-                edges.extend(readers.iter().map(|reader| (*writer, *reader, WR)));
-            }
-        }
-        let with_writes = self.after.iter().map(|order| (order, true));
-        for ((key, pairs), with_writes) in with_writes.chain(self.real_time_order.iter().map(|order| (order, false))) {
-            for (before, after) in pairs {
-                for writer in writers(*key, Some(*after)) {
-                    let overwritten = if with_writes { writers(*key, *before) } else { &none };
-                    edges.extend(overwritten.iter().map(|earlier| (*earlier, *writer, WW)));
-                    let missed = self.readers.get(&(*key, *before)).unwrap_or(&none);
-                    edges.extend(missed.iter().map(|reader| (*reader, *writer, RW)));
+    /// Maps each version in a chain of updates to the last version of that chain. An update is a transaction that reads
+    /// a version and overwrites it. Keys to which nil was written are omitted, because their nil is not unique.
+    fn update_chain_ends(&self) -> BTreeMap<KeyedRegisterVersion, RegisterVersion> {
+        let mut next_versions: BTreeMap<KeyedRegisterVersion, RegisterVersion> = BTreeMap::new();
+        for external in &self.external {
+            for (&key, &read) in &external.reads {
+                if let Some(written) = external.written_value(key) {
+                    next_versions.insert((key, read), Some(written));
                 }
             }
-            if edges.len() > 2 * MAX_EDGES {
-                break;
+        }
+        let update_results: BTreeSet<_> = next_versions.iter().map(|(&(key, _), &written)| (key, written)).collect();
+
+        // The limit ends a chain that runs into a cycle.
+        let max_chain_len = next_versions.len() + 1;
+        let mut chain_ends = BTreeMap::new();
+        for &(key, first) in next_versions.keys() {
+            let starts_chain = !update_results.contains(&(key, first));
+            if !starts_chain || self.writers.contains_key(&(key, None)) {
+                continue;
+            }
+            let next_version = |version: &RegisterVersion| next_versions.get(&(key, *version)).copied();
+            let chain = successors(Some(first), next_version).take(max_chain_len);
+            let end = chain.clone().last().expect("a chain has a first version");
+            chain_ends.extend(chain.map(|version| ((key, version), end)));
+        }
+        chain_ends
+    }
+
+    /// Returns the versions that a transaction reads or writes, in step order. Its intermediate writes are omitted,
+    /// because no other transaction may observe them.
+    fn observed(&self, transactions: &Transactions, txn_id: u32) -> Vec<KeyedRegisterVersion> {
+        let steps = &transactions.txn(txn_id).steps;
+        let own_writes: BTreeSet<(u32, u32)> = writes(steps).collect();
+        let external = &self.external[txn_id as usize];
+
+        let mut observed = Vec::new();
+        for step in steps {
+            let version = version_of(transactions, step);
+            let is_own_write = version.is_some_and(|value| own_writes.contains(&(step.key, value)));
+            let is_intermediate = is_own_write && external.written_value(step.key) != version;
+            if !is_intermediate {
+                observed.push((step.key, version));
             }
         }
-        bounded(self.reads.len(), edges, preference)
+        observed
+    }
+
+    fn readers_of(&self, key: u32, version: RegisterVersion) -> &[u32] {
+        self.readers.get(&(key, version)).map_or(&[], Vec::as_slice)
+    }
+
+    fn writers_of(&self, key: u32, version: RegisterVersion) -> &[u32] {
+        self.writers.get(&(key, version)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Builds the dependency graph from `edges` plus the ww, wr and rw dependencies. Fails if there are too many edges.
+    pub(super) fn graph(&self, mut edges: Edges, preference: &[u8]) -> Result<Graph, CheckError> {
+        for (&(key, version), readers) in &self.readers {
+            connect_all(&mut edges, self.writers_of(key, version), readers, WR);
+        }
+
+        for (&key, pairs) in &self.order {
+            if edges.len() > MAX_COLLECTED_EDGES {
+                break;
+            }
+            for &(earlier, later) in pairs {
+                let overwriters = self.writers_of(key, Some(later));
+                connect_all(&mut edges, self.writers_of(key, earlier), overwriters, WW);
+                connect_all(&mut edges, self.readers_of(key, earlier), overwriters, RW);
+            }
+        }
+
+        // These pairs need no ww edges, because other edges already connect their writers.
+        for (&key, pairs) in &self.real_time_order {
+            if edges.len() > MAX_COLLECTED_EDGES {
+                break;
+            }
+            for &(earlier, later) in pairs {
+                connect_all(&mut edges, self.readers_of(key, earlier), self.writers_of(key, Some(later)), RW);
+            }
+        }
+        bounded_graph(self.external.len(), edges, preference)
     }
 
     /// Returns the steps and versions that cause an edge.
@@ -227,71 +319,95 @@ impl RegisterAnalysis {
         to: u32,
         label: u8,
     ) -> Option<EdgeEvidence> {
-        let earlier = if label == RW { &self.reads } else { &self.writes };
-        let later = if label == WR { &self.reads } else { &self.writes };
-        let (key, value, next) = earlier[from as usize].iter().find_map(|(key, value)| {
-            let next = *later[to as usize].get(key)?;
-            let follows = |next: u32| {
-                let mut orders = [&self.after, &self.real_time_order].into_iter().filter_map(|order| order.get(key));
-                orders.any(|pairs| pairs.contains(&(*value, next)))
-            };
-            let depends = if label == WR { next == *value } else { follows(next?) };
-            depends.then_some((*key, *value, next.filter(|_| label != WR)))
-        })?;
-        let read =
-            |txn_id: u32| step_index(transactions, txn_id, key, &MicroOpKind::Read(value.map(|value| vec![value])));
-        let write = |txn_id: u32, version: RegisterVersion| {
-            let nil = || transactions.values.of(&Value::Nil).and_then(|nil| u32::try_from(nil).ok());
-            step_index(transactions, txn_id, key, &MicroOpKind::Write(version.or_else(nil).unwrap_or(NO_VERTEX)))
+        let RegisterDependency { key, version, next } = self.dependency(from, to, label)?;
+        let source_step = match label {
+            RW => read_index(transactions, from, key, version),
+            _ => write_index(transactions, from, key, version),
         };
-        let from = if label == RW { read(from) } else { write(from, value) };
-        let to = if label == WR { read(to) } else { write(to, next) };
-        Some(EdgeEvidence::new(transactions, key, [value, next], [from, to]))
+        let target_step = match label {
+            WR => read_index(transactions, to, key, version),
+            _ => write_index(transactions, to, key, next),
+        };
+
+        Some(EdgeEvidence {
+            key: transactions.key(key).clone(),
+            value: version.map(|value| transactions.value(value).clone()),
+            next: next.map(|value| transactions.value(value).clone()),
+            steps: [source_step, target_step],
+        })
     }
-}
 
-/// Returns the index of the first step in a transaction that matches `key` and `action`.
-fn step_index(transactions: &Transactions, txn_id: u32, key: u32, action: &MicroOpKind) -> Option<usize> {
-    transactions.of(txn_id).steps.iter().position(|step| step.key == key && step.action == *action)
-}
+    /// Finds the first key whose versions explain an edge. A label other than wr and rw is treated as ww.
+    fn dependency(&self, from: u32, to: u32, label: u8) -> Option<RegisterDependency> {
+        let source = &self.external[from as usize];
+        let target = &self.external[to as usize];
+        if label == WR {
+            let (&key, &version) =
+                source.writes.iter().find(|&(key, version)| target.reads.get(key) == Some(version))?;
+            return Some(RegisterDependency { key, version, next: None });
+        }
 
-/// Returns a transaction's external reads and writes: the first value it read from each key before writing that key,
-/// and the last value it wrote to each key. A buggy reply may claim to have written nil.
-fn external(
-    transactions: &Transactions,
-    transaction: &Txn,
-) -> (BTreeMap<u32, RegisterVersion>, BTreeMap<u32, RegisterVersion>) {
-    let (mut reads, mut writes) = (BTreeMap::new(), BTreeMap::new());
-    for step in &transaction.steps {
-        match &step.action {
-            MicroOpKind::Read(seen) => {
-                if !writes.contains_key(&step.key) {
-                    reads.entry(step.key).or_insert(seen.as_ref().and_then(|seen| seen.first()).copied());
-                }
-            }
-            MicroOpKind::Write(value) => {
-                writes.insert(step.key, version(transactions, *value));
+        let source_versions = if label == RW { &source.reads } else { &source.writes };
+        for (&key, &version) in source_versions {
+            if let Some(next) = target.written_value(key)
+                && self.is_ordered_pair(key, version, next)
+            {
+                return Some(RegisterDependency { key, version, next: Some(next) });
             }
         }
+        None
     }
-    (reads, writes)
+
+    fn is_ordered_pair(&self, key: u32, earlier: RegisterVersion, later: u32) -> bool {
+        let has_pair = |pairs: &VersionPairs| pairs.contains(&(earlier, later));
+        self.order.get(&key).is_some_and(has_pair) || self.real_time_order.get(&key).is_some_and(has_pair)
+    }
 }
 
-/// Returns the version that a write of `value` creates.
-fn version(transactions: &Transactions, value: u32) -> RegisterVersion {
-    Some(value).filter(|value| !transactions.value(*value).is_nil())
+/// Adds an edge from each of the `sources` to each of the `targets`.
+fn connect_all(edges: &mut Edges, sources: &[u32], targets: &[u32], label: u8) {
+    for &target in targets {
+        for &source in sources {
+            edges.push((source, target, label));
+        }
+    }
 }
 
-/// Returns the groups of versions that form a cycle in the given version order.
-pub(super) fn cycles_of(pairs: &BTreeSet<(RegisterVersion, u32)>) -> Vec<Vec<u32>> {
-    let values: BTreeSet<u32> =
-        pairs.iter().flat_map(|(before, after)| before.iter().copied().chain([*after])).collect();
-    let values: Vec<u32> = values.into_iter().collect();
-    let vertex = |value: u32| to_u32(values.binary_search(&value).expect("`values` contains both ends of every pair"));
-    let edges = pairs.iter().filter_map(|(before, after)| Some((vertex((*before)?), vertex(*after), WW)));
-    let graph = Graph::new(values.len(), edges.filter(|(a, b, _)| a != b).collect(), &EXTENDED_PREFERENCE);
-    let large = Components::new(&graph, |_| true).nontrivial();
-    large.into_iter().map(|cycle| cycle.into_iter().map(|at| values[at as usize]).collect()).collect()
+/// Returns the index of the first step in a transaction that reads `version` from `key`.
+fn read_index(transactions: &Transactions, txn_id: u32, key: u32, version: RegisterVersion) -> Option<usize> {
+    let steps = &transactions.txn(txn_id).steps;
+    steps.iter().position(|step| step.is_read() && step.key == key && version_of(transactions, step) == version)
+}
+
+/// Returns the index of the first step in a transaction that writes `version` to `key`.
+fn write_index(transactions: &Transactions, txn_id: u32, key: u32, version: RegisterVersion) -> Option<usize> {
+    let steps = &transactions.txn(txn_id).steps;
+    steps.iter().position(|step| !step.is_read() && step.key == key && version_of(transactions, step) == version)
+}
+
+/// Returns the version that a step reads or creates.
+fn version_of(transactions: &Transactions, step: &MicroOp) -> RegisterVersion {
+    match step.action {
+        MicroOpKind::Read(_) => step.latest_value(),
+        MicroOpKind::Write(value) if transactions.value(value).is_nil() => None,
+        MicroOpKind::Write(value) => Some(value),
+    }
+}
+
+/// Returns the groups of two or more values that form a cycle in the given version order.
+pub(super) fn cycles_of(pairs: &VersionPairs) -> Vec<Vec<u32>> {
+    // Nothing precedes nil, so it lies on no cycle.
+    let value_pairs = pairs.iter().filter_map(|&(earlier, later)| Some([earlier?, later]));
+    let mut values: Vec<u32> = value_pairs.clone().flatten().collect();
+    values.sort_unstable();
+    values.dedup();
+
+    let vertex_of = |value: u32| to_u32(values.binary_search(&value).expect("`values` has both ends of every pair"));
+    let edges = value_pairs.map(|[earlier, later]| (vertex_of(earlier), vertex_of(later), WW)).collect();
+    let graph = Graph::new(values.len(), edges, &[WW]);
+
+    let cycles = Components::new(&graph, |_| true).nontrivial();
+    cycles.into_iter().map(|cycle| cycle.into_iter().map(|vertex| values[vertex as usize]).collect()).collect()
 }
 
 /// Adds every non-cycle anomaly to `collector`.
@@ -302,24 +418,28 @@ pub(super) fn find(register: &RegisterAnalysis, input: TxnHistory<'_>, collector
         let case = TxnCase::CyclicVersions { key: transactions.key(*key).clone(), values };
         collector.add(Anomaly::CyclicVersions, case);
     }
+
     for (txn_id, transaction) in transactions.acknowledged() {
-        let mut state: BTreeMap<u32, RegisterVersion> = BTreeMap::new();
-        for (index, step) in transaction.steps.iter().enumerate() {
-            let seen = match &step.action {
-                MicroOpKind::Write(value) => {
-                    state.insert(step.key, Some(*value));
-                    continue;
-                }
-                MicroOpKind::Read(seen) => seen.as_ref().and_then(|seen| seen.first()).copied(),
-            };
-            let expected = state.insert(step.key, seen).flatten().filter(|value| !transactions.is_falsy(*value));
-            if let Some(expected) = expected.filter(|expected| seen != Some(*expected)) {
-                let fault = ReadAnomaly::Internal { expected: transactions.value(expected).clone(), whole: true };
-                collector.add(Anomaly::Internal, input.read(txn_id, index, fault));
-                break;
-            }
-        }
+        internal(input, txn_id, transaction, collector);
     }
     dirty_reads(input, collector);
     lost_updates(input, collector);
+}
+
+/// Reports the first read of a transaction that contradicts its previous step on the same key. As in Elle, nil and
+/// false count as an unknown state, which allows any read.
+fn internal(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector: &mut Collector<'_>) {
+    let transactions = input.transactions;
+    let mut latest_values = BTreeMap::new();
+    for (index, step) in transaction.steps.iter().enumerate() {
+        let value = step.latest_value();
+        let previous = latest_values.insert(step.key, value).flatten();
+        let Some(expected) = previous else { continue };
+
+        if step.is_read() && value != Some(expected) && !transactions.is_falsy(expected) {
+            let fault = ReadAnomaly::Internal { expected: transactions.value(expected).clone(), whole: true };
+            collector.add(Anomaly::Internal, input.read_case(txn_id, index, fault));
+            return;
+        }
+    }
 }

@@ -43,74 +43,109 @@ impl AnomalyVerdict {
     ///
     /// Prohibited anomalies are reported, as are those that make the check inconclusive. A `-cycle-exists` anomaly is
     /// omitted if a more specific anomaly already rules out the same model.
-    pub(super) fn of(found: &CasesByAnomaly, prohibited: &AnomalySet) -> Self {
+    pub(super) fn judge(found: &AnomalySet, prohibited: &AnomalySet) -> Self {
         let is_violation = |anomaly: &Anomaly| prohibited.contains(anomaly) || EXTENDED.contains(anomaly);
-        let all = || found.keys().copied().filter(|anomaly| is_violation(anomaly) || UNDECIDED.contains(anomaly));
-        let impossible = ruled_out(all().filter(|anomaly| anomaly.cycle_rule().is_none()));
-        let is_new = |anomaly: &Anomaly| anomaly.cycle_rule().is_none_or(|of| !impossible.contains(of.model));
-        let reported: Vec<_> = all().filter(is_new).collect();
-        let verdict = match (found.keys().any(is_violation), reported.is_empty()) {
-            (true, _) => Verdict::False,
-            (false, true) => Verdict::True,
-            (false, false) => Verdict::Unknown,
+        let mut reported: Vec<_> =
+            found.iter().copied().filter(|it| is_violation(it) || UNDECIDED.contains(it)).collect();
+
+        let specific = reported.iter().copied().filter(|anomaly| anomaly.cycle_rule().is_none());
+        let already_ruled_out = ruled_out(specific);
+        reported.retain(|anomaly| anomaly.cycle_rule().is_none_or(|rule| !already_ruled_out.contains(rule.model)));
+
+        let verdict = if found.iter().any(is_violation) {
+            Verdict::False
+        } else if reported.is_empty() {
+            Verdict::True
+        } else {
+            Verdict::Unknown
         };
         Self { verdict, reported }
     }
-    pub(super) const fn none() -> Self {
+
+    pub(super) const fn unknown() -> Self {
         Self { verdict: Verdict::Unknown, reported: Vec::new() }
     }
 }
 
 impl TxnReport {
     /// Creates a report that has no extended results yet.
-    pub(super) fn of(collector: Collector<'_>, workload: TxnWorkload, prohibited: &AnomalySet) -> Self {
-        let maelstrom = AnomalyVerdict::of(&collector.found, prohibited);
-        let unsearched = collector.unsearched.filter(|_| maelstrom.verdict == Verdict::Unknown);
-        let error = unsearched.map(|unsearched| unsearched.to_string());
+    pub(super) fn from_collector(collector: Collector<'_>, workload: TxnWorkload, prohibited: &AnomalySet) -> Self {
+        let anomalies = collector.found.keys().copied().collect();
+        let maelstrom = AnomalyVerdict::judge(&anomalies, prohibited);
+        let error = match collector.unsearched {
+            Some(timeout) if maelstrom.verdict == Verdict::Unknown => Some(timeout.to_string()),
+            _ => None,
+        };
         Self::new(workload, error, maelstrom, collector.found)
     }
 
     /// Creates the report for a history that cannot be checked under Maelstrom's rules.
     pub(super) fn undecided(workload: TxnWorkload, problem: &CheckError) -> Self {
-        Self::new(workload, Some(problem.to_string()), AnomalyVerdict::none(), CasesByAnomaly::new())
+        Self::new(workload, Some(problem.to_string()), AnomalyVerdict::unknown(), CasesByAnomaly::new())
     }
 
     fn new(workload: TxnWorkload, error: Option<String>, maelstrom: AnomalyVerdict, found: CasesByAnomaly) -> Self {
-        let (extended_found, requested, caveats) = Default::default();
         Self {
             workload,
             error,
             maelstrom,
             found,
             extended: None,
-            extended_found,
-            requested,
-            caveats,
+            extended_found: CasesByAnomaly::new(),
+            requested: AnomalySet::new(),
+            caveats: Vec::new(),
             has_checked_guarantees: false,
         }
     }
 
+    /// Resets the extended cases before [`Self::extend`] adds reads that missed a write of their own transaction, under
+    /// models that allow other internal anomalies.
+    pub(super) fn prepare_for_missed_own_writes(&mut self) {
+        // The extended order of versions assumes that a transaction sees its own writes, so its cycles mean nothing.
+        self.extended_found = self.found.clone();
+        // Maelstrom's cases include reads that the models allow.
+        self.extended_found.insert(Anomaly::Internal, Vec::new());
+    }
+
     /// Adds the anomalies that Maelstrom does not detect, and computes the extended verdict.
-    pub(super) fn extend(&mut self, found: CasesByAnomaly, prohibited: &AnomalySet, additions: ExtraChecks) {
+    pub(super) fn extend(&mut self, found: CasesByAnomaly, prohibited: &AnomalySet, extra_checks: ExtraChecks) {
         for (anomaly, cases) in found {
-            let known = self.found.get(&anomaly);
-            self.extended_found.entry(anomaly).or_insert_with(|| known.cloned().unwrap_or_default()).extend(cases);
+            // An extended entry replaces Maelstrom's entry, so it starts with Maelstrom's cases.
+            let maelstrom_cases = || self.found.get(&anomaly).cloned().unwrap_or_default();
+            self.extended_found.entry(anomaly).or_insert_with(maelstrom_cases).extend(cases);
         }
+
+        // Registers always have extended results, and lists only if there is something to report.
+        let extended = self.judge_extended(prohibited, &extra_checks);
+        let has_content = !extended.reported.is_empty() || !extra_checks.caveats.is_empty();
+        if has_content || self.workload == TxnWorkload::Register {
+            self.extended = Some(extended);
+        }
+        self.requested = extra_checks.prohibited;
+        self.caveats = extra_checks.caveats;
+    }
+
+    /// Computes the verdict under the extended rules.
+    fn judge_extended(&self, prohibited_by_elle: &AnomalySet, extra_checks: &ExtraChecks) -> AnomalyVerdict {
         // For registers, the extended rules reran the whole search. For lists, they only add to Maelstrom's findings.
-        let kept = self.found.keys().filter(|_| self.workload.is_list());
-        let mut all: CasesByAnomaly =
-            kept.chain(self.extended_found.keys()).map(|anomaly| (*anomaly, Vec::new())).collect();
-        if self.has_checked_guarantees || all.keys().any(|anomaly| additions.prohibited.contains(anomaly)) {
-            all.remove(&Anomaly::EmptyGraph);
+        let mut anomalies: AnomalySet = self.extended_found.keys().copied().collect();
+        if self.workload.is_list() {
+            anomalies.extend(self.found.keys());
         }
-        let prohibited = prohibited | &additions.prohibited;
-        let mut extended = AnomalyVerdict::of(&all, &prohibited);
-        if extended.verdict != Verdict::False {
-            extended = AnomalyVerdict::of(&all, &(&prohibited | &additions.implied));
+        // The extra checks can reach a verdict without a dependency graph.
+        if self.has_checked_guarantees || !anomalies.is_disjoint(&extra_checks.prohibited) {
+            anomalies.remove(&Anomaly::EmptyGraph);
         }
-        let is_empty = self.workload.is_list() && extended.reported.is_empty() && additions.caveats.is_empty();
-        self.extended = (!is_empty).then_some(extended);
-        (self.requested, self.caveats) = (additions.prohibited, additions.caveats);
+
+        let mut prohibited = prohibited_by_elle | &extra_checks.prohibited;
+        let judged = AnomalyVerdict::judge(&anomalies, &prohibited);
+        if judged.verdict == Verdict::False {
+            return judged;
+        }
+
+        // Anomalies that only imply a prohibited cycle count if there is no other violation.
+        prohibited.extend(&extra_checks.implied);
+        AnomalyVerdict::judge(&anomalies, &prohibited)
     }
 
     /// Guesses the initial value that the system under test uses. Returns a value that was read but never written,
@@ -121,7 +156,7 @@ impl TxnReport {
             if let TxnCase::Read { fault: ReadAnomaly::Invented { value, .. }, .. } = case { Some(value) } else { None }
         });
         let first = values.next()?;
-        values.all(|value| value.same(first)).then(|| first.clone())
+        if values.all(|value| value.same(first)) { Some(first.clone()) } else { None }
     }
 
     /// Returns the cases of an anomaly under the extended rules.
@@ -131,10 +166,8 @@ impl TxnReport {
 
     /// Returns the first few cases of each reported anomaly, with the lines that explain them.
     pub fn reported_cases(&self) -> impl Iterator<Item = (Anomaly, &TxnCase, Vec<String>)> {
-        let extended = self.extended.iter().flat_map(|extended| &extended.reported);
-        let only = self.maelstrom.reported.iter().filter(|_| self.extended.is_none());
-        let anomalies = extended.chain(only).copied();
-        anomalies.flat_map(move |anomaly| {
+        let judged = self.extended.as_ref().unwrap_or(&self.maelstrom);
+        judged.reported.iter().flat_map(move |&anomaly| {
             let cases = self.cases(anomaly).iter().take(MAX_EXPLAINED);
             cases.map(move |case| (anomaly, case, case.lines(anomaly, self.workload)))
         })
@@ -149,22 +182,43 @@ impl TxnReport {
     /// Explains the first few cases of an anomaly. The first paragraph also gives the total count and a description.
     fn paragraphs_of(&self, anomaly: Anomaly) -> Vec<Paragraph> {
         let cases = self.cases(anomaly);
-        let paragraph = |(index, case): (usize, &TxnCase)| {
-            let heading = (index == 0).then(|| anomaly.description());
-            let label = (index == 0).then(|| format!("{} × {}", cases.len(), anomaly.name()));
-            let lines = heading.into_iter().chain(case.lines(anomaly, self.workload));
-            Paragraph { label, ..Paragraph::new(anomaly.name(), lines) }
-        };
-        cases.iter().take(MAX_EXPLAINED).enumerate().map(paragraph).collect()
+        let mut paragraphs = Vec::new();
+        for case in cases.iter().take(MAX_EXPLAINED) {
+            let mut lines = case.lines(anomaly, self.workload);
+            let mut label = None;
+            if paragraphs.is_empty() {
+                lines.insert(0, anomaly.description());
+                label = Some(format!("{} × {}", cases.len(), anomaly.name()));
+            }
+            paragraphs.push(Paragraph { label, ..Paragraph::new(anomaly.name(), lines) });
+        }
+        paragraphs
     }
 
+    /// Returns the anomalies that the extended rules report.
+    fn extended_anomalies(&self) -> &[Anomaly] {
+        self.extended.as_ref().map_or(&[], |extended| &extended.reported)
+    }
+
+    /// Converts Maelstrom's cases of an anomaly to Elle's format, in which an empty graph is just `true`.
+    fn cases_to_edn(&self, anomaly: Anomaly) -> Value {
+        if anomaly == Anomaly::EmptyGraph {
+            return true.into();
+        }
+        Value::Vector(self.found[&anomaly].iter().map(|case| case.to_edn(anomaly, self.workload)).collect())
+    }
+
+    /// Returns the results under the `:gloomers` key.
     fn extended_to_edn(&self, extended: &AnomalyVerdict) -> Value {
         let AnomalyVerdict { verdict, reported } = extended;
-        let counts = reported.iter().map(|anomaly| (anomaly.name(), Value::count(self.cases(*anomaly).len())));
         let mut entries = vec![("valid?", verdict.to_value())];
         if !reported.is_empty() {
-            let counts = ("counts", Value::record(counts));
-            entries.extend([("anomaly-types", keywords(reported)), counts, in_words(&self.paragraphs())]);
+            let counts = reported.iter().map(|anomaly| (anomaly.name(), Value::count(self.cases(*anomaly).len())));
+            entries.extend([
+                ("anomaly-types", keywords(reported)),
+                ("counts", Value::record(counts)),
+                in_words(&self.paragraphs()),
+            ]);
         }
         if !self.caveats.is_empty() {
             entries.push(("not-checked", Value::lines(self.caveats.iter().map(ToString::to_string).collect())));
@@ -182,24 +236,25 @@ impl CheckReport for TxnReport {
         let AnomalyVerdict { verdict, reported } = &self.maelstrom;
         let mut result = vec![("valid?", verdict.to_value())];
         if !reported.is_empty() {
-            let anomalies = reported.iter().map(|anomaly| {
-                let cases = self.found[anomaly].iter().map(|case| case.to_edn(*anomaly, self.workload));
-                let is_bare = *anomaly == Anomaly::EmptyGraph;
-                (anomaly.name(), if is_bare { true.into() } else { Value::Vector(cases.collect()) })
-            });
-            let (not, also_not) = boundary(self.found.keys().copied());
-            let names = |names: ModelNames| Value::Set(names.into_iter().map(Value::keyword).collect());
+            let anomalies = reported.iter().map(|anomaly| (anomaly.name(), self.cases_to_edn(*anomaly)));
+            let (weakest_violated, other_violated) = boundary(self.found.keys().copied());
             result.extend([
                 ("anomaly-types", keywords(reported)),
                 ("anomalies", Value::record(anomalies)),
-                ("not", names(not)),
-                ("also-not", names(also_not)),
+                ("not", model_set(weakest_violated)),
+                ("also-not", model_set(other_violated)),
             ]);
         } else if self.error.is_none() && self.workload == TxnWorkload::Register {
+            // Maelstrom's results for registers have these keys even without anomalies.
             result.extend([("anomaly-types", keywords(&[])), ("anomalies", Value::Nil)]);
         }
-        result.extend(self.error.as_ref().map(|error| ("error", Value::str(error.as_str()))));
-        result.extend(self.extended.as_ref().map(|extended| ("gloomers", self.extended_to_edn(extended))));
+
+        if let Some(error) = &self.error {
+            result.push(("error", Value::str(error.as_str())));
+        }
+        if let Some(extended) = &self.extended {
+            result.push(("gloomers", self.extended_to_edn(extended)));
+        }
         Value::record(result)
     }
 
@@ -216,8 +271,7 @@ impl CheckReport for TxnReport {
     }
 
     fn extended_violations(&self) -> Vec<Violation> {
-        let extended = self.extended.iter().flat_map(|extended| &extended.reported);
-        let undetected = extended.filter(|anomaly| !self.maelstrom.reported.contains(anomaly));
+        let undetected = self.extended_anomalies().iter().filter(|anomaly| !self.maelstrom.reported.contains(anomaly));
         undetected.map(|anomaly| violation(*anomaly, self.cases(*anomaly).len())).collect()
     }
 
@@ -232,21 +286,22 @@ impl CheckReport for TxnReport {
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        let mut extended: Vec<_> = self.extended.iter().flat_map(|extended| &extended.reported).collect();
+        let mut anomalies = self.extended_anomalies().to_vec();
         // List single-transaction cycles first, because a transaction that contradicts itself also causes larger
         // cycles.
-        let is_alone = |case: &TxnCase| matches!(case, TxnCase::Cycle(cycle) if cycle.transactions.len() == 1);
-        extended.sort_by_key(|anomaly| !self.cases(**anomaly).iter().any(is_alone));
-        extended.into_iter().flat_map(|anomaly| self.paragraphs_of(*anomaly)).collect()
+        let is_self_loop = |case: &TxnCase| matches!(case, TxnCase::Cycle(cycle) if cycle.transactions.len() == 1);
+        anomalies.sort_by_key(|anomaly| !self.cases(*anomaly).iter().any(is_self_loop));
+        anomalies.into_iter().flat_map(|anomaly| self.paragraphs_of(anomaly)).collect()
     }
 }
 
 fn violation(anomaly: Anomaly, count: usize) -> Violation {
-    Violation { anomaly: AnomalyKind::Txn(anomaly), count, sentence: heading(anomaly, count) }
+    let sentence = format!("{count} × {}: {}", anomaly.name(), anomaly.description());
+    Violation { anomaly: AnomalyKind::Txn(anomaly), count, sentence }
 }
 
-fn heading(anomaly: Anomaly, count: usize) -> String {
-    format!("{count} × {}: {}", anomaly.name(), anomaly.description())
+fn model_set(models: ModelNames) -> Value {
+    Value::Set(models.into_iter().map(Value::keyword).collect())
 }
 
 fn keywords(anomalies: &[Anomaly]) -> Value {

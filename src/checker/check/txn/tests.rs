@@ -18,12 +18,15 @@ fn serial(transactions: &[&str]) -> Vec<String> {
 
 /// Like [`serial`], but every transaction is invoked before the first one completes.
 fn concurrent(transactions: &[&str]) -> Vec<String> {
-    transactions.iter().map(|transaction| begun(transaction)).chain(transactions.iter().map(|of| ended(of))).collect()
+    let invocations = transactions.iter().copied().map(begun);
+    let completions = transactions.iter().copied().map(ended);
+    invocations.chain(completions).collect()
 }
 
 fn begun(transaction: &str) -> String {
     let (process, rest) = transaction.split_once(' ').expect("process outcome value");
-    format!("{process} invoke txn {}", rest.split_once(' ').expect("process outcome value").1)
+    let (_outcome, value) = rest.split_once(' ').expect("process outcome value");
+    format!("{process} invoke txn {value}")
 }
 
 fn ended(transaction: &str) -> String {
@@ -81,13 +84,16 @@ fn assert_each_is_found(checker: Checker, cases: &str) {
         };
         let lines = concurrent(&transactions.split("; ").collect::<Vec<_>>());
         let result = |model| try_check(checker, &lines, model).unwrap_or_else(|error| panic!("{error}")).to_edn();
+
         let found = result(forbids);
         assert_eq!(Verdict::of(&found), Verdict::False, "{anomaly}: {found}");
-        let cases = found.get("anomalies").and_then(|anomalies| anomalies.get(anomaly)).and_then(Value::items);
-        assert!(cases.is_some_and(|cases| cases.len() > 0), "{anomaly}: {found}");
+        let reported = found.get("anomalies").and_then(|anomalies| anomalies.get(anomaly)).and_then(Value::items);
+        assert!(reported.is_some_and(|it| it.len() > 0), "{anomaly}: {found}");
+
         let extended = found.get("gloomers").expect("extended");
         let words = extended.get("in-words").and_then(|words| words.get(anomaly));
         assert!(words.is_some() && Verdict::of(extended) == Verdict::False, "{anomaly} in words: {found}");
+
         if allows != "none" {
             assert!(!types(&result(allows)).iter().any(|name| name == anomaly), "{allows} allows {anomaly}");
         }

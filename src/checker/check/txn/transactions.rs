@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::check::interner::Interner;
 use crate::check::{CheckError, IdMap, IdSet, to_u32};
 use crate::edn::Value;
-use crate::history::{History, OpKind, Process};
+use crate::history::{History, Op, OpKind, Process};
 
 /// Transactions with at most this many steps are searched for a repeated key by comparing all pairs of steps.
 const MAX_COMPARED_STEPS: usize = 8;
@@ -27,9 +27,22 @@ pub(super) struct MicroOp {
 }
 
 impl MicroOp {
+    pub(super) const fn is_read(&self) -> bool {
+        matches!(self.action, MicroOpKind::Read(_))
+    }
+
+    /// Returns the value that the step wrote or read. For a read of a list, that is the last element.
+    #[inline]
+    pub(super) fn latest_value(&self) -> Option<u32> {
+        match &self.action {
+            MicroOpKind::Read(seen) => seen.as_ref()?.last().copied(),
+            MicroOpKind::Write(value) => Some(*value),
+        }
+    }
+
     /// Returns whether a step in a reply matches this requested step. A read may return any value.
     pub(super) fn is_matched_by(&self, replied: &Self) -> bool {
-        let are_reads = matches!((&self.action, &replied.action), (MicroOpKind::Read(_), MicroOpKind::Read(_)));
+        let are_reads = self.is_read() && replied.is_read();
         self.key == replied.key && (are_reads || self.action == replied.action)
     }
 }
@@ -70,7 +83,8 @@ pub enum TxnWorkload {
 }
 
 impl TxnWorkload {
-    pub(super) const fn write(self) -> &'static str {
+    /// Returns the function of a micro-operation that writes.
+    const fn write_function(self) -> &'static str {
         match self {
             Self::Append => "append",
             Self::Register => "w",
@@ -84,44 +98,45 @@ impl TxnWorkload {
 }
 
 impl Transactions {
+    /// Parses the transactions of a history. Those that never completed come last, in invocation order.
     pub(super) fn new(history: &History, workload: TxnWorkload) -> Result<Self, CheckError> {
-        let mut read = Self::default();
+        let mut parsed = Self::default();
+        // The requests that await their completion, by history position.
         let mut pending: IdMap<usize, Box<[MicroOp]>> = IdMap::default();
         for (position, op) in history.client_ops() {
-            let items = op
-                .value
-                .items()
-                .ok_or_else(|| CheckError::malformed(op, "its value is not a list of micro-operations"))?;
-            let mut steps = Vec::with_capacity(items.len());
-            for step in items {
-                steps.push(read.step(&step, workload).map_err(|problem| CheckError::malformed(op, problem))?);
-            }
-            let steps = steps.into_boxed_slice();
+            let steps = parsed.parse_steps(op, workload)?;
             if op.kind == OpKind::Invoke {
-                for write in writes(&steps) {
-                    if !read.attempted.insert(write) {
-                        read.written_twice.get_or_insert(write);
-                    }
-                }
+                parsed.record_requested_writes(&steps);
                 pending.insert(position, steps);
                 continue;
             }
+
             let begin = history.partner(position).unwrap_or(position);
-            let requested = pending.remove(&begin).unwrap_or_default();
-            let is_matched = requested.len() == steps.len()
-                && requested.iter().zip(&steps).all(|(requested, replied)| requested.is_matched_by(replied));
-            let other_request = (!is_matched).then_some(requested);
-            read.all.push(Txn { end: position, begin, kind: op.kind, process: op.process, other_request, steps });
+            let request = pending.remove(&begin).unwrap_or_default();
+            let other_request = if is_matching_reply(&request, &steps) { None } else { Some(request) };
+            parsed.all.push(Txn { end: position, begin, kind: op.kind, process: op.process, other_request, steps });
         }
-        let mut pending: Vec<_> = pending.into_iter().collect();
-        pending.sort_unstable_by_key(|(begin, _)| *begin);
-        for (begin, steps) in pending {
+
+        let mut unfinished: Vec<_> = pending.into_iter().collect();
+        unfinished.sort_unstable_by_key(|(begin, _)| *begin);
+        for (begin, steps) in unfinished {
             let process = history.ops()[begin].process;
-            read.all.push(Txn { end: begin, begin, kind: OpKind::Info, process, other_request: None, steps });
+            parsed.all.push(Txn { end: begin, begin, kind: OpKind::Info, process, other_request: None, steps });
         }
-        let mismatched = read.all.iter().filter(|transaction| transaction.other_request.is_some());
-        read.attempted.extend(mismatched.flat_map(|transaction| writes(&transaction.steps)));
-        Ok(read)
+
+        // The writes of replies are added last, because only requests count towards `written_twice`.
+        let mismatched = parsed.all.iter().filter(|transaction| transaction.other_request.is_some());
+        parsed.attempted.extend(mismatched.flat_map(|transaction| writes(&transaction.steps)));
+        Ok(parsed)
+    }
+
+    fn record_requested_writes(&mut self, request: &[MicroOp]) {
+        for write in writes(request) {
+            let is_new = self.attempted.insert(write);
+            if !is_new {
+                self.written_twice.get_or_insert(write);
+            }
+        }
     }
 
     pub(super) fn key(&self, key: u32) -> &Value {
@@ -136,15 +151,19 @@ impl Transactions {
     pub(super) fn is_falsy(&self, value: u32) -> bool {
         matches!(self.value(value), Value::Nil | Value::Bool(false))
     }
+
     pub(super) fn list(&self, values: &[u32]) -> Value {
         values.iter().map(|value| self.value(*value).clone()).collect()
     }
-    pub(super) fn of(&self, txn_id: u32) -> &Txn {
+
+    pub(super) fn txn(&self, txn_id: u32) -> &Txn {
         &self.all[txn_id as usize]
     }
+
     pub(super) fn numbered(&self) -> impl Iterator<Item = (u32, &Txn)> {
         (0..).zip(&self.all)
     }
+
     pub(super) fn acknowledged(&self) -> impl Iterator<Item = (u32, &Txn)> {
         self.numbered().filter(|(_, transaction)| transaction.kind == OpKind::Ok)
     }
@@ -154,21 +173,49 @@ impl Transactions {
         self.numbered().filter(|(_, transaction)| transaction.kind != OpKind::Fail)
     }
 
+    pub(super) fn failed(&self) -> impl Iterator<Item = &Txn> {
+        self.all.iter().filter(|transaction| transaction.kind == OpKind::Fail)
+    }
+
+    /// Returns every `(key, value)` that a failed transaction writes.
+    pub(super) fn aborted_writes(&self) -> IdSet<(u32, u32)> {
+        self.failed().flat_map(|transaction| writes(&transaction.steps)).collect()
+    }
+
     /// Returns the position and the steps of every request and reply. Only the writes among the steps are meaningful,
     /// because a request shares its steps with a matching reply.
     pub(super) fn attempts(&self) -> impl Iterator<Item = (usize, &[MicroOp])> {
-        self.all.iter().flat_map(|Txn { begin, end, other_request, steps, .. }| {
-            [(*begin, &**other_request.as_ref().unwrap_or(steps)), (*end, &**steps)]
+        self.all.iter().flat_map(|transaction| {
+            let reply = &*transaction.steps;
+            let request = transaction.other_request.as_deref().unwrap_or(reply);
+            [(transaction.begin, request), (transaction.end, reply)]
         })
     }
 
-    /// Returns the writes in all completions as `(key, value, transaction ID)`.
-    pub(super) fn writes(&self) -> impl Iterator<Item = (u32, u32, u32)> {
-        let numbered = self.numbered();
-        numbered.flat_map(|(txn_id, of)| writes(&of.steps).map(move |(key, value)| (key, value, txn_id)))
+    /// Maps each `(key, value)` to the last transaction that writes it, whatever the outcome of that transaction.
+    pub(super) fn writers(&self) -> IdMap<(u32, u32), u32> {
+        let mut writers = IdMap::default();
+        for (txn_id, transaction) in self.numbered() {
+            writers.extend(writes(&transaction.steps).map(|write| (write, txn_id)));
+        }
+        writers
     }
 
-    fn step(&mut self, step: &Value, workload: TxnWorkload) -> Result<MicroOp, &'static str> {
+    fn parse_steps(&mut self, op: &Op, workload: TxnWorkload) -> Result<Box<[MicroOp]>, CheckError> {
+        let Some(items) = op.value.items() else {
+            return Err(CheckError::malformed(op, "its value is not a list of micro-operations"));
+        };
+        let mut steps = Vec::with_capacity(items.len());
+        for item in items {
+            let step = self.parse_step(&item, workload).map_err(|problem| CheckError::malformed(op, problem))?;
+            steps.push(step);
+        }
+        Ok(steps.into_boxed_slice())
+    }
+
+    /// Parses a micro-operation of the form `[f key value]`, and interns its key and values.
+    fn parse_step(&mut self, step: &Value, workload: TxnWorkload) -> Result<MicroOp, &'static str> {
+        // Nearly every step is a vector, whose parts need no copy.
         let collected: Vec<Value>;
         let parts = if let Value::Vector(parts) = step {
             parts
@@ -179,36 +226,48 @@ impl Transactions {
         let [f, key, value] = &parts[..] else {
             return Err("a micro-operation must have a function, a key and a value");
         };
-        let key = id(&mut self.keys, key);
+
+        let key = intern(&mut self.keys, key);
         let action = match f.as_keyword() {
             Some("r") if value.is_nil() => MicroOpKind::Read(None),
             Some("r") if workload == TxnWorkload::Register => {
-                MicroOpKind::Read(Some(vec![id(&mut self.values, value)]))
+                MicroOpKind::Read(Some(vec![intern(&mut self.values, value)]))
             }
-            Some("r") => MicroOpKind::Read(Some(self.elements(value)?)),
-            Some(f) if f == workload.write() => MicroOpKind::Write(id(&mut self.values, value)),
+            Some("r") => MicroOpKind::Read(Some(self.intern_elements(value)?)),
+            Some(f) if f == workload.write_function() => MicroOpKind::Write(intern(&mut self.values, value)),
             _ => return Err("each micro-operation must be a read or this workload's kind of write"),
         };
         Ok(MicroOp { key, action })
     }
 
     /// Returns the IDs of a list's elements.
-    fn elements(&mut self, list: &Value) -> Result<Vec<u32>, &'static str> {
+    fn intern_elements(&mut self, list: &Value) -> Result<Vec<u32>, &'static str> {
         let elements = list.items().ok_or("a read returned a value that is not a list")?;
         let mut ids = Vec::with_capacity(elements.len());
         if let Value::Ints(ints) = list {
+            // Most elements have been read before, and can be looked up without building a `Value`.
             for int in ints {
-                ids.push(to_u32(self.values.of_int(int).unwrap_or_else(|| self.values.intern(&Value::Int(int)))));
+                let id = match self.values.of_int(int) {
+                    Some(id) => id,
+                    None => self.values.intern(&Value::Int(int)),
+                };
+                ids.push(to_u32(id));
             }
         } else {
-            ids.extend(elements.map(|element| id(&mut self.values, &element)));
+            ids.extend(elements.map(|element| intern(&mut self.values, &element)));
         }
         Ok(ids)
     }
 }
 
-fn id(interner: &mut Interner, value: &Value) -> u32 {
+fn intern(interner: &mut Interner, value: &Value) -> u32 {
     to_u32(interner.intern(value))
+}
+
+/// Returns whether a reply has the steps of its request, apart from the results of reads.
+fn is_matching_reply(request: &[MicroOp], reply: &[MicroOp]) -> bool {
+    request.len() == reply.len()
+        && request.iter().zip(reply).all(|(requested, replied)| requested.is_matched_by(replied))
 }
 
 /// Returns false if all steps certainly have different keys. Most transactions are like that, and cannot have an
@@ -219,8 +278,9 @@ pub(super) fn may_repeat_key(steps: &[MicroOp]) -> bool {
 }
 
 /// Returns the `(key, value)` pairs that `steps` write.
-pub(super) fn writes(steps: &[MicroOp]) -> impl Iterator<Item = (u32, u32)> {
-    steps
-        .iter()
-        .filter_map(|step| if let MicroOpKind::Write(value) = step.action { Some((step.key, value)) } else { None })
+pub(super) fn writes(steps: &[MicroOp]) -> impl DoubleEndedIterator<Item = (u32, u32)> {
+    steps.iter().filter_map(|step| match step.action {
+        MicroOpKind::Write(value) => Some((step.key, value)),
+        MicroOpKind::Read(_) => None,
+    })
 }

@@ -4,7 +4,9 @@
 //! proves that the returned value is older. That is the case if the read returned nil, or if the writer of the missed
 //! value had previously read or written the returned value.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+mod versions;
+
+use std::collections::{BTreeSet, HashSet};
 use std::rc::Rc;
 
 use super::TxnHistory;
@@ -12,10 +14,11 @@ use super::anomaly::Anomaly;
 use super::case::{ReadAnomaly, TxnCase};
 use super::collector::Collector;
 use super::guarantees::{Guarantee, HistoryLimits};
-use super::register::cycles_of;
-use super::transactions::{MicroOpKind, Transactions, writes};
+use super::register::{VersionPairs, cycles_of};
+use super::transactions::{MicroOpKind, Transactions, Txn, writes};
 use crate::check::{IdMap, IdSet};
 use crate::history::{OpKind, Process};
+use versions::{KeyVersion, SourcedValue, Versions, WriteInfo};
 
 /// The maximum total number of vector clock entries, which take about 400 MB. Each write needs one entry per process.
 const MAX_CLOCK_ENTRIES: usize = 50_000_000;
@@ -23,9 +26,10 @@ const MAX_CLOCK_ENTRIES: usize = 50_000_000;
 /// Returns the properties of a history that limit which checks can run.
 pub(super) fn limits(transactions: &Transactions) -> HistoryLimits {
     let processes: HashSet<Process> = transactions.all.iter().map(|transaction| transaction.process).collect();
-    let is_too_large = transactions.writes().count().saturating_mul(processes.len()) > MAX_CLOCK_ENTRIES;
-    let failed = transactions.all.iter().filter(|transaction| transaction.kind == OpKind::Fail);
-    let aborted: IdSet<KeyVersion> = failed.flat_map(|transaction| writes(&transaction.steps)).collect();
+    let write_count = transactions.all.iter().flat_map(|transaction| writes(&transaction.steps)).count();
+    let is_too_large = write_count.saturating_mul(processes.len()) > MAX_CLOCK_ENTRIES;
+
+    let aborted = transactions.aborted_writes();
     let has_retried_write = !aborted.is_empty()
         && transactions.possible().flat_map(|(_, it)| writes(&it.steps)).any(|write| aborted.contains(&write));
     HistoryLimits { is_too_large, has_retried_write }
@@ -40,97 +44,26 @@ pub(super) struct Examined {
     pub(super) skipped: BTreeSet<u32>,
 }
 
-/// A key and a value that was written to it.
-type KeyVersion = (u32, u32);
-
-/// A value that a read must see, and the transaction that wrote or read it.
-type RequiredValue = (u32, u32);
-
-/// A write by a transaction that did not fail.
-struct WriteInfo {
-    transaction: u32,
-    process: usize,
-    /// The step's sequence number. Steps are numbered from 1, and the numbers increase within each process.
-    step: usize,
-    /// The same process's previous acknowledged write to the key.
-    last_written: Option<RequiredValue>,
-    /// The last value in the same process's previous read of the key.
-    last_seen: Option<RequiredValue>,
-}
-
-/// The writer of each version, and what that writer had observed.
-#[derive(Default)]
-struct Versions {
-    processes: HashMap<Process, usize>,
-    writes: IdMap<KeyVersion, WriteInfo>,
-    /// The acknowledged writes with their step numbers, in order, indexed by key and then by process.
-    by_key: IdMap<u32, BTreeMap<usize, Vec<(usize, RequiredValue)>>>,
-    /// For registers, the step at which a process first read or wrote a version.
-    first_seen: IdMap<(usize, KeyVersion), usize>,
-    /// Registers whose reads do not identify a writer, because nil or a repeated value was written to them.
-    ambiguous: IdSet<u32>,
-}
-
-impl Versions {
-    fn of(input: TxnHistory<'_>) -> Self {
-        let (mut versions, mut step) = (Self::default(), 0);
-        let mut last_reads: IdMap<(usize, u32), RequiredValue> = IdMap::default();
-        for (txn_id, transaction) in input.transactions.possible() {
-            let next = versions.processes.len();
-            let process = *versions.processes.entry(transaction.process).or_insert(next);
-            let is_ok = transaction.kind == OpKind::Ok;
-            for (key, action) in transaction.steps.iter().map(|step| (step.key, &step.action)) {
-                step += 1;
-                let value = match action {
-                    MicroOpKind::Read(seen) => seen.as_ref().and_then(|seen| seen.last()).copied(),
-                    MicroOpKind::Write(value) => Some(*value),
-                };
-                let Some(value) = value else { continue };
-                if is_ok && !input.workload.is_list() {
-                    versions.first_seen.entry((process, (key, value))).or_insert(step);
-                }
-                if matches!(action, MicroOpKind::Read(_)) {
-                    last_reads.extend(is_ok.then_some(((process, key), (value, txn_id))));
-                    continue;
-                }
-                let earlier = versions.by_key.entry(key).or_default().entry(process).or_default();
-                let (last_written, last_seen) =
-                    (earlier.last().map(|it| it.1), last_reads.get(&(process, key)).copied());
-                earlier.extend(is_ok.then_some((step, (value, txn_id))));
-                let write = WriteInfo { transaction: txn_id, process, step, last_written, last_seen };
-                let is_repeated = versions.writes.insert((key, value), write).is_some();
-                if is_repeated || input.transactions.value(value).is_nil() {
-                    versions.ambiguous.insert(key);
-                }
-            }
-        }
-        versions
-    }
-}
-
 /// An acknowledged read.
 struct Read<'a> {
+    process: usize,
+    txn_id: u32,
+    /// The index of the read among the steps of its transaction.
+    mop_index: usize,
     key: u32,
     seen: &'a [u32],
     /// The index of each element in `seen`.
     indices: IdMap<u32, usize>,
 }
 
-impl<'a> Read<'a> {
-    fn new(key: u32, seen: Option<&'a Vec<u32>>) -> Self {
-        let seen = seen.map_or(&[][..], Vec::as_slice);
-        Self { key, seen, indices: seen.iter().copied().zip(0..).collect() }
-    }
-}
-
 /// A vector clock that holds the latest observed step number of each process.
 type Clock = Rc<Vec<usize>>;
 
 /// The state of one process.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Session<'a> {
     /// The process's acknowledged writes to each key.
-    written: IdMap<u32, Vec<RequiredValue>>,
+    written: IdMap<u32, Vec<SourcedValue>>,
     /// The process's last read of each key, and the transaction that contained it.
     last_read: IdMap<u32, (&'a [u32], u32)>,
     /// The register versions that the process has read.
@@ -148,64 +81,61 @@ struct VisibilityPass<'a> {
     /// For each version, its writer's clock at the time of the write.
     clocks: IdMap<KeyVersion, Clock>,
     /// The values of each key that were acknowledged or read, each with the position of the first such completion.
-    completed: IdMap<u32, Vec<(usize, RequiredValue)>>,
-    is_completed: IdSet<KeyVersion>,
+    completed: IdMap<u32, Vec<(usize, SourcedValue)>>,
+    /// The versions in `completed`.
+    completed_versions: IdSet<KeyVersion>,
+    examined: Examined,
 }
 
 /// Adds an anomaly for each read that violates one of the guarantees.
 pub(super) fn find(input: TxnHistory<'_>, guarantees: &BTreeSet<Guarantee>, collector: &mut Collector<'_>) -> Examined {
-    let mut examined = Examined::default();
     if guarantees.is_empty() {
-        return examined;
+        return Examined::default();
     }
-    let versions = &Versions::of(input);
+
+    let versions = Versions::new(input);
     if guarantees.contains(&Guarantee::SingleOrder) && !input.workload.is_list() {
-        conflicting_orders(input, versions, collector);
+        conflicting_orders(input, &versions, collector);
     }
-    let count = versions.processes.len();
-    let (written, last_read, read) = Default::default();
-    let sessions = vec![Session { written, last_read, read, clock: Rc::new(vec![0; count]) }; count];
-    let (clocks, completed, is_completed) = Default::default();
-    let mut pass = VisibilityPass { input, guarantees, versions, sessions, clocks, completed, is_completed };
+
+    let mut pass = VisibilityPass::new(input, guarantees, &versions);
     for (txn_id, transaction) in input.transactions.possible() {
-        let (process, is_ok) = (versions.processes[&transaction.process], transaction.kind == OpKind::Ok);
-        for (index, step) in transaction.steps.iter().enumerate() {
-            match &step.action {
-                MicroOpKind::Write(value) => pass.write(process, txn_id, (step.key, *value), is_ok),
-                MicroOpKind::Read(_) if !is_ok => {}
-                MicroOpKind::Read(_) if versions.ambiguous.contains(&step.key) => {
-                    examined.skipped.insert(step.key);
-                }
-                MicroOpKind::Read(seen) => {
-                    let read = Read::new(step.key, seen.as_ref());
-                    examined.has_read |= versions.by_key.contains_key(&step.key);
-                    if let Some((value, writer)) = pass.premature(process, txn_id, index, &read) {
-                        let (value, writer) = (input.transactions.value(value).clone(), input.op(writer));
-                        let case = input.read(txn_id, index, ReadAnomaly::Premature { value, writer });
-                        collector.add(Anomaly::PrematureRead, case);
-                    } else if let Some((anomaly, (value, source))) = pass.broken(process, txn_id, index, &read) {
-                        let (value, source) = (input.transactions.value(value).clone(), input.op(source));
-                        collector.add(anomaly, input.read(txn_id, index, ReadAnomaly::Missed { value, source }));
-                    }
-                    pass.observe(process, txn_id, &read);
-                }
-            }
-        }
+        pass.check_transaction(txn_id, transaction, collector);
     }
-    examined
+    pass.examined
+}
+
+/// The step at which a process first read or wrote a value of a register. Sorts by key, then process, then step.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct FirstObservation {
+    key: u32,
+    process: usize,
+    step_number: usize,
+    value: u32,
 }
 
 /// Reports register values that processes observed in conflicting orders. Only a process's first observation of each
 /// value counts, because returning to an earlier value violates a different guarantee.
 fn conflicting_orders(input: TxnHistory<'_>, versions: &Versions, collector: &mut Collector<'_>) {
-    let observations =
-        versions.first_seen.iter().map(|((process, (key, value)), step)| (*key, *process, *step, *value));
-    let mut observations: Vec<_> = observations.filter(|(key, ..)| !versions.ambiguous.contains(key)).collect();
+    let mut observations: Vec<_> = versions
+        .first_seen
+        .iter()
+        .map(|(&(process, (key, value)), &step_number)| FirstObservation { key, process, step_number, value })
+        .filter(|observation| !versions.ambiguous.contains(&observation.key))
+        .collect();
+    // Within each key, this puts the observations of a process next to each other, in the order of its steps.
     observations.sort_unstable();
-    for of_key in observations.chunk_by(|one, next| one.0 == next.0) {
-        let pairs = of_key.windows(2).filter(|two| two[0].1 == two[1].1).map(|two| (Some(two[0].3), two[1].3));
-        for cycle in cycles_of(&pairs.collect()) {
-            let key = input.transactions.key(of_key[0].0).clone();
+
+    for same_key in observations.chunk_by(|a, b| a.key == b.key) {
+        let pairs: VersionPairs = same_key
+            .iter()
+            .zip(&same_key[1..])
+            .filter(|(earlier, later)| earlier.process == later.process)
+            .map(|(earlier, later)| (Some(earlier.value), later.value))
+            .collect();
+
+        for cycle in cycles_of(&pairs) {
+            let key = input.transactions.key(same_key[0].key).clone();
             let values = cycle.into_iter().map(|value| input.transactions.value(value).clone()).collect();
             collector.add(Anomaly::ConflictingOrder, TxnCase::CyclicVersions { key, values });
         }
@@ -213,105 +143,182 @@ fn conflicting_orders(input: TxnHistory<'_>, versions: &Versions, collector: &mu
 }
 
 impl<'a> VisibilityPass<'a> {
-    fn has(&self, guarantee: Guarantee) -> bool {
+    fn new(input: TxnHistory<'a>, guarantees: &'a BTreeSet<Guarantee>, versions: &'a Versions) -> Self {
+        let process_count = versions.processes.len();
+        let new_session = Session { clock: Rc::new(vec![0; process_count]), ..Session::default() };
+        Self {
+            input,
+            guarantees,
+            versions,
+            sessions: vec![new_session; process_count],
+            clocks: IdMap::default(),
+            completed: IdMap::default(),
+            completed_versions: IdSet::default(),
+            examined: Examined::default(),
+        }
+    }
+
+    fn checks(&self, guarantee: Guarantee) -> bool {
         self.guarantees.contains(&guarantee)
     }
 
-    fn write(&mut self, process: usize, txn_id: u32, (key, value): KeyVersion, is_ok: bool) {
-        if self.has(Guarantee::Causal) {
+    /// Checks each acknowledged read of a transaction against the steps before it, and records the steps for later
+    /// reads.
+    fn check_transaction(&mut self, txn_id: u32, transaction: &'a Txn, collector: &mut Collector<'_>) {
+        let process = self.versions.processes[&transaction.process];
+        for (mop_index, step) in transaction.steps.iter().enumerate() {
+            let key = step.key;
+            match &step.action {
+                MicroOpKind::Write(value) => self.record_write(process, txn_id, (key, *value)),
+                MicroOpKind::Read(_) if transaction.kind != OpKind::Ok => {}
+                MicroOpKind::Read(_) if self.versions.ambiguous.contains(&key) => {
+                    self.examined.skipped.insert(key);
+                }
+                MicroOpKind::Read(seen) => {
+                    let seen = seen.as_deref().unwrap_or_default();
+                    let indices = seen.iter().copied().zip(0..).collect();
+                    let read = Read { process, txn_id, mop_index, key, seen, indices };
+
+                    self.check_read(&read, collector);
+                    self.record_read(&read);
+                }
+            }
+        }
+    }
+
+    /// Records a write. Later reads are required to see it only if its transaction was acknowledged.
+    fn record_write(&mut self, process: usize, txn_id: u32, (key, value): KeyVersion) {
+        if self.checks(Guarantee::Causal) {
             self.clocks.insert((key, value), Rc::clone(&self.sessions[process].clock));
         }
-        if is_ok {
-            self.sessions[process].written.entry(key).or_default().push((value, txn_id));
+        if self.input.transactions.txn(txn_id).kind == OpKind::Ok {
+            self.sessions[process].written.entry(key).or_default().push(SourcedValue { value, txn_id });
             self.complete(txn_id, (key, value));
         }
     }
 
     /// Records that every transaction invoked after this one completed must see the version.
     fn complete(&mut self, txn_id: u32, (key, value): KeyVersion) {
-        if self.has(Guarantee::RealTime) && self.is_completed.insert((key, value)) {
-            self.completed.entry(key).or_default().push((self.input.transactions.of(txn_id).end, (value, txn_id)));
+        if !self.checks(Guarantee::RealTime) {
+            return;
+        }
+        let is_first_completion = self.completed_versions.insert((key, value));
+        if is_first_completion {
+            let end = self.input.transactions.txn(txn_id).end;
+            self.completed.entry(key).or_default().push((end, SourcedValue { value, txn_id }));
         }
     }
 
-    /// Updates a process's session with the result of a read.
-    fn observe(&mut self, process: usize, txn_id: u32, read: &Read<'a>) {
-        self.sessions[process].last_read.insert(read.key, (read.seen, txn_id));
-        for version in read.seen.iter().map(|value| (read.key, *value)) {
-            self.complete(txn_id, version);
+    /// Records the versions that a read returned, which later reads may be required to see.
+    fn record_read(&mut self, read: &Read<'a>) {
+        self.examined.has_read |= self.versions.by_key.contains_key(&read.key);
+        self.sessions[read.process].last_read.insert(read.key, (read.seen, read.txn_id));
+
+        for &value in read.seen {
+            let version = (read.key, value);
+            self.complete(read.txn_id, version);
             if !self.input.workload.is_list() {
-                self.sessions[process].read.insert(version);
+                self.sessions[read.process].read.insert(version);
             }
-            let Some(write) = self.versions.writes.get(&version) else { continue };
-            if !self.has(Guarantee::Pram) || self.sessions[process].clock[write.process] >= write.step {
-                continue;
+            if self.checks(Guarantee::Pram) {
+                self.advance_clock(read.process, version);
             }
-            // If the writer's transaction has not been processed yet, use its session's clock as a lower bound.
-            let running = &self.sessions[write.process].clock;
-            let inherited =
-                self.has(Guarantee::Causal).then(|| Rc::clone(self.clocks.get(&version).unwrap_or(running)));
-            let clock = Rc::make_mut(&mut self.sessions[process].clock);
-            for (own, other) in clock.iter_mut().zip(inherited.iter().flat_map(|clock| clock.iter())) {
-                *own = (*own).max(*other);
-            }
-            clock[write.process] = clock[write.process].max(write.step);
         }
     }
 
-    /// Returns the anomaly for the first guarantee that a read violates, along with the write that it missed.
-    fn broken(&self, process: usize, txn_id: u32, index: usize, read: &Read<'_>) -> Option<(Anomaly, RequiredValue)> {
-        let session = &self.sessions[process];
-        self.guarantees.iter().find_map(|guarantee| {
-            Some(match guarantee {
-                Guarantee::ReadYourWrites => {
-                    (Anomaly::MissedOwnWrite, self.missed(read, session.written.get(&read.key)?.iter().copied())?)
-                }
-                Guarantee::MonotonicReads => (Anomaly::NonmonotonicRead, self.reverted(session, read)?),
-                Guarantee::MonotonicWrites => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.last_written)?),
-                Guarantee::WritesFollowReads => (Anomaly::ReorderedAppend, self.reordered(read, |it| it.last_seen)?),
-                Guarantee::Pram => (Anomaly::MissedDependency, self.missed_dependency(session, read)?),
-                // `Causal` only adds entries to the clocks that `Pram` checks. `conflicting_orders` checks
-                // `SingleOrder`.
-                Guarantee::Causal | Guarantee::SingleOrder => return None,
-                Guarantee::RealTime => match self.stale(txn_id, read) {
-                    Some(required) => (Anomaly::StaleRead, required),
-                    None => (Anomaly::ReorderedAppend, self.overtaken(read)?),
-                },
-                Guarantee::AtomicView => {
-                    (Anomaly::FracturedRead, self.fractured(txn_id, read, |other, _| other <= index)?)
-                }
-                // A later read of the same key that returns another value is an internal anomaly.
-                Guarantee::AtomicReads => {
-                    (Anomaly::FracturedRead, self.fractured(txn_id, read, |_, key| key != read.key)?)
-                }
-            })
-        })
+    /// Advances a process's clock to include the write of a version that it has read. Under causal consistency, the
+    /// process also inherits everything that the writer had observed.
+    fn advance_clock(&mut self, process: usize, version: KeyVersion) {
+        let Some(write) = self.versions.writes.get(&version) else { return };
+        if self.sessions[process].clock[write.process] >= write.step_number {
+            return;
+        }
+
+        if self.checks(Guarantee::Causal) {
+            // If the writer's transaction has not been processed yet, use its session's clock as a lower bound.
+            let writer_clock = Rc::clone(self.clocks.get(&version).unwrap_or(&self.sessions[write.process].clock));
+            let clock = Rc::make_mut(&mut self.sessions[process].clock);
+            for (entry, inherited) in clock.iter_mut().zip(writer_clock.iter()) {
+                *entry = (*entry).max(*inherited);
+            }
+        }
+
+        let clock = Rc::make_mut(&mut self.sessions[process].clock);
+        clock[write.process] = clock[write.process].max(write.step_number);
+    }
+
+    /// Reports at most one anomaly for a read: a premature value, or else the first guarantee that it violates.
+    fn check_read(&self, read: &Read<'_>, collector: &mut Collector<'_>) {
+        let input = self.input;
+        if let Some(premature) = self.premature(read) {
+            let value = input.transactions.value(premature.value).clone();
+            let fault = ReadAnomaly::Premature { value, writer: input.op(premature.txn_id) };
+            collector.add(Anomaly::PrematureRead, input.read_case(read.txn_id, read.mop_index, fault));
+            return;
+        }
+
+        if let Some((anomaly, missed)) = self.guarantees.iter().find_map(|guarantee| self.violation(read, *guarantee)) {
+            let value = input.transactions.value(missed.value).clone();
+            let fault = ReadAnomaly::Missed { value, source: input.op(missed.txn_id) };
+            collector.add(anomaly, input.read_case(read.txn_id, read.mop_index, fault));
+        }
+    }
+
+    /// Returns the anomaly and the missed value if a read violates `guarantee`.
+    fn violation(&self, read: &Read<'_>, guarantee: Guarantee) -> Option<(Anomaly, SourcedValue)> {
+        let (anomaly, missed) = match guarantee {
+            Guarantee::ReadYourWrites => (Anomaly::MissedOwnWrite, self.missed_own_write(read)),
+            Guarantee::MonotonicReads => (Anomaly::NonmonotonicRead, self.reverted(read)),
+            Guarantee::MonotonicWrites => (Anomaly::ReorderedAppend, self.reordered(read, |write| write.last_written)),
+            Guarantee::WritesFollowReads => (Anomaly::ReorderedAppend, self.reordered(read, |write| write.last_seen)),
+            Guarantee::Pram => (Anomaly::MissedDependency, self.missed_dependency(read)),
+            // `Causal` only adds entries to the clocks that `Pram` checks. `conflicting_orders` checks `SingleOrder`.
+            Guarantee::Causal | Guarantee::SingleOrder => return None,
+            Guarantee::RealTime => match self.stale(read) {
+                Some(missed) => (Anomaly::StaleRead, Some(missed)),
+                None => (Anomaly::ReorderedAppend, self.overtaken(read)),
+            },
+            Guarantee::AtomicView => (Anomaly::FracturedRead, self.fractured(read, |index, _| index <= read.mop_index)),
+            // A later read of the same key that returns another value is an internal anomaly.
+            Guarantee::AtomicReads => (Anomaly::FracturedRead, self.fractured(read, |_, key| key != read.key)),
+        };
+        Some((anomaly, missed?))
     }
 
     /// Returns a value that was read before it was written, in process order or real-time order, along with its writer.
-    fn premature(&self, process: usize, txn_id: u32, index: usize, read: &Read<'_>) -> Option<(u32, u32)> {
-        let reader = self.input.transactions.of(txn_id);
-        read.seen.iter().find_map(|value| {
-            let write = self.versions.writes.get(&(read.key, *value))?;
-            let is_later = if write.transaction == txn_id {
-                writes(&reader.steps[index..]).any(|later| later == (read.key, *value))
+    fn premature(&self, read: &Read<'_>) -> Option<SourcedValue> {
+        let reader = self.input.transactions.txn(read.txn_id);
+        for &value in read.seen {
+            let Some(write) = self.versions.writes.get(&(read.key, value)) else { continue };
+            let is_written_later = if write.txn_id == read.txn_id {
+                writes(&reader.steps[read.mop_index..]).any(|later| later == (read.key, value))
             } else {
-                self.input.transactions.of(write.transaction).begin > reader.end
+                self.input.transactions.txn(write.txn_id).begin > reader.end
             };
-            let is_ordered = self.has(Guarantee::RealTime) || self.has(Guarantee::Pram) && write.process == process;
-            (is_later && is_ordered).then_some((*value, write.transaction))
-        })
+            if !is_written_later {
+                continue;
+            }
+
+            let violates_process_order = self.checks(Guarantee::Pram) && write.process == read.process;
+            if violates_process_order || self.checks(Guarantee::RealTime) {
+                return Some(SourcedValue { value, txn_id: write.txn_id });
+            }
+        }
+        None
     }
 
     /// Returns a list element whose append was acknowledged before the append of a preceding element was invoked.
-    fn overtaken(&self, read: &Read<'_>) -> Option<RequiredValue> {
-        let mut last_begin = 0;
-        read.seen.iter().find_map(|value| {
-            let txn_id = self.versions.writes.get(&(read.key, *value))?.transaction;
-            let writer = self.input.transactions.of(txn_id);
-            last_begin = last_begin.max(writer.begin);
-            (writer.kind == OpKind::Ok && writer.end < last_begin).then_some((*value, txn_id))
-        })
+    fn overtaken(&self, read: &Read<'_>) -> Option<SourcedValue> {
+        let mut latest_begin = 0;
+        for &value in read.seen {
+            let Some(write) = self.versions.writes.get(&(read.key, value)) else { continue };
+            let writer = self.input.transactions.txn(write.txn_id);
+            latest_begin = latest_begin.max(writer.begin);
+            if writer.kind == OpKind::Ok && writer.end < latest_begin {
+                return Some(SourcedValue { value, txn_id: write.txn_id });
+            }
+        }
+        None
     }
 
     /// Returns whether a read provably misses `value`.
@@ -319,83 +326,124 @@ impl<'a> VisibilityPass<'a> {
         if read.indices.contains_key(&value) {
             return false;
         }
-        let Some(seen) = read.seen.first().filter(|_| !self.input.workload.is_list()) else { return true };
+        if self.input.workload.is_list() {
+            return true;
+        }
+
+        // A register's result is older than `value` if it is nil, or if the writer of `value` had already observed it.
+        let Some(&returned) = read.seen.first() else { return true };
         let Some(write) = self.versions.writes.get(&(read.key, value)) else { return false };
-        self.versions.first_seen.get(&(write.process, (read.key, *seen))).is_some_and(|step| *step < write.step)
+        let observed_at = self.versions.first_seen.get(&(write.process, (read.key, returned)));
+        observed_at.is_some_and(|step_number| *step_number < write.step_number)
     }
 
     /// Returns the last value in `required` that the read misses.
-    fn missed(
+    fn last_missed(
         &self,
         read: &Read<'_>,
-        mut required: impl DoubleEndedIterator<Item = RequiredValue>,
-    ) -> Option<RequiredValue> {
+        mut required: impl DoubleEndedIterator<Item = SourcedValue>,
+    ) -> Option<SourcedValue> {
         if self.input.workload.is_list() {
-            return required.rfind(|(value, _)| self.misses(read, *value));
+            return required.rfind(|element| self.misses(read, element.value));
         }
         // The values all come from one process, so the last is the newest and the only one worth checking.
-        required.next_back().filter(|(value, _)| self.misses(read, *value))
+        required.next_back().filter(|newest| self.misses(read, newest.value))
+    }
+
+    /// Returns an acknowledged write of the reading process that the read misses.
+    fn missed_own_write(&self, read: &Read<'_>) -> Option<SourcedValue> {
+        let own_writes = self.sessions[read.process].written.get(&read.key)?;
+        self.last_missed(read, own_writes.iter().copied())
     }
 
     /// Returns a value that the session's previous read saw but this read misses.
-    fn reverted(&self, session: &Session<'_>, read: &Read<'_>) -> Option<RequiredValue> {
-        let (before, source) = *session.last_read.get(&read.key)?;
-        let has_returned =
-            before != read.seen && read.seen.iter().any(|seen| session.read.contains(&(read.key, *seen)));
-        let value = before.iter().rfind(|value| has_returned || self.misses(read, **value))?;
-        Some((*value, source))
+    fn reverted(&self, read: &Read<'_>) -> Option<SourcedValue> {
+        let session = &self.sessions[read.process];
+        let (previous_result, txn_id) = *session.last_read.get(&read.key)?;
+        // A register that reads A, then B, then A again has gone back, whichever value is the newer one.
+        let returns_to_earlier_value =
+            previous_result != read.seen && read.seen.iter().any(|value| session.read.contains(&(read.key, *value)));
+        let value = *previous_result.iter().rfind(|value| returns_to_earlier_value || self.misses(read, **value))?;
+        Some(SourcedValue { value, txn_id })
     }
 
     /// Returns an element that must precede some element of the list, but is missing or comes later.
     fn reordered(
         &self,
         read: &Read<'_>,
-        predecessor: fn(&WriteInfo) -> Option<RequiredValue>,
-    ) -> Option<RequiredValue> {
-        read.seen.iter().enumerate().filter(|_| self.input.workload.is_list()).find_map(|(index, element)| {
-            let required = predecessor(self.versions.writes.get(&(read.key, *element))?)?;
-            read.indices.get(&required.0).is_none_or(|found| *found > index).then_some(required)
-        })
+        predecessor_of: fn(&WriteInfo) -> Option<SourcedValue>,
+    ) -> Option<SourcedValue> {
+        if !self.input.workload.is_list() {
+            return None;
+        }
+        for (index, &element) in read.seen.iter().enumerate() {
+            let Some(write) = self.versions.writes.get(&(read.key, element)) else { continue };
+            let Some(predecessor) = predecessor_of(write) else { continue };
+            if read.indices.get(&predecessor.value).is_none_or(|predecessor_index| *predecessor_index > index) {
+                return Some(predecessor);
+            }
+        }
+        None
     }
 
     /// Returns a write that the read misses although the session's clock includes it.
-    fn missed_dependency(&self, session: &Session<'_>, read: &Read<'_>) -> Option<RequiredValue> {
-        self.versions.by_key.get(&read.key)?.iter().find_map(|(writer, writes)| {
-            let known = &writes[..writes.partition_point(|(step, _)| *step <= session.clock[*writer])];
-            self.missed(read, known.iter().map(|(_, required)| *required))
+    fn missed_dependency(&self, read: &Read<'_>) -> Option<SourcedValue> {
+        let clock = &self.sessions[read.process].clock;
+        let writes_by_process = self.versions.by_key.get(&read.key)?;
+        writes_by_process.iter().find_map(|(writer, writes)| {
+            let observed_count = writes.partition_point(|(step_number, _)| *step_number <= clock[*writer]);
+            self.last_missed(read, writes[..observed_count].iter().map(|(_, written)| *written))
         })
     }
 
     /// Returns a value that the read misses although it was acknowledged or read before the transaction was invoked.
-    fn stale(&self, txn_id: u32, read: &Read<'_>) -> Option<RequiredValue> {
+    fn stale(&self, read: &Read<'_>) -> Option<SourcedValue> {
         let completed = self.completed.get(&read.key)?;
-        let begin = self.input.transactions.of(txn_id).begin;
-        let before = completed[..completed.partition_point(|(end, _)| *end < begin)].iter().map(|it| it.1);
+        let count_before = |position: usize| completed.partition_point(|(end, _)| *end < position);
+        let reader = self.input.transactions.txn(read.txn_id);
+        let mut required = completed[..count_before(reader.begin)].iter().map(|(_, value)| *value);
+
+        let Some(seen_writer) = self.acknowledged_register_writer(read) else {
+            return required.rfind(|candidate| self.misses(read, candidate.value));
+        };
+
+        // Real time orders other values relative to the returned one. Those that completed before its write began
+        // cannot be newer, and those whose write began after its acknowledgment must be.
+        let older_count = count_before(seen_writer.begin);
+        let is_newer = |value: u32| self.writer(read.key, value).is_some_and(|writer| seen_writer.end < writer.begin);
+        required.skip(older_count).rfind(|candidate| self.misses(read, candidate.value) || is_newer(candidate.value))
+    }
+
+    /// Returns the acknowledged transaction that wrote the result of a register read. Returns `None` for a list.
+    fn acknowledged_register_writer(&self, read: &Read<'_>) -> Option<&'a Txn> {
         if self.input.workload.is_list() {
-            return self.missed(read, before);
+            return None;
         }
-        let writer =
-            |value: u32| Some(self.input.transactions.of(self.versions.writes.get(&(read.key, value))?.transaction));
-        let seen = read.seen.first().and_then(|seen| writer(*seen)).filter(|seen| seen.kind == OpKind::Ok);
-        let is_later = |value: u32| seen.zip(writer(value)).is_some_and(|(seen, other)| seen.end < other.begin);
-        // A value that was acknowledged or read before the returned value's write was invoked cannot be the newer one.
-        let older = seen.map_or(0, |seen| completed.partition_point(|(end, _)| *end < seen.begin));
-        before.skip(older).rfind(|(value, _)| self.misses(read, *value) || is_later(*value))
+        self.writer(read.key, *read.seen.first()?).filter(|writer| writer.kind == OpKind::Ok)
+    }
+
+    fn writer(&self, key: u32, value: u32) -> Option<&'a Txn> {
+        let write = self.versions.writes.get(&(key, value))?;
+        Some(self.input.transactions.txn(write.txn_id))
     }
 
     /// Returns a write that the read misses although the reading transaction observed another write by the same writer.
-    /// `counts` selects, by index and key, the steps to consider.
-    fn fractured(&self, txn_id: u32, read: &Read<'_>, counts: impl Fn(usize, u32) -> bool) -> Option<RequiredValue> {
+    /// `is_considered` selects, by index and key, the steps whose observations count.
+    fn fractured(&self, read: &Read<'_>, is_considered: impl Fn(usize, u32) -> bool) -> Option<SourcedValue> {
         let transactions = self.input.transactions;
-        let mut writers = BTreeSet::new();
-        for (_, step) in transactions.of(txn_id).steps.iter().enumerate().filter(|(index, it)| counts(*index, it.key)) {
+        let mut observed_writers = BTreeSet::new();
+        for (index, step) in transactions.txn(read.txn_id).steps.iter().enumerate() {
             let MicroOpKind::Read(Some(seen)) = &step.action else { continue };
-            let known = seen.iter().filter(|_| !self.versions.ambiguous.contains(&step.key));
-            writers.extend(known.filter_map(|value| Some(self.versions.writes.get(&(step.key, *value))?.transaction)));
+            if is_considered(index, step.key) && !self.versions.ambiguous.contains(&step.key) {
+                let sources = seen.iter().filter_map(|value| self.versions.writes.get(&(step.key, *value)));
+                observed_writers.extend(sources.map(|write| write.txn_id));
+            }
         }
-        writers.into_iter().filter(|writer| *writer != txn_id).find_map(|writer| {
-            let values = writes(&transactions.of(writer).steps).filter(|(key, _)| *key == read.key);
-            self.missed(read, values.map(|(_, value)| (value, writer)).collect::<Vec<_>>().into_iter())
+        observed_writers.remove(&read.txn_id);
+
+        observed_writers.into_iter().find_map(|txn_id| {
+            let writes_to_key = writes(&transactions.txn(txn_id).steps).filter(|(key, _)| *key == read.key);
+            self.last_missed(read, writes_to_key.map(|(_, value)| SourcedValue { value, txn_id }))
         })
     }
 }

@@ -1,7 +1,5 @@
 //! Finds the non-cycle anomalies of list-append histories, such as aborted reads and incompatible orders.
 
-use std::collections::BTreeMap;
-
 use super::AppendAnalysis;
 use crate::check::IdMap;
 use crate::check::txn::TxnHistory;
@@ -9,7 +7,7 @@ use crate::check::txn::anomaly::Anomaly;
 use crate::check::txn::case::{ReadAnomaly, TxnCase};
 use crate::check::txn::collector::Collector;
 use crate::check::txn::steps::{dirty_reads, lost_updates};
-use crate::check::txn::transactions::{MicroOpKind, Txn, may_repeat_key};
+use crate::check::txn::transactions::{MicroOpKind, Transactions, Txn, may_repeat_key};
 use crate::history::OpKind;
 
 /// Adds every non-cycle anomaly to `collector`.
@@ -28,109 +26,138 @@ pub(in super::super) fn find(append: &AppendAnalysis<'_>, input: TxnHistory<'_>,
             future_read(input, txn_id, transaction, collector);
         }
     }
+
     dirty_reads(input, collector);
     incompatible_orders(append, input, collector);
     dirty_updates(append, input, collector);
     lost_updates(input, collector);
 }
 
+/// Reports the read at step `index` of a transaction if its `list` contains an element more than once.
 fn duplicates(input: TxnHistory<'_>, txn_id: u32, index: usize, list: &[u32], collector: &mut Collector<'_>) {
     let mut sorted = list.to_vec();
     sorted.sort_unstable();
     if sorted.windows(2).all(|pair| pair[0] != pair[1]) {
         return;
     }
-    let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
-    for element in list {
-        *counts.entry(*element).or_default() += 1;
+
+    let repeated = sorted.chunk_by(u32::eq).filter(|copies| copies.len() > 1);
+    let counts = repeated.map(|copies| (input.transactions.value(copies[0]).clone(), copies.len())).collect();
+    collector.add(Anomaly::DuplicateElements, input.read_case(txn_id, index, ReadAnomaly::Duplicates(counts)));
+}
+
+/// What the earlier steps of a transaction imply about its next read of a key.
+enum ExpectedList {
+    /// The previous step read nil. As in Elle, that allows any next read, but an append starts from the empty list.
+    Nil,
+    /// The transaction has appended these elements, but has not read the key.
+    Suffix(Vec<u32>),
+    Whole(Vec<u32>),
+}
+
+impl ExpectedList {
+    fn append(&mut self, element: u32) {
+        match self {
+            Self::Nil => *self = Self::Whole(vec![element]),
+            Self::Suffix(list) | Self::Whole(list) => list.push(element),
+        }
     }
-    let counts = counts.into_iter().filter(|(_, count)| *count > 1);
-    let counts = counts.map(|(element, count)| (input.transactions.value(element).clone(), count)).collect();
-    collector.add(Anomaly::DuplicateElements, input.read(txn_id, index, ReadAnomaly::Duplicates(counts)));
-}
 
-/// The list that a transaction's next read of a key must return. Unless `whole` is set, only a suffix is known.
-struct ExpectedList {
-    list: Vec<u32>,
-    whole: bool,
-}
-
-fn internal(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector: &mut Collector<'_>) {
-    let mut state: IdMap<u32, Option<ExpectedList>> = IdMap::default();
-    for (index, step) in transaction.steps.iter().enumerate() {
-        match &step.action {
-            MicroOpKind::Write(element) => {
-                let state = state.entry(step.key).or_insert(Some(ExpectedList { list: vec![], whole: false }));
-                state.get_or_insert(ExpectedList { list: vec![], whole: true }).list.push(*element);
+    /// Returns the anomaly if a read that returned `seen` contradicts the expectation. A `seen` of `None` is nil.
+    fn contradiction(&self, seen: Option<&[u32]>, transactions: &Transactions) -> Option<ReadAnomaly> {
+        match self {
+            Self::Suffix(suffix) if !seen.unwrap_or_default().ends_with(suffix) => {
+                Some(ReadAnomaly::Internal { expected: transactions.list(suffix), whole: false })
             }
+            Self::Whole(list) if seen != Some(list) => {
+                Some(ReadAnomaly::Internal { expected: transactions.list(list), whole: true })
+            }
+            Self::Nil | Self::Suffix(_) | Self::Whole(_) => None,
+        }
+    }
+}
+
+/// Reports the first read of a transaction that contradicts its earlier steps.
+fn internal(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector: &mut Collector<'_>) {
+    let mut expected_by_key: IdMap<u32, ExpectedList> = IdMap::default();
+    for (index, step) in transaction.steps.iter().enumerate() {
+        let expected = expected_by_key.entry(step.key).or_insert(ExpectedList::Suffix(Vec::new()));
+        match &step.action {
+            MicroOpKind::Write(element) => expected.append(*element),
             MicroOpKind::Read(seen) => {
-                let list = seen.as_deref().unwrap_or_default();
-                if let Some(Some(expected)) = state.get(&step.key) {
-                    let nil = seen.is_none() && expected.whole;
-                    let agrees = if expected.whole { list == expected.list } else { list.ends_with(&expected.list) };
-                    if !agrees || nil {
-                        let (whole, expected) = (expected.whole, input.transactions.list(&expected.list));
-                        let fault = ReadAnomaly::Internal { expected, whole };
-                        collector.add(Anomaly::Internal, input.read(txn_id, index, fault));
-                        return;
-                    }
+                if let Some(fault) = expected.contradiction(seen.as_deref(), input.transactions) {
+                    collector.add(Anomaly::Internal, input.read_case(txn_id, index, fault));
+                    return;
                 }
-                let known = seen.as_ref().map(|list| ExpectedList { list: list.clone(), whole: true });
-                state.insert(step.key, known);
+                *expected = match seen {
+                    Some(list) => ExpectedList::Whole(list.clone()),
+                    None => ExpectedList::Nil,
+                };
             }
         }
     }
 }
 
+/// Reports at most one read that contains an element which the same transaction appends only later.
 fn future_read(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector: &mut Collector<'_>) {
-    for (later, step) in transaction.steps.iter().enumerate() {
+    for (append_index, step) in transaction.steps.iter().enumerate() {
         let MicroOpKind::Write(element) = step.action else { continue };
-        let read = transaction.steps[..later].iter().position(|read| {
+        let early_read = transaction.steps[..append_index].iter().position(|read| {
             read.key == step.key && matches!(&read.action, MicroOpKind::Read(Some(list)) if list.contains(&element))
         });
-        if let Some(index) = read {
+        if let Some(index) = early_read {
             let fault = ReadAnomaly::Future(input.transactions.value(element).clone());
-            collector.add(Anomaly::FutureRead, input.read(txn_id, index, fault));
+            collector.add(Anomaly::FutureRead, input.read_case(txn_id, index, fault));
             return;
         }
     }
 }
 
+/// Reports each key with two reads of which neither is a prefix of the other.
 fn incompatible_orders(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
+    let transactions = input.transactions;
     for (key, lists) in (0..).zip(&append.lists) {
-        let Some(pair) = lists.windows(2).find(|pair| !pair[1].starts_with(pair[0])) else { continue };
-        let (transactions, key) = (input.transactions, input.transactions.key(key));
-        let (one, other) = (transactions.list(pair[0]), transactions.list(pair[1]));
-        let case = TxnCase::IncompatibleOrder { key: key.clone(), values: [one, other] };
-        collector.add(Anomaly::IncompatibleOrder, case);
+        // The lists are sorted by length, so it is enough to compare neighbors.
+        let mut neighbors = lists.iter().zip(lists.iter().skip(1));
+        if let Some((shorter, longer)) = neighbors.find(|(shorter, longer)| !longer.starts_with(shorter)) {
+            let values = [transactions.list(shorter), transactions.list(longer)];
+            let case = TxnCase::IncompatibleOrder { key: transactions.key(key).clone(), values };
+            collector.add(Anomaly::IncompatibleOrder, case);
+        }
     }
 }
 
 /// Reports committed appends that follow an aborted append in the same list.
 fn dirty_updates(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
-    if transactions.all.iter().all(|transaction| transaction.kind != OpKind::Fail) {
+    if transactions.failed().next().is_none() {
         return;
     }
-    let writers: IdMap<(u32, u32), u32> =
-        transactions.writes().map(|(key, value, writer)| ((key, value), writer)).collect();
+
+    let writers = transactions.writers();
     for (key, order) in (0..).zip(&append.order) {
-        let (mut last, mut values): (Option<u32>, Vec<u32>) = (None, Vec::new());
-        for value in order {
-            let Some(writer) = writers.get(&(key, *value)).copied() else { continue };
-            let was_aborted = last.is_some_and(|last| transactions.of(last).kind == OpKind::Fail);
-            values.push(*value);
-            match transactions.of(writer).kind {
-                OpKind::Ok => {
-                    if let Some(last) = last.filter(|_| was_aborted) {
-                        let (key, values) = (transactions.key(key).clone(), transactions.list(&values));
-                        let (aborted, writer) = (input.op(last), input.op(writer));
-                        collector.add(Anomaly::DirtyUpdate, TxnCase::DirtyUpdate { key, values, aborted, writer });
-                    }
-                    (last, values) = (Some(writer), vec![*value]);
-                }
-                OpKind::Fail if !was_aborted => (last, values) = (Some(writer), vec![*value]),
-                OpKind::Fail | OpKind::Info | OpKind::Invoke => {}
+        // The first aborted writer since the last committed append, and the elements from its append on.
+        let mut first_aborted = None;
+        let mut elements = Vec::new();
+        for &element in order {
+            let Some(&writer) = writers.get(&(key, element)) else { continue };
+            let outcome = transactions.txn(writer).kind;
+            if outcome == OpKind::Fail && first_aborted.is_none() {
+                first_aborted = Some(writer);
+            }
+            let Some(aborted) = first_aborted else { continue };
+            elements.push(element);
+
+            if outcome == OpKind::Ok {
+                let case = TxnCase::DirtyUpdate {
+                    key: transactions.key(key).clone(),
+                    values: transactions.list(&elements),
+                    aborted: input.op(aborted),
+                    writer: input.op(writer),
+                };
+                collector.add(Anomaly::DirtyUpdate, case);
+                first_aborted = None;
+                elements.clear();
             }
         }
     }

@@ -21,45 +21,77 @@ pub(super) fn with_path_back(
     if edges.is_empty() {
         return Vec::new();
     }
-    let components = Components::new(graph, &allowed);
-    let component_of = |vertex: u32| components.of[vertex as usize];
-    let mut successors = vec![Vec::new(); components.sizes.len()];
-    for from in 0..graph.count() {
-        let within = graph.out(from).iter().filter(|edge| allowed(edge) && regions.same_component(from, edge.to));
-        let others = within.filter(|edge| !components.same_component(from, edge.to));
-        successors[component_of(from) as usize].extend(others.map(|edge| component_of(edge.to)));
-    }
+
+    let mut condensation = Condensation::new(graph, regions, allowed);
     let mut found = Vec::new();
-    // For each component, the edges of the current chunk whose targets reach it, as one bit per edge.
-    let mut reached = vec![0_u64; components.sizes.len()];
-    for chunk in edges.chunks(64) {
-        // Edges between components lead to lower component IDs, so descending ID order is a topological order.
-        let mut pending: BinaryHeap<u32> = BinaryHeap::new();
-        let mut visited = Vec::new();
-        for (bit, (_, to)) in chunk.iter().enumerate() {
-            mark(&mut reached, &mut pending, component_of(*to), 1 << bit);
-        }
-        let lowest = chunk.iter().map(|(from, _)| component_of(*from)).min().expect("chunks are not empty");
-        while let Some(component) = pending.pop() {
-            visited.push(component);
-            let bits = reached[component as usize];
-            for next in successors[component as usize].iter().filter(|next| **next >= lowest) {
-                mark(&mut reached, &mut pending, *next, bits);
-            }
-        }
-        for (bit, edge) in chunk.iter().enumerate() {
-            if reached[component_of(edge.0) as usize] & (1 << bit) != 0 {
-                found.push(*edge);
-            }
-        }
-        for component in visited {
-            reached[component as usize] = 0;
-        }
+    for batch in edges.chunks(u64::BITS as usize) {
+        condensation.find_paths_back(batch, &mut found);
         if found.len() >= wanted || budget.is_exhausted() {
             break;
         }
     }
     found
+}
+
+/// The acyclic graph of a graph's strongly connected components. It answers 64 reachability queries in one pass.
+struct Condensation {
+    components: Components,
+    /// The direct successors of each component, which all have lower IDs.
+    successors: Vec<Vec<u32>>,
+    /// For each component, the edges of the current batch whose targets reach it, as one bit per edge. All bits are
+    /// clear between batches.
+    reached: Vec<u64>,
+}
+
+impl Condensation {
+    /// Condenses the `allowed` edges of `graph`, omitting those that lead from one of the `regions` to another.
+    fn new(graph: &Graph, regions: &Components, allowed: impl Fn(&Edge) -> bool) -> Self {
+        let components = Components::new(graph, &allowed);
+        let count = components.sizes.len();
+
+        let mut successors = vec![Vec::new(); count];
+        for from in 0..graph.count() {
+            for edge in graph.out(from) {
+                if allowed(edge) && regions.same_component(from, edge.to) && !components.same_component(from, edge.to) {
+                    successors[components.id(from) as usize].push(components.id(edge.to));
+                }
+            }
+        }
+        Self { components, successors, reached: vec![0; count] }
+    }
+
+    /// Appends to `found` the edges in `batch` whose source is reachable from their target. A batch has 1 to 64 edges,
+    /// so that each edge has its own bit in `reached`.
+    fn find_paths_back(&mut self, batch: &[(u32, u32)], found: &mut Vec<(u32, u32)>) {
+        let Self { components, successors, reached } = self;
+        let mut pending = BinaryHeap::new();
+        for (bit, &(_, to)) in batch.iter().enumerate() {
+            mark(reached, &mut pending, components.id(to), 1 << bit);
+        }
+
+        // Edges lead to lower IDs. So the highest pending component has all its bits, and a component below the lowest
+        // source cannot reach any source.
+        let lowest_source = batch.iter().map(|(from, _)| components.id(*from)).min().expect("a batch is not empty");
+        let mut visited = Vec::new();
+        while let Some(component) = pending.pop() {
+            visited.push(component);
+            let bits = reached[component as usize];
+            for next in successors[component as usize].iter().filter(|next| **next >= lowest_source) {
+                mark(reached, &mut pending, *next, bits);
+            }
+        }
+
+        for (bit, &(from, to)) in batch.iter().enumerate() {
+            if reached[components.id(from) as usize] & (1 << bit) != 0 {
+                found.push((from, to));
+            }
+        }
+
+        // The next batch reuses the bits.
+        for component in visited {
+            reached[component as usize] = 0;
+        }
+    }
 }
 
 /// Adds `bits` to a component's entry in `reached`, and queues the component when it is first reached.
@@ -72,52 +104,66 @@ fn mark(reached: &mut [u64], pending: &mut BinaryHeap<u32>, component: u32, bits
 
 /// A breadth-first search that reuses its buffers across queries.
 pub(super) struct PathSearch {
-    /// For each vertex, the round in which it was last visited and its predecessor in that round.
-    visited: Vec<(u32, u32)>,
+    /// The latest visit to each vertex.
+    visits: Vec<VertexVisit>,
+    /// The number of the current query, counted from 1.
     round: u32,
+    /// The vertices to expand, each with the number of vertices on the path to it.
     queue: VecDeque<(u32, usize)>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct VertexVisit {
+    round: u32,
+    predecessor: u32,
 }
 
 impl PathSearch {
     pub(super) fn new(vertices: usize) -> Self {
-        Self { visited: vec![(0, 0); vertices], round: 0, queue: VecDeque::new() }
+        Self { visits: vec![VertexVisit::default(); vertices], round: 0, queue: VecDeque::new() }
     }
 
-    /// Returns the shortest path, including both endpoints, if it has at most `longest` vertices.
+    /// Returns the shortest path along edges in the mask `labels`, including both endpoints. Gives up at the first path
+    /// of `max_len` vertices that ends elsewhere.
     pub(super) fn shortest(
         &mut self,
         graph: &Graph,
         from: u32,
         to: u32,
-        longest: usize,
-        allowed: impl Fn(&Edge) -> bool,
+        max_len: usize,
+        labels: u8,
     ) -> Option<Vec<u32>> {
+        // A new round makes all earlier visits obsolete, without the cost of clearing them.
         self.round += 1;
         self.queue.clear();
         self.queue.push_back((from, 1));
-        self.visited[from as usize] = (self.round, from);
-        while let Some((vertex, length)) = self.queue.pop_front() {
+        self.visits[from as usize] = VertexVisit { round: self.round, predecessor: from };
+
+        while let Some((vertex, len)) = self.queue.pop_front() {
             if vertex == to {
-                return Some(self.path_to(to));
+                return Some(self.visited_path(from, to));
             }
-            if length >= longest {
+            if len >= max_len {
                 return None;
             }
-            for next in graph.out(vertex).iter().filter(|edge| allowed(edge)).map(|edge| edge.to) {
-                if self.visited[next as usize].0 != self.round {
-                    self.visited[next as usize] = (self.round, vertex);
-                    self.queue.push_back((next, length + 1));
+
+            for edge in graph.out(vertex).iter().filter(|edge| edge.label & labels != 0) {
+                let visit = &mut self.visits[edge.to as usize];
+                if visit.round != self.round {
+                    *visit = VertexVisit { round: self.round, predecessor: vertex };
+                    self.queue.push_back((edge.to, len + 1));
                 }
             }
         }
         None
     }
 
-    fn path_to(&self, end: u32) -> Vec<u32> {
+    /// Returns the path by which the current query got from `start` to `end`.
+    fn visited_path(&self, start: u32, end: u32) -> Vec<u32> {
         let mut path = vec![end];
         let mut vertex = end;
-        while self.visited[vertex as usize].1 != vertex {
-            vertex = self.visited[vertex as usize].1;
+        while vertex != start {
+            vertex = self.visits[vertex as usize].predecessor;
             path.push(vertex);
         }
         path.reverse();

@@ -101,20 +101,22 @@ proptest! {
         for start in 0..6 {
             collect(&graph, &mut vec![start], &mut every);
         }
-        let worst = |names: Vec<Anomaly>| {
-            let mut worst: Vec<_> = names.iter().filter(|name| {
-                !names.iter().any(|other| other != *name && implied_by([*other]).contains(*name))
-            }).copied().collect();
-            worst.sort_unstable();
-            worst.dedup();
-            worst
-        };
         let cycles = search(&graph, &SearchBudget::default()).cycles;
-        let ours = worst(cycles.into_iter().map(|cycle| cycle.anomaly).collect());
+        let ours = most_specific(&cycles.into_iter().map(|cycle| cycle.anomaly).collect());
         let known = classes().map(|class| class.anomaly);
-        let names: Vec<Anomaly> = known.filter(|name| every.contains(name)).collect();
-        prop_assert_eq!(ours, worst(names));
+        let names: AnomalySet = known.filter(|name| every.contains(name)).collect();
+        prop_assert_eq!(ours, most_specific(&names));
     }
+}
+
+/// Returns the anomalies that none of the others implies.
+fn most_specific(anomalies: &AnomalySet) -> AnomalySet {
+    let mut specific = anomalies.clone();
+    for &anomaly in anomalies {
+        let implied = implied_by([anomaly]);
+        specific.retain(|other| *other == anomaly || !implied.contains(other));
+    }
+    specific
 }
 
 /// Adds the class of every simple cycle that starts with `path`.
