@@ -1,7 +1,8 @@
 //! Checks the logs of the kafka workload (protocol §13.6).
 //!
 //! The offsets in completed sends and polls determine the order of each log, and all polls and sends are checked
-//! against that order. [`commits`] checks the committed offsets, which Maelstrom ignores.
+//! against that order. The anomalies are those of Jepsen's kafka checker, which Maelstrom uses. [`commits`] checks the
+//! committed offsets, which Maelstrom ignores.
 
 mod anomaly;
 pub mod commits;
@@ -50,6 +51,19 @@ pub struct LogErrors {
     pub cases: Vec<LogCase>,
 }
 
+impl LogErrors {
+    /// Converts the occurrences to Maelstrom's format. Unseen messages are shown as their one case, if there is any.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other anomalies have the same format")]
+    fn to_edn(&self, anomaly: LogAnomaly) -> Option<Value> {
+        let cases = match anomaly {
+            LogAnomaly::Unseen => return self.cases.first().map(|case| case.to_edn(anomaly)),
+            LogAnomaly::EmptyGraph => true.into(),
+            _ => Value::List(self.cases.iter().map(|case| case.to_edn(anomaly)).collect()),
+        };
+        Some(Value::record([("count", Value::count(self.count)), ("errs", cases)]))
+    }
+}
+
 /// Every error found so far, grouped by anomaly.
 type CasesByAnomaly = BTreeMap<LogAnomaly, Vec<LogCase>>;
 
@@ -58,22 +72,24 @@ type CasesByAnomaly = BTreeMap<LogAnomaly, Vec<LogCase>>;
 /// # Errors
 /// Fails if a poll returned a message that was never sent, or if an offset is not a non-negative integer.
 pub fn check(history: &History) -> Result<KafkaReport, CheckError> {
-    let record = LogHistory::of(history)?;
-    let orders = LogOrders::of(&record);
+    let logs = LogHistory::parse(history)?;
+    let orders = LogOrders::infer(&logs);
+
     let mut errors = CasesByAnomaly::new();
-    record.aborted_reads(&mut errors);
-    record.precommitted_reads(&mut errors);
-    cycles::find(&record, history, &mut errors);
-    orders.inconsistent_offsets(&record, &mut errors)?;
-    orders.duplicates(&record, &mut errors);
-    orders.lost_writes(&record, &mut errors);
-    if let Some(unseen) = record.unseen()? {
+    logs.aborted_reads(&mut errors);
+    logs.precommitted_reads(&mut errors);
+    cycles::find(&logs, history, &mut errors);
+    orders.inconsistent_offsets(&logs, &mut errors)?;
+    orders.duplicates(&logs, &mut errors);
+    orders.lost_writes(&logs, &mut errors);
+    if let Some(unseen) = logs.unseen()? {
         errors.insert(LogAnomaly::Unseen, vec![LogCase::Unseen(unseen)]);
     }
-    let errors = errors.into_iter().map(|(anomaly, cases)| (anomaly, summarize(anomaly, cases)));
+
+    let summaries = errors.into_iter().map(|(anomaly, cases)| (anomaly, summarize(anomaly, cases)));
     Ok(KafkaReport {
-        worst_lag: lag::worst(&record, history),
-        errors: errors.chain(sequences::check(&record, &orders)).collect(),
+        worst_lag: lag::worst(&logs, history),
+        errors: summaries.chain(sequences::check(&logs, &orders)).collect(),
         info_causes: causes(history),
         wrong_offsets: commits::check(history),
     })
@@ -86,14 +102,15 @@ fn summarize(anomaly: LogAnomaly, mut cases: Vec<LogCase>) -> LogErrors {
     LogErrors { count, cases }
 }
 
-/// Keeps only the cases that the results show, in the order in which they are shown.
+/// Keeps only the cases that the results show, in ascending order of `rank`. These are the highest ranks for skips,
+/// and the lowest otherwise. The cases of an anomaly without a limit are left as they are.
 fn select_shown<T>(anomaly: LogAnomaly, cases: &mut Vec<T>, rank: impl FnMut(&T) -> i64) {
-    if let Some(shown) = anomaly.shown() {
-        cases.sort_by_key(rank);
-        if anomaly.is_skip() {
-            drop(cases.drain(..cases.len().saturating_sub(shown)));
-        }
-        cases.truncate(shown);
+    let Some(max_shown) = anomaly.max_shown() else { return };
+    cases.sort_by_key(rank);
+    if anomaly.is_skip() {
+        cases.drain(..cases.len().saturating_sub(max_shown));
+    } else {
+        cases.truncate(max_shown);
     }
 }
 
@@ -122,7 +139,7 @@ impl KafkaReport {
         self.errors.keys().copied()
     }
 
-    fn bad(&self) -> impl Iterator<Item = LogAnomaly> + '_ {
+    fn prohibited_anomalies(&self) -> impl Iterator<Item = LogAnomaly> + '_ {
         self.anomalies().filter(|anomaly| !anomaly.is_allowed())
     }
 
@@ -138,79 +155,95 @@ impl KafkaReport {
     fn sentences(&self, anomaly: LogAnomaly) -> Vec<String> {
         self.meaningful_cases(anomaly).flat_map(|case| case.sentences(anomaly)).take(MAX_EXPLAINED).collect()
     }
+
+    /// Summarizes an anomaly that was found by its count and its first case.
+    fn violation(&self, anomaly: LogAnomaly) -> Violation {
+        let count = self.errors[&anomaly].count;
+        let name = anomaly.name();
+        let sentence = match self.sentences(anomaly).first() {
+            Some(first) => format!("{count} × {name} (first case: {first})"),
+            None => format!("{count} × {name}"),
+        };
+        Violation { anomaly: AnomalyKind::Log(anomaly), count, sentence }
+    }
+
+    /// Returns the results under the `:gloomers` key. Only wrong offsets give them a verdict of their own.
+    fn extended_to_edn(&self) -> Value {
+        let explanations = in_words(&self.paragraphs());
+        if self.wrong_offsets.is_empty() {
+            return Value::record([explanations]);
+        }
+        let counts = self.extended_violations().into_iter().map(|it| (it.anomaly.name(), Value::count(it.count)));
+        Value::record([("valid?", false.into()), ("counts", Value::record(counts)), explanations])
+    }
+}
+
+fn keywords(anomalies: impl Iterator<Item = LogAnomaly>) -> Value {
+    Value::List(anomalies.map(|anomaly| Value::keyword(anomaly.name())).collect())
 }
 
 impl CheckReport for KafkaReport {
     fn verdict(&self) -> Verdict {
-        Verdict::from(self.bad().next().is_none())
+        Verdict::from(self.prohibited_anomalies().next().is_none())
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "all other anomalies have the same format")]
     fn to_edn(&self) -> Value {
-        let names = |anomalies: &mut dyn Iterator<Item = LogAnomaly>| {
-            Value::List(anomalies.map(|anomaly| Value::keyword(anomaly.name())).collect())
+        let lag = match &self.worst_lag {
+            Some(lag) => lag.to_edn(),
+            None => Lag::none_to_edn(),
         };
-        let lag = self.worst_lag.as_ref().map_or_else(Lag::none_to_edn, Lag::to_edn);
         let mut entries = vec![
             ("valid?", self.verdict().to_value()),
             ("worst-realtime-lag", lag),
-            ("bad-error-types", names(&mut self.bad())),
-            ("error-types", names(&mut self.anomalies())),
+            ("bad-error-types", keywords(self.prohibited_anomalies())),
+            ("error-types", keywords(self.anomalies())),
             ("info-txn-causes", Value::List(self.info_causes.clone())),
         ];
-        for (anomaly, LogErrors { count, cases }) in &self.errors {
-            let mut cases = cases.iter().map(|case| case.to_edn(*anomaly));
-            let counted = |count, errors| Value::record([("count", Value::count(count)), ("errs", errors)]);
-            let shown = match anomaly {
-                LogAnomaly::EmptyGraph => Some(counted(*count, true.into())),
-                LogAnomaly::Unseen => cases.next(),
-                _ => Some(counted(*count, Value::List(cases.collect()))),
-            };
-            entries.extend(shown.map(|shown| (anomaly.name(), shown)));
+
+        for (anomaly, errors) in &self.errors {
+            if let Some(shown) = errors.to_edn(*anomaly) {
+                entries.push((anomaly.name(), shown));
+            }
         }
-        if !self.wrong_offsets.is_empty() {
-            let counts = self.extended_violations().into_iter().map(|it| (it.anomaly.name(), Value::count(it.count)));
-            let extended = [("valid?", false.into()), ("counts", Value::record(counts)), in_words(&self.paragraphs())];
-            entries.push(("gloomers", Value::record(extended)));
-        } else if self.anomalies().next().is_some() {
-            entries.push(("gloomers", Value::record([in_words(&self.paragraphs())])));
+        if !self.errors.is_empty() || !self.wrong_offsets.is_empty() {
+            entries.push(("gloomers", self.extended_to_edn()));
         }
         Value::record(entries)
     }
 
     fn violations(&self) -> Vec<Violation> {
-        let violation = |anomaly: LogAnomaly| {
-            let count = self.errors[&anomaly].count;
-            let (name, first) = (anomaly.name(), self.sentences(anomaly).into_iter().next());
-            let first = first.map_or_else(|| name.to_owned(), |first| format!("{name} (first case: {first})"));
-            Violation { anomaly: AnomalyKind::Log(anomaly), count, sentence: format!("{count} × {first}") }
-        };
-        self.bad().map(violation).collect()
+        self.prohibited_anomalies().map(|anomaly| self.violation(anomaly)).collect()
     }
 
     fn extended_verdict(&self) -> Option<Verdict> {
-        (!self.wrong_offsets.is_empty()).then_some(Verdict::False)
+        if self.wrong_offsets.is_empty() { None } else { Some(Verdict::False) }
     }
 
     fn extended_violations(&self) -> Vec<Violation> {
-        let violation = |kind: CommitAnomaly| {
+        let mut violations = Vec::new();
+        for kind in COMMIT_ANOMALIES {
+            let Some(first) = self.wrong_offsets(kind).next() else { continue };
             let anomaly = AnomalyKind::Commit(kind);
             let count = self.wrong_offsets(kind).count();
-            let first = self.wrong_offsets(kind).next()?.sentence();
-            Some(Violation { anomaly, count, sentence: format!("{count} × {anomaly} (first case: {first})") })
-        };
-        COMMIT_ANOMALIES.into_iter().filter_map(violation).collect()
+            let sentence = format!("{count} × {anomaly} (first case: {})", first.sentence());
+            violations.push(Violation { anomaly, count, sentence });
+        }
+        violations
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        let of = |anomaly| {
-            self.sentences(anomaly).into_iter().map(move |line| Paragraph::labeled(LogAnomaly::name(anomaly), line))
-        };
-        let of_commits = |kind: CommitAnomaly| {
-            let first = self.wrong_offsets(kind).take(MAX_EXPLAINED);
-            first.map(move |wrong| Paragraph::labeled(kind.name(), wrong.sentence()))
-        };
-        self.anomalies().flat_map(of).chain(COMMIT_ANOMALIES.into_iter().flat_map(of_commits)).collect()
+        let mut paragraphs = Vec::new();
+        for anomaly in self.anomalies() {
+            for sentence in self.sentences(anomaly) {
+                paragraphs.push(Paragraph::labeled(anomaly.name(), sentence));
+            }
+        }
+        for anomaly in COMMIT_ANOMALIES {
+            for wrong in self.wrong_offsets(anomaly).take(MAX_EXPLAINED) {
+                paragraphs.push(Paragraph::labeled(anomaly.name(), wrong.sentence()));
+            }
+        }
+        paragraphs
     }
 }
 

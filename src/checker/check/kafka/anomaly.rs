@@ -7,6 +7,7 @@ use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::Op;
 use crate::quote::quote;
+use crate::words::{singular_or_plural, whole_list};
 
 /// The maximum number of values in a sentence.
 const MAX_LISTED: usize = 8;
@@ -24,21 +25,26 @@ impl LogAnomaly {
         matches!(self, Self::IntPollSkip | Self::IntSendSkip | Self::PollSkip)
     }
 
-    /// Returns how many cases the results show after sorting them by size, or `None` to show all cases
-    /// unsorted.
-    pub(super) fn shown(self) -> Option<usize> {
-        let as_found = [
-            Self::AbortedRead,
-            Self::PrecommittedRead,
-            Self::LostWrite,
-            Self::EmptyGraph,
-            Self::CycleExists,
-            Self::Unseen,
-        ];
-        if as_found.contains(&self) {
-            return None;
+    /// Returns how many cases the results show after sorting them by size, or `None` to show all cases unsorted. The
+    /// limits are those of Maelstrom's results.
+    pub(super) const fn max_shown(self) -> Option<usize> {
+        match self {
+            Self::AbortedRead
+            | Self::PrecommittedRead
+            | Self::LostWrite
+            | Self::EmptyGraph
+            | Self::CycleExists
+            | Self::Unseen => None,
+            Self::Duplicate | Self::InconsistentOffsets => Some(32),
+            Self::RealtimeCycle
+            | Self::IntNonmonotonicPoll
+            | Self::IntNonmonotonicSend
+            | Self::IntPollSkip
+            | Self::IntSendSkip
+            | Self::NonmonotonicPoll
+            | Self::NonmonotonicSend
+            | Self::PollSkip => Some(8),
         }
-        Some(if matches!(self, Self::Duplicate | Self::InconsistentOffsets) { 32 } else { 8 })
     }
 }
 
@@ -73,7 +79,7 @@ pub enum LogCase {
 pub struct MessagePair {
     /// The key of the log.
     pub key: Value,
-    /// The two messages. A message is nil if its poll returned nothing.
+    /// The two messages.
     pub values: [Value; 2],
     /// The distance in the log from the first message to the second. It should be 1.
     pub delta: i64,
@@ -93,29 +99,34 @@ pub struct UnseenMessages {
 }
 
 impl LogCase {
+    /// Returns the number of errors that this case stands for.
     pub(super) fn count(&self) -> usize {
         if let Self::Unseen(unseen) = self { unseen.by_key.iter().map(|(_, count, _)| count).sum() } else { 1 }
     }
+
+    /// Returns the size by which the cases of one anomaly are sorted.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other cases keep their order")]
     pub(super) fn rank(&self) -> i64 {
-        let length = |length: usize| length.cast_signed() as i64;
-        if let Self::Duplicate { offsets, .. } = self {
-            return length(offsets.len());
-        }
-        if let Self::InconsistentOffsets { values, .. } = self { length(values.len()) } else { 0 }
+        let size = match self {
+            Self::Duplicate { offsets, .. } => offsets.len(),
+            Self::InconsistentOffsets { values, .. } => values.len(),
+            _ => 0,
+        };
+        size.cast_signed() as i64
     }
 
+    /// Converts the case to Maelstrom's format.
     pub(super) fn to_edn(&self, anomaly: LogAnomaly) -> Value {
-        let shown = |op: &Option<Arc<Op>>| op.as_deref().map_or(Value::Nil, Op::to_value);
-        let key = |key: &Value| ("key", key.clone());
-        let value = |value: &Value| ("value", value.clone());
         match self {
-            Self::AbortedRead { key: log, value: message, writer, reader } => {
-                Value::record([key(log), value(message), ("writer", writer.to_value()), ("reader", reader.to_value())])
-            }
-            Self::RealtimeCycle { key: log, value: message, sent, polled } => {
-                let kind = Value::keyword("wr");
+            Self::AbortedRead { key, value, writer, reader } => Value::record([
+                ("key", key.clone()),
+                ("value", value.clone()),
+                ("writer", writer.to_value()),
+                ("reader", reader.to_value()),
+            ]),
+            Self::RealtimeCycle { key, value, sent, polled } => {
                 let steps = vec![
-                    Value::record([("type", kind), key(log), value(message)]),
+                    Value::record([("type", Value::keyword("wr")), ("key", key.clone()), ("value", value.clone())]),
                     Value::record([("type", Value::keyword("realtime"))]),
                 ];
                 Value::record([
@@ -135,45 +146,49 @@ impl LogCase {
                 ])
             }
             Self::EmptyGraph => true.into(),
-            Self::Duplicate { key: log, value: message, offsets } => Value::record([
-                key(log),
-                value(message),
+            Self::Duplicate { key, value, offsets } => Value::record([
+                ("key", key.clone()),
+                ("value", value.clone()),
                 ("count", Value::count(offsets.len())),
                 ("offsets", Value::ints(offsets.clone())),
             ]),
-            Self::InconsistentOffsets { key: log, offset, index, values } => Value::record([
-                key(log),
+            Self::InconsistentOffsets { key, offset, index, values } => Value::record([
+                ("key", key.clone()),
                 ("offset", Value::Int(*offset)),
                 ("index", Value::count(*index)),
                 ("values", Value::Set(values.clone())),
             ]),
-            Self::LostWrite { key: log, value: message, index, max_read_index, writer, max_read } => Value::record([
-                key(log),
-                value(message),
+            Self::LostWrite { key, value, index, max_read_index, writer, max_read } => Value::record([
+                ("key", key.clone()),
+                ("value", value.clone()),
                 ("index", Value::count(*index)),
                 ("max-read-index", Value::count(*max_read_index)),
                 ("writer", writer.to_value()),
-                ("max-read", shown(max_read)),
+                ("max-read", max_read.as_deref().map_or(Value::Nil, Op::to_value)),
             ]),
-            Self::PrecommittedRead { key: log, value: message, op } => {
-                Value::record([("op", op.to_value()), key(log), value(message)])
+            Self::PrecommittedRead { key, value, op } => {
+                Value::record([("op", op.to_value()), ("key", key.clone()), ("value", value.clone())])
             }
             Self::Sequence(sequence) => sequence.to_edn(anomaly),
             Self::Unseen(unseen) => unseen.to_edn(),
         }
     }
 
+    /// Describes the case in one sentence. Unseen messages get one sentence per log.
     pub(super) fn sentences(&self, anomaly: LogAnomaly) -> Vec<String> {
-        let of = |op: &Op| op.process.to_value();
         let sentence = match self {
             Self::AbortedRead { key, value, writer, reader } => {
-                let (key, value, writer, reader) = (plain(key), plain(value), of(writer), of(reader));
+                let key = plain(key);
+                let value = plain(value);
+                let writer = writer.process.to_value();
+                let reader = reader.process.to_value();
                 format!(
                     "key {key}: process {reader} polled message {value}, although its send by process {writer} failed"
                 )
             }
             Self::RealtimeCycle { key, value, .. } => {
-                let (key, value) = (plain(key), plain(value));
+                let key = plain(key);
+                let value = plain(value);
                 format!("key {key}: a poll returned message {value} before its send was invoked")
             }
             Self::CycleExists { indices } => {
@@ -190,15 +205,19 @@ impl LogCase {
                 format!("key {}: offset {offset} holds {both}messages {}", plain(key), list(values))
             }
             Self::LostWrite { key, value, writer, .. } => {
-                let (key, value, writer) = (plain(key), plain(value), of(writer));
+                let key = plain(key);
+                let value = plain(value);
+                let writer = writer.process.to_value();
                 format!(
                     "key {key}: process {writer} sent message {value}, but no poll returned it, although later \
                      messages were polled"
                 )
             }
             Self::PrecommittedRead { key, value, op } => {
-                let (key, value, op) = (plain(key), plain(value), of(op));
-                format!("key {key}: process {op} polled message {value} in the same transaction that sent it")
+                let key = plain(key);
+                let value = plain(value);
+                let process = op.process.to_value();
+                format!("key {key}: process {process} polled message {value} in the same transaction that sent it")
             }
             Self::Sequence(sequence) => sequence.sentence(anomaly),
             Self::Unseen(unseen) => return unseen.sentences().collect(),
@@ -211,6 +230,7 @@ impl LogCase {
 const MODEL: &str = "strong-read-committed";
 
 impl MessagePair {
+    /// Converts the pair to Maelstrom's format, whose keys depend on the anomaly.
     fn to_edn(&self, anomaly: LogAnomaly) -> Value {
         let mut entries = vec![("key", self.key.clone())];
         if anomaly != LogAnomaly::PollSkip {
@@ -232,26 +252,25 @@ impl MessagePair {
         let key = plain(&self.key);
         let process = self.ops.first().map_or(Value::Nil, |op| op.process.to_value());
         let [first, second] = self.values.each_ref().map(plain);
-        let skipped = || list(&self.skipped);
+        let skipped = list(&self.skipped);
+
         match anomaly {
             LogAnomaly::IntPollSkip => format!(
-                "key {key}: a poll by process {process} returned messages {first} and {second}, but skipped {}",
-                skipped()
+                "key {key}: a poll by process {process} returned messages {first} and {second}, but skipped {skipped}"
             ),
             LogAnomaly::IntNonmonotonicPoll => format!(
                 "key {key}: a poll by process {process} returned message {first} and then {second}, out of log order"
             ),
             LogAnomaly::IntSendSkip => format!(
-                "key {key}: the log has {} between messages {first} and {second}, which process {process} sent \
-                 in one transaction",
-                skipped()
+                "key {key}: the log has {skipped} between messages {first} and {second}, which process {process} sent \
+                 in one transaction"
             ),
             LogAnomaly::IntNonmonotonicSend => format!(
                 "key {key}: process {process} sent message {first} and then {second} in one transaction, but \
                  the log does not have them in that order"
             ),
             LogAnomaly::PollSkip => {
-                format!("key {key}: process {process} skipped {} between two consecutive polls", skipped())
+                format!("key {key}: process {process} skipped {skipped} between two consecutive polls")
             }
             LogAnomaly::NonmonotonicPoll => {
                 format!("key {key}: process {process} polled message {first}, but its next poll went back to {second}")
@@ -277,13 +296,8 @@ impl UnseenMessages {
 
     fn sentences(&self) -> impl Iterator<Item = String> + '_ {
         self.by_key.iter().map(|(key, count, first)| {
-            let noun = if *count == 1 { "message" } else { "messages" };
-            let messages = if *count > first.len() {
-                let shown: Vec<_> = first.iter().take(MAX_LISTED).map(plain).collect();
-                format!("{} and {} more", shown.join(", "), *count - shown.len())
-            } else {
-                list(first)
-            };
+            let noun = singular_or_plural(*count, "message", "messages");
+            let messages = list_start(first, *count);
             format!("key {}: no poll returned the acknowledged {noun} {messages}", plain(key))
         })
     }
@@ -296,13 +310,17 @@ fn plain(value: &Value) -> String {
 
 /// Formats values as an English list, such as `1, 2 and 3`.
 fn list(values: &[Value]) -> String {
-    let all: Vec<String> = values.iter().map(plain).collect();
-    match all.split_last() {
-        None => "nothing".to_owned(),
-        Some((only, [])) => only.clone(),
-        Some(_) if all.len() > MAX_LISTED => {
-            format!("{} and {} more", all[..MAX_LISTED].join(", "), all.len() - MAX_LISTED)
-        }
-        Some((end, others)) => format!("{} and {end}", others.join(", ")),
+    list_start(values, values.len())
+}
+
+/// Formats a list of `total` values that starts with `first`. Values beyond [`MAX_LISTED`] are only counted.
+fn list_start(first: &[Value], total: usize) -> String {
+    if total == 0 {
+        return "nothing".to_owned();
     }
+    let mut items: Vec<String> = first.iter().take(MAX_LISTED).map(plain).collect();
+    if total > items.len() {
+        items.push(format!("{} more", total - items.len()));
+    }
+    whole_list(&items)
 }

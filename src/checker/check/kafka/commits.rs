@@ -40,15 +40,18 @@ impl WrongOffset {
     }
 
     pub(super) fn sentence(&self) -> String {
-        let listed = self.listed.map_or_else(|| "no offset".to_owned(), |offset| format!("offset {offset}"));
-        let why = match self.forgotten {
+        let listed = match self.listed {
+            Some(offset) => format!("offset {offset}"),
+            None => "no offset".to_owned(),
+        };
+        let objection = match self.forgotten {
             Some((offset, index)) => {
                 format!("the same node had acknowledged the commit of offset {offset} in operation {index}")
             }
             None => "no client had committed that offset".to_owned(),
         };
-        let (key, index) = (quoted(&self.key), self.index);
-        format!("list_committed_offsets returned {listed} for key {key} in operation {index}, but {why}")
+        let key = quoted(&self.key);
+        format!("list_committed_offsets returned {listed} for key {key} in operation {}, but {objection}", self.index)
     }
 }
 
@@ -59,6 +62,12 @@ struct Commit {
     begin: usize,
     /// The position of the `poll`'s completion, if the commit was acknowledged.
     acknowledged: Option<usize>,
+}
+
+impl Commit {
+    fn is_acknowledged_before(&self, position: usize) -> bool {
+        self.acknowledged.is_some_and(|end| end < position)
+    }
 }
 
 /// The commits in a history, and the events that can explain an unexpected offset.
@@ -77,30 +86,41 @@ pub(super) fn check(history: &History) -> Vec<WrongOffset> {
     if !history.client_ops().any(|(_, op)| op.extra(LISTED).is_some()) {
         return Vec::new();
     }
-    let commits = Commits::of(history);
+
+    let commits = Commits::collect(history);
     let mut wrong = Vec::new();
-    for (end, op) in history.client_ops().filter(|(_, op)| op.f == "assign" && op.kind == OpKind::Ok) {
-        let (Some(listed), Some(begin)) = (op.extra(LISTED), history.partner(end)) else { continue };
+    for (end, _) in history.client_ops().filter(|(_, op)| op.f == "assign" && op.kind == OpKind::Ok) {
+        // A poll that never completed may have committed any offset, so no later listing can be proven wrong.
         if commits.first_unfinished.is_some_and(|unfinished| unfinished < end) {
-            continue;
+            break;
         }
-        // Inserting in reverse order keeps the first entry of a repeated key.
-        let entries = listed.entries().unwrap_or_default().iter().rev();
-        let offsets: HashMap<_, _> = entries.map(|(key, offset)| (key.identity(), offset.as_int())).collect();
-        for CheckedKey { key, is_requested } in keys_to_check(op, listed) {
-            let identity = key.identity();
-            let listed = offsets.get(&identity).copied().flatten();
-            let of_key = commits.by_key.get(&identity).map_or(&[][..], Vec::as_slice);
-            let listing = Listing { commits: of_key, listed, node: node_of(op), begin, end };
-            let is_invented = listed.is_some_and(|offset| offset > 0) && listing.sources().next().is_none();
-            let forgotten = if is_invented || !is_requested { None } else { listing.forgotten(&commits.restarts) };
-            if is_invented || forgotten.is_some() {
-                let forgotten = forgotten.map(|(offset, position)| (offset, history.ops()[position].index));
-                wrong.push(WrongOffset { key, listed, index: op.index, forgotten });
-            }
-        }
+        check_assign(history, &commits, end, &mut wrong);
     }
     wrong
+}
+
+/// Adds to `wrong` the invented and forgotten offsets in the `assign` that completed at the history position `end`.
+fn check_assign(history: &History, commits: &Commits, end: usize, wrong: &mut Vec<WrongOffset>) {
+    let assign = &history.ops()[end];
+    let Some(reply) = assign.extra(LISTED) else { return };
+    let Some(begin) = history.partner(end) else { return };
+
+    // Inserting in reverse order keeps the first entry of a repeated key.
+    let entries = reply.entries().unwrap_or_default().iter().rev();
+    let offsets: HashMap<_, _> = entries.map(|(key, offset)| (key.identity(), offset.as_int())).collect();
+
+    for CheckedKey { key, is_requested } in keys_to_check(assign, reply) {
+        let identity = key.identity();
+        let listed = offsets.get(&identity).copied().flatten();
+        let listing = Listing { commits: commits.for_key(&identity), listed, node: node_of(assign), begin, end };
+
+        if listing.is_invented() {
+            wrong.push(WrongOffset { key, listed, index: assign.index, forgotten: None });
+        } else if is_requested && let Some((offset, poll_position)) = listing.forgotten(&commits.restarts) {
+            let poll_index = history.ops()[poll_position].index;
+            wrong.push(WrongOffset { key, listed, index: assign.index, forgotten: Some((offset, poll_index)) });
+        }
+    }
 }
 
 struct CheckedKey {
@@ -125,17 +145,26 @@ fn keys_to_check(assign: &Op, listed: &Value) -> Vec<CheckedKey> {
 }
 
 impl Commits {
-    fn of(history: &History) -> Self {
+    /// Collects the commit attempts of all polls, and the events that can explain an unexpected offset.
+    fn collect(history: &History) -> Self {
         let mut commits = Self::default();
+        // A poll does not name its node, so the node is taken from the last `assign` of the same process.
         let mut nodes: HashMap<Process, i64> = HashMap::new();
         for (position, op) in history.ops().iter().enumerate() {
-            match (&*op.f, op.kind, history.partner(position)) {
-                ("kill" | "start" | "fail-stop" | "restart", ..) if !op.is_client() => commits.restarts.push(position),
-                ("assign", ..) => nodes.extend(node_of(op).map(|node| (op.process, node))),
-                ("poll", OpKind::Invoke, None) => drop(commits.first_unfinished.get_or_insert(position)),
-                ("poll", OpKind::Ok | OpKind::Fail | OpKind::Info, Some(begin)) => {
-                    let (node, acknowledged) =
-                        (nodes.get(&op.process).copied(), (op.kind == OpKind::Ok).then_some(position));
+            match &*op.f {
+                "kill" | "start" | "fail-stop" | "restart" if !op.is_client() => commits.restarts.push(position),
+                "assign" => {
+                    if let Some(node) = node_of(op) {
+                        nodes.insert(op.process, node);
+                    }
+                }
+                "poll" if op.kind == OpKind::Invoke && history.partner(position).is_none() => {
+                    commits.first_unfinished.get_or_insert(position);
+                }
+                "poll" if op.kind != OpKind::Invoke => {
+                    let Some(begin) = history.partner(position) else { continue };
+                    let node = nodes.get(&op.process).copied();
+                    let acknowledged = if op.kind == OpKind::Ok { Some(position) } else { None };
                     for (key, offset) in committed_by(op) {
                         commits.by_key.entry(key).or_default().push(Commit { offset, node, begin, acknowledged });
                     }
@@ -144,6 +173,10 @@ impl Commits {
             }
         }
         commits
+    }
+
+    fn for_key(&self, key: &Identity) -> &[Commit] {
+        self.by_key.get(key).map_or(&[], Vec::as_slice)
     }
 }
 
@@ -158,6 +191,7 @@ struct Listing<'a> {
 }
 
 impl Listing<'_> {
+    /// Returns the listed offset, or 0 if the entry may mean that nothing is committed.
     fn offset(&self) -> i64 {
         self.listed.unwrap_or_default().max(0)
     }
@@ -167,19 +201,41 @@ impl Listing<'_> {
         self.commits.iter().filter(|commit| commit.offset == self.offset() && commit.begin < self.end)
     }
 
+    fn is_invented(&self) -> bool {
+        self.offset() > 0 && self.sources().next().is_none()
+    }
+
+    /// Returns whether a commit is known to have gone to the node that listed the offset.
+    fn is_local(&self, commit: &Commit) -> bool {
+        self.node.is_some() && commit.node == self.node
+    }
+
+    /// Returns whether the commit `source` can have taken effect on this node after the commit `higher`.
+    fn may_replace(&self, source: &Commit, higher: &Commit) -> bool {
+        // A commit from another node may arrive late and replace the offset, but it cannot explain a missing key.
+        let may_arrive_late = !self.is_local(source) && self.listed.is_some();
+        may_arrive_late || !source.is_acknowledged_before(higher.begin)
+    }
+
     /// Returns an offset above the listed one whose commit this node acknowledged and no other commit could have
     /// replaced, along with the position of the acknowledgment.
     fn forgotten(&self, restarts: &[usize]) -> Option<(i64, usize)> {
-        let is_local = |commit: &Commit| self.node.is_some() && commit.node == self.node;
-        let is_before = |commit: &Commit, position| commit.acknowledged.is_some_and(|end| end < position);
-        let higher = self.commits.iter().filter(|commit| commit.offset > self.offset());
-        let last =
-            higher.filter(|commit| is_local(commit) && is_before(commit, self.begin)).max_by_key(|it| it.begin)?;
-        // A commit from another node may arrive late and replace the offset, but it cannot explain a missing key.
-        let is_older = |source: &Commit| is_before(source, last.begin) && (is_local(source) || self.listed.is_none());
-        let next_restart = restarts.get(restarts.partition_point(|restart| *restart < last.begin));
-        let has_restarted = next_restart.is_some_and(|restart| *restart < self.end);
-        (!has_restarted && self.sources().all(is_older)).then_some((last.offset, last.acknowledged?))
+        let latest_higher = self
+            .commits
+            .iter()
+            .filter(|commit| commit.offset > self.offset())
+            .filter(|commit| self.is_local(commit) && commit.is_acknowledged_before(self.begin))
+            .max_by_key(|commit| commit.begin)?;
+
+        // A node without a disk forgets its commits when it restarts.
+        let next_restart = restarts.get(restarts.partition_point(|restart| *restart < latest_higher.begin));
+        if next_restart.is_some_and(|restart| *restart < self.end) {
+            return None;
+        }
+        if self.sources().any(|source| self.may_replace(source, latest_higher)) {
+            return None;
+        }
+        Some((latest_higher.offset, latest_higher.acknowledged?))
     }
 }
 

@@ -5,7 +5,7 @@
 //! that send is called a span. Overlapping spans belong to the same strongly connected component, for which Elle
 //! reports one cycle. No graph search is needed.
 
-use super::record::{LogHistory, MessageId};
+use super::record::{LogHistory, LogOp, MessageId};
 use super::{CasesByAnomaly, LogAnomaly, LogCase};
 use crate::history::{History, OpKind};
 
@@ -22,39 +22,47 @@ struct Span {
 }
 
 /// Adds the real-time cycles to `errors`, and reports an empty dependency graph.
-pub(super) fn find(record: &LogHistory<'_>, history: &History, errors: &mut CasesByAnomaly) {
-    let spans = spans(record);
-    for (span, indices) in spans.iter().zip(components(record, &spans)) {
+pub(super) fn find(logs: &LogHistory<'_>, history: &History, errors: &mut CasesByAnomaly) {
+    let spans = spans(logs);
+    for (span, indices) in spans.iter().zip(components(logs, &spans)) {
+        let (key, message) = span.id;
         errors.entry(LogAnomaly::RealtimeCycle).or_default().push(LogCase::RealtimeCycle {
-            key: record.keys[span.id.0].clone(),
-            value: record.messages[span.id.1].clone(),
-            sent: record.steps[span.writer].op.clone(),
-            polled: record.steps[span.reader].op.clone(),
+            key: logs.keys[key].clone(),
+            value: logs.messages[message].clone(),
+            sent: logs.ops[span.writer].completion.clone(),
+            polled: logs.ops[span.reader].completion.clone(),
         });
         errors.entry(LogAnomaly::CycleExists).or_default().push(LogCase::CycleExists { indices });
     }
-    let txns = || record.steps.iter().filter(|step| step.is_txn);
-    let first_end = txns().filter(|step| step.is(OpKind::Ok)).map(|step| step.span.1).min();
-    let last_begin = txns().map(|step| step.span.0).max();
-    let has_realtime_edge = matches!((first_end, last_begin), (Some(end), Some(begin)) if end < begin);
-    if !has_realtime_edge && record.readers.is_empty() && history.invocation_count() > 0 {
+
+    let has_edges = !logs.readers.is_empty() || has_real_time_edge(logs);
+    if !has_edges && history.invocation_count() > 0 {
         errors.entry(LogAnomaly::EmptyGraph).or_default().push(LogCase::EmptyGraph);
     }
 }
 
+/// Returns whether some send or poll was invoked after another had succeeded.
+fn has_real_time_edge(logs: &LogHistory<'_>) -> bool {
+    // The operations are in completion order.
+    let Some(first_success) = logs.ops.iter().find(|op| op.is_txn && op.is(OpKind::Ok)) else { return false };
+    logs.ops.iter().any(|op| op.is_txn && first_success.end < op.begin)
+}
+
 /// Returns the spans that contradict real-time order, sorted and merged. Failed sends count too, because Elle orders
 /// them after the operations that completed earlier.
-fn spans(record: &LogHistory<'_>) -> Vec<Span> {
+fn spans(logs: &LogHistory<'_>) -> Vec<Span> {
     let mut spans = Vec::new();
-    for (id, readers) in &record.readers {
-        let Some(writer) = record.writers.get(id) else { continue };
-        for reader in readers.iter().filter(|reader| record.steps[**reader].is(OpKind::Ok)) {
-            let (start, end) = (record.steps[*reader].span.1, record.steps[*writer].span.0);
-            if start < end {
-                spans.push(Span { start, end, id: *id, reader: *reader, writer: *writer });
+    for (&id, readers) in &logs.readers {
+        let Some(&writer) = logs.writers.get(&id) else { continue };
+        let send = &logs.ops[writer];
+        for &reader in readers {
+            let poll = &logs.ops[reader];
+            if poll.is(OpKind::Ok) && poll.end < send.begin {
+                spans.push(Span { start: poll.end, end: send.begin, id, reader, writer });
             }
         }
     }
+
     spans.sort_unstable();
     let mut merged: Vec<Span> = Vec::new();
     for span in spans {
@@ -68,24 +76,35 @@ fn spans(record: &LogHistory<'_>) -> Vec<Span> {
 
 /// Returns the strongly connected component of each span: the indices of the operations that are ordered after the
 /// span's start and before the span's end. The spans must be sorted and disjoint.
-fn components(record: &LogHistory<'_>, spans: &[Span]) -> Vec<Vec<u64>> {
+fn components(logs: &LogHistory<'_>, spans: &[Span]) -> Vec<Vec<u64>> {
     if spans.is_empty() {
         return Vec::new();
     }
+
     let mut components = vec![Vec::new(); spans.len()];
-    for step in record.steps.iter().filter(|step| step.is_txn) {
-        // An operation is ordered after the sends that it polled, and before the polls that returned its messages.
-        let writers = step.reads().filter_map(|id| record.writer(id));
-        let last_invoked = writers.fold(step.span.0, |last, writer| last.max(writer.span.0));
-        let readers = step.writes().filter_map(|id| record.readers.get(&id)).flatten();
-        let successors = readers.map(|reader| &record.steps[*reader]).chain([step]);
-        let completions = successors.filter(|it| it.is(OpKind::Ok)).map(|it| it.span.1);
-        let Some(first_completed) = completions.min() else { continue };
-        let first = spans.partition_point(|span| span.end <= first_completed);
-        let end = spans.partition_point(|span| span.start < last_invoked);
-        for component in components.get_mut(first..end).unwrap_or_default() {
-            component.push(step.op.index);
+    for op in logs.ops.iter().filter(|op| op.is_txn) {
+        let Some(earliest_end) = earliest_successor_end(logs, op) else { continue };
+        let latest_begin = latest_predecessor_begin(logs, op);
+
+        // The operation precedes the end of every span from `first` on, and follows the start of those before `limit`.
+        let first = spans.partition_point(|span| span.end <= earliest_end);
+        let limit = spans.partition_point(|span| span.start < latest_begin);
+        for component in components.get_mut(first..limit).unwrap_or_default() {
+            component.push(op.completion.index);
         }
     }
     components
+}
+
+/// Returns the position of the last invocation among `op` and the sends whose messages it polled.
+fn latest_predecessor_begin(logs: &LogHistory<'_>, op: &LogOp<'_>) -> usize {
+    let sends = op.reads().filter_map(|id| logs.writer(id));
+    sends.map(|send| send.begin).fold(op.begin, usize::max)
+}
+
+/// Returns the position of the first successful completion among `op` and the polls that returned its messages.
+fn earliest_successor_end<'a>(logs: &LogHistory<'a>, op: &LogOp<'a>) -> Option<usize> {
+    let readers = op.writes().filter_map(|id| logs.readers.get(&id)).flatten();
+    let polls = readers.map(|reader| &logs.ops[*reader]);
+    polls.chain([op]).filter(|it| it.is(OpKind::Ok)).map(|it| it.end).min()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::record::LogHistory;
+use super::record::{LogHistory, LogOp, NO_OFFSET};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -12,7 +12,7 @@ struct OffsetGrowth(Vec<(i64, i64)>);
 
 impl OffsetGrowth {
     fn observe(&mut self, offset: i64, time: i64) {
-        if self.0.last().map_or(-1, |(highest, _)| *highest) < offset {
+        if self.0.last().map_or(NO_OFFSET, |(highest, _)| *highest) < offset {
             self.0.push((offset, time));
         }
     }
@@ -53,44 +53,77 @@ impl Lag {
     }
 }
 
-/// Returns the greatest lag. Ties go to the latest poll.
-pub(super) fn worst(record: &LogHistory<'_>, history: &History) -> Option<Lag> {
-    let mut growth: BTreeMap<usize, OffsetGrowth> = BTreeMap::new();
-    for step in record.steps.iter().filter(|step| step.is_txn && !step.is(OpKind::Fail)) {
-        for (key, offset) in step.highest() {
-            growth.entry(key).or_default().observe(offset, step.op.time);
+/// A [`Lag`] that refers to its key by ID, so that a new worst lag costs no copy.
+#[derive(Clone, Copy)]
+struct InternedLag {
+    time_ns: i64,
+    process: u64,
+    key: usize,
+    behind_ns: i64,
+}
+
+/// The highest offset that one process has seen in each log that it consumes.
+#[derive(Default)]
+struct ConsumedOffsets {
+    by_key: BTreeMap<usize, i64>,
+}
+
+impl ConsumedOffsets {
+    /// Applies a successful operation. A log that stays assigned keeps its offset, and a subscription resets all logs.
+    fn apply(&mut self, op: &LogOp<'_>) {
+        match &*op.completion.f {
+            "assign" => {
+                let offset_of = |key: usize| self.by_key.get(&key).copied().unwrap_or(NO_OFFSET);
+                self.by_key = op.assigned.iter().map(|&key| (key, offset_of(key))).collect();
+            }
+            "subscribe" => self.by_key.clear(),
+            "poll" | "txn" => {
+                for (key, offset) in op.highest_offsets() {
+                    let highest = self.by_key.entry(key).or_insert(offset);
+                    *highest = (*highest).max(offset);
+                }
+            }
+            _ => {}
         }
     }
-    let mut consumers: BTreeMap<u64, BTreeMap<usize, i64>> = BTreeMap::new();
-    let mut worst: Option<(i64, i64, u64, usize)> = None;
-    for step in record.steps.iter().filter(|step| step.is(OpKind::Ok)) {
-        let consumer = consumers.entry(step.process).or_default();
-        if !step.is_txn {
-            let assigned = step.assigned.iter();
-            *consumer = match &*step.op.f {
-                "assign" => assigned.map(|key| (*key, consumer.get(key).copied().unwrap_or(-1))).collect(),
-                _ => BTreeMap::new(),
-            };
+}
+
+/// Returns the greatest lag. Ties go to the latest poll.
+pub(super) fn worst(logs: &LogHistory<'_>, history: &History) -> Option<Lag> {
+    let growth_by_key = growth_by_key(logs);
+    let mut consumers: BTreeMap<u64, ConsumedOffsets> = BTreeMap::new();
+    let mut worst: Option<InternedLag> = None;
+    for op in logs.ops.iter().filter(|op| op.is(OpKind::Ok)) {
+        let consumed = consumers.entry(op.process).or_default();
+        consumed.apply(op);
+        if !matches!(&*op.completion.f, "poll" | "txn") {
             continue;
         }
-        if step.op.f == "send" {
-            continue;
-        }
-        for (key, offset) in step.highest() {
-            let known = consumer.entry(key).or_insert(offset);
-            *known = (*known).max(offset);
-        }
-        let begun = history.ops()[step.span.0].time;
-        for (key, offset) in consumer {
-            let expired = growth.get(key).and_then(|growth| growth.time_of(offset.saturating_add(1)));
-            let lag = expired.map_or(0, |expired| (begun - expired).max(0));
-            if worst.is_none_or(|(greatest, ..)| lag >= greatest) {
-                worst = Some((lag, begun, step.process, *key));
+
+        // A poll lags if the next message, which it did not return, was known to exist when the poll was invoked.
+        let time_ns = history.ops()[op.begin].time;
+        for (&key, offset) in &consumed.by_key {
+            let next_known_at = growth_by_key.get(&key).and_then(|growth| growth.time_of(offset.saturating_add(1)));
+            let behind_ns = next_known_at.map_or(0, |known_at| (time_ns - known_at).max(0));
+            if worst.is_none_or(|worst| behind_ns >= worst.behind_ns) {
+                worst = Some(InternedLag { time_ns, process: op.process, key, behind_ns });
             }
         }
     }
-    let (lag, time, process, key) = worst?;
-    Some(Lag { time_ns: time, process, key: record.keys[key].clone(), behind_ns: lag })
+
+    let InternedLag { time_ns, process, key, behind_ns } = worst?;
+    Some(Lag { time_ns, process, key: logs.keys[key].clone(), behind_ns })
+}
+
+/// Returns how each log grew, according to the sends and polls that did not fail.
+fn growth_by_key(logs: &LogHistory<'_>) -> BTreeMap<usize, OffsetGrowth> {
+    let mut growth: BTreeMap<usize, OffsetGrowth> = BTreeMap::new();
+    for op in logs.ops.iter().filter(|op| op.is_txn && !op.is(OpKind::Fail)) {
+        for (key, offset) in op.highest_offsets() {
+            growth.entry(key).or_default().observe(offset, op.completion.time);
+        }
+    }
+    growth
 }
 
 #[expect(clippy::cast_precision_loss, reason = "test times in nanoseconds are far below 2^53")]

@@ -2,6 +2,7 @@
 //! not depend on log order.
 
 use std::cell::OnceCell;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -17,20 +18,51 @@ const MAX_UNSEEN: usize = 32;
 /// Identifies a message as `(key ID, value ID)`.
 pub(super) type MessageId = (usize, usize);
 
-/// The `(offset, message)` pairs of an operation, grouped by key in order of first appearance.
-pub(super) type Pairs = Vec<(usize, Vec<(Option<i64>, usize)>)>;
+/// The position of a consumer that has seen no message of a log. Real offsets start at 0.
+pub(super) const NO_OFFSET: i64 = -1;
+
+/// A message that was sent or polled, and its offset if that is known.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OffsetAndMessage {
+    pub(super) offset: Option<i64>,
+    pub(super) message: usize,
+}
+
+/// The messages that an operation sent to one log, or polled from it, in that order.
+#[derive(Debug)]
+pub(super) struct LogBatch {
+    pub(super) key: usize,
+    pub(super) entries: Vec<OffsetAndMessage>,
+}
+
+impl LogBatch {
+    pub(super) fn messages(&self) -> impl DoubleEndedIterator<Item = usize> {
+        self.entries.iter().map(|entry| entry.message)
+    }
+
+    fn message_ids(&self) -> impl Iterator<Item = MessageId> {
+        self.entries.iter().map(|entry| (self.key, entry.message))
+    }
+
+    fn highest_offset(&self) -> Option<i64> {
+        self.entries.iter().filter_map(|entry| entry.offset).max()
+    }
+}
 
 /// A completed operation.
 #[derive(Debug)]
 pub(super) struct LogOp<'a> {
-    pub(super) op: &'a Op,
+    pub(super) completion: &'a Op,
     pub(super) process: u64,
-    /// The history positions of the invocation and the completion.
-    pub(super) span: (usize, usize),
+    /// The history position of the invocation.
+    pub(super) begin: usize,
+    /// The history position of the completion.
+    pub(super) end: usize,
     /// True if the operation sends or polls, and false if it assigns or subscribes.
     pub(super) is_txn: bool,
-    pub(super) sends: Pairs,
-    pub(super) polls: Pairs,
+    /// One batch per log, in order of first appearance. The same holds for `polls`.
+    pub(super) sends: Vec<LogBatch>,
+    pub(super) polls: Vec<LogBatch>,
     pub(super) assigned: Vec<usize>,
     shared: OnceCell<Arc<Op>>,
 }
@@ -38,105 +70,95 @@ pub(super) struct LogOp<'a> {
 impl LogOp<'_> {
     /// Returns a copy of the operation that all cases share. A final poll covers every log, so one copy per case would
     /// take quadratic time and memory.
-    pub(super) fn shared_op(&self) -> Arc<Op> {
-        Arc::clone(self.shared.get_or_init(|| Arc::new(self.op.clone())))
+    pub(super) fn shared_completion(&self) -> Arc<Op> {
+        Arc::clone(self.shared.get_or_init(|| Arc::new(self.completion.clone())))
     }
 
     pub(super) fn is(&self, kind: OpKind) -> bool {
-        self.op.kind == kind
+        self.completion.kind == kind
     }
+
     pub(super) fn reads(&self) -> impl Iterator<Item = MessageId> {
-        message_ids(&self.polls)
+        self.polls.iter().flat_map(LogBatch::message_ids)
     }
+
     pub(super) fn writes(&self) -> impl Iterator<Item = MessageId> {
-        message_ids(&self.sends)
+        self.sends.iter().flat_map(LogBatch::message_ids)
     }
 
-    /// Returns the highest offset that the operation saw in each log, or -1 if its poll of a log returned no messages.
-    pub(super) fn highest(&self) -> impl Iterator<Item = (usize, i64)> {
-        let highest = |pairs: &[(Option<i64>, usize)]| pairs.iter().filter_map(|(offset, _)| *offset).max();
-        let polled = self.polls.iter().map(move |(key, pairs)| (*key, highest(pairs).unwrap_or(-1)));
-        polled.chain(self.sends.iter().filter_map(move |(key, pairs)| Some((*key, highest(pairs)?))))
+    /// Returns the key and the highest offset of each batch. A poll that returned no messages has [`NO_OFFSET`].
+    pub(super) fn highest_offsets(&self) -> impl Iterator<Item = (usize, i64)> {
+        let polled = self.polls.iter().map(|batch| (batch.key, batch.highest_offset().unwrap_or(NO_OFFSET)));
+        let sent = self.sends.iter().filter_map(|batch| Some((batch.key, batch.highest_offset()?)));
+        polled.chain(sent)
     }
-}
-
-fn message_ids(pairs: &Pairs) -> impl Iterator<Item = MessageId> {
-    pairs.iter().flat_map(|(key, pairs)| pairs.iter().map(|(_, message)| (*key, *message)))
 }
 
 /// The completed operations of a history, indexed by the messages that they sent and polled.
 #[derive(Default)]
 pub(super) struct LogHistory<'a> {
-    pub(super) steps: Vec<LogOp<'a>>,
+    pub(super) ops: Vec<LogOp<'a>>,
     pub(super) keys: Interner,
     pub(super) messages: Interner,
-    /// The index in `steps` of the operation that sent each message.
+    /// The index in `ops` of the operation that sent each message.
     pub(super) writers: BTreeMap<MessageId, usize>,
-    /// The indices in `steps` of the operations that polled each message.
+    /// The indices in `ops` of the operations that polled each message.
     pub(super) readers: BTreeMap<MessageId, Vec<usize>>,
     /// The messages returned by successful polls.
     pub(super) seen: BTreeSet<MessageId>,
 }
 
 impl<'a> LogHistory<'a> {
-    pub(super) fn of(history: &'a History) -> Result<Self, CheckError> {
-        let mut record = Self::default();
-        for (position, op) in history.client_ops().filter(|(_, op)| op.kind != OpKind::Invoke) {
-            let (Some(invocation), Process::Client(process)) = (history.partner(position), op.process) else {
-                continue;
+    /// Parses the completed operations. Fails on an invalid offset, or if a polled message was never sent.
+    pub(super) fn parse(history: &'a History) -> Result<Self, CheckError> {
+        let mut logs = Self::default();
+        for (end, completion) in history.client_ops().filter(|(_, op)| op.kind != OpKind::Invoke) {
+            let Some(begin) = history.partner(end) else { continue };
+            let Process::Client(process) = completion.process else { continue };
+            let is_txn = match &*completion.f {
+                "send" | "poll" | "txn" => true,
+                "assign" | "subscribe" => false,
+                _ => continue,
             };
-            let is_txn = matches!(&*op.f, "send" | "poll" | "txn");
-            if !is_txn && !matches!(&*op.f, "assign" | "subscribe") {
-                continue;
-            }
-            let mut step = LogOp {
-                op,
+
+            let mut op = LogOp {
+                completion,
                 process,
-                span: (invocation, position),
+                begin,
+                end,
                 is_txn,
                 sends: Vec::new(),
                 polls: Vec::new(),
                 assigned: Vec::new(),
                 shared: OnceCell::new(),
             };
-            for part in op.value.items().into_iter().flatten() {
+            for item in completion.value.items().into_iter().flatten() {
                 if is_txn {
-                    record.micro_op(&part, &mut step)?;
+                    logs.parse_micro_op(&item, &mut op)?;
                 } else {
-                    step.assigned.push(record.keys.intern(&part));
+                    op.assigned.push(logs.keys.intern(&item));
                 }
             }
-            step.sends = group_by_key(step.sends);
-            step.polls = group_by_key(step.polls);
-            record.steps.push(step);
+            op.sends = group_by_key(op.sends);
+            op.polls = group_by_key(op.polls);
+            logs.ops.push(op);
         }
-        record.connect()?;
-        Ok(record)
+
+        logs.index_messages();
+        logs.reject_unsent_messages()?;
+        Ok(logs)
     }
 
-    fn micro_op(&mut self, part: &Value, step: &mut LogOp<'a>) -> Result<(), CheckError> {
-        let parts: Vec<_> = part.items().into_iter().flatten().collect();
-        match (parts.first().and_then(|name| name.as_keyword()), &parts[..]) {
-            (Some("send"), [_, key, sent]) => {
-                let key = self.keys.intern(key);
-                let pair: Vec<_> = sent.items().into_iter().flatten().collect();
-                let (offset, message) = match &pair[..] {
-                    [offset, message] => (parse_offset(offset, &self.keys[key], step.op)?, &**message),
-                    _ => (None, &**sent),
-                };
-                step.sends.push((key, vec![(offset, self.messages.intern(message))]));
+    /// Adds a `[:send key sent]` or a `[:poll {key pairs}]` to `op`. Any other micro-operation is ignored.
+    fn parse_micro_op(&mut self, micro_op: &Value, op: &mut LogOp<'a>) -> Result<(), CheckError> {
+        let parts: Vec<_> = micro_op.items().into_iter().flatten().collect();
+        match &parts[..] {
+            [f, key, sent] if f.as_keyword() == Some("send") => {
+                op.sends.push(self.parse_send(key, sent, op.completion)?);
             }
-            (Some("poll"), [_, polled]) => {
+            [f, polled] if f.as_keyword() == Some("poll") => {
                 for (key, pairs) in polled.entries().unwrap_or_default() {
-                    let key = self.keys.intern(key);
-                    let mut read = Vec::new();
-                    for pair in pairs.items().into_iter().flatten() {
-                        let pair: Vec<_> = pair.items().into_iter().flatten().collect();
-                        let [offset, message] = &pair[..] else { continue };
-                        let message = self.messages.intern(message);
-                        read.push((parse_offset(offset, &self.keys[key], step.op)?, message));
-                    }
-                    step.polls.push((key, read));
+                    op.polls.push(self.parse_poll(key, pairs, op.completion)?);
                 }
             }
             _ => {}
@@ -144,59 +166,101 @@ impl<'a> LogHistory<'a> {
         Ok(())
     }
 
+    /// Parses the value of a send, which is `[offset message]`, or just the message if the offset is unknown.
+    fn parse_send(&mut self, key: &Value, sent: &Value, completion: &Op) -> Result<LogBatch, CheckError> {
+        let key = self.keys.intern(key);
+        let entry = match self.parse_pair(key, sent, completion)? {
+            Some(entry) => entry,
+            None => OffsetAndMessage { offset: None, message: self.messages.intern(sent) },
+        };
+        Ok(LogBatch { key, entries: vec![entry] })
+    }
+
+    /// Parses the `[offset message]` pairs that a poll returned for one log. Items that are not pairs are ignored.
+    fn parse_poll(&mut self, key: &Value, pairs: &Value, completion: &Op) -> Result<LogBatch, CheckError> {
+        let key = self.keys.intern(key);
+        let mut entries = Vec::new();
+        for pair in pairs.items().into_iter().flatten() {
+            if let Some(entry) = self.parse_pair(key, &pair, completion)? {
+                entries.push(entry);
+            }
+        }
+        Ok(LogBatch { key, entries })
+    }
+
+    /// Parses `[offset message]`. Returns `None` if the value is not a pair, and fails if the offset is invalid.
+    fn parse_pair(
+        &mut self,
+        key: usize,
+        pair: &Value,
+        completion: &Op,
+    ) -> Result<Option<OffsetAndMessage>, CheckError> {
+        let parts: Vec<_> = pair.items().into_iter().flatten().collect();
+        let [offset, message] = &parts[..] else { return Ok(None) };
+        let offset = parse_offset(offset, &self.keys[key], completion)?;
+        Ok(Some(OffsetAndMessage { offset, message: self.messages.intern(message) }))
+    }
+
     /// Finds the writer and the readers of each message.
-    fn connect(&mut self) -> Result<(), CheckError> {
-        for (index, step) in self.steps.iter().enumerate() {
-            self.writers.extend(step.writes().map(|id| (id, index)));
-            for id in step.reads() {
+    fn index_messages(&mut self) {
+        for (index, op) in self.ops.iter().enumerate() {
+            self.writers.extend(op.writes().map(|id| (id, index)));
+            for id in op.reads() {
                 self.readers.entry(id).or_default().push(index);
-                if step.is(OpKind::Ok) {
+                if op.is(OpKind::Ok) {
                     self.seen.insert(id);
                 }
             }
         }
-        match self.readers.iter().find(|(id, _)| !self.writers.contains_key(id)) {
-            None => Ok(()),
-            Some(((key, message), readers)) => {
-                let first_send = self.writers.range((*key, 0)..(*key + 1, 0)).map(|(_, step)| step).min();
-                let ops =
-                    first_send.into_iter().chain(readers.first()).map(|step| self.steps[*step].op.index).collect();
-                let (key, message) = (&self.keys[*key], &self.messages[*message]);
-                let problem = format!(
-                    "a poll of key {} returned message {}, which was never sent to that key",
-                    quoted(key),
-                    quoted(message)
-                );
-                Err(CheckError::Impossible { problem, ops, key: Some(key.to_json()), value: Some(message.to_json()) })
-            }
-        }
+    }
+
+    /// Fails if a polled message was never sent. The error cites the first send to that log, and the first such poll.
+    fn reject_unsent_messages(&self) -> Result<(), CheckError> {
+        let unsent = self.readers.iter().find(|(id, _)| !self.writers.contains_key(id));
+        let Some((&(key_id, message_id), readers)) = unsent else { return Ok(()) };
+
+        let sends_to_log = self.writers.range((key_id, 0)..=(key_id, usize::MAX));
+        let first_send = sends_to_log.map(|(_, writer)| writer).min();
+        let cited = [first_send, readers.first()];
+        let ops = cited.into_iter().flatten().map(|index| self.ops[*index].completion.index).collect();
+
+        let key = &self.keys[key_id];
+        let message = &self.messages[message_id];
+        let problem = format!(
+            "a poll of key {} returned message {}, which was never sent to that key",
+            quoted(key),
+            quoted(message)
+        );
+        Err(CheckError::Impossible { problem, ops, key: Some(key.to_json()), value: Some(message.to_json()) })
     }
 
     pub(super) fn writer(&self, id: MessageId) -> Option<&LogOp<'a>> {
-        self.writers.get(&id).map(|index| &self.steps[*index])
+        self.writers.get(&id).map(|index| &self.ops[*index])
     }
+
     pub(super) fn first_reader(&self, id: MessageId) -> Option<&LogOp<'a>> {
-        self.readers.get(&id).and_then(|readers| readers.first()).map(|index| &self.steps[*index])
+        self.readers.get(&id).and_then(|readers| readers.first()).map(|index| &self.ops[*index])
     }
 
     /// Returns whether an operation's sends are known to be in the log: either it succeeded, or it is indeterminate and
     /// one of its messages was polled.
-    pub(super) fn has_taken_effect(&self, step: &LogOp<'_>) -> bool {
-        step.is(OpKind::Ok) || step.is(OpKind::Info) && step.writes().any(|id| self.seen.contains(&id))
+    pub(super) fn has_taken_effect(&self, op: &LogOp<'_>) -> bool {
+        op.is(OpKind::Ok) || (op.is(OpKind::Info) && op.writes().any(|id| self.seen.contains(&id)))
     }
 
     /// Reports messages that were polled although their send failed.
     pub(super) fn aborted_reads(&self, errors: &mut CasesByAnomaly) {
-        let failed = self.steps.iter().filter(|step| step.is(OpKind::Fail));
-        let failed: BTreeSet<MessageId> = failed.flat_map(LogOp::writes).collect();
-        for step in self.steps.iter().filter(|step| step.is(OpKind::Ok)) {
-            for id in step.reads().filter(|id| failed.contains(id)) {
-                let Some(writer) = self.writer(id) else { continue };
+        let failed_ops = self.ops.iter().filter(|op| op.is(OpKind::Fail));
+        let aborted: BTreeSet<MessageId> = failed_ops.flat_map(LogOp::writes).collect();
+
+        for op in self.ops.iter().filter(|op| op.is(OpKind::Ok)) {
+            for (key, message) in op.reads().filter(|id| aborted.contains(id)) {
+                let Some(writer) = self.writer((key, message)) else { continue };
                 errors.entry(LogAnomaly::AbortedRead).or_default().push(LogCase::AbortedRead {
-                    key: self.keys[id.0].clone(),
-                    value: self.messages[id.1].clone(),
-                    writer: writer.op.clone(),
-                    reader: step.shared_op(),
+                    key: self.keys[key].clone(),
+                    value: self.messages[message].clone(),
+                    writer: writer.completion.clone(),
+                    reader: op.shared_completion(),
                 });
             }
         }
@@ -204,77 +268,98 @@ impl<'a> LogHistory<'a> {
 
     /// Reports transactions that polled a message that they sent themselves.
     pub(super) fn precommitted_reads(&self, errors: &mut CasesByAnomaly) {
-        for step in &self.steps {
-            if let Some((key, message)) = step.reads().find(|id| step.writes().any(|sent| sent == *id)) {
+        for op in &self.ops {
+            if let Some((key, message)) = op.reads().find(|id| op.writes().any(|sent| sent == *id)) {
                 errors.entry(LogAnomaly::PrecommittedRead).or_default().push(LogCase::PrecommittedRead {
                     key: self.keys[key].clone(),
                     value: self.messages[message].clone(),
-                    op: step.op.clone(),
+                    op: op.completion.clone(),
                 });
             }
         }
     }
 
+    fn successful_txns(&self) -> impl DoubleEndedIterator<Item = &LogOp<'a>> {
+        self.ops.iter().filter(|op| op.is_txn && op.is(OpKind::Ok))
+    }
+
     /// Returns the messages that were acknowledged but not polled by the time of the last successful send or poll.
     pub(super) fn unseen(&self) -> Result<Option<UnseenMessages>, CheckError> {
-        let oks = || self.steps.iter().filter(|step| step.is_txn && step.is(OpKind::Ok));
+        let Some(last) = self.successful_txns().next_back() else { return Ok(None) };
         let mut unseen: BTreeMap<usize, BTreeSet<usize>> = BTreeMap::new();
-        for (key, message) in oks().flat_map(LogOp::writes) {
+        for (key, message) in self.successful_txns().flat_map(LogOp::writes) {
             if !self.seen.contains(&(key, message)) {
                 unseen.entry(key).or_default().insert(message);
             }
         }
-        let Some(last) = oks().next_back() else { return Ok(None) };
+
         // Jepsen computes sent minus polled for each log. As a side effect, if the last successful operation is the
         // first to poll a log that has no successful send, the messages it polled count as unseen.
-        let earlier = oks().rev().skip(1).flat_map(|step| step.polls.iter().chain(&step.sends));
-        let earlier_keys: HashSet<usize> = earlier.map(|(key, _)| *key).collect();
-        for (key, pairs) in &last.polls {
-            if !earlier_keys.contains(key) && !pairs.is_empty() {
-                unseen.entry(*key).or_default().extend(pairs.iter().map(|(_, message)| *message));
+        let earlier_ops = self.successful_txns().take_while(|op| op.end < last.end);
+        let earlier_batches = earlier_ops.flat_map(|op| op.polls.iter().chain(&op.sends));
+        let earlier_keys: HashSet<usize> = earlier_batches.map(|batch| batch.key).collect();
+        for batch in &last.polls {
+            if !earlier_keys.contains(&batch.key) && !batch.entries.is_empty() {
+                unseen.entry(batch.key).or_default().extend(batch.messages());
             }
         }
+
         if unseen.is_empty() {
             return Ok(None);
         }
-        let keys = Value::sorted(unseen.keys().map(|key| self.keys[*key].clone()).collect())?;
+        self.summarize_unseen(&unseen, last.completion.time).map(Some)
+    }
+
+    /// Counts the unseen messages of each log, and lists the lowest few. Fails if keys or messages cannot be sorted.
+    fn summarize_unseen(
+        &self,
+        unseen: &BTreeMap<usize, BTreeSet<usize>>,
+        time: i64,
+    ) -> Result<UnseenMessages, CheckError> {
+        let sorted_keys = Value::sorted(unseen.keys().map(|id| self.keys[*id].clone()).collect())?;
         let mut by_key = Vec::new();
-        for key in keys {
-            let missed = self.keys.of(&key).and_then(|id| unseen.get(&id)).into_iter().flatten();
-            let mut missed = Value::sorted(missed.map(|message| self.messages[*message].clone()).collect())?;
-            let count = missed.len();
-            missed.truncate(MAX_UNSEEN);
-            by_key.push((key, count, missed));
+        for key in sorted_keys {
+            let message_ids = self.keys.of(&key).and_then(|id| unseen.get(&id)).into_iter().flatten();
+            let mut messages = Value::sorted(message_ids.map(|id| self.messages[*id].clone()).collect())?;
+            let count = messages.len();
+            messages.truncate(MAX_UNSEEN);
+            by_key.push((key, count, messages));
         }
-        Ok(Some(UnseenMessages { time: last.op.time, by_key }))
+        Ok(UnseenMessages { time, by_key })
     }
 }
 
-/// Merges the entries that have the same key, and keeps the keys in order of first appearance.
-fn group_by_key(entries: Pairs) -> Pairs {
-    if entries.len() < 2 {
-        return entries;
+/// Merges the batches that have the same key, and keeps the keys in order of first appearance.
+fn group_by_key(batches: Vec<LogBatch>) -> Vec<LogBatch> {
+    if batches.len() < 2 {
+        return batches;
     }
-    let mut grouped = Pairs::with_capacity(entries.len());
-    let mut indices = HashMap::with_capacity(entries.len());
-    for (key, pairs) in entries {
-        let index = *indices.entry(key).or_insert(grouped.len());
-        match grouped.get_mut(index) {
-            Some((_, before)) => before.extend(pairs),
-            None => grouped.push((key, pairs)),
+
+    let mut grouped: Vec<LogBatch> = Vec::with_capacity(batches.len());
+    let mut index_by_key: HashMap<usize, usize> = HashMap::with_capacity(batches.len());
+    for batch in batches {
+        match index_by_key.entry(batch.key) {
+            Entry::Occupied(index) => grouped[*index.get()].entries.extend(batch.entries),
+            Entry::Vacant(index) => {
+                index.insert(grouped.len());
+                grouped.push(batch);
+            }
         }
     }
     grouped
 }
 
-fn parse_offset(offset: &Value, key: &Value, op: &Op) -> Result<Option<i64>, CheckError> {
+/// Parses an offset, where nil means unknown. `key` and `completion` are needed only for the error.
+fn parse_offset(offset: &Value, key: &Value, completion: &Op) -> Result<Option<i64>, CheckError> {
     if offset.is_nil() {
         return Ok(None);
     }
-    offset.as_int().filter(|offset| *offset >= 0).map(Some).ok_or_else(|| {
-        let index = op.index;
-        let problem =
-            format!("the operation completed at index {index} has an offset that is not a non-negative 64-bit integer");
-        CheckError::Impossible { problem, ops: vec![index], key: Some(key.to_json()), value: Some(offset.to_json()) }
-    })
+    if let Some(valid @ 0..) = offset.as_int() {
+        return Ok(Some(valid));
+    }
+
+    let index = completion.index;
+    let problem =
+        format!("the operation completed at index {index} has an offset that is not a non-negative 64-bit integer");
+    Err(CheckError::Impossible { problem, ops: vec![index], key: Some(key.to_json()), value: Some(offset.to_json()) })
 }

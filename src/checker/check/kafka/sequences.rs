@@ -3,50 +3,67 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::orders::LogOrders;
-use super::record::{LogHistory, LogOp, Pairs};
+use super::orders::{LogDistance, LogOrders};
+use super::record::{LogBatch, LogHistory, LogOp};
 use super::{LogAnomaly, LogCase, LogErrors, MessagePair, select_shown};
-use crate::edn::Value;
 use crate::history::{Op, OpKind};
 
-/// The anomaly to report when messages are skipped (if skipping is an error), and the anomaly to report when they are
-/// out of order.
-type SequenceAnomalies = (Option<LogAnomaly>, LogAnomaly);
-
-/// Returns the messages for each log, in the order in which the operation sent or polled them.
-fn runs(pairs: &Pairs) -> impl Iterator<Item = (usize, Vec<usize>)> {
-    pairs.iter().map(|(key, pairs)| (*key, pairs.iter().map(|(_, message)| *message).collect()))
+/// The anomalies to report for two messages that are not consecutive in their log.
+#[derive(Clone, Copy)]
+struct SequenceAnomalies {
+    /// Other messages lie between the two. `None` if that is allowed.
+    skip: Option<LogAnomaly>,
+    /// The second message does not come after the first.
+    nonmonotonic: LogAnomaly,
 }
 
+const POLLS_WITHIN_OP: SequenceAnomalies =
+    SequenceAnomalies { skip: Some(LogAnomaly::IntPollSkip), nonmonotonic: LogAnomaly::IntNonmonotonicPoll };
+const SENDS_WITHIN_OP: SequenceAnomalies =
+    SequenceAnomalies { skip: Some(LogAnomaly::IntSendSkip), nonmonotonic: LogAnomaly::IntNonmonotonicSend };
+const POLLS_BETWEEN_OPS: SequenceAnomalies =
+    SequenceAnomalies { skip: Some(LogAnomaly::PollSkip), nonmonotonic: LogAnomaly::NonmonotonicPoll };
+const SENDS_BETWEEN_OPS: SequenceAnomalies =
+    SequenceAnomalies { skip: None, nonmonotonic: LogAnomaly::NonmonotonicSend };
+
 /// Returns the anomalies in the order of the messages within and between operations.
-pub(super) fn check(record: &LogHistory<'_>, orders: &LogOrders) -> Vec<(LogAnomaly, LogErrors)> {
-    let mut checker = SequenceChecker { record, orders, found: BTreeMap::new() };
-    checker.within_operations();
-    checker.between_operations();
-    let summarize = |(anomaly, mut pairs): (LogAnomaly, Vec<WrongPair<'_>>)| {
+pub(super) fn check(logs: &LogHistory<'_>, orders: &LogOrders) -> Vec<(LogAnomaly, LogErrors)> {
+    let mut checker = SequenceChecker { orders, found: BTreeMap::new() };
+    for op in &logs.ops {
+        checker.check_within(op, &op.polls, POLLS_WITHIN_OP);
+        checker.check_within(op, &op.sends, SENDS_WITHIN_OP);
+    }
+    for process_ops in by_process(logs) {
+        checker.check_successive_polls(&process_ops);
+        checker.check_successive_sends(&process_ops);
+    }
+
+    let mut errors = Vec::new();
+    for (anomaly, mut pairs) in checker.found {
         let count = pairs.len();
         select_shown(anomaly, &mut pairs, |pair| pair.delta);
-        (anomaly, LogErrors { count, cases: pairs.iter().map(|pair| pair.to_case(record)).collect() })
-    };
-    checker.found.into_iter().map(summarize).collect()
+        let cases = pairs.iter().map(|pair| pair.to_case(logs)).collect();
+        errors.push((anomaly, LogErrors { count, cases }));
+    }
+    errors
 }
 
 /// A [`MessagePair`] that borrows its operations. A final poll covers every log and can have an anomaly in each, so
 /// operations are copied only for the few cases that the results show.
 struct WrongPair<'r> {
     key: usize,
-    messages: [Option<usize>; 2],
+    messages: [usize; 2],
     delta: i64,
     skipped: &'r [usize],
     ops: Vec<&'r Op>,
 }
 
 impl WrongPair<'_> {
-    fn to_case(&self, record: &LogHistory<'_>) -> LogCase {
-        let message = |message: usize| record.messages[message].clone();
+    fn to_case(&self, logs: &LogHistory<'_>) -> LogCase {
+        let message = |id: usize| logs.messages[id].clone();
         LogCase::Sequence(MessagePair {
-            key: record.keys[self.key].clone(),
-            values: self.messages.map(|of| of.map_or(Value::Nil, message)),
+            key: logs.keys[self.key].clone(),
+            values: self.messages.map(message),
             delta: self.delta,
             skipped: self.skipped.iter().copied().map(message).collect(),
             ops: self.ops.iter().copied().cloned().collect(),
@@ -56,100 +73,159 @@ impl WrongPair<'_> {
 
 /// Compares the order of messages in operations with the inferred log order.
 struct SequenceChecker<'r> {
-    record: &'r LogHistory<'r>,
     orders: &'r LogOrders,
     found: BTreeMap<LogAnomaly, Vec<WrongPair<'r>>>,
 }
 
+/// A batch of messages, and the completion of the operation that sent or polled it.
+#[derive(Clone, Copy)]
+struct CompletedBatch<'r> {
+    completion: &'r Op,
+    batch: &'r LogBatch,
+}
+
 impl<'r> SequenceChecker<'r> {
-    /// Reports an anomaly unless the two messages, taken from `ops`, are consecutive in the log.
-    fn compare(&mut self, key: usize, messages: [Option<usize>; 2], ops: &[&'r Op], (skip, back): SequenceAnomalies) {
-        let (skipped, delta) = self.orders.between(key, messages);
+    /// Reports an anomaly if the two messages, taken from `ops`, are known not to be consecutive in the log.
+    fn compare(&mut self, key: usize, messages: [usize; 2], ops: &[&'r Op], anomalies: SequenceAnomalies) {
+        let Some(LogDistance { delta, skipped }) = self.orders.distance(key, messages) else { return };
         let anomaly = match delta {
+            ..=0 => Some(anomalies.nonmonotonic),
             1 => None,
-            2.. => skip,
-            _ => Some(back),
+            2.. => anomalies.skip,
         };
-        let Some(anomaly) = anomaly else { return };
-        self.found.entry(anomaly).or_default().push(WrongPair { key, messages, delta, skipped, ops: ops.to_vec() });
+        if let Some(anomaly) = anomaly {
+            self.found.entry(anomaly).or_default().push(WrongPair { key, messages, delta, skipped, ops: ops.to_vec() });
+        }
     }
 
-    /// Checks that, within a transaction, polls return consecutive messages and sends appear in order.
-    fn within_operations(&mut self) {
-        const POLLS: SequenceAnomalies = (Some(LogAnomaly::IntPollSkip), LogAnomaly::IntNonmonotonicPoll);
-        const SENDS: SequenceAnomalies = (Some(LogAnomaly::IntSendSkip), LogAnomaly::IntNonmonotonicSend);
-        for step in &self.record.steps {
-            for (pairs, anomalies) in [(&step.polls, POLLS), (&step.sends, SENDS)] {
-                for (key, messages) in runs(pairs) {
-                    for pair in messages.windows(2) {
-                        self.compare(key, [Some(pair[0]), Some(pair[1])], &[step.op], anomalies);
-                    }
+    /// Compares the last message of a batch with the first message of the next, unless either batch is empty.
+    fn compare_batches(
+        &mut self,
+        earlier: CompletedBatch<'r>,
+        later: CompletedBatch<'r>,
+        anomalies: SequenceAnomalies,
+    ) {
+        let Some(last) = earlier.batch.messages().next_back() else { return };
+        let Some(first) = later.batch.messages().next() else { return };
+        self.compare(later.batch.key, [last, first], &[earlier.completion, later.completion], anomalies);
+    }
+
+    /// Checks that the messages in each of an operation's `batches` are consecutive in their log.
+    fn check_within(&mut self, op: &LogOp<'r>, batches: &[LogBatch], anomalies: SequenceAnomalies) {
+        for batch in batches {
+            for (earlier, later) in batch.messages().zip(batch.messages().skip(1)) {
+                self.compare(batch.key, [earlier, later], &[op.completion], anomalies);
+            }
+        }
+    }
+
+    /// Checks the polls of one process. While a log stays assigned, each poll must resume right after the last message
+    /// of the last successful poll. A poll that omits the log does not move that position.
+    fn check_successive_polls(&mut self, process_ops: &[&'r LogOp<'r>]) {
+        let mut latest_by_key = BTreeMap::new();
+        for op in process_ops {
+            apply_assignment(&mut latest_by_key, op);
+            for batch in &op.polls {
+                let current = CompletedBatch { completion: op.completion, batch };
+                if let Some(&previous) = latest_by_key.get(&batch.key) {
+                    self.compare_batches(previous, current, POLLS_BETWEEN_OPS);
+                }
+                if op.is(OpKind::Ok) {
+                    latest_by_key.insert(batch.key, current);
                 }
             }
         }
     }
 
-    /// Checks consecutive operations of each process. While a log stays assigned, each poll must resume right after the
-    /// last polled message; a poll that omits the log does not move that position. A process's sends must appear in the
-    /// log in the order in which they were sent.
-    fn between_operations(&mut self) {
-        const POLLS: SequenceAnomalies = (Some(LogAnomaly::PollSkip), LogAnomaly::NonmonotonicPoll);
-        const SENDS: SequenceAnomalies = (None, LogAnomaly::NonmonotonicSend);
-        for (steps, anomalies) in by_process(self.record).iter().flat_map(|steps| [(steps, POLLS), (steps, SENDS)]) {
-            let is_poll = anomalies == POLLS;
-            // For each log, the process's most recent operation on it and the last message in that operation.
-            let mut latest: BTreeMap<usize, (&LogOp<'_>, Option<usize>)> = BTreeMap::new();
-            for step in steps.iter().filter(|step| is_poll || !step.is(OpKind::Fail)) {
-                if !step.is_txn && !step.is(OpKind::Fail) {
-                    let assigned: BTreeSet<_> = step.assigned.iter().collect();
-                    latest.retain(|key, _| assigned.contains(key));
-                }
-                for (key, messages) in runs(if is_poll { &step.polls } else { &step.sends }) {
-                    if let Some((before, first)) = latest.get(&key) {
-                        self.compare(key, [*first, messages.first().copied()], &[before.op, step.op], anomalies);
-                    }
-                    if !is_poll || step.is(OpKind::Ok) {
-                        latest.insert(key, (step, messages.last().copied()));
-                    }
+    /// Checks that the sends of one process appear in each log in the order in which they were sent. Two sends are not
+    /// compared if an assignment between them omits their log.
+    fn check_successive_sends(&mut self, process_ops: &[&'r LogOp<'r>]) {
+        let mut latest_by_key = BTreeMap::new();
+        for op in process_ops.iter().filter(|op| !op.is(OpKind::Fail)) {
+            apply_assignment(&mut latest_by_key, op);
+            for batch in &op.sends {
+                let current = CompletedBatch { completion: op.completion, batch };
+                if let Some(previous) = latest_by_key.insert(batch.key, current) {
+                    self.compare_batches(previous, current, SENDS_BETWEEN_OPS);
                 }
             }
         }
     }
 }
 
+/// If `op` is an assignment or a subscription that may have taken effect, forgets the logs that it omits.
+fn apply_assignment(latest_by_key: &mut BTreeMap<usize, CompletedBatch<'_>>, op: &LogOp<'_>) {
+    if op.is_txn || op.is(OpKind::Fail) {
+        return;
+    }
+    let assigned: BTreeSet<_> = op.assigned.iter().collect();
+    latest_by_key.retain(|key, _| assigned.contains(key));
+}
+
 /// Groups operations by process. The groups are in the iteration order of a Clojure map, so that ties between errors
 /// are broken as in Maelstrom.
-fn by_process<'r, 'a>(record: &'r LogHistory<'a>) -> Vec<Vec<&'r LogOp<'a>>> {
-    let mut processes: Vec<(u64, Vec<&LogOp<'_>>)> = Vec::new();
-    let mut indices: BTreeMap<u64, usize> = BTreeMap::new();
-    for step in &record.steps {
-        let index = *indices.entry(step.process).or_insert_with(|| {
-            processes.push((step.process, Vec::new()));
-            processes.len() - 1
-        });
-        processes[index].1.push(step);
+fn by_process<'r, 'a>(logs: &'r LogHistory<'a>) -> Vec<Vec<&'r LogOp<'a>>> {
+    let mut ops_by_process: BTreeMap<u64, Vec<&LogOp<'_>>> = BTreeMap::new();
+    for op in &logs.ops {
+        ops_by_process.entry(op.process).or_default().push(op);
     }
-    if processes.len() > MAX_ARRAY_MAP_SIZE {
-        processes
-            .sort_by_key(|(process, _)| (0..7).map(|digit| hash(*process) >> (5 * digit) & 31).collect::<Vec<_>>());
+
+    // A small map keeps the order of first appearance. A larger one is ordered by hash.
+    let mut groups: Vec<_> = ops_by_process.into_iter().collect();
+    groups.sort_by_key(|(_, ops)| ops.first().map(|op| op.end));
+    if groups.len() > MAX_ARRAY_MAP_SIZE {
+        groups.sort_by_key(|(process, _)| trie_path(clojure_hash(*process)));
     }
-    processes.into_iter().map(|(_, steps)| steps).collect()
+    groups.into_iter().map(|(_, ops)| ops).collect()
 }
 
 /// The maximum size of a Clojure map that keeps its entries in insertion order.
 const MAX_ARRAY_MAP_SIZE: usize = 8;
 
-/// Computes Clojure's 32-bit Murmur3 hash of an integer, widened to `u64` for the caller's shifts.
-fn hash(number: u64) -> u64 {
-    let mixed = |key: u32| key.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
-    let add = |hash: u32, key: u32| (hash ^ mixed(key)).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64);
-    let halves =
-        [number & u64::from(u32::MAX), number >> 32].map(|half| u32::try_from(half).expect("each half has 32 bits"));
+/// Returns the branch that a hash takes at each level of a Clojure hash map, which consumes the lowest bits first.
+fn trie_path(hash: u32) -> Vec<u32> {
+    const BITS_PER_LEVEL: usize = 5;
+    const BRANCH_MASK: u32 = (1 << BITS_PER_LEVEL) - 1;
+    (0..u32::BITS).step_by(BITS_PER_LEVEL).map(|shift| (hash >> shift) & BRANCH_MASK).collect()
+}
+
+/// Computes Clojure's hash of an integer (`Murmur3.hashLong`). That is the 32-bit Murmur3 hash with seed 0, from which
+/// all constants come, except that Clojure hashes 0 to 0.
+fn clojure_hash(number: u64) -> u32 {
+    const INPUT_BYTES: u32 = 8;
     if number == 0 {
         return 0;
     }
-    let mut hash = halves.into_iter().fold(0, add) ^ 8;
-    hash = (hash ^ hash >> 16).wrapping_mul(0x85eb_ca6b);
-    hash = (hash ^ hash >> 13).wrapping_mul(0xc2b2_ae35);
-    u64::from(hash ^ hash >> 16)
+
+    let mut hash = 0_u32;
+    for half in [number & u64::from(u32::MAX), number >> 32] {
+        let block = u32::try_from(half).expect("each half has 32 bits");
+        hash ^= block.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
+        hash = hash.rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64);
+    }
+
+    // Murmur3's finalization mix.
+    hash ^= INPUT_BYTES;
+    hash = (hash ^ (hash >> 16)).wrapping_mul(0x85eb_ca6b);
+    hash = (hash ^ (hash >> 13)).wrapping_mul(0xc2b2_ae35);
+    hash ^ (hash >> 16)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::testing::run;
+
+    fn process_order(count: u64) -> Vec<u64> {
+        let lines: Vec<_> = (0..count).rev().map(|process| format!("{process} ok assign [9]")).collect();
+        let history = run(&lines);
+        let logs = LogHistory::parse(&history).expect("the history is well formed");
+        by_process(&logs).iter().map(|ops| ops[0].process).collect()
+    }
+
+    #[test]
+    fn processes_are_ordered_as_the_keys_of_a_clojure_map() {
+        assert_eq!(process_order(8), [7, 6, 5, 4, 3, 2, 1, 0]);
+        assert_eq!(process_order(10), [0, 7, 1, 4, 6, 3, 2, 9, 5, 8]);
+    }
 }
