@@ -337,7 +337,7 @@ impl RegisterAnalysis {
         })
     }
 
-    /// Finds the first key whose versions explain an edge. A label other than wr and rw is treated as ww.
+    /// Finds the first key whose versions explain an edge. Returns `None` for a process or real-time edge.
     fn dependency(&self, from: u32, to: u32, label: u8) -> Option<RegisterDependency> {
         let source = &self.external[from as usize];
         let target = &self.external[to as usize];
@@ -347,7 +347,11 @@ impl RegisterAnalysis {
             return Some(RegisterDependency { key, version, next: None });
         }
 
-        let source_versions = if label == RW { &source.reads } else { &source.writes };
+        let source_versions = match label {
+            RW => &source.reads,
+            WW => &source.writes,
+            _ => return None,
+        };
         for (&key, &version) in source_versions {
             if let Some(next) = target.written_value(key)
                 && self.is_ordered_pair(key, version, next)

@@ -106,3 +106,10 @@ fn a_write_cannot_hide_between_the_read_and_the_write_of_another_transaction() {
         }
     }
 }
+
+#[test]
+fn a_real_time_edge_between_two_writers_of_a_key_is_explained_by_real_time() {
+    let lines = serial(&["0 ok [[:w 1 1] [:w 2 1]]", "1 ok [[:w 1 2] [:r 2 nil]]"]);
+    let explanation = lines_of(&written_report(&lines, "strict-serializable"));
+    assert_eq!(explanation.last().map(String::as_str), Some("T2 < T1: T2 completed before T1 was invoked"));
+}
