@@ -1,8 +1,8 @@
 //! Checks that each key of the lin-kv workload is a linearizable register (protocol §13.5).
 //!
-//! Linearizability is a local property, so keys are checked independently. The `search` module contains the algorithm
-//! and its limits. If the search gives up, the key's verdict is `:unknown`. For each violation, the `:gloomers` entry
-//! shows a timeline of a few operations that prove the violation.
+//! Linearizability is a local property (Herlihy and Wing, 1990), so keys are checked independently. The `search` module
+//! contains the algorithm and its limits. If the search gives up, the key's verdict is `:unknown`. For each violation,
+//! the `:gloomers` entry shows a timeline of a few operations that prove the violation.
 
 mod calls;
 mod counterexample;
@@ -97,39 +97,56 @@ pub struct RegisterViolation {
 /// # Errors
 /// Fails if an operation's value is not a `[key argument]` pair.
 pub fn check(history: &History, initial: &Value, budget: &SearchBudget) -> Result<LinearizableReport, CheckError> {
-    let of_key = |(key, calls): (Value, RegisterCalls)| {
-        let configuration = |config: &Config<u32>| configuration(history, &calls, config);
-        let outcome = match violation::decide(&calls.all, budget) {
-            SearchOutcome::Linearizable(config) => KeyOutcome::Linearizable(Box::new(configuration(&config))),
-            SearchOutcome::GaveUp(end) => KeyOutcome::Undecided(end),
-            SearchOutcome::Violation(call) => {
-                let violation = Unlinearizable::new(&calls.all, call, budget);
-                let call = &calls.all[call];
-                let before = calls.all.iter().filter_map(|call| call.completion).filter(|at| *at < call.end());
-                let frontier = violation.frontier.sample.iter();
-                let mut states = violation.frontier.states.clone().unwrap_or_default();
-                states.sort_unstable();
-                let example = counterexample::find(&calls.all, &violation, budget);
-                let rows = timeline::rows(&calls, &example, violation.call);
-                let failed_call = failed_call::cause(history, &calls, &violation, budget);
-                let caption = timeline::caption(history, &key, &calls, &violation, &example, failed_call.as_ref());
-                KeyOutcome::Violation(Box::new(RegisterViolation {
-                    op: history.ops()[call.end()].clone(),
-                    previous_ok: before.max().map(|at| history.ops()[at].clone()),
-                    before: frontier.clone().map(configuration).collect(),
-                    values: states.into_iter().map(|state| calls.value(state).clone()).collect(),
-                    inconsistencies: frontier.map(|config| calls.inconsistency(call, config.state)).collect(),
-                    window: [vec![caption], timeline::draw(history, &calls, &rows, violation.call)].concat(),
-                    failed_write: failed_call.map(|failed_call| history.ops()[failed_call.end()].clone()),
-                    window_invocations: rows.iter().map(|call| calls.all[*call].invocation).collect(),
-                    is_window_complete: example.is_proof && rows.len() == example.calls.len(),
-                }))
+    let mut keys = Vec::new();
+    for (key, register) in calls::by_key(history, initial)? {
+        let outcome = match violation::decide(&register.calls, budget) {
+            SearchOutcome::Linearizable(config) => {
+                KeyOutcome::Linearizable(Box::new(configuration(history, &register, &config)))
+            }
+            SearchOutcome::GaveUp(gave_up) => KeyOutcome::Undecided(gave_up),
+            SearchOutcome::Violation(culprit) => {
+                KeyOutcome::Violation(Box::new(explain_violation(history, &key, &register, culprit, budget)))
             }
         };
-        KeyReport { key, outcome }
-    };
-    let keys = calls::by_key(history, initial)?.into_iter().map(of_key).collect();
+        keys.push(KeyReport { key, outcome });
+    }
     Ok(LinearizableReport { keys, vanished: vanished::find(history) })
+}
+
+/// Collects the evidence that the call with index `culprit` cannot be linearized.
+fn explain_violation(
+    history: &History,
+    key: &Value,
+    register: &RegisterCalls,
+    culprit: usize,
+    budget: &SearchBudget,
+) -> RegisterViolation {
+    let ops = history.ops();
+    let calls = &register.calls;
+
+    // These three searches share one budget. If it runs out, the later ones give less detail.
+    let violation = Unlinearizable::new(calls, culprit, budget);
+    let example = counterexample::find(calls, &violation, budget);
+    let failed_call = failed_call::cause(history, register, &violation, budget);
+
+    let rows = timeline::rows(calls, &example, culprit);
+    let mut window = vec![timeline::caption(history, key, register, &violation, &example, failed_call.as_ref())];
+    window.extend(timeline::draw(history, register, &rows, culprit));
+
+    let culprit_end = calls[culprit].end();
+    let previous_ok = calls.iter().filter_map(|call| call.completion).filter(|end| *end < culprit_end).max();
+    let configs = &violation.frontier.sample;
+    RegisterViolation {
+        op: ops[culprit_end].clone(),
+        previous_ok: previous_ok.map(|position| ops[position].clone()),
+        before: configs.iter().map(|config| configuration(history, register, config)).collect(),
+        values: violation.possible_states().into_iter().map(|state| register.value(state).clone()).collect(),
+        inconsistencies: configs.iter().map(|config| register.inconsistency(&calls[culprit], config.state)).collect(),
+        window,
+        failed_write: failed_call.map(|call| ops[call.end()].clone()),
+        window_invocations: rows.iter().map(|call| calls[*call].invocation).collect(),
+        is_window_complete: example.is_proof && rows.len() == example.calls.len(),
+    }
 }
 
 impl LinearizableReport {
@@ -139,19 +156,25 @@ impl LinearizableReport {
     pub fn suspected_initial_value(&self) -> Option<Value> {
         self.keys.iter().find_map(|KeyReport { outcome, .. }| {
             let KeyOutcome::Violation(violation) = outcome else { return None };
-            let (_, argument) = calls::pair(&violation.op.value)?;
-            let found = if violation.op.f == "cas" { &calls::pair(&argument)?.0 } else { &argument };
-            violation.values.contains(&Value::Nil).then(|| Value::clone(found))
+            if !violation.values.contains(&Value::Nil) {
+                return None;
+            }
+            let (_key, argument) = calls::pair(&violation.op.value)?;
+            if violation.op.f == "cas" {
+                let (expected, _new) = calls::pair(&argument)?;
+                return Some(expected.into_owned());
+            }
+            Some(argument.into_owned())
         })
     }
 }
 
 /// Converts a search configuration for the report. Each call is represented by its completion if it was acknowledged,
 /// and otherwise by its invocation.
-fn configuration(history: &History, calls: &RegisterCalls, config: &Config<u32>) -> Configuration {
-    let op = |call: usize| history.ops()[calls.all[call].end()].clone();
+fn configuration(history: &History, register: &RegisterCalls, config: &Config<u32>) -> Configuration {
+    let op = |call: usize| history.ops()[register.calls[call].end()].clone();
     Configuration {
-        value: calls.value(config.state).clone(),
+        value: register.value(config.state).clone(),
         last: config.last.map(op),
         pending: config.pending.iter().copied().map(op).collect(),
     }

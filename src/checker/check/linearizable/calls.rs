@@ -53,6 +53,11 @@ impl RegisterOp {
         if let Self::Write(value) | Self::Cas(_, value) = self { Some(value) } else { None }
     }
 
+    /// Returns the value that this operation found in the register, if it depends on one.
+    pub(super) const fn observes(self) -> Option<u32> {
+        if let Self::Read(value) | Self::Cas(value, _) = self { Some(value) } else { None }
+    }
+
     pub(super) const fn is_read(self) -> bool {
         matches!(self, Self::Read(_))
     }
@@ -67,20 +72,14 @@ pub(super) enum Event {
     End(usize),
 }
 
-impl Event {
-    pub(super) const fn call(self) -> usize {
-        match self {
-            Self::Begin(call) | Self::End(call) => call,
-        }
-    }
-}
-
 /// Returns the invocations and completions of `calls` in history order.
 pub(super) fn events(calls: &[RegisterCall]) -> Vec<Event> {
     let mut events: Vec<(usize, Event)> = Vec::with_capacity(2 * calls.len());
     for (index, call) in calls.iter().enumerate() {
         events.push((call.invocation, Event::Begin(index)));
-        events.extend(call.completion.map(|at| (at, Event::End(index))));
+        if let Some(completion) = call.completion {
+            events.push((completion, Event::End(index)));
+        }
     }
     events.sort_unstable_by_key(|(position, _)| *position);
     events.into_iter().map(|(_, event)| event).collect()
@@ -89,7 +88,8 @@ pub(super) fn events(calls: &[RegisterCall]) -> Vec<Event> {
 /// The calls on one key in invocation order, and the values that they refer to.
 #[derive(Debug)]
 pub(super) struct RegisterCalls {
-    pub(super) all: Vec<RegisterCall>,
+    /// The calls that took effect, or may have.
+    pub(super) calls: Vec<RegisterCall>,
     /// The calls that failed with a definite error and therefore must not take effect.
     pub(super) failed_calls: Vec<RegisterCall>,
     values: Interner,
@@ -99,12 +99,13 @@ impl RegisterCalls {
     fn new(initial: &Value) -> Self {
         let mut values = Interner::default();
         values.intern(initial);
-        Self { all: Vec::new(), failed_calls: Vec::new(), values }
+        Self { calls: Vec::new(), failed_calls: Vec::new(), values }
     }
 
     fn id(&mut self, value: &Value) -> u32 {
         to_u32(self.values.intern(value))
     }
+
     pub(super) fn value(&self, id: u32) -> &Value {
         &self.values[id as usize]
     }
@@ -138,38 +139,51 @@ impl RegisterCalls {
 
 /// Groups the calls by key. Keys are sorted, or left in order of first use if they cannot be compared.
 pub(super) fn by_key(history: &History, initial: &Value) -> Result<Vec<(Value, RegisterCalls)>, CheckError> {
-    let (mut keys, mut all) = (Interner::default(), Vec::new());
-    for (position, op) in history.client_ops() {
-        if op.kind != OpKind::Invoke {
+    let mut keys = Interner::default();
+    let mut registers = Vec::new();
+    for (position, invocation) in history.client_ops() {
+        if invocation.kind != OpKind::Invoke {
             continue;
         }
-        let completion = history.partner(position).map(|at| (at, &history.ops()[at]));
-        let seen = completion.filter(|(_, completion)| completion.kind == OpKind::Ok);
-        let line = seen.map_or(op, |(_, completion)| completion);
-        let malformed = || CheckError::malformed(line, "its value must be a [key value] pair");
-        let (key, value) = pair(&line.value).ok_or_else(malformed)?;
-        let id = keys.intern(&key);
-        if id == all.len() {
-            all.push(RegisterCalls::new(initial));
+        let end = history.partner(position).unwrap_or(position);
+        let outcome = history.ops()[end].kind;
+        // Only a successful completion holds the result of a read.
+        let op = if outcome == OpKind::Ok { &history.ops()[end] } else { invocation };
+        let Some((key, value)) = pair(&op.value) else {
+            return Err(CheckError::malformed(op, "its value must be a [key value] pair"));
+        };
+
+        let key_id = keys.intern(&key);
+        if key_id == registers.len() {
+            registers.push(RegisterCalls::new(initial));
         }
-        let calls = &mut all[id];
-        let failed = completion.filter(|(_, completion)| completion.kind == OpKind::Fail);
-        let effect = calls.effect(line, &value);
-        if let Some(effect) = if failed.is_some() { effect.unwrap_or_default() } else { effect? } {
-            let completion = seen.or(failed).map(|(at, _)| at);
-            let destination = if failed.is_some() { &mut calls.failed_calls } else { &mut calls.all };
-            destination.push(RegisterCall { effect, invocation: position, completion });
+        let register = &mut registers[key_id];
+
+        if outcome == OpKind::Fail {
+            // A failed call cannot change the verdict, so a malformed one is ignored.
+            if let Ok(Some(effect)) = register.effect(op, &value) {
+                register.failed_calls.push(RegisterCall { effect, invocation: position, completion: Some(end) });
+            }
+        } else if let Some(effect) = register.effect(op, &value)? {
+            let completion = if outcome == OpKind::Ok { Some(end) } else { None };
+            register.calls.push(RegisterCall { effect, invocation: position, completion });
         }
     }
-    let mut by_key: Vec<_> = keys.values().iter().cloned().zip(all).collect();
-    if let Ok(order) = Value::sorted(keys.values().to_vec()) {
+    Ok(sorted_by_key(keys.values(), registers))
+}
+
+/// Pairs each key with its register, and sorts the pairs unless the keys cannot be compared.
+fn sorted_by_key(keys: &[Value], registers: Vec<RegisterCalls>) -> Vec<(Value, RegisterCalls)> {
+    let mut pairs: Vec<_> = keys.iter().cloned().zip(registers).collect();
+    if let Ok(sorted_keys) = Value::sorted(keys.to_vec()) {
+        // IDs are assigned in order, so the ID of a key is its rank.
         let mut ranks = Interner::default();
-        for key in &order {
+        for key in &sorted_keys {
             ranks.intern(key);
         }
-        by_key.sort_by_key(|(key, _)| ranks.of(key));
+        pairs.sort_by_key(|(key, _)| ranks.of(key));
     }
-    Ok(by_key)
+    pairs
 }
 
 /// Returns the elements of a two-element collection.

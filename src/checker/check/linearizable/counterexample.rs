@@ -15,6 +15,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::calls::{Register, RegisterCall, RegisterOp};
+use super::model::calls_until;
 use super::search::{SearchOutcome, linearize};
 use super::violation::{Unlinearizable, detail_budget};
 use crate::check::SearchBudget;
@@ -39,63 +40,86 @@ pub(super) fn find(calls: &[RegisterCall], violation: &Unlinearizable, budget: &
     if violation.has_unwritten_value {
         return Counterexample { calls: vec![culprit], is_proof: true };
     }
-    // A call that completes after the violation need not have taken effect by then, just like a timed-out call.
-    let end = calls[culprit].end();
-    let until_then = calls.iter().take_while(|call| call.invocation < end);
-    let calls: Vec<_> =
-        until_then.map(|call| RegisterCall { completion: call.completion.filter(|at| *at <= end), ..*call }).collect();
+
+    let calls = calls_until(calls, calls[culprit].end());
     let mut acknowledged: Vec<_> = (0..calls.len()).filter(|call| calls[*call].completion.is_some()).collect();
     acknowledged.sort_by_key(|call| calls[*call].completion);
 
+    // Try the latest 1, 2, 4, … acknowledged calls as witnesses, and reduce the first set that is a proof.
     let mut finder = Finder { calls: &calls, budget, origins: HashMap::new(), abandoned: 0 };
-    let latest = |count: usize| &acknowledged[acknowledged.len().saturating_sub(count)..];
-    let mut suffixes = (0..=MAX_WITNESSES.ilog2()).map(|power| latest(1 << power));
-    let proof = suffixes.find(|witnesses| finder.is_proof(witnesses));
-    let witnesses = proof.map_or_else(|| vec![culprit], |witnesses| finder.reduce(witnesses.to_vec()));
-    Counterexample { calls: finder.needed(&witnesses).into_iter().collect(), is_proof: proof.is_some() }
+    let mut count = 1;
+    while count <= MAX_WITNESSES {
+        let latest = &acknowledged[acknowledged.len().saturating_sub(count)..];
+        if finder.is_proof(latest) {
+            let witnesses = finder.reduce(latest.to_vec());
+            return Counterexample { calls: finder.needed(&witnesses).into_iter().collect(), is_proof: true };
+        }
+        count *= 2;
+    }
+    Counterexample { calls: finder.needed(&[culprit]).into_iter().collect(), is_proof: false }
 }
 
 /// The writes that a witness may or may not have observed.
 #[derive(Debug, Default)]
 struct Origins {
+    /// The writes from which the observed value may stem.
     sources: Vec<usize>,
-    /// The last relevant write that was overwritten before the witness was invoked, and a call that overwrote it.
-    overwritten: Option<[usize; 2]>,
+    /// The last relevant write that was overwritten before the witness was invoked.
+    overwritten: Option<OverwrittenWrite>,
+}
+
+/// Two writes, of which the first was acknowledged before the second was invoked.
+#[derive(Debug, Clone, Copy)]
+struct OverwrittenWrite {
+    write: usize,
+    overwriter: usize,
 }
 
 impl Origins {
+    /// Finds the writes of the value that `calls[witness]` observed. A write that was certainly overwritten before the
+    /// witness began is not a source.
     fn of(calls: &[RegisterCall], witness: usize) -> Self {
+        let mut origins = Self::default();
         let observer = &calls[witness];
-        let (RegisterOp::Read(seen) | RegisterOp::Cas(seen, _)) = observer.effect else {
-            return Self::default();
-        };
+        let Some(seen) = observer.effect.observes() else { return origins };
         let last_write = calls.iter().rposition(|call| !call.effect.is_read() && precedes(call, observer));
-        let (mut values, mut next) = (vec![seen], 0);
-        let (mut sources, mut overwritten) = (Vec::new(), None::<usize>);
+        let invoked_in_time = &calls[..calls.partition_point(|call| call.invocation < observer.end())];
+
+        // The queue of values whose writes matter. An indeterminate cas adds the value that it expects.
+        let mut values = vec![seen];
+        let mut next = 0;
         while let Some(&value) = values.get(next) {
             next += 1;
-            let earlier = calls.iter().enumerate().take_while(|(_, call)| call.invocation < observer.end());
-            for (index, call) in earlier.filter(|(index, call)| *index != witness && call.effect.sets() == Some(value))
-            {
-                if last_write.is_some_and(|last_write| precedes(call, &calls[last_write])) {
-                    overwritten = overwritten.into_iter().chain([index]).max_by_key(|write| calls[*write].end());
+            for (write, call) in invoked_in_time.iter().enumerate() {
+                if write == witness || call.effect.sets() != Some(value) {
                     continue;
                 }
-                sources.push(index);
-                if let (RegisterOp::Cas(expected, _), None) = (call.effect, call.completion)
+                if let Some(overwriter) = last_write
+                    && precedes(call, &calls[overwriter])
+                {
+                    let is_latest = origins.overwritten.is_none_or(|other| calls[other.write].end() <= call.end());
+                    if is_latest {
+                        origins.overwritten = Some(OverwrittenWrite { write, overwriter });
+                    }
+                    continue;
+                }
+
+                origins.sources.push(write);
+                if let RegisterOp::Cas(expected, _) = call.effect
+                    && call.completion.is_none()
                     && !values.contains(&expected)
                 {
                     values.push(expected);
                 }
             }
         }
-        Self { sources, overwritten: overwritten.zip(last_write).map(<[usize; 2]>::from) }
+        origins
     }
 }
 
 /// Returns whether `first` was acknowledged before `second` was invoked.
 fn precedes(first: &RegisterCall, second: &RegisterCall) -> bool {
-    first.completion.is_some_and(|at| at < second.invocation)
+    first.completion.is_some_and(|completion| completion < second.invocation)
 }
 
 /// Tests sets of witnesses. Each set is in completion order, and ends with the violating call.
@@ -114,18 +138,24 @@ impl Finder<'_> {
         let calls = self.calls;
         let mut needed: BTreeSet<usize> = witnesses.iter().copied().collect();
         for &witness in witnesses {
-            needed.extend(&self.origins.entry(witness).or_insert_with(|| Origins::of(calls, witness)).sources);
+            let origins = self.origins.entry(witness).or_insert_with(|| Origins::of(calls, witness));
+            needed.extend(&origins.sources);
         }
+
+        // Overwriters come second, because a write that is needed anyway may already serve as one.
         for &witness in witnesses {
-            let Origins { sources, overwritten: Some([write, last_write]) } = &self.origins[&witness] else { continue };
-            let mut between = needed.range(*write..witness).map(|call| &calls[*call]);
-            if !between.any(|it| !it.effect.is_read() && precedes(&calls[*write], it) && precedes(it, &calls[witness]))
-            {
-                needed.insert(*last_write);
+            let origins = &self.origins[&witness];
+            let Some(OverwrittenWrite { write, overwriter }) = origins.overwritten else { continue };
+            let has_overwriter = needed.range(write..witness).any(|index| {
+                let call = &calls[*index];
+                !call.effect.is_read() && precedes(&calls[write], call) && precedes(call, &calls[witness])
+            });
+            if !has_overwriter {
+                needed.insert(overwriter);
             }
             // Without this write, a stale value would seem to come from nowhere.
-            if sources.iter().all(|source| calls[*source].completion.is_none()) {
-                needed.insert(*write);
+            if origins.sources.iter().all(|source| calls[*source].completion.is_none()) {
+                needed.insert(write);
             }
         }
         needed
@@ -136,22 +166,32 @@ impl Finder<'_> {
         if self.abandoned == MAX_ABANDONED_SEARCHES {
             return false;
         }
-        let needed = self.needed(witnesses);
-        let relaxed = |index: usize| match self.calls[index] {
-            call @ RegisterCall { effect: RegisterOp::Cas(_, to), completion: Some(_), .. }
-                if !witnesses.contains(&index) =>
+
+        let mut calls = Vec::new();
+        for index in self.needed(witnesses) {
+            let mut call = self.calls[index];
+            // An acknowledged cas that is not a witness counts as a write, because its own sources may be missing.
+            if let RegisterOp::Cas(_, to) = call.effect
+                && call.completion.is_some()
+                && !witnesses.contains(&index)
             {
-                RegisterCall { effect: RegisterOp::Write(to), ..call }
+                call.effect = RegisterOp::Write(to);
             }
-            call => call,
-        };
-        let calls: Vec<_> = needed.into_iter().map(relaxed).collect();
-        let outcome = linearize(&Register, &calls, detail_budget(&calls, self.budget));
-        self.abandoned += usize::from(matches!(outcome, SearchOutcome::GaveUp(_)));
-        matches!(outcome, SearchOutcome::Violation(_))
+            calls.push(call);
+        }
+
+        match linearize(&Register, &calls, detail_budget(&calls, self.budget)) {
+            SearchOutcome::Violation(_) => true,
+            SearchOutcome::Linearizable(_) => false,
+            SearchOutcome::GaveUp(_) => {
+                self.abandoned += 1;
+                false
+            }
+        }
     }
 
-    /// Removes ever shorter runs of witnesses from a proof, starting with the oldest.
+    /// Removes ever shorter runs of witnesses from a proof, starting with the oldest. The last witness is the violating
+    /// call, and always stays.
     fn reduce(&mut self, mut witnesses: Vec<usize>) -> Vec<usize> {
         let mut length = witnesses.len() / 2;
         while length > 0 {

@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
-use super::{Configuration, KeyOutcome, KeyReport, LinearizableReport, MAX_LISTED, RegisterViolation, Vanished};
+use super::{Configuration, KeyOutcome, KeyReport, LinearizableReport, MAX_LISTED, RegisterViolation};
 use crate::check::{AnomalyKind, BasicAnomaly, CheckReport, Paragraph, Verdict, Violation, quoted};
 use crate::edn::Value;
 use crate::history::Op;
+use crate::words::counted;
 
 impl LinearizableReport {
     fn violating(&self) -> impl Iterator<Item = (&Value, &RegisterViolation)> {
@@ -14,18 +15,38 @@ impl LinearizableReport {
         })
     }
 
-    /// Returns the number of undecided keys and a sentence describing how far the search got on each.
-    fn undecided_summary(&self) -> (usize, String) {
-        let undecided = self.keys.iter().filter_map(|KeyReport { key, outcome }| {
-            if let KeyOutcome::Undecided(end) = outcome { Some(format!("key {}: {end}", quoted(key))) } else { None }
-        });
-        let mut undecided: Vec<_> = undecided.collect();
-        let count = undecided.len();
-        let more = if count > MAX_LISTED { "; …" } else { "" };
-        undecided.truncate(MAX_LISTED);
-        let keys = self.keys.len();
-        let noun = if keys == 1 { "key" } else { "keys" };
-        (count, format!("the search gave up on {count} of {keys} {noun}: {}{more}", undecided.join("; ")))
+    /// Describes how far the search got on each undecided key.
+    fn undecided(&self) -> Violation {
+        let mut reasons = Vec::new();
+        for KeyReport { key, outcome } in &self.keys {
+            if let KeyOutcome::Undecided(gave_up) = outcome {
+                reasons.push(format!("key {}: {gave_up}", quoted(key)));
+            }
+        }
+        let count = reasons.len();
+        if count > MAX_LISTED {
+            reasons.truncate(MAX_LISTED);
+            reasons.push("…".to_owned());
+        }
+
+        let keys = counted(self.keys.len(), "key");
+        let sentence = format!("the search gave up on {count} of {keys}: {}", reasons.join("; "));
+        Violation { anomaly: AnomalyKind::Other("undecided"), count, sentence }
+    }
+
+    /// Returns the entries of the `:gloomers` map, which Maelstrom's results do not have.
+    fn extended_entries(&self) -> Vec<(&'static str, Value)> {
+        let mut entries = Vec::new();
+        let windows: Vec<_> =
+            self.violating().map(|(key, violation)| (key.clone(), Value::lines(violation.window.clone()))).collect();
+        if !windows.is_empty() {
+            entries.push(("windows", Value::Map(windows)));
+        }
+        if !self.vanished.is_empty() {
+            let counts = self.vanished.iter().map(|it| (it.key.clone(), Value::count(it.missing.len())));
+            entries.push(("vanished", Value::Map(counts.collect())));
+        }
+        entries
     }
 }
 
@@ -35,45 +56,41 @@ impl CheckReport for LinearizableReport {
     }
 
     fn to_edn(&self) -> Value {
-        let results = self.keys.iter().map(|of_key| (of_key.key.clone(), of_key.to_edn()));
-        let failures = self.violating().map(|(key, _)| key.clone());
-        let windows: Vec<_> =
-            self.violating().map(|(key, violation)| (key.clone(), Value::lines(violation.window.clone()))).collect();
         let verdict = self.verdict();
-        let mut result = vec![
+        let results = self.keys.iter().map(|report| (report.key.clone(), report.to_edn()));
+        let failures = self.violating().map(|(key, _)| key.clone());
+        let mut entries = vec![
             ("valid?", verdict.to_value()),
             ("results", Value::Map(results.collect())),
             ("failures", Value::Vector(failures.collect())),
         ];
+
         if verdict == Verdict::Unknown {
-            result.push(("error", Value::str(self.undecided_summary().1)));
+            entries.push(("error", Value::str(self.undecided().sentence)));
         }
-        let windows = (!windows.is_empty()).then_some(("windows", Value::Map(windows)));
-        let vanished = self.vanished.iter().map(|of| (of.key.clone(), Value::count(of.missing.len())));
-        let vanished = (!self.vanished.is_empty()).then(|| ("vanished", Value::Map(vanished.collect())));
-        if windows.is_some() || vanished.is_some() {
-            result.push(("gloomers", Value::record(windows.into_iter().chain(vanished))));
+        let extended = self.extended_entries();
+        if !extended.is_empty() {
+            entries.push(("gloomers", Value::record(extended)));
         }
-        Value::record(result)
+        Value::record(entries)
     }
 
     fn violations(&self) -> Vec<Violation> {
         if self.verdict() == Verdict::Unknown {
-            let (count, sentence) = self.undecided_summary();
-            return vec![Violation { anomaly: AnomalyKind::Other("undecided"), count, sentence }];
+            return vec![self.undecided()];
         }
+
         let keys: Vec<_> = self.violating().map(|(key, _)| key).collect();
-        let first = self.violating().next().and_then(|(_, violation)| violation.window.first());
-        let mut failures = Violation::listed(
-            BasicAnomaly::NotLinearizable.into(),
-            ["key is not linearizable", "keys are not linearizable"],
-            keys.len(),
-            keys.iter().copied(),
-        );
-        if let (Some(failures), Some(first)) = (&mut failures, first) {
-            failures.sentence.extend(["; ", first]);
+        let words = ["key is not linearizable", "keys are not linearizable"];
+        let Some(mut summary) = Violation::listed(BasicAnomaly::NotLinearizable.into(), words, keys.len(), keys) else {
+            return Vec::new();
+        };
+        if let Some((_, first_violation)) = self.violating().next()
+            && let Some(caption) = first_violation.window.first()
+        {
+            summary.sentence.extend(["; ", caption]);
         }
-        failures.into_iter().collect()
+        vec![summary]
     }
 
     fn extended_verdict(&self) -> Option<Verdict> {
@@ -81,17 +98,17 @@ impl CheckReport for LinearizableReport {
     }
 
     fn extended_violations(&self) -> Vec<Violation> {
-        let count = self.vanished.iter().map(|of| of.missing.len()).sum();
-        let violation = |first: &Vanished| {
-            let (key, written, found) = (quoted(&first.key), first.written, first.missing[0]);
-            let noun = if count == 1 { "operation" } else { "operations" };
-            let sentence = format!(
-                "{count} {noun} found a key missing after an acknowledged write: key {key} was written by \
-                 operation {written}, but operation {found} did not find it"
-            );
-            Violation { anomaly: BasicAnomaly::Vanished.into(), count, sentence }
-        };
-        self.vanished.first().map(violation).into_iter().collect()
+        let Some(first) = self.vanished.first() else { return Vec::new() };
+        let count: usize = self.vanished.iter().map(|it| it.missing.len()).sum();
+        let sentence = format!(
+            "{operations} found a key missing after an acknowledged write: key {key} was written by operation \
+             {writer}, but operation {reader} did not find it",
+            operations = counted(count, "operation"),
+            key = quoted(&first.key),
+            writer = first.written,
+            reader = first.missing[0]
+        );
+        vec![Violation { anomaly: BasicAnomaly::Vanished.into(), count, sentence }]
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
@@ -108,45 +125,49 @@ impl KeyReport {
         }
     }
 
+    /// Returns the results of one key, in the format of Jepsen's composed `linearizable` and `timeline` checkers.
     fn to_edn(&self) -> Value {
         let verdict = self.verdict().to_value();
-        let valid = ("valid?", verdict.clone());
-        let configs =
-            |configs: &[Configuration]| ("configs", Value::List(configs.iter().map(Configuration::to_edn).collect()));
-        let linearizable = match &self.outcome {
-            KeyOutcome::Linearizable(last) => {
-                Value::record([valid, configs(std::slice::from_ref(last)), ("final-paths", Value::List(vec![]))])
+        let mut analysis = vec![("valid?", verdict.clone())];
+        match &self.outcome {
+            KeyOutcome::Linearizable(config) => {
+                analysis.push(("configs", Value::List(vec![config.to_edn()])));
+                analysis.push(("final-paths", Value::List(vec![])));
             }
-            KeyOutcome::Undecided(end) => Value::record([valid, ("error", Value::str(end.to_string()))]),
+            KeyOutcome::Undecided(gave_up) => analysis.push(("error", Value::str(gave_up.to_string()))),
             KeyOutcome::Violation(violation) => {
-                let RegisterViolation { op, previous_ok, before, .. } = &**violation;
-                let last = before.first().and_then(|config| config.last.as_ref());
-                Value::record([
-                    valid,
-                    ("op", without_key(op)),
-                    ("previous-ok", previous_ok.as_ref().map_or(Value::Nil, without_key)),
-                    ("last-op", last.map_or(Value::Nil, without_key)),
-                    ("final-paths", Value::Set(violation.paths().collect())),
-                    configs(before),
-                ])
+                let last_op = violation.before.first().and_then(|config| config.last.as_ref());
+                analysis.extend([
+                    ("op", without_key(&violation.op)),
+                    ("previous-ok", violation.previous_ok.as_ref().map_or(Value::Nil, without_key)),
+                    ("last-op", last_op.map_or(Value::Nil, without_key)),
+                    ("final-paths", Value::Set(violation.paths())),
+                    ("configs", Value::List(violation.before.iter().map(Configuration::to_edn).collect())),
+                ]);
             }
-        };
+        }
+
         let timeline = Value::record([("valid?", true.into())]);
-        Value::record([("linearizable", linearizable), ("timeline", timeline), ("valid?", verdict)])
+        Value::record([("linearizable", Value::record(analysis)), ("timeline", timeline), ("valid?", verdict)])
     }
 }
 
 impl RegisterViolation {
     /// Returns Knossos's final paths: for each configuration, the last linearized operation and the reason why the
     /// violating operation cannot follow it.
-    fn paths(&self) -> impl Iterator<Item = Value> + '_ {
-        let step = |op: &Op, model| Value::record([("op", without_key(op)), ("model", model)]);
-        self.before.iter().zip(&self.inconsistencies).map(move |(config, inconsistency)| {
-            let last = config.last.as_ref().map(|last| step(last, config.model()));
-            let inconsistency = Value::record([("msg", Value::str(inconsistency.as_str()))]);
-            let inconsistent = Value::Tagged("knossos.model.Inconsistent".into(), Box::new(inconsistency));
-            Value::Vector(last.into_iter().chain([step(&self.op, inconsistent)]).collect())
-        })
+    fn paths(&self) -> Vec<Value> {
+        let mut paths = Vec::new();
+        for (config, inconsistency) in self.before.iter().zip(&self.inconsistencies) {
+            let mut steps = Vec::new();
+            if let Some(last) = &config.last {
+                steps.push(Value::record([("op", without_key(last)), ("model", config.model())]));
+            }
+            let message = Value::record([("msg", Value::str(inconsistency.as_str()))]);
+            let model = Value::Tagged("knossos.model.Inconsistent".into(), Box::new(message));
+            steps.push(Value::record([("op", without_key(&self.op)), ("model", model)]));
+            paths.push(Value::Vector(steps));
+        }
+        paths
     }
 }
 

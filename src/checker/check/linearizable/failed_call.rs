@@ -1,10 +1,10 @@
 //! Explains a violation by finding an operation that took effect even though it failed with a definite error.
 
 use super::calls::{Register, RegisterCall, RegisterCalls, RegisterOp};
+use super::model::calls_until;
 use super::search::{SearchOutcome, linearize};
 use super::violation::{Unlinearizable, detail_budget};
 use crate::check::SearchBudget;
-use crate::edn::Value;
 use crate::history::History;
 
 /// The maximum number of failed calls to try, starting with the latest.
@@ -14,40 +14,54 @@ const MAX_TRIED: usize = 8;
 /// calls that would be the last to write the observed value are considered.
 pub(super) fn cause(
     history: &History,
-    calls: &RegisterCalls,
+    register: &RegisterCalls,
     violation: &Unlinearizable,
     budget: &SearchBudget,
 ) -> Option<RegisterCall> {
-    let culprit = &calls.all[violation.call];
-    let (RegisterOp::Read(found) | RegisterOp::Cas(found, _)) = culprit.effect else { return None };
+    let culprit = &register.calls[violation.call];
     let end = culprit.end();
-    let until_then = calls.all.iter().filter(|call| call.invocation < end);
-    let until_then =
-        until_then.map(|call| RegisterCall { completion: call.completion.filter(|at| *at <= end), ..*call });
-    let until_then: Vec<RegisterCall> = until_then.collect();
-    let changes = |call: &RegisterCall| call.effect != RegisterOp::Cas(found, found);
-    let sets = |call: &&RegisterCall| call.invocation < end && call.effect.sets() == Some(found) && changes(call);
-    // A cas that reported a mismatch or a missing key probably did fail. Try it last, and do not let it take effect
-    // after its completion.
-    let is_refused = |call: &RegisterCall| {
-        let error = history.ops()[call.end()].error.as_ref().map(Value::to_string).unwrap_or_default();
-        ["precondition-failed", "key-does-not-exist"].iter().any(|refusal| error.contains(refusal))
+    let observed = culprit.effect.observes()?;
+    let prefix = calls_until(&register.calls, end);
+
+    // A cas that the server refused probably did fail. Try it last, and do not let it take effect after its completion.
+    let mut suspects = last_failed_writes(register, observed, end);
+    suspects.sort_by_key(|call| is_refused(history, call));
+    for suspect in suspects.into_iter().take(MAX_TRIED) {
+        let assumed = if is_refused(history, &suspect) {
+            suspect.as_of(end)
+        } else {
+            RegisterCall { completion: None, ..suspect }
+        };
+        let mut calls = prefix.clone();
+        let index = calls.partition_point(|call| call.invocation < suspect.invocation);
+        calls.insert(index, assumed);
+        if let SearchOutcome::Linearizable(_) = linearize(&Register, &calls, detail_budget(&calls, budget)) {
+            return Some(suspect);
+        }
+    }
+    None
+}
+
+/// Returns the failed calls that tried to change the register to `value` after every other call that did so, latest
+/// first. Only calls invoked before position `end` count.
+fn last_failed_writes(register: &RegisterCalls, value: u32, end: usize) -> Vec<RegisterCall> {
+    let changes_to_value = |call: &&RegisterCall| {
+        call.invocation < end && call.effect.sets() == Some(value) && call.effect != RegisterOp::Cas(value, value)
     };
-    let explains = |failed_call: &&RegisterCall| {
-        let mut all = until_then.clone();
-        let index = all.partition_point(|call| call.invocation < failed_call.invocation);
-        all.insert(
-            index,
-            RegisterCall {
-                completion: failed_call.completion.filter(|at| *at <= end && is_refused(failed_call)),
-                ..**failed_call
-            },
-        );
-        matches!(linearize(&Register, &all, detail_budget(&all, budget)), SearchOutcome::Linearizable(_))
-    };
-    let last = calls.all.iter().rfind(sets).map(|call| call.invocation);
-    let failed_call = calls.failed_calls.iter().rev().filter(|call| last.is_none_or(|last| call.invocation > last));
-    let mut failed_call: Vec<_> = failed_call.filter(sets).collect();
-    failed_call.sort_by_key(|call| is_refused(call));
-    failed_call.into_iter().take(MAX_TRIED).find(explains).copied()
+    let last_write = register.calls.iter().rfind(changes_to_value);
+    register
+        .failed_calls
+        .iter()
+        .rev()
+        .filter(changes_to_value)
+        .filter(|call| last_write.is_none_or(|write| call.invocation > write.invocation))
+        .copied()
+        .collect()
+}
+
+/// Returns whether a failed call reported a mismatch or a missing key.
+fn is_refused(history: &History, call: &RegisterCall) -> bool {
+    let Some(error) = &history.ops()[call.end()].error else { return false };
+    let text = error.to_string();
+    text.contains("precondition-failed") || text.contains("key-does-not-exist")
 }

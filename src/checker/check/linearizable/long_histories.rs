@@ -8,21 +8,60 @@ use super::*;
 
 /// The value that a stale read returns. It is written once, a tenth of the way into the history.
 const STALE: u32 = 99;
+/// The number of values that the other operations use.
+const VALUES: u32 = 5;
 
 /// An operation in progress.
+#[derive(Default)]
 struct Running {
     /// The expected value of a cas.
     from: Option<u32>,
     /// The value to store, or `None` for a read.
     to: Option<u32>,
     times_out: bool,
-    /// The type of the completion and the value that a read returns, once the register has executed the operation.
-    outcome: Option<(&'static str, Option<u32>)>,
+    /// The type of the completion, once the register has executed the operation.
+    outcome: Option<&'static str>,
+    /// The value that a successful read returns.
+    result: Option<u32>,
 }
 
 impl Running {
-    fn line(&self, process: usize, kind: &str, read: Option<u32>) -> String {
-        match (self.from, self.to, read) {
+    /// Draws a read, a write or a cas, which times out with probability `timeouts`.
+    fn random(rng: &mut ChaCha8Rng, timeouts: f64) -> Self {
+        let expected = rng.random_range(0..VALUES);
+        let new = rng.random_range(0..VALUES);
+        let (from, to) = match rng.random_range(0..3_usize) {
+            0 => (None, None),
+            1 => (None, Some(new)),
+            _ => (Some(expected), Some(new)),
+        };
+        Self { from, to, times_out: rng.random_bool(timeouts), ..Self::default() }
+    }
+
+    /// Applies the operation to `register`. Half of the legal operations that time out take effect.
+    fn execute(&mut self, register: &mut Option<u32>, rng: &mut ChaCha8Rng) {
+        let is_legal = self.from.is_none() || self.from == *register;
+        if is_legal {
+            let is_dropped = self.times_out && !rng.random_bool(0.5);
+            if !is_dropped && self.to.is_some() {
+                *register = self.to;
+            }
+        }
+
+        if self.times_out {
+            self.outcome = Some("info");
+        } else if is_legal {
+            self.outcome = Some("ok");
+            self.result = *register;
+        } else {
+            self.outcome = Some("fail");
+        }
+    }
+
+    /// Returns the line of the completion if the operation was executed, and otherwise that of the invocation.
+    fn line(&self, process: usize) -> String {
+        let kind = self.outcome.unwrap_or("invoke");
+        match (self.from, self.to, self.result) {
             (Some(from), Some(to), _) => format!("{process} {kind} cas [0 [{from} {to}]]"),
             (None, Some(to), _) => format!("{process} {kind} write [0 {to}]"),
             (_, None, Some(read)) => format!("{process} {kind} read [0 {read}]"),
@@ -31,44 +70,40 @@ impl Running {
     }
 }
 
-/// Generates the history of a correct register with five values. `timeouts` is the fraction of operations that time
-/// out, half of which take effect. With `is_stale`, one read after four fifths of the history returns [`STALE`].
-fn generate(operations: usize, clients: usize, timeouts: f64, is_stale: bool) -> Vec<String> {
+/// Generates the history of a correct register. `timeouts` is the fraction of operations that time out. A `stale_value`
+/// is written a tenth of the way into the history, and one read returns it after four fifths.
+fn generate(operations: usize, clients: usize, timeouts: f64, mut stale_value: Option<u32>) -> Vec<String> {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let mut threads: Vec<(usize, Option<Running>)> = (0..clients).map(|process| (process, None)).collect();
-    let (mut lines, mut register, mut invoked) = (Vec::new(), None, 0);
-    let mut stale_read = is_stale.then_some(STALE);
+    let mut lines = Vec::new();
+    let mut register = None;
+    let mut invoked = 0;
+
+    // In each turn, a random thread invokes, executes or completes its operation.
     while invoked < operations || threads.iter().any(|(_, running)| running.is_some()) {
         let (process, running) = &mut threads[rng.random_range(0..clients)];
         match running {
             None if invoked == operations => {}
             None => {
                 invoked += 1;
-                let [a, b] = [(); 2].map(|()| Some(rng.random_range(0..5)));
-                let (from, to) = [(None, None), (None, b), (a, b)][rng.random_range(0..3)];
-                let mut op = Running { from, to, times_out: rng.random_bool(timeouts), outcome: None };
-                if is_stale && invoked == operations / 10 {
-                    op = Running { from: None, to: Some(STALE), times_out: false, outcome: None };
+                let mut op = Running::random(&mut rng, timeouts);
+                if stale_value.is_some() && invoked == operations / 10 {
+                    op = Running { to: stale_value, ..Running::default() };
                 }
-                lines.push(op.line(*process, "invoke", None));
+                lines.push(op.line(*process));
                 *running = Some(op);
             }
-            Some(Running { from, to, times_out, outcome: outcome @ None }) => {
-                let is_legal = from.is_none() || *from == register;
-                if is_legal && (!*times_out || rng.random_bool(0.5)) {
-                    register = to.or(register);
+            Some(op) if op.outcome.is_none() => op.execute(&mut register, &mut rng),
+            Some(op) => {
+                let is_late_read = op.to.is_none() && op.outcome == Some("ok") && invoked > operations * 4 / 5;
+                if is_late_read && stale_value.is_some() {
+                    op.result = stale_value.take();
                 }
-                *outcome = Some(match (*times_out, is_legal) {
-                    (true, _) => ("info", None),
-                    (false, true) => ("ok", register),
-                    (false, false) => ("fail", None),
-                });
-            }
-            Some(op @ Running { outcome: Some(_), .. }) => {
-                let (kind, read) = op.outcome.expect("the pattern matched");
-                let is_late_read = op.to.is_none() && kind == "ok" && invoked > operations * 4 / 5;
-                lines.push(op.line(*process, kind, stale_read.take_if(|_| is_late_read).or(read)));
-                *process += if op.times_out { clients } else { 0 };
+                lines.push(op.line(*process));
+                // As in Jepsen, a new process replaces one that timed out.
+                if op.times_out {
+                    *process += clients;
+                }
                 *running = None;
             }
         }
@@ -90,7 +125,8 @@ fn violation(lines: &[String]) -> RegisterViolation {
 #[test]
 fn correct_histories_with_many_clients_or_many_timeouts_are_linearizable() {
     for row in [(1_000, 20, 0.0), (1_000, 10, 0.1), (3_000, 5, 0.05), (5_000, 5, 0.05), (20_000, 5, 0.01)] {
-        let outcome = outcome(&generate(row.0, row.1, row.2, false));
+        let (operations, clients, timeouts) = row;
+        let outcome = outcome(&generate(operations, clients, timeouts, None));
         assert!(matches!(outcome, KeyOutcome::Linearizable(_)), "{row:?}: {outcome:?}");
     }
 }
@@ -99,7 +135,7 @@ fn correct_histories_with_many_clients_or_many_timeouts_are_linearizable() {
 fn one_stale_read_among_many_clients_or_many_timeouts_is_shown_in_a_short_window() {
     for (operations, clients, timeouts) in [(1_000, 20, 0.0), (5_000, 5, 0.05)] {
         let RegisterViolation { op, window, is_window_complete, .. } =
-            violation(&generate(operations, clients, timeouts, true));
+            violation(&generate(operations, clients, timeouts, Some(STALE)));
         assert_eq!((&*op.f, op.value), ("read", Value::ints(vec![0, STALE.into()])));
         assert!(is_window_complete && window.len() == 4, "{window:#?}");
     }

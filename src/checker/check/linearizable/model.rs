@@ -43,9 +43,21 @@ pub(super) struct Call<Op> {
     pub(super) completion: Option<usize>,
 }
 
-impl<Op> Call<Op> {
+impl<Op: Copy> Call<Op> {
     /// Returns the position of the acknowledgment, or of the invocation if there is none.
     pub(super) fn end(&self) -> usize {
         self.completion.unwrap_or(self.invocation)
     }
+
+    /// Returns the call as it appears in a history that ends with `position`. A call that completes later need not have
+    /// taken effect by then, just like a timed-out call.
+    pub(super) fn as_of(&self, position: usize) -> Self {
+        Self { completion: self.completion.filter(|completion| *completion <= position), ..*self }
+    }
+}
+
+/// Cuts the history off after the completion at position `end`. The `calls` must be in invocation order, so the
+/// remaining calls keep their indices.
+pub(super) fn calls_until<Op: Copy>(calls: &[Call<Op>], end: usize) -> Vec<Call<Op>> {
+    calls.iter().take_while(|call| call.invocation < end).map(|call| call.as_of(end)).collect()
 }

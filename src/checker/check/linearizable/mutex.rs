@@ -1,4 +1,6 @@
 //! Checks that each lock of the mutex workload is linearizable.
+//!
+//! Each lock is checked on its own, with the same search as a register, against the rules in the `model` module.
 
 mod conflict;
 mod model;
@@ -11,8 +13,8 @@ use std::collections::BTreeSet;
 pub use conflict::Conflict;
 use conflict::Lock;
 use model::{Mutex, MutexOp, TokenRank};
-use names::Naming;
 pub use names::lock_name;
+use names::{LockAssignment, Naming};
 use operations::{OWNER_KEYS, Operation, TOKEN_KEYS};
 use parts::Part;
 
@@ -24,7 +26,7 @@ use crate::check::{
     quoted, to_u32,
 };
 use crate::edn::Value;
-use crate::history::{History, OpKind};
+use crate::history::{History, Op, OpKind};
 
 /// The consistency model in which the holder of a lock may acquire it again.
 pub const REENTRANT: &str = "reentrant";
@@ -62,7 +64,8 @@ pub struct MutexReport {
 #[must_use]
 pub fn reads_field(name: &str, models: &[String]) -> bool {
     let is_reentrant = models.iter().any(|model| model == REENTRANT);
-    name == names::LOCK_KEY || TOKEN_KEYS.contains(&name) || is_reentrant && OWNER_KEYS.contains(&name)
+    let names_owner = is_reentrant && OWNER_KEYS.contains(&name);
+    name == names::LOCK_KEY || TOKEN_KEYS.contains(&name) || names_owner
 }
 
 /// Checks a history whose operations are all well-formed acquires and releases.
@@ -70,27 +73,21 @@ pub fn reads_field(name: &str, models: &[String]) -> bool {
 /// # Errors
 /// Fails if the verdict depends on a guess about the names of the locks.
 pub fn check(history: &History, models: &[String], budget: &SearchBudget) -> Result<MutexReport, CheckError> {
-    let has = |name| models.iter().any(|model| model == name);
-    let checker = Checker::new(history, Mutex { is_reentrant: has(REENTRANT), is_fenced: has(FENCING_TOKENS) });
-    let readings = names::readings(&checker.operations, checker.model.is_fenced);
-    let reports = readings.into_iter().map(|naming| Ok((naming, checker.check(naming, budget)?)));
-    let reports = reports.collect::<Result<Vec<_>, CheckError>>()?;
-    let refuted = reports.iter().find_map(|(naming, report)| Some((naming, report.conflicts.first()?)));
-    let accepted = reports.iter().find(|(_, report)| report.conflicts.is_empty());
-    let accepted = accepted.map(|(naming, _)| naming.in_words().to_owned());
-    if let Some((refuted, conflict)) = refuted
-        && let Some(accepted) = accepted.or_else(|| checker.explaining_part(*refuted, budget).map(Part::in_words))
-    {
-        return Err(CheckError::Ambiguous(format!(
-            "the values do not show which lock each operation is for. If {}, then {}. If {accepted}, then no \
-             conflict was found. {NAME_THE_LOCKS}",
-            refuted.in_words(),
-            conflict.title()
-        )));
+    let has_model = |name| models.iter().any(|model| model == name);
+    let model = Mutex { is_reentrant: has_model(REENTRANT), is_fenced: has_model(FENCING_TOKENS) };
+    let checker = Checker::new(history, model);
+
+    let mut readings = Vec::new();
+    for naming in names::readings(&checker.operations, model.is_fenced) {
+        readings.push((naming, checker.check(naming, budget)?));
     }
-    // A reading in which no lock is shared says nothing, but a search that gave up may have missed a conflict.
-    let reports = reports.into_iter().map(|(_, report)| report);
-    Ok(reports.min_by_key(|it| (it.undecided.is_empty(), it.verdict())).expect("every history has a reading"))
+    checker.require_agreement(&readings, budget)?;
+
+    // Prefer a report whose search gave up, because it may have missed a conflict. Otherwise take the best verdict,
+    // because a reading in which no lock is shared is unknown, and says nothing against the others.
+    let reports = readings.into_iter().map(|(_, report)| report);
+    let report = reports.min_by_key(|report| (report.undecided.is_empty(), report.verdict()));
+    Ok(report.expect("every history has a reading"))
 }
 
 /// The facts of a history that do not depend on the names of its locks. The lists have an entry for each operation.
@@ -106,98 +103,171 @@ struct Checker<'a> {
 
 impl<'a> Checker<'a> {
     fn new(history: &'a History, model: Mutex) -> Self {
-        let (operations, threads) = operations::operations(history);
+        let threads = operations::thread_count(history);
+        let operations = operations::operations(history, threads);
+        // A lock that is not re-entrant does not tell owners apart.
         let owners = if model.is_reentrant { operations::owners(&operations) } else { vec![0; operations.len()] };
         let tokens = operations::tokens(&operations);
-        let mut sorted: Vec<i64> = tokens.iter().flatten().copied().collect();
-        sorted.sort_unstable();
-        let rank = |token: i64| TokenRank::new(to_u32(sorted.partition_point(|other| *other <= token)));
-        let effect = |((op, owner), token): ((&Operation<'_>, u32), &Option<i64>)| MutexOp {
-            is_acquire: op.is_acquire,
-            owner,
-            token: token.filter(|_| model.is_fenced).and_then(rank),
-        };
-        let effects = operations.iter().zip(owners).zip(&tokens).map(effect).collect();
+        let ranks = if model.is_fenced { token_ranks(&tokens) } else { vec![None; operations.len()] };
+
+        let effects = operations
+            .iter()
+            .enumerate()
+            .map(|(index, op)| MutexOp { is_acquire: op.is_acquire, owner: owners[index], token: ranks[index] })
+            .collect();
         Self { history, model, operations, effects, tokens, threads }
     }
 
     /// Checks the history in one reading of its names.
     fn check(&self, naming: Naming, budget: &SearchBudget) -> Result<MutexReport, CheckError> {
-        let (names, ids) = naming.locks(&self.operations);
-        let locks = self.by_lock(names, &ids);
-        let (mut conflicts, mut undecided) = (Vec::new(), Vec::new());
-        for lock in &locks {
+        let assignment = naming.locks(&self.operations);
+        let mut conflicts = Vec::new();
+        let mut undecided = Vec::new();
+        for lock in self.by_lock(&assignment) {
             match lock.first_conflict(self.history, self.model, budget) {
-                Ok(conflict) => conflicts.extend(conflict),
-                Err(gave_up) => undecided.push((lock.name.clone(), gave_up)),
+                Ok(Some(conflict)) => conflicts.push(conflict),
+                Ok(None) => {}
+                Err(gave_up) => undecided.push((lock.name, gave_up)),
             }
         }
         conflicts.sort_by_key(|conflict| conflict.op.index);
-        // An operation with an unknown outcome need not take effect, so its lock matters only before a conflict.
-        let last_conflict = conflicts.last().map(|conflict| conflict.op.index);
-        let matters = |op: &Operation<'_>| {
-            op.outcome == OpKind::Ok || op.outcome == OpKind::Info && Some(op.invocation.index) < last_conflict
-        };
-        if let Some((op, _)) = self.operations.iter().zip(&ids).find(|(op, id)| id.is_none() && matters(op)) {
-            let (f, index) = (&op.invocation.f, op.invocation.index);
-            return Err(CheckError::Ambiguous(format!(
-                "the {f} at index {index} names no lock, and the earlier operations of its process do not show which \
-                 lock it is for. {NAME_THE_LOCKS}"
-            )));
-        }
-        let users = self.operations.iter().zip(&ids).filter_map(|(op, id)| Some(((*id)?, op.thread)));
-        let users: BTreeSet<_> = users.collect();
-        let has_several_threads = self.operations.iter().any(|op| op.thread != self.operations[0].thread);
-        let acquires = || self.operations.iter().zip(&self.tokens).filter(|(op, _)| op.is_successful_acquire());
-        let without_token = acquires().find(|(_, token)| self.model.is_fenced && token.is_none());
+        self.require_known_locks(&assignment, conflicts.last())?;
+
         Ok(MutexReport {
-            lock_count: locks.len(),
-            acquire_count: acquires().count(),
-            is_unshared: has_several_threads && locks.len() > 1 && users.len() == locks.len(),
+            lock_count: assignment.names.len(),
+            acquire_count: self.operations.iter().filter(|op| op.is_successful_acquire()).count(),
+            is_unshared: self.is_unshared(&assignment),
             conflicts,
             undecided,
-            without_token: without_token.and_then(|(op, _)| Some(op.completion?.index)),
+            without_token: self.first_acquire_without_token(),
             caveats: self.caveats(naming),
         })
     }
 
+    /// Fails if the verdict depends on an operation whose lock is unknown.
+    fn require_known_locks(
+        &self,
+        assignment: &LockAssignment,
+        last_conflict: Option<&Conflict>,
+    ) -> Result<(), CheckError> {
+        for (op, lock_id) in self.operations.iter().zip(&assignment.lock_ids) {
+            let Op { f, index, .. } = op.invocation;
+            let affects_verdict = match op.outcome {
+                OpKind::Ok => true,
+                // Such an operation need not take effect, so its lock matters only before a conflict.
+                OpKind::Info => last_conflict.is_some_and(|conflict| *index < conflict.op.index),
+                OpKind::Invoke | OpKind::Fail => false,
+            };
+            if lock_id.is_none() && affects_verdict {
+                return Err(CheckError::Ambiguous(format!(
+                    "the {f} at index {index} names no lock, and the earlier operations of its process do not show \
+                     which lock it is for. {NAME_THE_LOCKS}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether there are several locks and several threads, but no two threads used the same lock.
+    fn is_unshared(&self, assignment: &LockAssignment) -> bool {
+        let mut lock_users = BTreeSet::new();
+        for (op, lock_id) in self.operations.iter().zip(&assignment.lock_ids) {
+            if let Some(lock_id) = lock_id {
+                lock_users.insert((lock_id, op.thread));
+            }
+        }
+        let lock_count = assignment.names.len();
+        let has_one_user_per_lock = lock_users.len() == lock_count;
+        operations::has_several_threads(&self.operations) && lock_count > 1 && has_one_user_per_lock
+    }
+
+    /// Returns the completion index of the first successful acquire without a fencing token, if tokens are checked.
+    fn first_acquire_without_token(&self) -> Option<u64> {
+        if !self.model.is_fenced {
+            return None;
+        }
+        let mut with_tokens = self.operations.iter().zip(&self.tokens);
+        let (acquire, _) = with_tokens.find(|(op, token)| op.is_successful_acquire() && token.is_none())?;
+        Some(acquire.completion?.index)
+    }
+
+    /// Fails if one reading of the names has a conflict, but another way to tell the locks apart has none.
+    fn require_agreement(&self, readings: &[(Naming, MutexReport)], budget: &SearchBudget) -> Result<(), CheckError> {
+        let first_conflict = readings.iter().find_map(|(naming, report)| Some((*naming, report.conflicts.first()?)));
+        let Some((refuted, conflict)) = first_conflict else { return Ok(()) };
+
+        let alternative = if let Some((naming, _)) = readings.iter().find(|(_, report)| report.conflicts.is_empty()) {
+            naming.in_words().to_owned()
+        } else if let Some(part) = self.explaining_part(refuted, budget) {
+            part.in_words()
+        } else {
+            return Ok(());
+        };
+        Err(CheckError::Ambiguous(format!(
+            "the values do not show which lock each operation is for. If {}, then {}. If {alternative}, then no \
+             conflict was found. {NAME_THE_LOCKS}",
+            refuted.in_words(),
+            conflict.title()
+        )))
+    }
+
     /// Returns a part of the values that may belong to the names, and with which `naming` has no conflict.
     fn explaining_part(&self, naming: Naming, budget: &SearchBudget) -> Option<Part<'a>> {
-        let (_, locks) = naming.locks(&self.operations);
-        Part::candidates(&self.operations, naming != Naming::OneLock).into_iter().find(|part| {
-            let (count, ids) = part.split(&self.operations, &locks);
-            let locks = self.by_lock(vec![Value::Nil; count], &ids);
+        let assignment = naming.locks(&self.operations);
+        Part::candidates(&self.operations, naming).into_iter().find(|part| {
+            let locks = self.by_lock(&part.split(&self.operations, &assignment));
             locks.iter().all(|lock| lock.first_conflict(self.history, self.model, budget) == Ok(None))
         })
     }
 
-    /// Groups the operations by their lock, which `ids` gives as an index into `names`.
-    fn by_lock(&self, names: Vec<Value>, ids: &[Option<usize>]) -> Vec<Lock> {
-        let mut locks: Vec<_> = names.into_iter().map(|name| Lock { name, ..Lock::default() }).collect();
+    /// Groups the operations by their lock. Leaves out those whose lock is unknown.
+    fn by_lock(&self, assignment: &LockAssignment) -> Vec<Lock> {
+        let mut locks: Vec<_> = assignment.names.iter().cloned().map(|name| Lock { name, ..Lock::default() }).collect();
         for (index, op) in self.operations.iter().enumerate() {
-            let Some(lock) = ids[index].map(|id| &mut locks[id]) else { continue };
+            let Some(lock_id) = assignment.lock_ids[index] else { continue };
+            let lock = &mut locks[lock_id];
             lock.invocations.push(op.position);
-            if op.outcome != OpKind::Fail {
-                let completion = self.history.partner(op.position).filter(|_| op.outcome == OpKind::Ok);
-                lock.calls.push(Call { effect: self.effects[index], invocation: op.position, completion });
-                lock.tokens.push(self.tokens[index]);
-            }
+
+            let completion = match op.outcome {
+                OpKind::Fail => continue,
+                OpKind::Ok => self.history.partner(op.position),
+                OpKind::Invoke | OpKind::Info => None,
+            };
+            lock.calls.push(Call { effect: self.effects[index], invocation: op.position, completion });
+            lock.tokens.push(self.tokens[index]);
         }
         locks
     }
 
+    /// Lists the assumptions that the check made about names, owners and tokens.
     fn caveats(&self, naming: Naming) -> Vec<Caveat> {
-        let has_values = self.operations.iter().any(|op| !op.invocation.value.is_nil());
-        let is_documented = naming == Naming::Value || naming == Naming::OneLock && !has_values;
+        let mut caveats = Vec::new();
+        let is_documented_naming = match naming {
+            Naming::Value => true,
+            Naming::OneLock => self.operations.iter().all(|op| op.invocation.value.is_nil()),
+            Naming::WholePair | Naming::Result | Naming::Holder => false,
+        };
+        if !is_documented_naming {
+            caveats.push(Caveat::LockNames(naming.in_words()));
+        }
+
         let infers_owners = self.model.is_reentrant && self.operations.iter().all(|op| op.field(&OWNER_KEYS).is_none());
-        let ignores_tokens = !self.model.is_fenced && self.tokens.iter().any(Option::is_some);
-        let caveats = [
-            (!is_documented).then_some(Caveat::LockNames(naming.in_words())),
-            self.threads.filter(|_| infers_owners).map(Caveat::OwnersAreThreads),
-            ignores_tokens.then_some(Caveat::IgnoredTokens(FENCING_TOKENS)),
-        ];
-        caveats.into_iter().flatten().collect()
+        if infers_owners && let Some(threads) = self.threads {
+            caveats.push(Caveat::OwnersAreThreads(threads));
+        }
+        if !self.model.is_fenced && self.tokens.iter().any(Option::is_some) {
+            caveats.push(Caveat::IgnoredTokens(FENCING_TOKENS));
+        }
+        caveats
     }
+}
+
+/// Replaces each token with the number of tokens that are not greater, which keeps their order.
+fn token_ranks(tokens: &[Option<i64>]) -> Vec<Option<TokenRank>> {
+    let mut sorted: Vec<i64> = tokens.iter().flatten().copied().collect();
+    sorted.sort_unstable();
+    let rank = |token: i64| TokenRank::new(to_u32(sorted.partition_point(|other| *other <= token)));
+    tokens.iter().map(|token| token.and_then(rank)).collect()
 }
 
 fn lock_in_words(name: &Value) -> String {
@@ -214,8 +284,8 @@ impl MutexReport {
         if self.acquire_count == 0 {
             return Some(Violation::unchecked("mutual exclusion", "no acquire succeeded"));
         }
-        let reason = "no two processes used the same lock (the value of an invocation is the name of its lock)";
         if self.is_unshared {
+            let reason = "no two processes used the same lock (the value of an invocation is the name of its lock)";
             return Some(Violation::unchecked("mutual exclusion", reason));
         }
         self.without_token.map(|index| {
@@ -248,12 +318,16 @@ impl CheckReport for MutexReport {
         if self.conflicts.is_empty() {
             return self.gap().into_iter().collect();
         }
-        let violation = |anomaly: Anomaly| {
-            let (title, count) = (self.conflicts_of(anomaly).next()?.title(), self.conflicts_of(anomaly).count());
+
+        let mut violations = Vec::new();
+        for anomaly in ANOMALIES {
+            let Some(first) = self.conflicts_of(anomaly).next() else { continue };
+            let title = first.title();
+            let count = self.conflicts_of(anomaly).count();
             let sentence = if count == 1 { title } else { format!("{title} ({count} locks have this anomaly)") };
-            Some(Violation { anomaly: AnomalyKind::Mutex(anomaly), count, sentence })
-        };
-        ANOMALIES.into_iter().filter_map(violation).collect()
+            violations.push(Violation { anomaly: AnomalyKind::Mutex(anomaly), count, sentence });
+        }
+        violations
     }
 
     fn caveats(&self) -> Vec<Caveat> {

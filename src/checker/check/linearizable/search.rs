@@ -72,6 +72,8 @@ const STEPS_PER_DEADLINE_CHECK: u64 = 1 << 10;
 /// The number of steps without progress after which the search first tries to refute a window. Most dead ends in a
 /// valid history take fewer.
 const MIN_STALL_STEPS: u64 = 1 << 12;
+/// A step count that no search reaches.
+const NEVER_PAUSE: u64 = u64::MAX;
 
 /// The limit that ended a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -134,6 +136,7 @@ impl<'a> StepBudget<'a> {
         Self { spent: 0, max_steps, max_memo_entries: MAX_MEMO_ENTRIES, next_check: STEPS_PER_DEADLINE_CHECK, deadline }
     }
 
+    /// Fails if the steps or the time have run out. Polls the deadline only every [`STEPS_PER_DEADLINE_CHECK`] steps.
     fn check(&mut self) -> Result<(), SearchLimit> {
         if self.spent >= self.max_steps {
             return Err(SearchLimit::Steps);
@@ -185,15 +188,16 @@ pub(super) fn linearize<M: Model>(
     mut budget: StepBudget<'_>,
 ) -> SearchOutcome<M::State> {
     let schedule = Schedule::new(model, calls);
-    let all = schedule.acknowledged.len();
+    let acknowledged_count = schedule.acknowledged.len();
     let mut search = DepthFirst::new(&schedule, schedule.searchable);
-    let bound = match decide(&schedule, &mut search, &mut budget) {
-        Ok(Some(config)) if schedule.searchable == all => return SearchOutcome::Linearizable(config),
+    let limit = match decide(&schedule, &mut search, &mut budget) {
+        Ok(Some(config)) if schedule.searchable == acknowledged_count => return SearchOutcome::Linearizable(config),
+        // Only a prefix was searched, because too many calls are open after it.
         Ok(Some(_)) => SearchLimit::Open,
         Ok(None) => return SearchOutcome::Violation(schedule.acknowledged[search.furthest].call),
-        Err(bound) => bound,
+        Err(limit) => limit,
     };
-    SearchOutcome::GaveUp(GaveUp { bound, done: search.furthest, all })
+    SearchOutcome::GaveUp(GaveUp { bound: limit, done: search.furthest, all: acknowledged_count })
 }
 
 /// Runs `search` to its goal, or returns `None` if no linearization passes the furthest completion that it reached.
@@ -203,32 +207,45 @@ fn decide<M: Model>(
     search: &mut DepthFirst<'_, M>,
     budget: &mut StepBudget<'_>,
 ) -> Result<Option<Config<M::State>>, SearchLimit> {
-    let (mut steps, mut lookback) = (MIN_STALL_STEPS, 0);
+    let mut steps = MIN_STALL_STEPS;
+    let mut lookback = 0;
     loop {
-        let stuck_at = search.furthest;
+        let furthest_before = search.furthest;
         match search.run(budget, budget.spent + steps)? {
             Progress::Reached(config) => return Ok(Some(config)),
             Progress::Exhausted => return Ok(None),
-            Progress::Paused if search.furthest > stuck_at => (steps, lookback) = (MIN_STALL_STEPS, 0),
-            Progress::Paused if refute(schedule, stuck_at, &mut lookback, steps, budget) => return Ok(None),
-            Progress::Paused => steps *= 2,
+            Progress::Paused => {}
         }
+
+        if search.furthest > furthest_before {
+            steps = MIN_STALL_STEPS;
+            lookback = 0;
+            continue;
+        }
+        let is_refuted = refute(schedule, search.furthest, &mut lookback, steps, budget);
+        if is_refuted {
+            return Ok(None);
+        }
+        steps *= 2;
     }
 }
 
-/// Spends up to `steps` steps on ever longer windows that end with completion `at`, and returns whether one of them has
-/// no linearization. A window starts `lookback` completions before the invocation of the call that completes at `at`.
+/// Spends up to `steps` steps on ever longer windows that end with the completion of the acknowledged call `stuck`, and
+/// returns whether one of them has no linearization.
+///
+/// A window includes `lookback + 1` completions before the invocation of that call. This number doubles after each
+/// linearizable window, and the caller keeps `lookback` so that its next attempt does not repeat those windows.
 fn refute<M: Model>(
     schedule: &Schedule<'_, M>,
-    at: usize,
+    stuck: usize,
     lookback: &mut usize,
     steps: u64,
     budget: &mut StepBudget<'_>,
 ) -> bool {
     let pause_at = budget.spent + steps;
-    while let Some(before) = schedule.acknowledged[at].first_open.checked_sub(*lookback + 1) {
-        let since = schedule.acknowledged[before].completion;
-        let Some(mut window) = DepthFirst::window(schedule, since, at + 1) else { break };
+    while let Some(first) = schedule.acknowledged[stuck].first_open.checked_sub(*lookback + 1) {
+        let since = schedule.acknowledged[first].completion;
+        let Some(mut window) = DepthFirst::window(schedule, since, stuck + 1) else { break };
         match window.run(budget, pause_at) {
             Ok(Progress::Exhausted) => return true,
             Ok(Progress::Reached(_)) => *lookback = 2 * *lookback + 1,
@@ -249,24 +266,28 @@ pub(super) fn frontier<M: Model>(
     mut budget: StepBudget<'_>,
 ) -> Frontier<M::State> {
     let schedule = Schedule::new(model, calls);
-    let (mut sample, mut states) = (Vec::<Config<M::State>>::new(), Vec::new());
-    let goal = schedule.acknowledged[..schedule.searchable].iter().position(|other| other.call == call);
-    let Some(goal) = goal else { return Frontier { sample, states: None } };
+    let searchable = &schedule.acknowledged[..schedule.searchable];
+    let Some(goal) = searchable.iter().position(|other| other.call == call) else {
+        return Frontier { sample: Vec::new(), states: None };
+    };
+
     let mut search = DepthFirst::new(&schedule, goal);
+    let mut sample: Vec<Config<M::State>> = Vec::new();
+    let mut states = Vec::new();
     loop {
-        match search.run(&mut budget, u64::MAX) {
-            Ok(Progress::Reached(config)) => {
-                if !states.contains(&config.state) {
-                    states.push(config.state);
-                }
-                let is_new =
-                    |known: &Config<M::State>| (known.state, &known.pending) != (config.state, &config.pending);
-                if sample.len() < max_sample && sample.iter().all(is_new) {
-                    sample.push(config);
-                }
-            }
+        // Each run resumes the search, and finds another way to the goal.
+        let config = match search.run(&mut budget, NEVER_PAUSE) {
+            Ok(Progress::Reached(config)) => config,
             Ok(Progress::Exhausted) => return Frontier { sample, states: Some(states) },
             Ok(Progress::Paused) | Err(_) => return Frontier { sample, states: None },
+        };
+
+        if !states.contains(&config.state) {
+            states.push(config.state);
+        }
+        let is_equivalent = |other: &Config<M::State>| other.state == config.state && other.pending == config.pending;
+        if sample.len() < max_sample && !sample.iter().any(is_equivalent) {
+            sample.push(config);
         }
     }
 }

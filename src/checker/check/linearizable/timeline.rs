@@ -18,102 +18,152 @@ const MAX_COLUMNS: usize = 64;
 const MAX_ERROR_CHARS: usize = 80;
 
 /// Returns the calls that get a row, in invocation order. If there are too many, those that end first are left out.
-pub(super) fn rows(calls: &RegisterCalls, example: &Counterexample, culprit: usize) -> Vec<usize> {
+pub(super) fn rows(calls: &[RegisterCall], example: &Counterexample, culprit: usize) -> Vec<usize> {
     let mut rows = example.calls.clone();
-    rows.sort_by_key(|call| (*call == culprit, calls.all[*call].end()));
+    // The culprit sorts last, so it always keeps its row.
+    rows.sort_by_key(|call| (*call == culprit, calls[*call].end()));
     rows.drain(..rows.len().saturating_sub(MAX_ROWS));
     rows.sort_unstable();
     rows
 }
 
 /// Draws one row for each call. The time axis ends with the completion of the `culprit`.
-pub(super) fn draw(history: &History, calls: &RegisterCalls, rows: &[usize], culprit: usize) -> Vec<String> {
-    let end = calls.all[culprit].end();
-    let shown = || rows.iter().map(|call| &calls.all[*call]);
-    let mut positions: Vec<usize> = shown().flat_map(|call| [call.invocation, call.end().min(end)]).collect();
-    positions.sort_unstable();
-    positions.dedup();
-    let columns = (2 * positions.len() - 1).min(MAX_COLUMNS);
-    let column = |at: usize| {
-        let rank = positions.partition_point(|position| *position < at);
-        rank * (columns - 1) / (positions.len() - 1).max(1)
-    };
-    let name = |call: &RegisterCall| {
-        format!("{} {}", history.ops()[call.invocation].process.to_value(), describe_call(calls, call))
-    };
-    let width = shown().map(|call| name(call).chars().count()).max().unwrap_or_default();
-    let row = |call: &RegisterCall| {
-        let (first, last) = (column(call.invocation), call.completion.filter(|at| *at <= end).map(&column));
-        let bar = (0..=last.unwrap_or(columns - 1)).map(|at| match last {
-            _ if at < first => ' ',
-            _ if at == first => '├',
-            Some(last) if at == last => '┤',
-            None if at + 1 == columns => '┄',
-            _ => '─',
-        });
-        let mark = if call.completion == Some(end) { "  ✗" } else { "" };
-        format!("{:width$}  {}{mark}", name(call), bar.collect::<String>())
-    };
-    shown().map(row).collect()
+pub(super) fn draw(history: &History, register: &RegisterCalls, rows: &[usize], culprit: usize) -> Vec<String> {
+    let calls: Vec<RegisterCall> = rows.iter().map(|call| register.calls[*call]).collect();
+    let axis = EventAxis::new(&calls, register.calls[culprit].end());
+
+    let mut labels = Vec::new();
+    for call in &calls {
+        let process = history.ops()[call.invocation].process.to_value();
+        labels.push(format!("{process} {}", describe_call(register, call)));
+    }
+    let label_width = labels.iter().map(|label| label.chars().count()).max().unwrap_or_default();
+
+    let mut lines = Vec::new();
+    for (call, label) in calls.iter().zip(labels) {
+        let is_culprit = call.completion == Some(axis.end);
+        let mark = if is_culprit { "  ✗" } else { "" };
+        lines.push(format!("{label:label_width$}  {}{mark}", axis.bar(call)));
+    }
+    lines
+}
+
+/// A time axis on which invocations and completions are evenly spaced.
+struct EventAxis {
+    /// The history positions of the events, in ascending order.
+    positions: Vec<usize>,
+    /// The history position at which the axis ends.
+    end: usize,
+    columns: usize,
+}
+
+impl EventAxis {
+    /// Creates an axis for the events of `calls` up to position `end`. There must be at least one call.
+    fn new(calls: &[RegisterCall], end: usize) -> Self {
+        let mut positions: Vec<usize> = calls.iter().flat_map(|call| [call.invocation, call.end().min(end)]).collect();
+        positions.sort_unstable();
+        positions.dedup();
+        // If there is room, one column stays free between two events.
+        let columns = (2 * positions.len() - 1).min(MAX_COLUMNS);
+        Self { positions, end, columns }
+    }
+
+    /// Returns the column of the event at a history position.
+    fn column(&self, position: usize) -> usize {
+        let rank = self.positions.partition_point(|other| *other < position);
+        let last_rank = self.positions.len() - 1;
+        rank * (self.columns - 1) / last_rank.max(1)
+    }
+
+    /// Draws a call as `├──┤`, or as `├──┄` if it is still open at the end of the axis.
+    fn bar(&self, call: &RegisterCall) -> String {
+        let first_column = self.column(call.invocation);
+        let (last_column, tip) = match call.as_of(self.end).completion {
+            Some(completion) => (self.column(completion), '┤'),
+            None => (self.columns - 1, '┄'),
+        };
+
+        let mut bar = " ".repeat(first_column) + "├";
+        if last_column > first_column {
+            bar += &"─".repeat(last_column - first_column - 1);
+            bar.push(tip);
+        }
+        bar
+    }
 }
 
 /// Returns the sentences that explain the timeline.
 pub(super) fn caption(
     history: &History,
     key: &Value,
-    calls: &RegisterCalls,
+    register: &RegisterCalls,
     violation: &Unlinearizable,
     example: &Counterexample,
     failed_call: Option<&RegisterCall>,
 ) -> String {
-    let culprit = &calls.all[violation.call];
-    let (key, process) = (quoted(key), history.ops()[culprit.invocation].process.to_value());
-    let call = format!("process {process}'s {}", describe_call(calls, culprit));
-    let mut caption = if violation.has_unwritten_value {
-        let (RegisterOp::Read(found) | RegisterOp::Cas(found, _) | RegisterOp::Write(found)) = culprit.effect;
-        let found = quoted(calls.value(found));
-        let did = if culprit.effect.is_read() { "read" } else { "completed a successful cas from" };
-        format!(
-            "key {key}: process {process} {did} {found}, but no operation invoked by then could have written {found}"
-        )
-    } else if !example.is_proof {
-        format!("key {key}: no order of the operations explains {call}, but no short counterexample was found")
-    } else if example.calls.len() > MAX_ROWS {
-        let count = example.calls.len();
-        format!("key {key}: no order of {count} operations explains {call}; only the last {MAX_ROWS} are shown")
-    } else {
-        format!("key {key}: no order of these operations explains {call}, with or without the other operations")
-    };
-    let mut states = violation.frontier.states.clone().filter(|_| !violation.has_unwritten_value).unwrap_or_default();
-    states.sort_unstable();
-    let values: Vec<_> = states.into_iter().map(|state| quoted(calls.value(state))).collect();
-    if !values.is_empty() {
-        caption.extend([". The operations that had completed by then leave the key at ", &brief_list(&values, " or ")]);
+    let mut caption = format!("key {}: {}", quoted(key), describe_violation(history, register, violation, example));
+
+    let states = violation.possible_states();
+    if !violation.has_unwritten_value && !states.is_empty() {
+        let values: Vec<_> = states.into_iter().map(|state| quoted(register.value(state))).collect();
+        caption += ". The operations that had completed by then leave the key at ";
+        caption += &brief_list(&values, " or ");
     }
-    caption.extend(failed_call.map(|failed_call| describe_failed_call(history, calls, failed_call)));
+    if let Some(failed_call) = failed_call {
+        caption += &describe_failed_call(history, register, failed_call);
+    }
     caption
 }
 
+/// Names the violating call, and states how much the rows of the timeline prove.
+fn describe_violation(
+    history: &History,
+    register: &RegisterCalls,
+    violation: &Unlinearizable,
+    example: &Counterexample,
+) -> String {
+    let culprit = &register.calls[violation.call];
+    let process = history.ops()[culprit.invocation].process.to_value();
+    if violation.has_unwritten_value {
+        let observed = culprit.effect.observes().expect("the call observed the unwritten value");
+        let value = quoted(register.value(observed));
+        let verb = if culprit.effect.is_read() { "read" } else { "completed a successful cas from" };
+        return format!(
+            "process {process} {verb} {value}, but no operation invoked by then could have written {value}"
+        );
+    }
+
+    let call = format!("process {process}'s {}", describe_call(register, culprit));
+    let count = example.calls.len();
+    if !example.is_proof {
+        format!("no order of the operations explains {call}, but no short counterexample was found")
+    } else if count > MAX_ROWS {
+        format!("no order of {count} operations explains {call}; only the last {MAX_ROWS} are shown")
+    } else {
+        format!("no order of these operations explains {call}, with or without the other operations")
+    }
+}
+
 /// Returns a sentence to append to the caption, about a failed call that would explain the violation.
-fn describe_failed_call(history: &History, calls: &RegisterCalls, failed_call: &RegisterCall) -> String {
-    let end = &history.ops()[failed_call.end()];
-    let error = end
-        .error
-        .as_ref()
-        .map_or_else(String::new, |error| format!(" {}", truncate_chars(&quote(&error.to_string()), MAX_ERROR_CHARS)));
+fn describe_failed_call(history: &History, register: &RegisterCalls, failed_call: &RegisterCall) -> String {
+    let completion = &history.ops()[failed_call.end()];
+    let error = match &completion.error {
+        Some(error) => format!(" {}", truncate_chars(&quote(&error.to_string()), MAX_ERROR_CHARS)),
+        None => String::new(),
+    };
     format!(
         ". The result would be explained by process {}'s {}, but that operation failed with the definite error{error} \
          (operation {})",
-        end.process.to_value(),
-        describe_call(calls, failed_call),
-        end.index
+        completion.process.to_value(),
+        describe_call(register, failed_call),
+        completion.index
     )
 }
 
 /// Returns a label for a call, such as `cas 1 → 2`. A trailing `?` marks an indeterminate call.
-fn describe_call(calls: &RegisterCalls, call: &RegisterCall) -> String {
+fn describe_call(register: &RegisterCalls, call: &RegisterCall) -> String {
     let suffix = if call.completion.is_none() { " ?" } else { "" };
-    let value = |number: u32| quoted(calls.value(number));
+    let value = |id: u32| quoted(register.value(id));
     match call.effect {
         RegisterOp::Read(read) => format!("read → {}", value(read)),
         RegisterOp::Write(written) => format!("write {}{suffix}", value(written)),

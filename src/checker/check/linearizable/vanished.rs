@@ -1,6 +1,8 @@
 //! Finds operations that reported a key as missing after a write to that key was acknowledged. Maelstrom accepts such
 //! operations, because it treats a read of nil as legal in every state and ignores failed operations.
 
+use std::borrow::Cow;
+
 use super::calls::pair;
 use crate::check::interner::Interner;
 use crate::edn::Value;
@@ -34,38 +36,66 @@ struct KeyActivity {
 
 /// Returns the keys that went missing after a write, in order of first use.
 pub(super) fn find(history: &History) -> Vec<Vanished> {
-    let (mut keys, mut all) = (Interner::default(), Vec::<KeyActivity>::new());
+    let mut keys = Interner::default();
+    let mut activities: Vec<KeyActivity> = Vec::new();
     for (position, op) in history.client_ops() {
-        let Some((key, value)) = pair(&op.value) else { continue };
-        let id = keys.intern(&key);
-        all.resize_with(keys.values().len(), KeyActivity::default);
-        let known = &mut all[id];
-        let sets = match &*op.f {
-            "write" => Some(value.is_nil()),
-            "cas" => pair(&value).map(|(_, to)| to.is_nil()),
-            _ => None,
-        };
-        known.is_cleared |= sets == Some(true);
-        let Some(begin) = history.partner(position).filter(|_| op.kind != OpKind::Invoke) else { continue };
-        if op.kind == OpKind::Ok && sets == Some(false) {
-            known.writes.push(position);
+        let Some((key, argument)) = pair(&op.value) else { continue };
+        let key_id = keys.intern(&key);
+        if key_id == activities.len() {
+            activities.push(KeyActivity::default());
         }
-        let is_missing = op.f == "read" && op.kind == OpKind::Ok && value.is_nil() || is_missing_key_error(op);
-        if is_missing && let Some(written) = known.writes.iter().rfind(|written| **written < begin) {
-            known.written.get_or_insert(*written);
-            known.missing.push(op.index);
+        activities[key_id].record(history, position, &argument);
+    }
+
+    let mut vanished = Vec::new();
+    for (key, activity) in keys.values().iter().zip(activities) {
+        if !activity.is_cleared
+            && let Some(write_position) = activity.written
+        {
+            let written = history.ops()[write_position].index;
+            vanished.push(Vanished { key: key.clone(), written, missing: activity.missing });
         }
     }
-    let found = keys.values().iter().zip(all).filter(|(_, known)| !known.is_cleared && !known.missing.is_empty());
-    let vanished = found.filter_map(|(key, KeyActivity { written, missing, .. })| {
-        Some(Vanished { key: key.clone(), written: history.ops()[written?].index, missing })
-    });
-    vanished.collect()
+    vanished
+}
+
+impl KeyActivity {
+    /// Records the invocation or completion at `position`. `argument` is its value without the key.
+    fn record(&mut self, history: &History, position: usize, argument: &Value) {
+        let op = &history.ops()[position];
+        let new_value = match &*op.f {
+            "write" => Some(Cow::Borrowed(argument)),
+            "cas" => pair(argument).map(|(_, to)| to),
+            _ => None,
+        };
+        if new_value.as_deref().is_some_and(Value::is_nil) {
+            self.is_cleared = true;
+        }
+        if op.kind == OpKind::Invoke {
+            return;
+        }
+
+        let Some(invocation) = history.partner(position) else { return };
+        if op.kind == OpKind::Ok && new_value.is_some() {
+            self.writes.push(position);
+        }
+
+        let is_nil_read = op.f == "read" && op.kind == OpKind::Ok && argument.is_nil();
+        let is_missing = is_nil_read || is_missing_key_error(op);
+        if is_missing && let Some(write) = self.writes.iter().rfind(|write| **write < invocation) {
+            self.written.get_or_insert(*write);
+            self.missing.push(op.index);
+        }
+    }
 }
 
 /// Returns whether an operation failed because its key did not exist.
 fn is_missing_key_error(op: &Op) -> bool {
-    let Some(error) = op.error.as_ref().filter(|_| op.kind == OpKind::Fail) else { return false };
+    if op.kind != OpKind::Fail {
+        return false;
+    }
+    let Some(error) = &op.error else { return false };
+    // An error is either a name or a list that starts with one.
     let first = error.items().and_then(|mut parts| parts.next());
     let name = first.as_deref().unwrap_or(error);
     name.as_keyword().or_else(|| name.as_str()) == Some(MISSING)

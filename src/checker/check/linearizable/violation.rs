@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use super::MAX_LISTED;
 use super::calls::{Event, Register, RegisterCall, RegisterOp, events};
+use super::model::Model as _;
 use super::search::{self, Frontier, SearchOutcome, StepBudget};
 use crate::check::SearchBudget;
 
@@ -28,6 +29,14 @@ impl Unlinearizable {
         let frontier = search::frontier(&Register, calls, call, MAX_LISTED, detail_budget(calls, budget));
         Self { call, frontier, has_unwritten_value: first_unwritten_value(calls) == Some(call) }
     }
+
+    /// Returns the sorted IDs of the values that the register could have held just before the call completed. Returns
+    /// nothing if the budget ended before all were found.
+    pub(super) fn possible_states(&self) -> Vec<u32> {
+        let mut states = self.frontier.states.clone().unwrap_or_default();
+        states.sort_unstable();
+        states
+    }
 }
 
 /// Decides whether the calls on one register are linearizable. If a call observed an unwritten value, the verdict is
@@ -50,21 +59,23 @@ pub(super) const fn detail_budget<'a>(calls: &[RegisterCall], budget: &'a Search
 
 /// Returns the first call to complete that observed a value which no call invoked by then could have written.
 fn first_unwritten_value(calls: &[RegisterCall]) -> Option<usize> {
-    let mut written = HashSet::from([0]);
-    let found = events(calls).into_iter().find(|event| match (*event, calls[event.call()].effect) {
-        (Event::Begin(_), RegisterOp::Write(value)) => {
-            written.insert(value);
-            false
-        }
-        (Event::Begin(_), RegisterOp::Cas(from, to)) => {
-            // A cas from a value to itself cannot be the origin of that value.
-            if from != to {
-                written.insert(to);
+    let mut written = HashSet::from([Register.initial()]);
+    for event in events(calls) {
+        match event {
+            Event::Begin(call) => match calls[call].effect {
+                // A cas from a value to itself cannot be the origin of that value.
+                RegisterOp::Cas(from, to) if from == to => {}
+                RegisterOp::Write(value) | RegisterOp::Cas(_, value) => {
+                    written.insert(value);
+                }
+                RegisterOp::Read(_) => {}
+            },
+            Event::End(call) => {
+                if calls[call].effect.observes().is_some_and(|value| !written.contains(&value)) {
+                    return Some(call);
+                }
             }
-            false
         }
-        (Event::End(_), RegisterOp::Read(observed) | RegisterOp::Cas(observed, _)) => !written.contains(&observed),
-        (Event::Begin(_), RegisterOp::Read(_)) | (Event::End(_), RegisterOp::Write(_)) => false,
-    });
-    found.map(Event::call)
+    }
+    None
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::super::model::Call;
+use super::super::model::{Call, calls_until};
 use super::super::search::{GaveUp, SearchOutcome, StepBudget, linearize};
 use super::model::{Mutex, MutexOp};
-use super::operations::number;
+use super::operations::process_number;
 use super::{Anomaly, REENTRANT, lock_in_words};
 use crate::check::{Paragraph, SearchBudget};
 use crate::edn::Value;
@@ -40,13 +40,41 @@ pub struct Conflict {
 /// The rule that an operation breaks, with the facts that show it.
 #[derive(Debug, Clone, PartialEq)]
 enum Cause {
-    /// Acquires and releases must alternate. Holds the holder's next release: its completion if it failed before the
-    /// conflict, and otherwise its invocation.
-    Alternation(Option<Op>),
-    /// A re-entrant lock has one owner at a time. Holds the number of acquires that the holder had not released.
-    Ownership(usize),
-    /// Tokens must grow. Holds the tokens of the previous operation and of this one.
-    Token(Option<(i64, i64)>),
+    /// Acquires and releases must alternate.
+    Alternation {
+        /// The holder's next release: its completion if it failed before the conflict, and otherwise its invocation.
+        holder_release: Option<Op>,
+    },
+    /// A re-entrant lock has one owner at a time.
+    Ownership {
+        /// The number of acquires that the holder had not released.
+        unreleased: usize,
+    },
+    /// Tokens must grow.
+    Token {
+        /// The token of the previous operation.
+        earlier: Option<i64>,
+        /// The token of the conflicting operation.
+        later: Option<i64>,
+    },
+}
+
+/// The operations of one owner on a re-entrant lock, up to some point in the history.
+#[derive(Default)]
+struct OwnerTally {
+    /// The history positions at which acquires were acknowledged.
+    acquires: Vec<usize>,
+    /// The number of releases that may have taken effect.
+    releases: usize,
+}
+
+/// Returns the index of the first call that cannot be linearized, if there is one.
+fn first_violation(model: Mutex, calls: &[Call<MutexOp>], budget: &SearchBudget) -> Result<Option<usize>, GaveUp> {
+    match linearize(&model, calls, StepBudget::new(budget)) {
+        SearchOutcome::Linearizable(_) => Ok(None),
+        SearchOutcome::Violation(call) => Ok(Some(call)),
+        SearchOutcome::GaveUp(gave_up) => Err(gave_up),
+    }
 }
 
 impl Lock {
@@ -58,94 +86,142 @@ impl Lock {
         model: Mutex,
         budget: &SearchBudget,
     ) -> Result<Option<Conflict>, GaveUp> {
-        let search = |model: Mutex, calls: &[Call<MutexOp>]| match linearize(&model, calls, StepBudget::new(budget)) {
-            SearchOutcome::Linearizable(_) => Ok(None),
-            SearchOutcome::Violation(call) => Ok(Some(call)),
-            SearchOutcome::GaveUp(gave_up) => Err(gave_up),
+        let unfenced_model = Mutex { is_fenced: false, ..model };
+        let mut unfenced_calls = self.calls.clone();
+        for call in &mut unfenced_calls {
+            call.effect.token = None;
+        }
+        let unfenced_culprit = first_violation(unfenced_model, &unfenced_calls, budget)?;
+
+        if model.is_fenced {
+            let comes_first =
+                |call: usize| unfenced_culprit.is_none_or(|other| self.calls[call].end() < self.calls[other].end());
+            match first_violation(model, &self.calls, budget) {
+                Ok(Some(culprit)) if comes_first(culprit) => return Ok(Some(self.token_conflict(history, culprit))),
+                // Giving up on the tokens matters only if no other conflict decides the verdict.
+                Err(gave_up) if unfenced_culprit.is_none() => return Err(gave_up),
+                Ok(_) | Err(_) => {}
+            }
+        }
+
+        let Some(culprit) = unfenced_culprit else { return Ok(None) };
+        let conflict = if model.is_reentrant {
+            self.ownership_conflict(history, culprit)
+        } else {
+            self.alternation_conflict(history, unfenced_model, &unfenced_calls, culprit)
         };
-        let without_token = |call: &Call<MutexOp>| Call { effect: MutexOp { token: None, ..call.effect }, ..*call };
-        let (unfenced, calls) = (Mutex { is_fenced: false, ..model }, self.calls.iter().map(without_token));
-        let calls: Vec<_> = calls.collect();
-        let excluded = search(unfenced, &calls)?;
-        let fenced = if model.is_fenced { search(model, &self.calls) } else { Ok(None) };
-        let is_first = |call: &usize| excluded.is_none_or(|other| calls[*call].end() < calls[other].end());
-        let (culprit, (previous, cause)) = match (fenced.unwrap_or_default().filter(is_first), excluded) {
-            (Some(call), _) => (call, self.wrong_token(call)),
-            (None, Some(call)) if model.is_reentrant => (call, other_owner(&calls, call)),
-            (None, Some(call)) => (call, self.repetition(history, unfenced, &calls, call)),
-            (None, None) => return fenced.map(|_| None),
-        };
-        let op = |position: usize| history.ops()[position].clone();
-        Ok(Some(Conflict { lock: self.name.clone(), op: op(calls[culprit].end()), previous: previous.map(op), cause }))
+        Ok(Some(conflict))
     }
 
-    /// Finds the operation that `calls[culprit]` repeats on a lock without owners.
-    fn repetition(
+    /// Creates the conflict between `calls[culprit]` and the operation at history position `previous`.
+    fn conflict(&self, history: &History, culprit: usize, previous: Option<usize>, cause: Cause) -> Conflict {
+        Conflict {
+            lock: self.name.clone(),
+            op: history.ops()[self.calls[culprit].end()].clone(),
+            previous: previous.map(|position| history.ops()[position].clone()),
+            cause,
+        }
+    }
+
+    /// Explains `calls[culprit]` by the operation that it repeats on a lock without owners.
+    fn alternation_conflict(
         &self,
         history: &History,
         model: Mutex,
         calls: &[Call<MutexOp>],
         culprit: usize,
-    ) -> (Option<usize>, Cause) {
-        let (ops, culprit) = (history.ops(), &calls[culprit]);
-        let end = culprit.end();
+    ) -> Conflict {
+        let end = calls[culprit].end();
+        let mut earlier = calls_until(calls, end);
+        earlier.remove(culprit);
+
         // Every linearization of the earlier calls ends in the state in which the culprit is illegal. Its last call is
         // acknowledged, because the culprit would be legal without that call.
-        let earlier = calls.iter().filter(|call| call.invocation < end && call.invocation != culprit.invocation);
-        let earlier: Vec<_> =
-            earlier.map(|call| Call { completion: call.completion.filter(|at| *at < end), ..*call }).collect();
         let previous = match linearize(&model, &earlier, StepBudget::new(&SearchBudget::Steps)) {
             SearchOutcome::Linearizable(config) => config.last.map(|last| earlier[last].end()),
             SearchOutcome::GaveUp(_) => None,
             SearchOutcome::Violation(_) => unreachable!("the history is linearizable before its first violation"),
         };
-        let holder_release = previous.filter(|_| culprit.effect.is_acquire).and_then(|acquired| {
-            let is_release = |at: &&usize| ops[**at].f == "release" && ops[**at].process == ops[acquired].process;
-            let invocation = *self.invocations.iter().filter(|at| **at > acquired).find(is_release)?;
-            let failure = history.partner(invocation).filter(|at| ops[*at].kind == OpKind::Fail && invocation < end);
-            failure.or((invocation > end).then_some(invocation))
-        });
-        (previous, Cause::Alternation(holder_release.map(|at| ops[at].clone())))
+        let holder_release = match previous {
+            Some(acquired) if calls[culprit].effect.is_acquire => self.holder_release(history, acquired, end),
+            _ => None,
+        };
+        self.conflict(history, culprit, previous, Cause::Alternation { holder_release })
     }
 
-    /// Finds the acquire with the greatest token among those that completed before `calls[culprit]` did.
-    fn wrong_token(&self, culprit: usize) -> (Option<usize>, Cause) {
+    /// Finds the next release of the process whose acquire completed at position `acquired`. Returns the invocation if
+    /// it follows position `conflict`, or else the completion if the release failed.
+    fn holder_release(&self, history: &History, acquired: usize, conflict: usize) -> Option<Op> {
+        let ops = history.ops();
+        let holder = ops[acquired].process;
+        let mut later_invocations = self.invocations.iter().copied().filter(|position| *position > acquired);
+        let invocation = later_invocations.find(|&it| ops[it].f == "release" && ops[it].process == holder)?;
+        if invocation > conflict {
+            return Some(ops[invocation].clone());
+        }
+
+        let completion = &ops[history.partner(invocation)?];
+        if completion.kind == OpKind::Fail { Some(completion.clone()) } else { None }
+    }
+
+    /// Explains `calls[culprit]` by the acquire with the greatest token among those that completed before it.
+    fn token_conflict(&self, history: &History, culprit: usize) -> Conflict {
         let end = self.calls[culprit].end();
-        let tokens = self.calls.iter().zip(&self.tokens).filter_map(|(call, token)| Some(((*token)?, call.end())));
-        let (previous, token) = tokens.filter(|(_, at)| *at < end).max().zip(self.tokens[culprit]).unzip();
-        (previous.map(|(_, at)| at), Cause::Token(previous.map(|(token, _)| token).zip(token)))
-    }
-}
+        let greatest_earlier = self
+            .calls
+            .iter()
+            .zip(&self.tokens)
+            .filter(|(call, token)| token.is_some() && call.end() < end)
+            .max_by_key(|(call, token)| (**token, call.end()));
 
-/// Finds the last acquire of another owner that certainly held a re-entrant lock when `calls[culprit]` completed.
-fn other_owner(calls: &[Call<MutexOp>], culprit: usize) -> (Option<usize>, Cause) {
-    let (end, own) = (calls[culprit].end(), calls[culprit].effect.owner);
-    // For each owner, the acknowledgments of its acquires, and the number of its releases that may have taken effect.
-    let mut owners = BTreeMap::<u32, (Vec<usize>, usize)>::new();
-    for call in calls.iter().filter(|call| call.invocation < end && call.effect.owner != own) {
-        let (acquires, releases) = owners.entry(call.effect.owner).or_default();
-        acquires.extend(call.completion.filter(|at| call.effect.is_acquire && *at < end));
-        *releases += usize::from(!call.effect.is_acquire);
+        let later = self.tokens[culprit];
+        match greatest_earlier {
+            Some((previous, &earlier)) if later.is_some() => {
+                self.conflict(history, culprit, Some(previous.end()), Cause::Token { earlier, later })
+            }
+            _ => self.conflict(history, culprit, None, Cause::Token { earlier: None, later }),
+        }
     }
-    let holders = owners.into_values().filter(|(acquires, releases)| acquires.len() > *releases);
-    let holder = holders.map(|(acquires, releases)| (acquires.last().copied(), acquires.len() - releases)).max();
-    let (previous, count) = holder.unwrap_or_default();
-    (previous, Cause::Ownership(count))
+
+    /// Explains `calls[culprit]` by the last acquire of another owner that certainly held the re-entrant lock when the
+    /// culprit completed.
+    fn ownership_conflict(&self, history: &History, culprit: usize) -> Conflict {
+        let end = self.calls[culprit].end();
+        let culprit_owner = self.calls[culprit].effect.owner;
+        let mut tallies = BTreeMap::<u32, OwnerTally>::new();
+        for call in self.calls.iter().filter(|call| call.invocation < end && call.effect.owner != culprit_owner) {
+            let tally = tallies.entry(call.effect.owner).or_default();
+            if !call.effect.is_acquire {
+                tally.releases += 1;
+            } else if let Some(completion) = call.as_of(end).completion {
+                tally.acquires.push(completion);
+            }
+        }
+
+        let holders = tallies.values().filter(|tally| tally.acquires.len() > tally.releases);
+        let Some(holder) = holders.max_by_key(|tally| tally.acquires.last()) else {
+            return self.conflict(history, culprit, None, Cause::Ownership { unreleased: 0 });
+        };
+        let unreleased = holder.acquires.len() - holder.releases;
+        self.conflict(history, culprit, holder.acquires.last().copied(), Cause::Ownership { unreleased })
+    }
 }
 
 impl Conflict {
     pub(super) fn anomaly(&self) -> Anomaly {
         match self.cause {
-            Cause::Token(_) => Anomaly::WrongToken,
-            Cause::Alternation(_) | Cause::Ownership(_) if self.op.f == "acquire" => Anomaly::TwoHolders,
-            Cause::Alternation(_) | Cause::Ownership(_) => Anomaly::NoHolder,
+            Cause::Token { .. } => Anomaly::WrongToken,
+            Cause::Alternation { .. } | Cause::Ownership { .. } if self.op.f == "acquire" => Anomaly::TwoHolders,
+            Cause::Alternation { .. } | Cause::Ownership { .. } => Anomaly::NoHolder,
         }
     }
 
+    /// Describes the conflict in one line, naming the previous operation if that helps.
     pub(super) fn title(&self) -> String {
-        let (lock, index) = (lock_in_words(&self.lock), self.op.index);
+        let lock = lock_in_words(&self.lock);
+        let index = self.op.index;
         match (self.anomaly(), &self.previous, &self.cause) {
-            (_, Some(previous), Cause::Token(Some((earlier, token)))) => format!(
+            (_, Some(previous), Cause::Token { earlier: Some(earlier), later: Some(token) }) => format!(
                 "operation {index} acquired {lock} with the fencing token {token}, although operation {} had got \
                  {earlier}",
                 previous.index
@@ -155,63 +231,73 @@ impl Conflict {
                 format!("{lock} had two holders at once: operations {} and {index}", holder.index)
             }
             (Anomaly::TwoHolders, None, _) => format!("operation {index} acquired {lock} while it was held"),
-            (Anomaly::NoHolder, _, Cause::Ownership(_)) => {
+            (Anomaly::NoHolder, _, Cause::Ownership { .. }) => {
                 format!("operation {index} released {lock}, which its owner did not hold")
             }
             (Anomaly::NoHolder, ..) => format!("operation {index} released {lock} while nobody held it"),
         }
     }
 
+    /// Explains the conflict, and lists the operations that show it.
     pub(super) fn paragraph(&self) -> Paragraph {
-        let (details, release) = match (&self.cause, &self.previous) {
-            (Cause::Alternation(release), _) => (self.alternation(release.as_ref()), release.as_ref()),
-            (Cause::Ownership(count), Some(holder)) => {
-                let (process, index) = (number(holder), holder.index);
-                let line = format!(
-                    "Process {process} acquired the lock in operation {index}. When operation {} completed, that owner \
-                     had not released {count} of its acquires.",
-                    self.op.index
-                );
-                (vec![line], None)
+        let mut lines = vec![self.title()];
+        let mut ops = vec![self.op.index];
+        if let Some(previous) = &self.previous {
+            ops.push(previous.index);
+        }
+
+        match (&self.cause, &self.previous) {
+            (Cause::Alternation { holder_release }, Some(previous)) => {
+                lines.extend(self.explain_alternation(previous, holder_release.as_ref()));
+                if let Some(release) = holder_release {
+                    ops.push(release.index);
+                }
             }
-            (Cause::Ownership(_), None) => (Vec::new(), None),
-            (Cause::Token(_), _) => {
+            (Cause::Ownership { unreleased }, Some(holder)) => lines.push(format!(
+                "Process {} acquired the lock in operation {}. When operation {} completed, that owner had not \
+                 released {unreleased} of its acquires.",
+                process_number(holder),
+                holder.index,
+                self.op.index
+            )),
+            (Cause::Token { .. }, _) => {
                 let line = "In no possible order of the operations does each new holder get a greater token than all \
                             earlier holders, and keep that token while it holds the lock.";
-                (vec![line.to_owned()], None)
+                lines.push(line.to_owned());
             }
-        };
-        let ops = [self.previous.as_ref(), Some(&self.op), release];
-        Paragraph::new(self.anomaly().name(), [self.title()].into_iter().chain(details))
-            .with_ops(ops.into_iter().flatten().map(|op| op.index))
+            (Cause::Alternation { .. } | Cause::Ownership { .. }, None) => {}
+        }
+        Paragraph::new(self.anomaly().name(), lines).with_ops(ops)
     }
 
     /// Explains two acquires or two releases in a row.
-    fn alternation(&self, holder_release: Option<&Op>) -> Vec<String> {
-        let Some(previous) = &self.previous else { return Vec::new() };
+    fn explain_alternation(&self, previous: &Op, holder_release: Option<&Op>) -> Vec<String> {
         let is_acquire = self.op.f == "acquire";
         let (verb, opposite) = if is_acquire { ("acquired", "release") } else { ("released", "acquire") };
         let mut lines = vec![format!(
             "Operation {} {verb} the lock, and so did operation {}. No {opposite} can have taken effect between them.",
             previous.index, self.op.index
         )];
-        lines.extend(holder_release.map(|release| match release.kind {
-            OpKind::Fail => format!(
+
+        match holder_release {
+            Some(release) if release.kind == OpKind::Fail => lines.push(format!(
                 "The first holder's release (operation {}) is reported as failed, so it did not free the lock. A \
                  client that stops using a lock must report its release as ok or info (outcome unknown), even if its \
                  lease has expired.",
                 release.index
-            ),
-            OpKind::Invoke | OpKind::Ok | OpKind::Info => {
-                format!("The first holder began its release only afterwards (operation {}).", release.index)
+            )),
+            Some(release) => {
+                lines
+                    .push(format!("The first holder began its release only afterwards (operation {}).", release.index));
             }
-        }));
-        lines.extend((is_acquire && previous.process == self.op.process).then(|| {
-            format!(
+            None => {}
+        }
+        if is_acquire && previous.process == self.op.process {
+            lines.push(format!(
                 "Both acquires belong to process {}. If the lock is re-entrant, pass --consistency-models {REENTRANT}.",
-                number(previous)
-            )
-        }));
+                process_number(previous)
+            ));
+        }
         lines
     }
 }

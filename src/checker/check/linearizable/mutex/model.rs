@@ -49,28 +49,51 @@ impl Model for Mutex {
     }
 
     fn step(&self, state: State, op: MutexOp) -> Option<State> {
-        let is_holder = state.depth > 0 && state.owner == op.owner;
-        if !op.is_acquire {
-            let free = State { token: state.token, ..State::default() };
-            return is_holder.then(|| if state.depth == 1 { free } else { State { depth: state.depth - 1, ..state } });
+        if op.is_acquire { self.acquire(state, op) } else { state.release(op.owner) }
+    }
+
+    fn access(&self, op: MutexOp) -> Access<State> {
+        // With owners or tokens, an operation is legal in more than one state.
+        if self.is_reentrant || self.is_fenced {
+            return Access::General;
         }
-        if state.depth > 0 && !(is_holder && self.is_reentrant) {
+        let free = State::default();
+        let held = State { depth: 1, ..free };
+        if op.is_acquire { Access::Transition(free, held) } else { Access::Transition(held, free) }
+    }
+}
+
+impl Mutex {
+    /// Returns the state after an acquire, or `None` if the lock is taken or the token does not fit.
+    fn acquire(self, state: State, op: MutexOp) -> Option<State> {
+        let may_reenter = self.is_reentrant && state.owner == op.owner;
+        if state.depth > 0 && !may_reenter {
             return None;
         }
         let held = State { depth: state.depth + 1, owner: op.owner, ..state };
         if op.token.is_none() {
             return Some(held);
         }
-        let is_legal = if state.is_holders_token { op.token == state.token } else { op.token > state.token };
-        is_legal.then_some(State { token: op.token, is_holders_token: true, ..held })
-    }
 
-    fn access(&self, op: MutexOp) -> Access<State> {
-        let (free, held) = (State::default(), State { depth: 1, ..State::default() });
-        match op.is_acquire {
-            _ if self.is_reentrant || self.is_fenced => Access::General,
-            true => Access::Transition(free, held),
-            false => Access::Transition(held, free),
+        // A holder keeps its token, and a new holder needs a greater one.
+        let token_fits = if state.is_holders_token { op.token == state.token } else { op.token > state.token };
+        if !token_fits {
+            return None;
+        }
+        Some(State { token: op.token, is_holders_token: true, ..held })
+    }
+}
+
+impl State {
+    /// Returns the state after a release, or `None` if `owner` does not hold the lock. A free lock keeps its token.
+    fn release(self, owner: u32) -> Option<Self> {
+        if self.owner != owner {
+            return None;
+        }
+        match self.depth {
+            0 => None,
+            1 => Some(Self { token: self.token, ..Self::default() }),
+            depth => Some(Self { depth: depth - 1, ..self }),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::calls::pair;
-use super::operations::Operation;
+use super::operations::{Operation, has_several_threads};
 use crate::check::interner::Interner;
 use crate::edn::{Identity, Value};
 use crate::history::OpKind;
@@ -21,6 +21,16 @@ pub(super) const NAME_KEYS: [&str; 3] = ["name", "key", "resource"];
 pub(super) const REQUEST_KEYS: [&str; 4] = ["uid", "uuid", "request-id", "request_id"];
 /// The number of operations from which values that never repeat count as request IDs.
 const MIN_REQUEST_IDS: usize = 4;
+/// The lengths of the groups of digits in a UUID.
+const UUID_GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
+
+/// The locks of a history in one reading.
+pub(super) struct LockAssignment {
+    /// The names of the locks, in order of first use.
+    pub(super) names: Vec<Value>,
+    /// For each operation, its lock as an index into `names`, or `None` if the lock is unknown.
+    pub(super) lock_ids: Vec<Option<usize>>,
+}
 
 /// A way to read the names of the locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,30 +64,48 @@ impl Naming {
 /// value itself, or the key of a `[key value]` pair as Jepsen's `independent` generators record it.
 pub fn lock_name(value: &Value) -> Option<Cow<'_, Value>> {
     let name = pair(value).map_or(Cow::Borrowed(value), |(key, _)| key);
-    (name.items().is_none() && name.entries().is_none()).then_some(name)
+    let is_collection = name.items().is_some() || name.entries().is_some();
+    if is_collection { None } else { Some(name) }
 }
 
 /// Returns a value that is not a collection, or the first element of a list. Nil is no name.
 fn head(value: &Value) -> Option<Value> {
-    let head = value.items().map_or(Some(Cow::Borrowed(value)), |mut items| items.next())?;
-    (!head.is_nil() && head.entries().is_none()).then(|| head.into_owned())
+    let head = match value.items() {
+        Some(mut items) => items.next()?,
+        None => Cow::Borrowed(value),
+    };
+    if head.is_nil() || head.entries().is_some() {
+        return None;
+    }
+    Some(head.into_owned())
 }
 
 /// Returns the name that an operation states: in a field, in its invocation, or in the pair that its completion fills.
-pub(super) fn stated(op: &Operation<'_>) -> Option<Value> {
-    let (value, field) = (&op.invocation.value, op.field(&[LOCK_KEY]));
-    let filled = || op.completion.map(|op| &op.value).filter(|it| it.items().and(pair(value)).is_some()).and_then(head);
-    op.invocation.extra(LOCK_KEY).cloned().or_else(|| head(value)).or_else(|| field.cloned()).or_else(filled)
+pub(super) fn stated_name(op: &Operation<'_>) -> Option<Value> {
+    if let Some(name) = op.invocation.extra(LOCK_KEY) {
+        return Some(name.clone());
+    }
+    if let Some(name) = head(&op.invocation.value) {
+        return Some(name);
+    }
+    if let Some(name) = op.field(&[LOCK_KEY]) {
+        return Some(name.clone());
+    }
+
+    // An invocation such as `[nil nil]` may be completed as `[name token]`.
+    let completed = &op.completion?.value;
+    let fills_pair = pair(&op.invocation.value).is_some() && completed.items().is_some();
+    if fills_pair { head(completed) } else { None }
 }
 
 /// Returns the part of an operation's result that may be a name.
-fn returned(op: &Operation<'_>) -> Option<Value> {
+fn returned_name(op: &Operation<'_>) -> Option<Value> {
     op.field(&NAME_KEYS).cloned().or_else(|| head(op.result()?))
 }
 
 fn is_uuid(value: &Value) -> bool {
     let text = if let Value::Tagged(_, inner) = value { inner.as_str() } else { value.as_str() };
-    text.is_some_and(|text| text.split('-').map(str::len).eq([8, 4, 4, 4, 12]))
+    text.is_some_and(|text| text.split('-').map(str::len).eq(UUID_GROUPS))
 }
 
 fn identities(values: impl Iterator<Item = Value>) -> BTreeSet<Identity> {
@@ -85,68 +113,95 @@ fn identities(values: impl Iterator<Item = Value>) -> BTreeSet<Identity> {
 }
 
 impl Naming {
-    /// Returns the name that each operation has by itself in this reading.
-    fn names(self, operations: &[Operation<'_>]) -> Vec<Option<Value>> {
-        let name = |op: &Operation<'_>| match self {
+    /// Returns the name in the place where this reading expects it.
+    fn direct_name(self, op: &Operation<'_>) -> Option<Value> {
+        match self {
             Self::Holder if !op.is_acquire => None,
-            Self::Value | Self::Holder => stated(op),
+            Self::Result if op.is_acquire => stated_name(op).or_else(|| returned_name(op)),
+            Self::Value | Self::Holder | Self::Result => stated_name(op),
             Self::WholePair => Some(op.invocation.value.clone()),
-            Self::Result => stated(op).or_else(|| returned(op).filter(|_| op.is_acquire)),
             Self::OneLock => Some(Value::Nil),
-        };
-        let mut names: Vec<_> = operations.iter().map(name).collect();
-        let has_acquires = operations.iter().any(|op| op.is_acquire);
-        if !has_acquires || operations.iter().zip(&names).any(|(op, name)| op.is_successful_acquire() && name.is_none())
-        {
-            // One of the locks has no name.
+        }
+    }
+
+    /// Returns the name that each operation has in this reading, regardless of the locks that its thread holds.
+    fn names(self, operations: &[Operation<'_>]) -> Vec<Option<Value>> {
+        let mut names: Vec<_> = operations.iter().map(|op| self.direct_name(op)).collect();
+        let acquires = || operations.iter().zip(&names).filter(|(op, _)| op.is_acquire);
+
+        let has_acquires = acquires().next().is_some();
+        let has_unnamed_lock = acquires().any(|(op, name)| op.outcome == OpKind::Ok && name.is_none());
+        if !has_acquires || has_unnamed_lock {
+            // All operations without a name are for the same lock, which is called nil.
             return names.into_iter().map(|name| name.or(Some(Value::Nil))).collect();
         }
-        let of_acquires = operations.iter().zip(&names).filter(|(op, _)| op.is_acquire);
-        let acquired = identities(of_acquires.filter_map(|(_, name)| name.clone()));
-        for (op, name) in operations.iter().zip(&mut names).filter(|(_, name)| name.is_none()) {
-            // The result of a release may also be a status, such as `:timeout`.
-            *name = returned(op).filter(|it| self != Self::Holder && acquired.contains(&it.identity()));
+        if self == Self::Holder {
+            // In this reading, no result is a name.
+            return names;
+        }
+
+        // A result may also be a status, such as `:timeout`, so it counts only if an acquire has that name.
+        let known_names = identities(acquires().filter_map(|(_, name)| name.clone()));
+        for (op, name) in operations.iter().zip(&mut names) {
+            if name.is_none() {
+                *name = returned_name(op).filter(|it| known_names.contains(&it.identity()));
+            }
         }
         names
     }
 
     /// Counts the successful releases that name a lock which their own thread has acquired and not yet released.
     fn matched_releases(self, operations: &[Operation<'_>]) -> usize {
-        let (mut held, mut count) = (BTreeSet::new(), 0);
+        let mut held = BTreeSet::new();
+        let mut count = 0;
         for (op, name) in operations.iter().zip(self.names(operations)) {
-            let Some(claim) = name.map(|name| (op.thread, name.identity())) else { continue };
+            let Some(name) = name else { continue };
+            let claim = (op.thread, name.identity());
             if op.is_acquire && op.outcome != OpKind::Fail {
                 held.insert(claim);
             } else if op.is_successful_release() {
-                count += usize::from(held.remove(&claim));
+                let was_held = held.remove(&claim);
+                if was_held {
+                    count += 1;
+                }
             }
         }
         count
     }
 
-    /// Returns the names of the locks in order of first use, and the lock of each operation as an index into them. A
-    /// release without a name is for the lock that its thread holds. An operation has no lock if that is unknown.
-    pub(super) fn locks(self, operations: &[Operation<'_>]) -> (Vec<Value>, Vec<Option<usize>>) {
+    /// Decides which lock each operation is for. An operation without a name is for the only lock of the history, or,
+    /// if it is a release, for the only lock that its thread holds.
+    pub(super) fn locks(self, operations: &[Operation<'_>]) -> LockAssignment {
         let mut names = Interner::default();
-        let mut locks: Vec<_> = self.names(operations).iter().map(|name| Some(names.intern(name.as_ref()?))).collect();
+        let mut lock_ids = Vec::with_capacity(operations.len());
+        for name in self.names(operations) {
+            lock_ids.push(name.map(|name| names.intern(&name)));
+        }
+        if let [only_name] = names.values() {
+            return LockAssignment { names: vec![only_name.clone()], lock_ids: vec![Some(0); operations.len()] };
+        }
+
         // For each thread and lock, the number of successful acquires that have no release yet.
-        let mut holds = BTreeMap::<u64, BTreeMap<usize, usize>>::new();
-        for (op, lock) in operations.iter().zip(&mut locks) {
-            let held = holds.entry(op.thread).or_default();
-            if lock.is_none() && names.values().len() == 1 {
-                *lock = Some(0);
-            } else if lock.is_none() && !op.is_acquire && held.len() == 1 {
-                *lock = held.keys().next().copied();
+        let mut held_by_thread = BTreeMap::<u64, BTreeMap<usize, usize>>::new();
+        for (op, lock_id) in operations.iter().zip(&mut lock_ids) {
+            let held = held_by_thread.entry(op.thread).or_default();
+            if lock_id.is_none() && !op.is_acquire && held.len() == 1 {
+                *lock_id = held.keys().next().copied();
             }
-            let Some(lock) = *lock else { continue };
+
+            let Some(lock_id) = *lock_id else { continue };
             if op.is_successful_acquire() {
-                *held.entry(lock).or_default() += 1;
-            } else if !op.is_acquire && op.outcome != OpKind::Fail {
-                let left = held.remove(&lock).filter(|count| *count > 1);
-                held.extend(left.map(|count| (lock, count - 1)));
+                *held.entry(lock_id).or_default() += 1;
+            } else if op.may_have_released()
+                && let Some(count) = held.get_mut(&lock_id)
+            {
+                *count -= 1;
+                if *count == 0 {
+                    held.remove(&lock_id);
+                }
             }
         }
-        (names.values().to_vec(), locks)
+        LockAssignment { names: names.values().to_vec(), lock_ids }
     }
 }
 
@@ -156,12 +211,16 @@ pub(super) fn readings(operations: &[Operation<'_>], is_fenced: bool) -> Vec<Nam
     if operations.iter().all(|op| !op.is_acquire) {
         return vec![Naming::Value];
     }
-    if operations.iter().all(|op| !op.is_acquire || stated(op).is_none()) {
-        let may_return_names = returns_names(operations, is_fenced);
-        return may_return_names.then_some(Naming::Result).into_iter().chain([Naming::OneLock]).collect();
+    let has_named_acquire = operations.iter().any(|op| op.is_acquire && stated_name(op).is_some());
+    if !has_named_acquire {
+        if returns_names(operations, is_fenced) {
+            return vec![Naming::Result, Naming::OneLock];
+        }
+        return vec![Naming::OneLock];
     }
-    let repeats_id = |op: &Operation<'_>| op.field(&REQUEST_KEYS).is_some_and(|id| id.same(&op.invocation.value));
-    if operations.iter().any(repeats_id) && operations.iter().all(|op| op.field(&[LOCK_KEY]).is_none()) {
+
+    // The acquires have values, which may be request IDs instead of names. The strongest evidence is tested first.
+    if has_labeled_request_ids(operations) {
         return vec![Naming::OneLock];
     }
     if let Some(readings) = without_common_names(operations) {
@@ -170,42 +229,65 @@ pub(super) fn readings(operations: &[Operation<'_>], is_fenced: bool) -> Vec<Nam
     if has_stray_releases(operations) || has_unique_acquires(operations) {
         return vec![Naming::Value, Naming::OneLock];
     }
-    has_two_part_names(operations).then_some(Naming::WholePair).into_iter().chain([Naming::Value]).collect()
+    if has_two_part_names(operations) {
+        return vec![Naming::WholePair, Naming::Value];
+    }
+    vec![Naming::Value]
+}
+
+/// Returns whether a field labels the value of an invocation as a request ID, and no field names a lock.
+fn has_labeled_request_ids(operations: &[Operation<'_>]) -> bool {
+    let repeats_id = |op: &Operation<'_>| op.field(&REQUEST_KEYS).is_some_and(|id| id.same(&op.invocation.value));
+    operations.iter().any(repeats_id) && operations.iter().all(|op| op.field(&[LOCK_KEY]).is_none())
 }
 
 /// Returns whether the results of acquires may be names: all have one, and each holder's release repeats it.
 fn returns_names(operations: &[Operation<'_>], is_fenced: bool) -> bool {
     let acquires = || operations.iter().filter(|op| op.is_successful_acquire());
-    let Some(results) = acquires().map(returned).collect::<Option<Vec<_>>>() else { return false };
-    let are_numbers = acquires().all(|op| op.result().is_some_and(|result| result.as_int().is_some()));
-    if identities(results.into_iter()).len() < 2 || are_numbers && is_fenced {
+    let Some(results) = acquires().map(returned_name).collect::<Option<Vec<_>>>() else { return false };
+    let tells_locks_apart = identities(results.into_iter()).len() > 1;
+    if !tells_locks_apart {
+        return false;
+    }
+
+    // Numbers are tokens if tokens were requested, or if no release repeats them.
+    let are_numbers = acquires().all(|op| op.result().and_then(Value::as_int).is_some());
+    if are_numbers && is_fenced {
         return false;
     }
     let matched = Naming::Result.matched_releases(operations);
-    // Numbers that no release repeats are tokens.
-    matched >= Naming::OneLock.matched_releases(operations) && (matched > 0 || !are_numbers)
+    if are_numbers && matched == 0 {
+        return false;
+    }
+    matched >= Naming::OneLock.matched_releases(operations)
 }
 
 /// Returns the readings of a history in which releases have values, but no value is both acquired and released.
 fn without_common_names(operations: &[Operation<'_>]) -> Option<Vec<Naming>> {
-    let of = |is_acquire| identities(operations.iter().filter(|op| op.is_acquire == is_acquire).filter_map(stated));
-    let (acquired, released) = (of(true), of(false));
-    let has_effect = operations.iter().any(|op| !op.is_acquire && op.outcome != OpKind::Fail && stated(op).is_some());
-    if !has_effect || !acquired.is_disjoint(&released) {
+    let acquires = || operations.iter().filter(|op| op.is_acquire);
+    let acquired_names = identities(acquires().filter_map(stated_name));
+    let released_names = identities(operations.iter().filter(|op| !op.is_acquire).filter_map(stated_name));
+    let has_named_release = operations.iter().any(|op| op.may_have_released() && stated_name(op).is_some());
+    if !has_named_release || !acquired_names.is_disjoint(&released_names) {
         return None;
     }
-    let results = identities(operations.iter().filter(|op| op.is_acquire).filter_map(|op| head(op.result()?)));
-    let are_unique = operations.len() >= MIN_REQUEST_IDS && acquired.len() + released.len() == operations.len();
-    Some(if !results.is_disjoint(&released) {
+
+    let acquire_results = identities(acquires().filter_map(|op| head(op.result()?)));
+    if !acquire_results.is_disjoint(&released_names) {
         // The releases hand back the tokens that the acquires returned.
-        vec![Naming::Holder]
-    } else if are_unique || operations.iter().all(|op| is_uuid(&op.invocation.value)) {
-        vec![Naming::OneLock]
-    } else if released.len() == 1 {
-        vec![Naming::Value, Naming::OneLock]
-    } else {
-        vec![Naming::Holder, Naming::OneLock]
-    })
+        return Some(vec![Naming::Holder]);
+    }
+
+    let are_unique =
+        operations.len() >= MIN_REQUEST_IDS && acquired_names.len() + released_names.len() == operations.len();
+    let are_request_ids = are_unique || operations.iter().all(|op| is_uuid(&op.invocation.value));
+    if are_request_ids {
+        return Some(vec![Naming::OneLock]);
+    }
+
+    // A value that all releases share may still be a name.
+    let naming = if released_names.len() == 1 { Naming::Value } else { Naming::Holder };
+    Some(vec![naming, Naming::OneLock])
 }
 
 /// Returns whether the values look like request numbers that happen to collide: holders release, but never the value
@@ -213,11 +295,14 @@ fn without_common_names(operations: &[Operation<'_>]) -> Option<Vec<Naming>> {
 fn has_stray_releases(operations: &[Operation<'_>]) -> bool {
     let mut first_acquires = BTreeMap::new();
     for op in operations.iter().filter(|op| op.is_acquire) {
-        first_acquires.entry(stated(op).map(|name| name.identity())).or_insert(op.invocation.index);
+        if let Some(name) = stated_name(op) {
+            first_acquires.entry(name.identity()).or_insert(op.invocation.index);
+        }
     }
+
     let has_stray = operations.iter().filter(|op| op.is_successful_release()).any(|op| {
-        let Some((name, end)) = stated(op).zip(op.completion) else { return false };
-        first_acquires.get(&Some(name.identity())).is_none_or(|first| end.index < *first)
+        let (Some(name), Some(completion)) = (stated_name(op), op.completion) else { return false };
+        first_acquires.get(&name.identity()).is_none_or(|first_acquire| completion.index < *first_acquire)
     });
     has_stray && Naming::Value.matched_releases(operations) == 0 && Naming::OneLock.matched_releases(operations) > 0
 }
@@ -225,24 +310,30 @@ fn has_stray_releases(operations: &[Operation<'_>]) -> bool {
 /// Returns whether several threads take part and each acquire has a value of its own, which may be a request ID.
 fn has_unique_acquires(operations: &[Operation<'_>]) -> bool {
     let acquires = || operations.iter().filter(|op| op.is_acquire);
-    let are_many = acquires().count() >= MIN_REQUEST_IDS || acquires().all(|op| is_uuid(&op.invocation.value));
-    let has_several_threads = operations.iter().any(|op| op.thread != operations[0].thread);
-    are_many && has_several_threads && identities(acquires().filter_map(stated)).len() == acquires().count()
+    let count = acquires().count();
+    // A few values may differ by chance, unless they are UUIDs.
+    let is_significant = count >= MIN_REQUEST_IDS || acquires().all(|op| is_uuid(&op.invocation.value));
+    is_significant && has_several_threads(operations) && identities(acquires().filter_map(stated_name)).len() == count
 }
 
 /// Returns whether the second parts of pairs may belong to the names: they tell acquires with the same key apart, and
 /// most releases repeat them.
 fn has_two_part_names(operations: &[Operation<'_>]) -> bool {
-    let of = |is_acquire: bool| operations.iter().filter(move |op| op.is_acquire == is_acquire);
-    let values = |is_acquire| identities(of(is_acquire).map(|op| op.invocation.value.clone()));
-    let are_pairs = || of(true).any(|op| pair(&op.invocation.value).is_some_and(|(_, second)| !second.is_nil()));
-    let keys = || identities(operations.iter().filter_map(|op| Some(lock_name(&op.invocation.value)?.into_owned())));
-    if !are_pairs() {
+    let acquire_values = || operations.iter().filter(|op| op.is_acquire).map(|op| &op.invocation.value);
+    let has_second_parts = acquire_values().filter_map(pair).any(|(_, second)| !second.is_nil());
+    if !has_second_parts {
         return false;
     }
-    let (acquired, released) = (values(true), values(false));
-    let [by_key, by_pair] = [Naming::Value, Naming::WholePair].map(|naming| naming.matched_releases(operations));
-    acquired.union(&released).count() > keys().len()
-        && (released.is_empty() || !acquired.is_disjoint(&released))
-        && 2 * by_pair >= by_key
+
+    let acquired = identities(acquire_values().cloned());
+    let released = identities(operations.iter().filter(|op| !op.is_acquire).map(|op| op.invocation.value.clone()));
+    let keys = identities(operations.iter().filter_map(|op| lock_name(&op.invocation.value)).map(Cow::into_owned));
+    let has_more_pairs_than_keys = acquired.union(&released).count() > keys.len();
+    let releases_only_other_pairs = !released.is_empty() && acquired.is_disjoint(&released);
+    if !has_more_pairs_than_keys || releases_only_other_pairs {
+        return false;
+    }
+
+    // At least half of the releases that repeat a key must repeat the whole pair.
+    2 * Naming::WholePair.matched_releases(operations) >= Naming::Value.matched_releases(operations)
 }

@@ -1,6 +1,5 @@
 //! Reads the acquires and releases of a history, with their owners and fencing tokens.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::check::interner::Interner;
@@ -35,8 +34,10 @@ impl<'a> Operation<'a> {
     /// Looks up any of `keys` in the completion's value, and then among the fields of the completion and the
     /// invocation.
     pub(super) fn field(&self, keys: &[&str]) -> Option<&'a Value> {
-        let of_completion = self.completion.into_iter().flat_map(|op| [op.value.entries(), Some(&op.extra[..])]);
-        let mut entries = of_completion.flatten().flatten().chain(&self.invocation.extra);
+        let in_result = self.completion.and_then(|op| op.value.entries()).unwrap_or_default();
+        let in_completion = self.completion.map(|op| op.extra.as_slice()).unwrap_or_default();
+        let mut entries = in_result.iter().chain(in_completion).chain(&self.invocation.extra);
+
         let is_wanted = |key| history::name(key).is_some_and(|name| keys.contains(&name));
         entries.find(|(key, value)| is_wanted(key) && !value.is_nil()).map(|(_, value)| value)
     }
@@ -45,18 +46,23 @@ impl<'a> Operation<'a> {
         self.is_acquire && self.outcome == OpKind::Ok
     }
 
+    /// Returns whether this is a release that took effect, or may have.
+    pub(super) fn may_have_released(&self) -> bool {
+        !self.is_acquire && self.outcome != OpKind::Fail
+    }
+
     pub(super) fn is_successful_release(&self) -> bool {
         !self.is_acquire && self.outcome == OpKind::Ok
     }
 }
 
-/// Returns the operations in invocation order, and the number of threads if a thread had several processes.
-pub(super) fn operations(history: &History) -> (Vec<Operation<'_>>, Option<u64>) {
-    let threads = thread_count(history);
+/// Returns the operations in invocation order. `threads` is the result of [`thread_count`]. Without it, each process is
+/// a thread of its own.
+pub(super) fn operations(history: &History, threads: Option<u64>) -> Vec<Operation<'_>> {
     let invocations = history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke);
     let operations = invocations.map(|(position, invocation)| {
-        let completion = history.partner(position).map(|at| &history.ops()[at]);
-        let process = number(invocation);
+        let completion = history.partner(position).map(|end| &history.ops()[end]);
+        let process = process_number(invocation);
         Operation {
             position,
             invocation,
@@ -66,71 +72,110 @@ pub(super) fn operations(history: &History) -> (Vec<Operation<'_>>, Option<u64>)
             thread: threads.map_or(process, |count| process % count),
         }
     });
-    (operations.collect(), threads)
+    operations.collect()
+}
+
+pub(super) fn has_several_threads(operations: &[Operation<'_>]) -> bool {
+    operations.iter().any(|op| op.thread != operations[0].thread)
 }
 
 /// Returns the number of a client's process.
-pub(super) fn number(op: &Op) -> u64 {
+pub(super) fn process_number(op: &Op) -> u64 {
     let Process::Client(number) = op.process else { unreachable!("the nemesis uses no locks") };
     number
 }
 
+/// The part of a history in which a process was active.
+struct ClientLifetime {
+    /// The position of the first entry.
+    start: usize,
+    /// The position of the last entry, if that has an unknown outcome.
+    crash: Option<usize>,
+}
+
 /// Infers the number of client threads. Jepsen and gloomers replace a process that ends with an unknown outcome by the
 /// process whose number is greater by the number of threads. Returns `None` if no count above 1 fits the history.
-fn thread_count(history: &History) -> Option<u64> {
-    // For each process, the position of its first entry, and that of its last entry if that has an unknown outcome.
-    let mut lives = BTreeMap::<u64, (usize, Option<usize>)>::new();
+pub(super) fn thread_count(history: &History) -> Option<u64> {
+    let mut lifetimes = BTreeMap::new();
     for (position, op) in history.client_ops() {
-        let is_unknown = matches!(op.kind, OpKind::Invoke | OpKind::Info);
-        lives.entry(number(op)).or_insert((position, None)).1 = is_unknown.then_some(position);
+        let lifetime = lifetimes.entry(process_number(op)).or_insert(ClientLifetime { start: position, crash: None });
+        lifetime.crash = match op.kind {
+            OpKind::Invoke | OpKind::Info => Some(position),
+            OpKind::Ok | OpKind::Fail => None,
+        };
     }
-    let fits = |count: &u64| {
-        lives.range(count..).all(|(process, (first, _))| {
-            lives.get(&(process - count)).and_then(|(_, crash)| *crash).is_some_and(|crash| crash < *first)
+
+    // A count fits if each process from that number on began after its predecessor had crashed.
+    let fits = |count: u64| {
+        lifetimes.range(count..).all(|(process, lifetime)| {
+            let predecessor_crash = lifetimes.get(&(process - count)).and_then(|predecessor| predecessor.crash);
+            predecessor_crash.is_some_and(|crash| crash < lifetime.start)
         })
     };
-    let (last, _) = lives.last_key_value()?;
-    lives.keys().rev().map(|process| last - process).filter(|count| *count > 1).find(fits)
+    // The highest process has replaced one of the others, which gives the candidates, smallest first.
+    let (highest, _) = lifetimes.last_key_value()?;
+    lifetimes.keys().rev().map(|process| highest - process).find(|&count| count > 1 && fits(count))
 }
 
 /// Returns an ID for the owner of each operation. An operation that names no owner has the owner that its thread named
 /// last, or will name first. A thread that never names an owner is an owner of its own.
 pub(super) fn owners(operations: &[Operation<'_>]) -> Vec<u32> {
-    let mut named = BTreeMap::new();
+    let mut first_named = BTreeMap::new();
     for op in operations {
         if let Some(owner) = op.field(&OWNER_KEYS) {
-            named.entry(op.thread).or_insert(owner);
+            first_named.entry(op.thread).or_insert(owner);
         }
     }
+
     let mut ids = Interner::default();
-    let owner = |op: &Operation<'_>| {
-        let anonymous = || Value::Tagged("thread".into(), Box::new(Process::Client(op.thread).to_value()));
-        named.get(&op.thread).map_or_else(anonymous, |owner| (*owner).clone())
-    };
-    let mut latest = BTreeMap::new();
-    let id_of = |op: &Operation<'_>| {
-        if let Some(named) = op.field(&OWNER_KEYS) {
-            latest.insert(op.thread, ids.intern(named));
-        }
-        to_u32(*latest.entry(op.thread).or_insert_with(|| ids.intern(&owner(op))))
-    };
-    operations.iter().map(id_of).collect()
+    let mut current_ids = BTreeMap::new();
+    let mut owners = Vec::with_capacity(operations.len());
+    for op in operations {
+        let id = if let Some(owner) = op.field(&OWNER_KEYS) {
+            ids.intern(owner)
+        } else if let Some(&id) = current_ids.get(&op.thread) {
+            id
+        } else if let Some(owner) = first_named.get(&op.thread) {
+            ids.intern(owner)
+        } else {
+            // The tag keeps the thread apart from an owner whose name is the same number.
+            ids.intern(&Value::Tagged("thread".into(), Box::new(Process::Client(op.thread).to_value())))
+        };
+        current_ids.insert(op.thread, id);
+        owners.push(to_u32(id));
+    }
+    owners
 }
 
 /// Returns the fencing token of each successful acquire that has one. The token is an integer under one of
 /// [`TOKEN_KEYS`]. Otherwise it is the completion's value or its last element, unless all completions only repeat their
 /// invocations.
 pub(super) fn tokens(operations: &[Operation<'_>]) -> Vec<Option<i64>> {
-    let last = |value: &Value| value.as_int().or_else(|| value.items()?.last().as_ref().map(Cow::as_ref)?.as_int());
     let acquires = || operations.iter().filter(|op| op.is_successful_acquire());
-    let has_keys = acquires().any(|op| op.field(&TOKEN_KEYS).is_some());
-    let has_results =
-        acquires().any(|op| op.result().and_then(last).is_some_and(|it| Some(it) != last(&op.invocation.value)));
-    let token = |op: &Operation<'_>| match (has_keys, has_results) {
-        _ if !op.is_successful_acquire() => None,
-        (true, _) => op.field(&TOKEN_KEYS)?.as_int(),
-        (false, true) => last(op.result()?),
-        (false, false) => None,
-    };
-    operations.iter().map(token).collect()
+    let has_token_fields = acquires().any(|op| op.field(&TOKEN_KEYS).is_some());
+    let returns_new_integers = acquires().any(|op| {
+        let returned = op.result().and_then(last_integer);
+        returned.is_some() && returned != last_integer(&op.invocation.value)
+    });
+
+    let mut tokens = vec![None; operations.len()];
+    for (op, token) in operations.iter().zip(&mut tokens) {
+        if !op.is_successful_acquire() {
+            continue;
+        }
+        if has_token_fields {
+            *token = op.field(&TOKEN_KEYS).and_then(Value::as_int);
+        } else if returns_new_integers {
+            *token = op.result().and_then(last_integer);
+        }
+    }
+    tokens
+}
+
+/// Returns the last element of a list, or else the value itself, if that is an integer.
+fn last_integer(value: &Value) -> Option<i64> {
+    match value.items() {
+        Some(items) => items.last()?.as_int(),
+        None => value.as_int(),
+    }
 }

@@ -2,10 +2,9 @@
 //!
 //! Such a part never decides a verdict. If telling locks apart by it removes every conflict, the history is refused.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::names::{NAME_KEYS, REQUEST_KEYS, stated};
+use super::names::{LOCK_KEY, LockAssignment, NAME_KEYS, Naming, REQUEST_KEYS, stated_name};
 use super::operations::{OWNER_KEYS, Operation, TOKEN_KEYS};
 use crate::check::interner::Interner;
 use crate::edn::Value;
@@ -33,36 +32,54 @@ enum Place<'a> {
 }
 
 impl<'a> Place<'a> {
+    /// Lists the first places in `value`, without the entries whose keys are known to hold something else than a name.
     fn all_in(value: &'a Value) -> Vec<Self> {
         if let Some(entries) = value.entries() {
             let known = [&TOKEN_KEYS[..], &OWNER_KEYS, &REQUEST_KEYS, &SERVER_KEYS].concat();
             let keys = entries.iter().filter_map(|(key, _)| history::name(key)).filter(|key| !known.contains(key));
             return keys.take(MAX_PARTS).map(Self::Entry).collect();
         }
-        value.items().map_or(vec![Self::Whole], |items| (0..items.len().min(MAX_PARTS)).map(Self::Element).collect())
+        match value.items() {
+            Some(items) => (0..items.len().min(MAX_PARTS)).map(Self::Element).collect(),
+            None => vec![Self::Whole],
+        }
     }
 
-    fn of(self, value: &Value) -> Option<Value> {
-        let found = match self {
-            Self::Whole => Cow::Borrowed(value),
-            Self::Element(index) => value.items()?.nth(index)?,
+    /// Returns the part of `value` in this place, unless it is missing or nil.
+    fn extract(self, value: &Value) -> Option<Value> {
+        let part = match self {
+            Self::Whole => value.clone(),
+            Self::Element(index) => value.items()?.nth(index)?.into_owned(),
             Self::Entry(name) => {
-                Cow::Borrowed(&value.entries()?.iter().find(|it| history::name(&it.0) == Some(name))?.1)
+                let (_, entry) = value.entries()?.iter().find(|(key, _)| history::name(key) == Some(name))?;
+                entry.clone()
             }
         };
-        (!found.is_nil()).then(|| found.into_owned())
+        if part.is_nil() { None } else { Some(part) }
+    }
+
+    /// Returns whether this is an entry whose key suggests a name, such as `lock-id`.
+    fn is_labeled_as_name(self) -> bool {
+        let Self::Entry(key) = self else { return false };
+        key.contains(LOCK_KEY) || NAME_KEYS.iter().any(|word| key.contains(word))
     }
 }
 
 impl<'a> Part<'a> {
-    /// Returns the parts that the first successful acquire has. `has_names` is whether a name was found elsewhere.
-    pub(super) fn candidates(operations: &[Operation<'a>], has_names: bool) -> Vec<Self> {
+    /// Returns the parts of the first successful acquire that may tell apart more locks than `naming` does.
+    pub(super) fn candidates(operations: &[Operation<'a>], naming: Naming) -> Vec<Self> {
         let Some(first) = operations.iter().find(|op| op.is_successful_acquire()) else { return Vec::new() };
-        let values = [(false, &first.invocation.value)].into_iter().chain(first.result().map(|it| (true, it)));
-        let parts = values.flat_map(|(is_of_result, value)| {
-            Place::all_in(value).into_iter().map(move |place| Self { is_of_result, place })
-        });
-        parts.filter(|part| part.may_be_name(operations, has_names)).collect()
+        let mut parts = Vec::new();
+        for place in Place::all_in(&first.invocation.value) {
+            parts.push(Self { is_of_result: false, place });
+        }
+        if let Some(result) = first.result() {
+            for place in Place::all_in(result) {
+                parts.push(Self { is_of_result: true, place });
+            }
+        }
+        parts.retain(|part| part.may_be_name(operations, naming));
+        parts
     }
 
     /// Returns the reading in which this part tells locks apart, as a clause.
@@ -76,59 +93,84 @@ impl<'a> Part<'a> {
     }
 
     fn of_acquire(self, op: &Operation<'_>) -> Option<Value> {
-        self.place.of(if self.is_of_result { op.result()? } else { &op.invocation.value })
+        self.place.extract(if self.is_of_result { op.result()? } else { &op.invocation.value })
     }
 
     /// Returns the values that a release has in the same place.
     fn of_release(self, op: &Operation<'_>) -> impl Iterator<Item = Value> {
-        op.result().into_iter().chain([&op.invocation.value]).filter_map(move |value| self.place.of(value))
+        op.result().into_iter().chain([&op.invocation.value]).filter_map(move |value| self.place.extract(value))
     }
 
     /// Returns whether the part behaves like a name, and not like a token, an owner or a lease time.
-    fn may_be_name(self, operations: &[Operation<'_>], has_names: bool) -> bool {
+    fn may_be_name(self, operations: &[Operation<'_>], naming: Naming) -> bool {
         let acquires = || operations.iter().filter(|op| op.is_successful_acquire());
         let releases = || operations.iter().filter(|op| op.is_successful_release());
         let Some(values) = acquires().map(|op| self.of_acquire(op)).collect::<Option<Vec<_>>>() else { return false };
-        let (mut first_users, mut is_shared) = (BTreeMap::new(), false);
+
+        // A value that no two threads share may be an owner.
+        let mut first_users = BTreeMap::new();
+        let mut is_shared = false;
         for (op, value) in acquires().zip(&values) {
-            is_shared |= *first_users.entry(value.identity()).or_insert(op.thread) != op.thread;
+            let first_user = *first_users.entry(value.identity()).or_insert(op.thread);
+            is_shared |= first_user != op.thread;
         }
-        let is_labeled =
-            matches!(self.place, Place::Entry(key) if NAME_KEYS.iter().chain(&["lock"]).any(|it| key.contains(it)));
-        if first_users.len() < 2 || !is_shared && !is_labeled {
+        let is_labeled = self.place.is_labeled_as_name();
+        let may_be_owner = !is_shared && !is_labeled;
+        let is_constant = first_users.len() <= 1;
+        if is_constant || may_be_owner {
             return false;
         }
-        if releases().flat_map(|op| self.of_release(op)).any(|it| first_users.contains_key(&it.identity())) {
+
+        let is_repeated_by_release =
+            releases().flat_map(|op| self.of_release(op)).any(|value| first_users.contains_key(&value.identity()));
+        if is_repeated_by_release {
             return true;
         }
-        let numbers: Option<Vec<_>> = values.iter().map(Value::as_int).collect();
-        let is_counter = numbers.is_some_and(|numbers| {
-            numbers.windows(2).filter(|pair| pair[1] < pair[0]).count() * STEPS_PER_DECREASE < numbers.len() - 1
-        });
-        // A release that names its lock would name all of it.
-        let is_left_out = has_names && releases().any(|op| stated(op).is_some());
-        !is_left_out && (is_labeled || !is_counter)
+        // A release that names its lock would have included this part.
+        if naming != Naming::OneLock && releases().any(|op| stated_name(op).is_some()) {
+            return false;
+        }
+        is_labeled || !is_counter(&values)
     }
 
-    /// Splits the given lock of each operation by this part. A release without the part is for the lock that its thread
-    /// acquired last and still holds. Returns the number of locks, and the new lock of each operation, if it is known.
-    pub(super) fn split(self, operations: &[Operation<'_>], locks: &[Option<usize>]) -> (usize, Vec<Option<usize>>) {
-        let (mut ids, mut holds) = (Interner::default(), BTreeMap::<u64, Vec<usize>>::new());
-        let split = |(op, lock): (&Operation<'_>, &Option<usize>)| {
-            let name = |part| Value::Vector(vec![lock.map_or(Value::Nil, Value::count), part]);
-            let held = holds.entry(op.thread).or_default();
-            if op.is_acquire {
-                let id = ids.intern(&name(self.of_acquire(op)?));
-                held.extend(op.is_successful_acquire().then_some(id));
-                return Some(id);
+    /// Splits each lock of `assignment` by this part. A release without the part is for the lock that its thread
+    /// acquired last and still holds.
+    pub(super) fn split(self, operations: &[Operation<'_>], assignment: &LockAssignment) -> LockAssignment {
+        let mut names = Interner::default();
+        let mut lock_ids = vec![None; operations.len()];
+        let mut held_by_thread = BTreeMap::<u64, Vec<usize>>::new();
+        for (index, op) in operations.iter().enumerate() {
+            // The name of a new lock is the pair of the old lock's ID and the part.
+            let old_lock = assignment.lock_ids[index].map_or(Value::Nil, Value::count);
+            let name_with = |part| Value::Vector(vec![old_lock.clone(), part]);
+            let held = held_by_thread.entry(op.thread).or_default();
+
+            let lock_id = if op.is_acquire {
+                let Some(part) = self.of_acquire(op) else { continue };
+                names.intern(&name_with(part))
+            } else {
+                let named_lock = self.of_release(op).find_map(|part| names.of(&name_with(part)));
+                let Some(lock_id) = named_lock.or(held.last().copied()) else { continue };
+                lock_id
+            };
+            lock_ids[index] = Some(lock_id);
+
+            if op.is_successful_acquire() {
+                held.push(lock_id);
+            } else if op.may_have_released()
+                && let Some(last_hold) = held.iter().rposition(|id| *id == lock_id)
+            {
+                held.remove(last_hold);
             }
-            let id = self.of_release(op).find_map(|part| ids.of(&name(part))).or(held.last().copied())?;
-            if let Some(at) = held.iter().rposition(|it| *it == id && op.outcome != history::OpKind::Fail) {
-                held.remove(at);
-            }
-            Some(id)
-        };
-        let split = operations.iter().zip(locks).map(split).collect();
-        (ids.values().len(), split)
+        }
+        LockAssignment { names: names.values().to_vec(), lock_ids }
     }
+}
+
+/// Returns whether the values are integers that rarely decrease, like tokens or terms.
+fn is_counter(values: &[Value]) -> bool {
+    let Some(numbers) = values.iter().map(Value::as_int).collect::<Option<Vec<_>>>() else { return false };
+    let steps = numbers.len().saturating_sub(1);
+    let decreases = numbers.windows(2).filter(|pair| pair[1] < pair[0]).count();
+    decreases * STEPS_PER_DECREASE < steps
 }

@@ -14,7 +14,10 @@ fn checked_as<L: AsRef<str>>(models: &[&str], lines: &[L]) -> Result<MutexReport
 
 /// Returns the verdict with its reasons, or the reason for a refusal.
 fn judged<L: AsRef<str>>(models: &[&str], lines: &[L]) -> String {
-    checked_as(models, lines).map_or_else(|error| format!("refused: {error}"), |report| summary(&report))
+    match checked_as(models, lines) {
+        Ok(report) => summary(&report),
+        Err(error) => format!("refused: {error}"),
+    }
 }
 
 /// The values of the invocation and the completion of an acquire, and those of its release.
@@ -22,24 +25,33 @@ type Hold = [String; 4];
 
 /// Returns a history in which the processes 0 and 1 each hold a lock, one after the other or at the same time.
 fn two_holds(holds: &[Hold; 2], overlaps: bool) -> Vec<String> {
-    let op = |process: usize, f: &str, at: usize| {
-        let hold = &holds[process];
-        [format!("{process} invoke {f} {}", hold[at]), format!("{process} ok {f} {}", hold[at + 1])]
-    };
-    let mut ops = [op(0, "acquire", 0), op(0, "release", 2), op(1, "acquire", 0), op(1, "release", 2)];
-    ops.swap(1, 1 + usize::from(overlaps));
+    let mut ops = Vec::new();
+    for (process, [acquire, acquired, release, released]) in holds.iter().enumerate() {
+        ops.push([format!("{process} invoke acquire {acquire}"), format!("{process} ok acquire {acquired}")]);
+        ops.push([format!("{process} invoke release {release}"), format!("{process} ok release {released}")]);
+    }
+    if overlaps {
+        // The second acquire moves ahead of the first release.
+        ops.swap(1, 2);
+    }
     ops.concat()
 }
 
 /// Fills in a form: `L` is the lock, `P` the process, `T` a token, and `A` and `R` are the IDs of the two requests.
 fn holds(form: [&str; 4], locks: [&str; 2]) -> [Hold; 2] {
     [0, 1].map(|process| {
-        let numbers = [("P", process), ("T", 70 + process), ("A", 10 + process), ("R", 20 + process)];
-        let fill = |text: String, (name, number): &(&str, usize)| text.replace(name, &number.to_string());
-        form.map(|value| numbers.iter().fold(value.replace('L', locks[process]), fill))
+        form.map(|value| {
+            value
+                .replace('L', locks[process])
+                .replace('P', &process.to_string())
+                .replace('T', &format!("7{process}"))
+                .replace('A', &format!("1{process}"))
+                .replace('R', &format!("2{process}"))
+        })
     })
 }
 
+/// Returns the verdict on two holds of the given form, or `refused`.
 fn word(form: [&str; 4], locks: [&str; 2], overlaps: bool) -> String {
     let judged = judged(&[], &two_holds(&holds(form, locks), overlaps));
     judged.split(':').next().unwrap_or_default().to_owned()
@@ -97,9 +109,9 @@ fn a_conflict_that_depends_on_the_reading_of_the_values_is_refused() {
 
 /// Returns the verdict on four holds. The first two overlap, and then the processes swap their locks.
 fn word_after_swap(form: [&str; 4], [a, b]: [&str; 2]) -> String {
-    let later =
-        form.map(|value| ["A", "R", "T"].iter().fold(value.to_owned(), |it, id| it.replace(id, &format!("1{id}"))));
-    let later = holds(later.each_ref().map(String::as_str), [b, a]);
+    // A leading digit gives the later holds request IDs and tokens of their own.
+    let later_form = form.map(|value| value.replace('A', "1A").replace('R', "1R").replace('T', "1T"));
+    let later = holds(later_form.each_ref().map(String::as_str), [b, a]);
     let lines = [two_holds(&holds(form, [a, b]), true), two_holds(&later, false)].concat();
     judged(&[], &lines).split(':').next().unwrap_or_default().to_owned()
 }

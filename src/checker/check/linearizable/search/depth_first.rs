@@ -2,7 +2,7 @@
 
 use super::super::model::{Access, Model};
 use super::memo::{Memo, Point, Shortage};
-use super::schedule::Schedule;
+use super::schedule::{Acknowledged, Schedule};
 use super::{Config, SearchLimit, StepBudget};
 
 /// A way to leave a configuration.
@@ -14,6 +14,23 @@ enum Move {
     Pool(usize),
     /// Assume that the completing call was linearized before the window began.
     Skip,
+}
+
+/// The result of a move, before the search advances to its next choice.
+#[derive(Clone, Copy)]
+struct MoveResult<S> {
+    point: Point<S>,
+    /// The call that was linearized last, as an index into the input.
+    last: Option<usize>,
+    /// The pool that the move used.
+    pool: Option<usize>,
+}
+
+impl<S> Point<S> {
+    /// Returns whether an open call is already linearized.
+    const fn has_linearized<Op>(&self, call: &Acknowledged<Op>) -> bool {
+        self.done & call.bit != 0
+    }
 }
 
 /// A configuration on the current path.
@@ -101,6 +118,8 @@ impl<'a, M: Model> DepthFirst<'a, M> {
     pub(super) fn window(schedule: &'a Schedule<'a, M>, since: usize, goal: usize) -> Option<Self> {
         let first = schedule.acknowledged[..goal].partition_point(|call| call.completion < since);
         let still_open = schedule.open(goal.checked_sub(1)?).map(|(_, call)| call);
+
+        // Besides the initial state, it is enough to start in the states that the calls of the window require.
         let mut required = Vec::new();
         for call in schedule.acknowledged[first..goal].iter().chain(still_open) {
             match call.access {
@@ -111,6 +130,7 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         }
         required.sort_unstable();
         required.dedup();
+
         let mut search = Self { first, since, cleared_at: first, furthest: first, ..Self::new(schedule, goal) };
         search.starts.extend(required.into_iter().map(|id| schedule.states[id]));
         Some(search)
@@ -125,16 +145,18 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         while budget.spent < pause_at {
             budget.check()?;
             budget.spent += 1;
+
             let Some(frame) = self.path.last_mut() else {
                 let Some(state) = self.starts.pop() else { return Ok(Progress::Exhausted) };
-                let earlier = self.schedule.open(self.first).filter(|(_, call)| call.invocation < self.since);
-                let done = earlier.filter(|(_, call)| call.is_read()).fold(0, |done, (_, call)| done | call.bit);
-                match self.enter(Point { at: self.first, state, done }, None, None, budget) {
-                    Some(config) => return Ok(Progress::Reached(config)),
-                    None => continue,
+                if let Some(config) = self.start_in(state, budget) {
+                    return Ok(Progress::Reached(config));
                 }
+                continue;
             };
-            if self.moves.len() > frame.moves_base {
+
+            // A frame tries its required moves, then its optional moves, and then fails.
+            let has_untried_move = self.moves.len() > frame.moves_base;
+            if has_untried_move {
                 if let Some(config) = self.try_next_move(budget) {
                     return Ok(Progress::Reached(config));
                 }
@@ -148,80 +170,110 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         Ok(Progress::Paused)
     }
 
+    /// Begins a new path in `state`. Returns the configuration if the path reaches the goal without any move.
+    fn start_in(&mut self, state: M::State, budget: &mut StepBudget<'_>) -> Option<Config<M::State>> {
+        let mut point = Point { completing: self.first, state, done: 0 };
+        // A read that began before the window may have been linearized there. Assuming so rules out no other move.
+        for (_, call) in self.schedule.open(self.first) {
+            if call.invocation < self.since && call.is_read() {
+                point.done |= call.bit;
+            }
+        }
+        self.enter(MoveResult { point, last: None, pool: None }, budget)
+    }
+
     fn top(&self) -> &Frame<M::State> {
         self.path.last().expect("moves belong to a frame")
     }
 
-    /// Returns the state after `op` in the top frame, unless `op` is illegal there or rule 3 excludes it.
+    /// Returns the state after `op` in the top frame. Returns `None` if `op` is illegal there, or if it has the same
+    /// result without the current chain of timed-out calls (rule 3).
     fn step(&self, op: M::Op) -> Option<M::State> {
-        let (model, frame) = (self.schedule.model, self.top());
+        let model = self.schedule.model;
+        let frame = self.top();
         let state = model.step(frame.point.state, op)?;
         let is_in_chain = frame.origin + 1 < self.path.len();
-        (!is_in_chain || model.step(self.path[frame.origin].point.state, op) != Some(state)).then_some(state)
+        if is_in_chain && model.step(self.path[frame.origin].point.state, op) == Some(state) {
+            return None;
+        }
+        Some(state)
     }
 
     /// Makes the next move of the top frame. Returns the configuration if the move reaches the goal.
     fn try_next_move(&mut self, budget: &mut StepBudget<'_>) -> Option<Config<M::State>> {
         let schedule = self.schedule;
         let next = self.moves.pop().expect("the caller checked that a move is left");
-        let &Frame { point, last, origin, .. } = self.top();
+        let &Frame { mut point, last, .. } = self.top();
         match next {
-            Move::Skip => self.enter(
-                Point { done: point.done | schedule.acknowledged[point.at].bit, ..point },
-                last,
-                None,
-                budget,
-            ),
+            Move::Skip => {
+                point.done |= schedule.acknowledged[point.completing].bit;
+                self.enter(MoveResult { point, last, pool: None }, budget)
+            }
             Move::Call(index) => {
                 let call = &schedule.acknowledged[index];
-                let state = self.step(call.op)?;
-                self.enter(Point { state, done: point.done | call.bit, ..point }, Some(call.call), None, budget)
+                point.state = self.step(call.op)?;
+                point.done |= call.bit;
+                self.enter(MoveResult { point, last: Some(call.call), pool: None }, budget)
             }
-            Move::Pool(pool) => {
-                let (state, used) = (self.step(schedule.pools[pool].op)?, self.used[pool]);
-                if self.chain_states[self.path[origin].chain_base..].contains(&state) {
-                    return None;
-                }
-                if !schedule.has_more_than(pool, used, point.at) {
-                    inherit(&mut self.path, &[Shortage { pool, used }], None);
-                    return None;
-                }
-                self.used[pool] += 1;
-                let depth = self.path.len();
-                let config =
-                    self.enter(Point { state, ..point }, Some(schedule.pools[pool].calls[used]), Some(pool), budget);
-                if self.path.len() == depth {
-                    self.used[pool] -= 1;
-                }
-                config
-            }
+            Move::Pool(pool) => self.try_pool(pool, budget),
         }
     }
 
-    /// Advances from `point` to the next choice and pushes a frame for it, unless it is known to fail. Returns the
+    /// Linearizes the earliest unused call of `pool` if possible. Returns the configuration if that reaches the goal.
+    fn try_pool(&mut self, pool: usize, budget: &mut StepBudget<'_>) -> Option<Config<M::State>> {
+        let schedule = self.schedule;
+        let state = self.step(schedule.pools[pool].op)?;
+        let &Frame { point, origin, .. } = self.top();
+
+        // The chains that start in one configuration do not enter a state twice (rule 4).
+        let entered_states = &self.chain_states[self.path[origin].chain_base..];
+        if entered_states.contains(&state) {
+            return None;
+        }
+        let used = self.used[pool];
+        if !schedule.has_more_than(pool, used, point.completing) {
+            inherit_shortages(&mut self.path, &[Shortage { pool, used }], None);
+            return None;
+        }
+
+        let call = schedule.pools[pool].calls[used];
+        let moved = MoveResult { point: Point { state, ..point }, last: Some(call), pool: Some(pool) };
+        let depth_before = self.path.len();
+        self.used[pool] += 1;
+        let config = self.enter(moved, budget);
+        // A new frame returns the call to its pool when it is popped. Without a frame, that must happen here.
+        if self.path.len() == depth_before {
+            self.used[pool] -= 1;
+        }
+        config
+    }
+
+    /// Advances from a move to the next choice and pushes a frame for it, unless it is known to fail. Returns the
     /// configuration instead if it reaches the goal.
-    fn enter(
-        &mut self,
-        moved: Point<M::State>,
-        mut last: Option<usize>,
-        pool: Option<usize>,
-        budget: &mut StepBudget<'_>,
-    ) -> Option<Config<M::State>> {
-        let point = self.advance(moved, &mut last);
-        self.furthest = self.furthest.max(point.at);
-        if point.at == self.goal {
+    fn enter(&mut self, moved: MoveResult<M::State>, budget: &mut StepBudget<'_>) -> Option<Config<M::State>> {
+        let MoveResult { mut last, pool, .. } = moved;
+        let point = self.advance(moved.point, &mut last);
+        self.furthest = self.furthest.max(point.completing);
+        if point.completing == self.goal {
             let config = self.config(&point, last);
+            // Building the configuration visits every pool and every pending call.
             budget.spent += (self.used.len() + config.pending.len()) as u64;
             return Some(config);
         }
+
+        // An earlier failure at this point recurs if the pools that ran out then are at least as empty now (rule 5).
         for shortages in self.memo.failures(&point) {
-            budget.spent += u64::from(!shortages.is_empty());
+            if !shortages.is_empty() {
+                budget.spent += 1;
+            }
             if shortages.iter().all(|shortage| self.used[shortage.pool] >= shortage.used) {
-                inherit(&mut self.path, shortages, pool);
+                inherit_shortages(&mut self.path, shortages, pool);
                 return None;
             }
         }
-        let is_in_chain = pool.is_some() && point == moved;
+
+        // A chain of timed-out calls lasts until an acknowledged call is linearized.
+        let is_in_chain = pool.is_some() && point == moved.point;
         self.path.push(Frame {
             point,
             last,
@@ -237,23 +289,33 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         None
     }
 
-    /// Linearizes the open reads that are legal (rule 1), and passes the completions of linearized calls.
+    /// Linearizes the open reads that are legal (rule 1), and passes the completions of linearized calls. Updates
+    /// `last`, the call that was linearized last.
     fn advance(&self, mut point: Point<M::State>, last: &mut Option<usize>) -> Point<M::State> {
         let schedule = self.schedule;
         loop {
             let mut latest_read = None;
-            for (_, call) in schedule.open(point.at) {
-                if call.is_read() && point.done & call.bit == 0 && schedule.model.step(point.state, call.op).is_some() {
+            for (_, call) in schedule.open(point.completing) {
+                let is_pending_read = call.is_read() && !point.has_linearized(call);
+                if is_pending_read && schedule.model.step(point.state, call.op).is_some() {
                     point.done |= call.bit;
                     latest_read = latest_read.max(Some(call.call));
                 }
             }
-            *last = latest_read.or(*last);
-            if point.at == self.goal || point.done & schedule.acknowledged[point.at].bit == 0 {
+            if latest_read.is_some() {
+                *last = latest_read;
+            }
+
+            if point.completing == self.goal {
                 return point;
             }
-            point.done &= !schedule.acknowledged[point.at].bit;
-            point.at += 1;
+            let completing = &schedule.acknowledged[point.completing];
+            if !point.has_linearized(completing) {
+                return point;
+            }
+            // The call is no longer open, and a later call reuses its bit.
+            point.done &= !completing.bit;
+            point.completing += 1;
         }
     }
 
@@ -265,83 +327,123 @@ impl<'a, M: Model> DepthFirst<'a, M> {
     /// Adds the moves for the completing call and for the open calls that are not optional. The completing call is
     /// tried first, then the calls that make it legal, then the others in completion order.
     fn list_required_moves(&mut self, point: &Point<M::State>, is_in_chain: bool) {
-        let (schedule, base) = (self.schedule, self.moves.len());
-        let (model, completing) = (schedule.model, &schedule.acknowledged[point.at]);
-        let mut preferred = base;
-        for (index, call) in schedule.open(point.at) {
-            if point.done & call.bit != 0 || self.is_optional(index) {
+        let schedule = self.schedule;
+        let completing_op = schedule.acknowledged[point.completing].op;
+        let base = self.moves.len();
+        let mut preferred_end = base;
+        for (index, call) in schedule.open(point.completing) {
+            if point.has_linearized(call) || self.is_optional(index) {
                 continue;
             }
-            let Some(state) = model.step(point.state, call.op) else { continue };
-            let is_equal =
+            let Some(state) = schedule.model.step(point.state, call.op) else { continue };
+            // Among calls with equal operations, only the one that completes first is tried (rule 2).
+            let has_same_op =
                 |listed: &Move| matches!(listed, Move::Call(other) if schedule.acknowledged[*other].op == call.op);
-            if self.moves[base..].iter().any(is_equal) {
-                continue; // Rule 2.
+            if self.moves[base..].iter().any(has_same_op) {
+                continue;
             }
-            if index == point.at || model.step(state, completing.op).is_some() {
-                self.moves.insert(preferred, Move::Call(index));
-                preferred += 1;
+
+            let is_preferred = index == point.completing || schedule.model.step(state, completing_op).is_some();
+            if is_preferred {
+                self.moves.insert(preferred_end, Move::Call(index));
+                preferred_end += 1;
             } else {
                 self.moves.push(Move::Call(index));
             }
         }
+        // Moves are popped from the end.
         self.moves[base..].reverse();
-        if self.is_optional(point.at) {
-            self.moves.push(Move::Call(point.at));
-            self.moves.extend((!is_in_chain).then_some(Move::Skip));
+
+        // An optional call that completes here began before the window, so it may also have been linearized there.
+        if self.is_optional(point.completing) {
+            self.moves.push(Move::Call(point.completing));
+            if !is_in_chain {
+                self.moves.push(Move::Skip);
+            }
         }
     }
 
     /// Adds the moves for the optional and timed-out calls that can lead to a state which an open call requires
     /// (rule 3). Timed-out calls are tried last, because they stay useful forever, and short chains before long ones.
     fn list_optional_moves(&mut self, budget: &mut StepBudget<'_>) {
-        let (schedule, point, base) = (self.schedule, self.top().point, self.moves.len());
-        let pending = schedule.open(point.at).filter(|(_, call)| point.done & call.bit == 0);
-        let mut is_general = schedule.has_general_pool;
-        for (index, call) in pending.clone() {
-            match call.access {
-                Access::Transition(from, _) if !(call.is_read() && self.is_optional(index)) => {
-                    self.want(from, point.state);
-                }
-                Access::Transition(..) | Access::Overwrite(_) => {}
-                Access::General => is_general = true,
-            }
-        }
-        let is_invoked = |pool: &usize| schedule.has_more_than(*pool, 0, point.at);
-        if is_general {
-            self.moves.extend((0..schedule.pools.len()).take_while(is_invoked).map(Move::Pool));
+        let schedule = self.schedule;
+        let point = self.top().point;
+        let base = self.moves.len();
+
+        let are_requirements_known = self.want_required_states(&point);
+        let wants_every_state = !are_requirements_known || schedule.has_general_pool;
+        if wants_every_state {
+            let begun_pools = (0..schedule.pools.len()).take_while(|pool| schedule.has_begun(*pool, point.completing));
+            self.moves.extend(begun_pools.map(Move::Pool));
             budget.spent += (self.moves.len() - base) as u64;
         } else {
-            let mut next = 0;
-            while let Some(&target) = self.wanted.get(next) {
-                next += 1;
-                // A transition is tried before an overwrite, which is more useful later because it is always legal.
-                let first = self.moves.len();
-                for pool in schedule.producers[target].iter().copied().take_while(is_invoked) {
-                    budget.spent += 1;
-                    match schedule.pools[pool].access {
-                        Access::Transition(from, _) if schedule.states[from] == point.state => {
-                            self.moves.insert(first, Move::Pool(pool));
-                        }
-                        Access::Transition(from, _) => self.want(from, point.state),
-                        Access::Overwrite(_) | Access::General => self.moves.push(Move::Pool(pool)),
-                    }
-                }
-            }
+            self.list_wanted_pools(&point, budget);
         }
-        for (index, call) in pending {
+
+        // The pools may have added wanted states, so the optional calls are chosen afterwards, and inserted in front.
+        for (index, call) in schedule.open(point.completing) {
+            if point.has_linearized(call) || index == point.completing || !self.is_optional(index) {
+                continue;
+            }
             let is_wanted = match call.access {
-                Access::Overwrite(to) | Access::Transition(_, to) => is_general || self.is_wanted[to],
+                Access::Overwrite(to) | Access::Transition(_, to) => wants_every_state || self.is_wanted[to],
                 Access::General => true,
             };
-            if is_wanted && index != point.at && self.is_optional(index) {
+            if is_wanted {
                 self.moves.insert(base, Move::Call(index));
             }
         }
+        // Moves are popped from the end.
+        self.moves[base..].reverse();
+
+        // Leave the queue empty for the next frame.
         for id in self.wanted.drain(..) {
             self.is_wanted[id] = false;
         }
-        self.moves[base..].reverse();
+    }
+
+    /// Queues the states that the pending calls require. Returns false if some call does not state its requirement.
+    fn want_required_states(&mut self, point: &Point<M::State>) -> bool {
+        let mut are_all_known = true;
+        for (index, call) in self.schedule.open(point.completing) {
+            if point.has_linearized(call) {
+                continue;
+            }
+            match call.access {
+                // An optional read need not be linearized, and enables no other call.
+                Access::Transition(..) if call.is_read() && self.is_optional(index) => {}
+                Access::Transition(from, _) => self.want(from, point.state),
+                Access::Overwrite(_) => {}
+                Access::General => are_all_known = false,
+            }
+        }
+        are_all_known
+    }
+
+    /// Adds a move for each pool that is legal at `point` and starts a chain to a wanted state. Searches backward from
+    /// the wanted states, breadth first, and queues the intermediate states as wanted, too.
+    fn list_wanted_pools(&mut self, point: &Point<M::State>, budget: &mut StepBudget<'_>) {
+        let schedule = self.schedule;
+        let mut next = 0;
+        while let Some(&target) = self.wanted.get(next) {
+            next += 1;
+            let target_base = self.moves.len();
+            for &pool in &schedule.producers[target] {
+                // The pools are in invocation order, so the remaining ones have not begun either.
+                if !schedule.has_begun(pool, point.completing) {
+                    break;
+                }
+                budget.spent += 1;
+                match schedule.pools[pool].access {
+                    // A transition is tried before an overwrite, which is always legal and so more useful later.
+                    Access::Transition(from, _) if schedule.states[from] == point.state => {
+                        self.moves.insert(target_base, Move::Pool(pool));
+                    }
+                    Access::Transition(from, _) => self.want(from, point.state),
+                    Access::Overwrite(_) | Access::General => self.moves.push(Move::Pool(pool)),
+                }
+            }
+        }
     }
 
     /// Queues the state with this ID, unless it is queued already or is the current state.
@@ -356,22 +458,27 @@ impl<'a, M: Model> DepthFirst<'a, M> {
     fn backtrack(&mut self, max_memo_entries: usize) -> Result<(), SearchLimit> {
         let frame = self.path.pop().expect("the caller checked that a frame is left");
         let is_origin = frame.origin == self.path.len();
+        // A state that failed without a shortage stays closed to the other chains from the same origin.
         if is_origin || !frame.shortages.is_empty() {
             self.chain_states.truncate(frame.chain_base);
         }
         if let Some(pool) = frame.pool {
             self.used[pool] -= 1;
         }
-        inherit(&mut self.path, &frame.shortages, frame.pool);
+
+        inherit_shortages(&mut self.path, &frame.shortages, frame.pool);
+        // A failure inside a chain depends on that chain, so it cannot be reused.
         if is_origin {
             self.memo.insert(&frame.point, &frame.shortages);
         }
+
         if self.memo.entries() >= max_memo_entries {
             // Forgetting failures only costs time, and a search that is advancing rarely needs the old ones.
             if self.cleared_at == self.furthest {
                 return Err(SearchLimit::Memory);
             }
-            (self.memo, self.cleared_at) = (Memo::new(), self.furthest);
+            self.memo = Memo::new();
+            self.cleared_at = self.furthest;
         }
         Ok(())
     }
@@ -379,10 +486,18 @@ impl<'a, M: Model> DepthFirst<'a, M> {
     /// Describes `point` for the report.
     fn config(&self, point: &Point<M::State>, last: Option<usize>) -> Config<M::State> {
         let schedule = self.schedule;
-        let now = schedule.acknowledged.get(point.at).map_or(usize::MAX, |call| call.completion);
-        let open = schedule.open(point.at).filter(|(_, call)| point.done & call.bit == 0).map(|(_, call)| call.call);
-        let unused = schedule.pools.iter().zip(&self.used).flat_map(|(pool, used)| &pool.calls[*used..]).copied();
-        let mut pending: Vec<_> = open.chain(unused.filter(|call| schedule.calls[*call].invocation < now)).collect();
+        let mut pending = Vec::new();
+        for (_, call) in schedule.open(point.completing) {
+            if !point.has_linearized(call) {
+                pending.push(call.call);
+            }
+        }
+
+        // An unused timed-out call is pending once it is invoked. After the last completion, all of them count.
+        let now = schedule.acknowledged.get(point.completing).map_or(usize::MAX, |call| call.completion);
+        for (pool, &used) in schedule.pools.iter().zip(&self.used) {
+            pending.extend(pool.calls[used..].iter().filter(|call| schedule.calls[**call].invocation < now));
+        }
         pending.sort_unstable();
         Config { state: point.state, last, pending }
     }
@@ -390,13 +505,14 @@ impl<'a, M: Model> DepthFirst<'a, M> {
 
 /// Adds the shortages behind a failed move to the top frame of `path`. If the move used a call from `pool`, the frame
 /// needs one fewer used call from that pool to fail in the same way.
-fn inherit<S>(path: &mut [Frame<S>], shortages: &[Shortage], pool: Option<usize>) {
-    let Some(Frame { shortages: known, .. }) = path.last_mut() else { return };
+fn inherit_shortages<S>(path: &mut [Frame<S>], shortages: &[Shortage], pool: Option<usize>) {
+    let Some(frame) = path.last_mut() else { return };
     for shortage in shortages {
-        let used = shortage.used - usize::from(pool == Some(shortage.pool));
-        match known.binary_search_by_key(&shortage.pool, |known| known.pool) {
-            Ok(index) => known[index].used = known[index].used.max(used),
-            Err(index) if used > 0 => known.insert(index, Shortage { used, ..*shortage }),
+        let used = if pool == Some(shortage.pool) { shortage.used - 1 } else { shortage.used };
+        match frame.shortages.binary_search_by_key(&shortage.pool, |known| known.pool) {
+            Ok(index) => frame.shortages[index].used = frame.shortages[index].used.max(used),
+            Err(index) if used > 0 => frame.shortages.insert(index, Shortage { used, ..*shortage }),
+            // A shortage that needs no used calls always holds.
             Err(_) => {}
         }
     }

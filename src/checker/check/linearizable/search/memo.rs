@@ -7,8 +7,8 @@ use crate::check::{IdMap, to_u32};
 /// A point in the search, apart from the timed-out calls that were used to reach it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Point<S> {
-    /// The next completion.
-    pub(super) at: usize,
+    /// The index of the acknowledged call that completes next.
+    pub(super) completing: usize,
     pub(super) state: S,
     /// The mask of open acknowledged calls that are already linearized.
     pub(super) done: u128,
@@ -20,7 +20,7 @@ type Key<S> = (u32, S, (u64, u64));
 impl<S: Copy> Point<S> {
     #[expect(clippy::cast_possible_truncation, reason = "each cast keeps one half")]
     fn key(&self) -> Key<S> {
-        (to_u32(self.at), self.state, ((self.done >> 64) as u64, self.done as u64))
+        (to_u32(self.completing), self.state, ((self.done >> 64) as u64, self.done as u64))
     }
 }
 
@@ -37,6 +37,9 @@ struct Failure {
     /// The index of the previous failure at the same point.
     previous: Option<u32>,
 }
+
+/// The index of the failure that has no shortages.
+const UNCONDITIONAL: u32 = 0;
 
 /// The failures at each point.
 pub(super) struct Memo<S> {
@@ -58,9 +61,11 @@ impl<S: Copy + Eq + Hash> Memo<S> {
         self.latest.len() + self.failures.len() + self.shortages
     }
 
+    /// Records that the search fails from `point` whenever all `shortages` hold. A failure without shortages replaces
+    /// the earlier ones.
     pub(super) fn insert(&mut self, point: &Point<S>, shortages: &[Shortage]) {
         if shortages.is_empty() {
-            self.latest.insert(point.key(), 0);
+            self.latest.insert(point.key(), UNCONDITIONAL);
         } else {
             let previous = self.latest.insert(point.key(), to_u32(self.failures.len()));
             self.failures.push(Failure { shortages: shortages.into(), previous });
@@ -70,8 +75,8 @@ impl<S: Copy + Eq + Hash> Memo<S> {
 
     /// Returns the shortages of each failure at `point`, starting with the latest failure.
     pub(super) fn failures(&self, point: &Point<S>) -> impl Iterator<Item = &[Shortage]> + use<'_, S> {
-        let failure = |index: u32| &self.failures[index as usize];
-        let latest = self.latest.get(&point.key()).copied().map(failure);
-        std::iter::successors(latest, move |later| later.previous.map(failure)).map(|failure| &*failure.shortages)
+        let lookup = |index: u32| &self.failures[index as usize];
+        let latest = self.latest.get(&point.key()).copied().map(lookup);
+        std::iter::successors(latest, move |later| later.previous.map(lookup)).map(|failure| &*failure.shortages)
     }
 }

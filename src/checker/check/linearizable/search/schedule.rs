@@ -1,6 +1,7 @@
 //! Indexes the calls for the search: which acknowledged calls are open at each completion, and which timed-out calls
 //! form a pool.
 
+use std::hash::Hash;
 use std::ops::Range;
 
 use super::super::model::{Access, Call, Model};
@@ -25,6 +26,11 @@ pub(super) struct Acknowledged<Op> {
 }
 
 impl<Op> Acknowledged<Op> {
+    /// Creates an entry whose remaining fields [`Schedule::list_open_calls`] fills in.
+    const fn new(call: usize, op: Op, access: Access<usize>, invocation: usize, completion: usize) -> Self {
+        Self { call, op, invocation, completion, access, bit: 0, first_open: 0, open: 0..0 }
+    }
+
     pub(super) const fn is_read(&self) -> bool {
         matches!(self.access, Access::Transition(from, to) if from == to)
     }
@@ -65,78 +71,128 @@ impl<'a, M: Model> Schedule<'a, M> {
     /// Indexes `calls`, which must be in invocation order.
     pub(super) fn new(model: &'a M, calls: &'a [Call<M::Op>]) -> Self {
         assert!(calls.is_sorted_by_key(|call| call.invocation), "calls are in invocation order");
-        let (mut states, mut state_ids) = (Vec::new(), IdMap::default());
-        let mut id = |state| {
-            *state_ids.entry(state).or_insert_with(|| {
-                states.push(state);
-                states.len() - 1
-            })
-        };
-        let (mut acknowledged, mut pools, mut pool_ids) = (Vec::new(), Vec::new(), IdMap::default());
-        for (call, &Call { effect: op, invocation, completion }) in calls.iter().enumerate() {
-            let access = match model.access(op) {
-                Access::Overwrite(to) => Access::Overwrite(id(to)),
-                Access::Transition(from, to) => Access::Transition(id(from), id(to)),
-                Access::General => Access::General,
-            };
-            if let Some(completion) = completion {
-                let (bit, first_open, open) = (0, 0, 0..0);
-                acknowledged.push(Acknowledged { call, op, invocation, completion, bit, access, first_open, open });
+
+        let mut numbering = StateNumbering { states: Vec::new(), ids: IdMap::default() };
+        let mut acknowledged = Vec::new();
+        let mut pools = Vec::new();
+        let mut pool_ids = IdMap::default();
+        for (index, call) in calls.iter().enumerate() {
+            let op = call.effect;
+            let access = numbering.translate(model.access(op));
+            if let Some(completion) = call.completion {
+                acknowledged.push(Acknowledged::new(index, op, access, call.invocation, completion));
             } else {
-                let pool = *pool_ids.entry(op).or_insert_with(|| {
+                // Timed-out calls with equal operations are interchangeable, so they share a pool.
+                let pool = *pool_ids.entry(op).or_insert(pools.len());
+                if pool == pools.len() {
                     pools.push(Pool { op, access, calls: Vec::new() });
-                    pools.len() - 1
-                });
-                pools[pool].calls.push(call);
+                }
+                pools[pool].calls.push(index);
             }
         }
-        let mut producers = vec![Vec::new(); states.len()];
-        for (index, pool) in pools.iter().enumerate() {
-            if let Access::Overwrite(to) | Access::Transition(_, to) = pool.access {
-                producers[to].push(index);
-            }
-        }
-        let has_general_pool = pools.iter().any(|pool| pool.access == Access::General);
         acknowledged.sort_by_key(|call| call.completion);
-        let (open, searchable) = list_open_calls(&mut acknowledged);
-        Self { model, calls, acknowledged, searchable, pools, has_general_pool, states, producers, open }
+
+        let mut schedule = Self {
+            model,
+            calls,
+            acknowledged,
+            has_general_pool: pools.iter().any(|pool| pool.access == Access::General),
+            producers: producers_by_state(&pools, numbering.states.len()),
+            pools,
+            states: numbering.states,
+            searchable: 0,
+            open: Vec::new(),
+        };
+        schedule.list_open_calls();
+        schedule
     }
 
-    /// Returns the acknowledged calls that are open at completion `at`, in completion order. The first is `at` itself.
-    /// The list is empty after the last completion.
-    pub(super) fn open(&self, at: usize) -> impl Iterator<Item = (usize, &Acknowledged<M::Op>)> + Clone {
-        let range = self.acknowledged.get(at).map_or(0..0, |call| call.open.clone());
+    /// Assigns a bit to each acknowledged call, and lists the calls that are open at each completion. Stops if the bits
+    /// run out, so that only the earlier completions are `searchable`.
+    fn list_open_calls(&mut self) {
+        let calls = self.acknowledged.as_mut_slice();
+        let mut by_invocation: Vec<usize> = (0..calls.len()).collect();
+        by_invocation.sort_by_key(|index| calls[*index].invocation);
+        let mut upcoming = by_invocation.into_iter().peekable();
+
+        // The open calls, sorted by index and therefore by completion.
+        let mut open_now = Vec::new();
+        let mut taken_bits = 0_u128;
+        for completing in 0..calls.len() {
+            let now = calls[completing].completion;
+            while let Some(invoked) = upcoming.next_if(|index| calls[*index].invocation < now) {
+                if open_now.len() == MAX_OPEN {
+                    return;
+                }
+                let lowest_free_bit = 1 << taken_bits.trailing_ones();
+                taken_bits |= lowest_free_bit;
+                calls[invoked].bit = lowest_free_bit;
+                calls[invoked].first_open = completing;
+                open_now.insert(open_now.partition_point(|other| *other < invoked), invoked);
+            }
+
+            let list_start = self.open.len();
+            self.open.extend_from_slice(&open_now);
+            calls[completing].open = list_start..self.open.len();
+            self.searchable += 1;
+
+            let closed = open_now.remove(0);
+            assert_eq!(closed, completing, "a call completes after its invocation");
+            taken_bits &= !calls[completing].bit;
+        }
+    }
+
+    /// Returns the acknowledged calls that are open when the call with index `completing` completes, in completion
+    /// order. The first is that call itself. The list is empty after the last completion.
+    pub(super) fn open(&self, completing: usize) -> impl Iterator<Item = (usize, &Acknowledged<M::Op>)> {
+        let range = self.acknowledged.get(completing).map_or(0..0, |call| call.open.clone());
         self.open[range].iter().map(|index| (*index, &self.acknowledged[*index]))
     }
 
-    /// Returns whether more than `count` calls of `pool` were invoked before completion `at`.
-    pub(super) fn has_more_than(&self, pool: usize, count: usize, at: usize) -> bool {
+    /// Returns whether more than `count` calls of `pool` are invoked before the call with index `completing` completes.
+    pub(super) fn has_more_than(&self, pool: usize, count: usize, completing: usize) -> bool {
         let call = self.pools[pool].calls.get(count);
-        call.is_some_and(|call| self.calls[*call].invocation < self.acknowledged[at].completion)
+        call.is_some_and(|call| self.calls[*call].invocation < self.acknowledged[completing].completion)
+    }
+
+    /// Returns whether any call of `pool` is invoked before the call with index `completing` completes.
+    pub(super) fn has_begun(&self, pool: usize, completing: usize) -> bool {
+        self.has_more_than(pool, 0, completing)
     }
 }
 
-/// Assigns a bit to each call, and lists the calls that are open at each completion. Returns the concatenated lists and
-/// the number of completions that were listed before the bits ran out.
-fn list_open_calls<Op>(calls: &mut [Acknowledged<Op>]) -> (Vec<usize>, usize) {
-    let mut by_invocation: Vec<usize> = (0..calls.len()).collect();
-    by_invocation.sort_by_key(|index| calls[*index].invocation);
-    let mut upcoming = by_invocation.into_iter().peekable();
-    let (mut lists, mut open, mut taken) = (Vec::new(), Vec::new(), 0_u128);
-    for at in 0..calls.len() {
-        while let Some(index) = upcoming.next_if(|index| calls[*index].invocation < calls[at].completion) {
-            if open.len() == MAX_OPEN {
-                return (lists, at);
-            }
-            calls[index].bit = 1 << taken.trailing_ones();
-            calls[index].first_open = at;
-            taken |= calls[index].bit;
-            open.insert(open.partition_point(|other| *other < index), index);
+/// Returns, for each state ID, the pools that result in that state.
+fn producers_by_state<Op>(pools: &[Pool<Op>], state_count: usize) -> Vec<Vec<usize>> {
+    let mut producers = vec![Vec::new(); state_count];
+    for (index, pool) in pools.iter().enumerate() {
+        if let Access::Overwrite(to) | Access::Transition(_, to) = pool.access {
+            producers[to].push(index);
         }
-        calls[at].open = lists.len()..lists.len() + open.len();
-        lists.extend_from_slice(&open);
-        assert_eq!(open.remove(0), at, "a call completes after its invocation");
-        taken &= !calls[at].bit;
     }
-    (lists, calls.len())
+    producers
+}
+
+/// Assigns dense IDs to states, in order of first appearance.
+struct StateNumbering<S> {
+    states: Vec<S>,
+    ids: IdMap<S, usize>,
+}
+
+impl<S: Copy + Eq + Hash> StateNumbering<S> {
+    fn intern(&mut self, state: S) -> usize {
+        let id = *self.ids.entry(state).or_insert(self.states.len());
+        if id == self.states.len() {
+            self.states.push(state);
+        }
+        id
+    }
+
+    /// Replaces the states in `access` with their IDs.
+    fn translate(&mut self, access: Access<S>) -> Access<usize> {
+        match access {
+            Access::Overwrite(to) => Access::Overwrite(self.intern(to)),
+            Access::Transition(from, to) => Access::Transition(self.intern(from), self.intern(to)),
+            Access::General => Access::General,
+        }
+    }
 }

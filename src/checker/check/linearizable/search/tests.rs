@@ -44,57 +44,96 @@ fn counter_op(rng: &mut ChaCha8Rng) -> CounterOp {
 }
 
 fn register_op(rng: &mut ChaCha8Rng) -> RegisterOp {
-    let [a, b] = [(); 2].map(|()| rng.random_range(0..STATES));
+    let a = rng.random_range(0..STATES);
+    let b = rng.random_range(0..STATES);
     [RegisterOp::Read(a), RegisterOp::Write(a), RegisterOp::Cas(a, b), RegisterOp::Cas(a, b)][rng.random_range(0..4)]
 }
 
 /// Generates calls with random results. Many time out, so that long prefixes are linearizable until the pools run out.
 fn random_calls<Op>(rng: &mut ChaCha8Rng, op: fn(&mut ChaCha8Rng) -> Op) -> Vec<Call<Op>> {
-    let (count, max_length, timeouts) = (rng.random_range(1..18), rng.random_range(1..9), rng.random_range(0.0..0.8));
-    let call = |index: usize| {
+    let count: usize = rng.random_range(1..18);
+    let max_length = rng.random_range(1..9);
+    let early_timeouts = rng.random_range(0.0..0.8);
+
+    let mut calls = Vec::new();
+    for index in 0..count {
         // Positions are distinct because the remainder identifies the call.
-        let completion = (index + rng.random_range(0..max_length)) * (count + 1) + index + 1;
-        let timeouts = if 2 * index < count { timeouts } else { timeouts / 4.0 };
-        let completion = (!rng.random_bool(timeouts)).then_some(completion);
-        Call { effect: op(rng), invocation: index * (count + 1), completion }
-    };
-    (0..count).map(call).collect()
+        let end = (index + rng.random_range(0..max_length)) * (count + 1) + index + 1;
+        let timeouts = if 2 * index < count { early_timeouts } else { early_timeouts / 4.0 };
+        let completion = if rng.random_bool(timeouts) { None } else { Some(end) };
+        calls.push(Call { effect: op(rng), invocation: index * (count + 1), completion });
+    }
+    calls
+}
+
+/// A configuration of the unpruned search.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct UnprunedConfig {
+    state: u32,
+    /// One bit for each linearized call.
+    done: u32,
+}
+
+impl UnprunedConfig {
+    fn has_linearized(self, call: usize) -> bool {
+        self.done & (1 << call) != 0
+    }
+
+    fn after(self, call: usize, state: u32) -> Self {
+        Self { state, done: self.done | (1 << call) }
+    }
+}
+
+/// Returns every configuration in which a window can start at position `since`.
+fn window_starts<Op>(calls: &[Call<Op>], since: usize) -> Vec<UnprunedConfig> {
+    let mut configs: Vec<_> = (0..STATES).map(|state| UnprunedConfig { state, done: 0 }).collect();
+    for (index, call) in calls.iter().enumerate().filter(|(_, call)| call.invocation < since) {
+        let linearized: Vec<_> = configs.iter().map(|config| config.after(index, config.state)).collect();
+        match call.completion {
+            Some(completion) if completion < since => configs = linearized,
+            Some(_) => configs.extend(linearized),
+            None => {}
+        }
+    }
+    configs
 }
 
 /// Returns the first call that cannot be linearized, by computing every configuration at every completion. With
 /// `since`, the search starts at that position in any state, and any calls invoked earlier may be linearized already.
 fn first_violation<M: Model<State = u32>>(model: &M, calls: &[Call<M::Op>], since: Option<usize>) -> Option<usize> {
-    let mut configs = vec![(model.initial(), 0_u32)];
-    if let Some(since) = since {
-        configs = (0..STATES).map(|state| (state, 0)).collect();
-        for (index, call) in calls.iter().enumerate().filter(|(_, call)| call.invocation < since) {
-            let linearized: Vec<_> = configs.iter().map(|(state, done)| (*state, done | 1 << index)).collect();
-            match call.completion {
-                Some(completion) if completion < since => configs = linearized,
-                Some(_) => configs.extend(linearized),
-                None => {}
-            }
-        }
-    }
+    let mut configs = match since {
+        Some(since) => window_starts(calls, since),
+        None => vec![UnprunedConfig { state: model.initial(), done: 0 }],
+    };
     let mut completions: Vec<_> =
         (0..calls.len()).filter_map(|index| Some((calls[index].completion?, index))).collect();
     completions.sort_unstable();
-    completions.retain(|(position, _)| Some(*position) >= since);
-    let violation = completions.into_iter().find(|(position, completing)| {
+    completions.retain(|(position, _)| *position >= since.unwrap_or(0));
+
+    for (position, completing) in completions {
+        // Add every configuration that the calls invoked so far can lead to.
         let mut seen: HashSet<_> = configs.iter().copied().collect();
         let mut next = 0;
-        while let Some(&(state, done)) = configs.get(next) {
+        while let Some(&config) = configs.get(next) {
             next += 1;
             for (index, call) in calls.iter().enumerate() {
-                let state =
-                    model.step(state, call.effect).filter(|_| call.invocation < *position && done >> index & 1 == 0);
-                configs.extend(state.map(|state| (state, done | 1 << index)).filter(|config| seen.insert(*config)));
+                if call.invocation >= position || config.has_linearized(index) {
+                    continue;
+                }
+                let Some(state) = model.step(config.state, call.effect) else { continue };
+                let successor = config.after(index, state);
+                if seen.insert(successor) {
+                    configs.push(successor);
+                }
             }
         }
-        configs.retain(|(_, done)| done >> completing & 1 == 1);
-        configs.is_empty()
-    });
-    violation.map(|(_, call)| call)
+
+        configs.retain(|config| config.has_linearized(completing));
+        if configs.is_empty() {
+            return Some(completing);
+        }
+    }
+    None
 }
 
 /// Checks the outcome, the frontier and the windows of one history per seed against [`first_violation`].
@@ -111,21 +150,24 @@ fn compare<M: Model<State = u32, Op: fmt::Debug>>(model: &M, op: fn(&mut ChaCha8
             SearchOutcome::GaveUp(gave_up) => panic!("seed {seed}: {gave_up}"),
         };
         assert_eq!(found, first_violation(model, &calls, None), "seed {seed}: {calls:?}");
+
         if let Some(call) = found {
             violations += 1;
             let states = frontier(model, &calls, call, 1, budget()).states.expect("a short history is exhausted");
             let is_illegal = |state: &u32| model.step(*state, calls[call].effect).is_none();
             assert!(!states.is_empty() && states.iter().all(is_illegal), "seed {seed}: {calls:?}");
         }
+
+        // A window is linearizable exactly if it ends before its first violation.
         let since = calls[rng.random_range(0..calls.len())].end();
         let window_violation = first_violation(model, &calls, Some(since));
         let schedule = Schedule::new(model, &calls);
         let mut is_linearizable = true;
-        for (at, completing) in schedule.acknowledged.iter().enumerate() {
+        for (index, completing) in schedule.acknowledged.iter().enumerate() {
             is_linearizable &= window_violation != Some(completing.call);
-            let Some(mut window) = DepthFirst::window(&schedule, since, at + 1) else { continue };
-            let is_reached = matches!(window.run(&mut budget(), u64::MAX), Ok(Progress::Reached(_)));
-            assert_eq!(is_reached, is_linearizable, "seed {seed}, from {since} to completion {at}: {calls:?}");
+            let Some(mut window) = DepthFirst::window(&schedule, since, index + 1) else { continue };
+            let is_reached = matches!(window.run(&mut budget(), NEVER_PAUSE), Ok(Progress::Reached(_)));
+            assert_eq!(is_reached, is_linearizable, "seed {seed}, from {since} to completion {index}: {calls:?}");
         }
     }
     assert!((seeds / 10..seeds * 9 / 10).contains(&violations), "{violations} of {seeds} histories are invalid");
@@ -169,7 +211,8 @@ fn a_state_is_entered_by_another_chain_if_the_first_chain_used_a_call_that_is_ne
 /// Returns `rounds` rounds of `writes` concurrent writes. Each round ends with a read of the write that completed
 /// first, which the search finds only after trying the subsets of the other writes.
 fn concurrent_writes(rounds: usize, writes: u32) -> Vec<Call<RegisterOp>> {
-    let (mut calls, length) = (Vec::new(), writes as usize);
+    let mut calls = Vec::new();
+    let length = writes as usize;
     for start in (0..rounds).map(|round| round * (2 * length + 2)) {
         for (value, invocation) in (1..=writes).zip(start..) {
             calls.push(Call { effect: RegisterOp::Write(value), invocation, completion: Some(invocation + length) });
