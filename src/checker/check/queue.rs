@@ -11,7 +11,7 @@ mod order;
 mod tracks;
 
 pub use order::Overtaken;
-use tracks::{Blind, Tracks};
+use tracks::{Blind, Track, Tracks};
 
 use super::{
     AnomalyKind, BasicAnomaly, Caveat, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words,
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
+use crate::words::singular_or_plural;
 
 /// The consistency model that makes duplicate deliveries invalid.
 pub const EXACTLY_ONCE: &str = "exactly-once";
@@ -71,148 +72,225 @@ pub struct Unexpected {
     pub enqueue: Option<Op>,
 }
 
+/// A successful drain that shows an empty queue, as history positions.
+struct FinalDrain {
+    invocation: usize,
+    completion: usize,
+}
+
 /// Checks a history whose operations are all well-formed enqueues, dequeues and drains.
 ///
 /// # Errors
 /// Fails if the verdict depends on a guess about what the lists in the history stand for.
 pub fn check(history: &History, models: &[String]) -> Result<QueueReport, CheckError> {
-    let (ops, tracks) = (history.ops(), Tracks::of(history));
-    let has = |name| models.iter().any(|model| model == name);
+    let has_model = |name| models.iter().any(|model| model == name);
+    let tracks = Tracks::of(history);
     let mut report = QueueReport {
         attempt_count: history.pairs().filter(|(op, _)| op.f == "enqueue").count(),
-        is_exactly_once: has(EXACTLY_ONCE),
-        order: has(FIFO).then(|| order::check(history, &tracks, has(EXACTLY_ONCE))),
+        acknowledged_count: tracks.by_id.iter().map(|track| track.acknowledged.len()).sum(),
+        delivered_count: tracks.by_id.iter().map(|track| track.deliveries.len()).sum(),
+        is_exactly_once: has_model(EXACTLY_ONCE),
         ..QueueReport::default()
     };
-    let drains = final_drains(history);
-    report.final_drain = drains.last().map(|(_, completion)| ops[*completion].index);
-    let mut missing = Vec::new();
-    for (message, track) in tracks.messages.values().iter().zip(&tracks.all) {
-        let is_due = |acknowledged: usize| drains.last().is_some_and(|(invocation, _)| acknowledged < *invocation);
-        report.acknowledged_count += track.acknowledged.len();
-        report.delivered_count += track.deliveries.len();
-        report.due_count += track.acknowledged.iter().filter(|at| is_due(**at)).count();
-        // Deliveries are attributed to the earliest copies, which leaves the fewest copies missing.
-        for &at in track.acknowledged.iter().skip(track.deliveries.len() + track.receipts.len()) {
-            if is_due(at) {
-                missing.push((at, message));
-            } else {
-                report.remaining_count += 1;
-            }
-        }
-        let Some(&delivery) = track.deliveries.first() else { continue };
-        if track.possible.first().is_none_or(|invocation| delivery < *invocation) {
-            let enqueue = track.first_enqueue.map(|at| ops[at].clone());
-            report.unexpected.push(Unexpected { message: message.clone(), delivery: ops[delivery].index, enqueue });
-        } else if track.deliveries.len() > track.possible.len() {
-            report.duplicated.push((message.clone(), track.deliveries.iter().map(|at| ops[*at].index).collect()));
-        }
+
+    report.record_missing(history, &tracks);
+    for (message, track) in tracks.by_message() {
+        report.record_wrong_deliveries(history, message, track);
     }
-    missing.sort_by_key(|(acknowledged, _)| *acknowledged);
-    report.excuse_missing(history, &tracks.blind, &deadlines(&drains, missing.iter().map(|(at, _)| *at)));
-    report.missing = missing.into_iter().map(|(at, message)| (message.clone(), ops[at].index)).collect();
-    match tracks.doubt(history, &report) {
-        Some(doubt) => Err(CheckError::Ambiguous(doubt)),
+    if has_model(FIFO) {
+        report.order = Some(order::check(history, &tracks, report.is_exactly_once));
+    }
+
+    // Whether an ambiguous list matters depends on the verdict, so the report must be complete by now.
+    match tracks.ambiguity(history, &report) {
+        Some(reason) => Err(CheckError::Ambiguous(reason)),
         None => Ok(report),
     }
 }
 
-/// Returns the positions of the invocation and the completion of each successful drain that shows an empty queue, in
-/// invocation order. A fault may hide messages from a drain. So if any drain is marked as final, the others do not
-/// count, and an unmarked drain counts only if it is the last one or began after the last operation of the nemesis.
-fn final_drains(history: &History) -> Vec<(usize, usize)> {
-    let drains = || history.client_ops().filter(|(_, op)| op.f == "drain" && op.kind == OpKind::Invoke);
-    let has_marks = drains().any(|(_, op)| op.is_final());
-    let completed = drains().filter(|(_, op)| op.is_final() == has_marks);
-    let completed = completed.filter_map(|(invocation, _)| Some((invocation, history.partner(invocation)?)));
-    let mut drains: Vec<_> = completed.filter(|(_, end)| history.ops()[*end].kind == OpKind::Ok).collect();
-    let (last, last_fault) = (drains.last().copied(), history.ops().iter().rposition(|op| !op.is_client()));
-    drains.retain(|drain| has_marks || Some(*drain) == last || Some(drain.0) > last_fault);
+/// Returns the successful drains that show an empty queue, in invocation order.
+///
+/// A fault may hide messages from a drain. So if any drain is marked as final, the others do not count, and an unmarked
+/// drain counts only if it is the last one or began after the last operation of the nemesis.
+fn final_drains(history: &History) -> Vec<FinalDrain> {
+    let invocations = || history.client_ops().filter(|(_, op)| op.f == "drain" && op.kind == OpKind::Invoke);
+    let has_marks = invocations().any(|(_, op)| op.is_final());
+
+    let mut drains = Vec::new();
+    for (invocation, op) in invocations() {
+        if has_marks && !op.is_final() {
+            continue;
+        }
+        if let Some(completion) = history.partner(invocation)
+            && history.ops()[completion].kind == OpKind::Ok
+        {
+            drains.push(FinalDrain { invocation, completion });
+        }
+    }
+
+    if !has_marks && let Some(last_fault) = history.ops().iter().rposition(|op| !op.is_client()) {
+        let last_invocation = drains.last().map(|drain| drain.invocation);
+        drains.retain(|drain| drain.invocation > last_fault || Some(drain.invocation) == last_invocation);
+    }
     drains
 }
 
 /// Returns the position by which each message had left the queue: the first completion of a drain that began after the
 /// message was acknowledged. Such a drain must exist.
-fn deadlines(drains: &[(usize, usize)], acknowledged: impl Iterator<Item = usize>) -> Vec<usize> {
-    let mut first_ends: Vec<_> = drains.iter().map(|(_, completion)| *completion).collect();
+fn deadlines(drains: &[FinalDrain], acknowledgments: impl Iterator<Item = usize>) -> Vec<usize> {
+    // For each drain, the earliest completion among it and the drains that began later.
+    let mut first_ends: Vec<_> = drains.iter().map(|drain| drain.completion).collect();
     for index in (1..first_ends.len()).rev() {
         first_ends[index - 1] = first_ends[index - 1].min(first_ends[index]);
     }
-    acknowledged.map(|at| first_ends[drains.partition_point(|(invocation, _)| *invocation < at)]).collect()
+
+    let first_drain_after = |position| drains.partition_point(|drain| drain.invocation < position);
+    acknowledgments.map(|position| first_ends[first_drain_after(position)]).collect()
 }
 
 impl QueueReport {
+    /// Records the acknowledged messages that no operation returned. Such a message is missing if it was acknowledged
+    /// before the final drain began, and may otherwise remain in the queue.
+    fn record_missing(&mut self, history: &History, tracks: &Tracks) {
+        let ops = history.ops();
+        let drains = final_drains(history);
+        self.final_drain = drains.last().map(|drain| ops[drain.completion].index);
+        let is_due = |acknowledgment: usize| drains.last().is_some_and(|drain| acknowledgment < drain.invocation);
+
+        let mut missing = Vec::new();
+        for (message, track) in tracks.by_message() {
+            self.due_count += track.acknowledged.iter().filter(|position| is_due(**position)).count();
+            // Deliveries are attributed to the earliest copies, which leaves the fewest copies missing.
+            let taken_copies = track.deliveries.len() + track.receipts.len();
+            for &position in track.acknowledged.iter().skip(taken_copies) {
+                if is_due(position) {
+                    missing.push((position, message));
+                } else {
+                    self.remaining_count += 1;
+                }
+            }
+        }
+        missing.sort_by_key(|(position, _)| *position);
+
+        let deadlines = deadlines(&drains, missing.iter().map(|(position, _)| *position));
+        self.excuse_missing(history, &tracks.blind, &deadlines);
+        self.missing = missing.into_iter().map(|(position, message)| (message.clone(), ops[position].index)).collect();
+    }
+
     /// Counts the missing messages, given by their ascending `deadlines`, that no `blind` operation can have taken.
+    /// Also records the first blind operations that began before and after the last deadline.
     fn excuse_missing(&mut self, history: &History, blind: &[Blind], deadlines: &[usize]) {
-        let Some(last) = deadlines.last() else { return };
-        self.lost_count = Blind::assign(blind, deadlines.iter().copied()).iter().filter(|it| it.is_none()).count();
-        let op = |blind: &Blind| history.ops()[blind.end].clone();
-        self.excuse = blind.first().filter(|blind| blind.start < *last).map(op);
-        self.late_excuse = blind.iter().find(|blind| blind.start > *last).map(op);
+        let Some(&last_deadline) = deadlines.last() else { return };
+        let takers = Blind::assign(blind, deadlines.iter().copied());
+        self.lost_count = takers.iter().filter(|taker| taker.is_none()).count();
+
+        let last_entry = |op: &Blind| history.ops()[op.end].clone();
+        self.excuse = blind.iter().find(|op| op.start < last_deadline).map(last_entry);
+        self.late_excuse = blind.iter().find(|op| op.start > last_deadline).map(last_entry);
+    }
+
+    /// Records a message that was delivered before it can have been enqueued, or more often.
+    fn record_wrong_deliveries(&mut self, history: &History, message: &Value, track: &Track) {
+        let ops = history.ops();
+        let Some(&first_delivery) = track.deliveries.first() else { return };
+        if !track.may_be_enqueued_before(first_delivery) {
+            self.unexpected.push(Unexpected {
+                message: message.clone(),
+                delivery: ops[first_delivery].index,
+                enqueue: track.first_enqueue.map(|position| ops[position].clone()),
+            });
+        } else if track.deliveries.len() > track.possible.len() {
+            let deliveries = track.deliveries.iter().map(|position| ops[*position].index).collect();
+            self.duplicated.push((message.clone(), deliveries));
+        }
     }
 
     /// Returns the reason why the history cannot be called valid, even if it has no anomaly.
     fn gap(&self) -> Option<Violation> {
-        let reason = match self.final_drain {
-            _ if self.acknowledged_count == 0 => "no enqueue succeeded",
-            None if self.remaining_count > 0 => "no final drain succeeded, and messages may still be in the queue",
-            Some(_) if self.remaining_count > 0 && self.due_count == 0 => {
-                "no enqueue succeeded before the last successful drain began"
-            }
-            _ => return self.possible_loss().or_else(|| self.order.as_ref()?.gap()),
-        };
-        Some(Violation::unchecked("message loss", reason))
+        let unchecked = |reason| Some(Violation::unchecked("message loss", reason));
+        if self.acknowledged_count == 0 {
+            return unchecked("no enqueue succeeded");
+        }
+        if self.remaining_count > 0 && self.final_drain.is_none() {
+            return unchecked("no final drain succeeded, and messages may still be in the queue");
+        }
+        if self.remaining_count > 0 && self.due_count == 0 {
+            return unchecked("no enqueue succeeded before the last successful drain began");
+        }
+        self.possible_loss().or_else(|| self.order.as_ref()?.gap())
+    }
+
+    /// Counts and lists the missing messages, which `words` describe in the singular and in the plural.
+    fn list_missing(&self, anomaly: AnomalyKind, words: [&str; 2]) -> Option<Violation> {
+        Violation::listed(anomaly, words, self.missing.len(), self.missing.iter().map(|(message, _)| message))
     }
 
     /// Describes the missing messages if indeterminate operations may have taken all of them.
     fn possible_loss(&self) -> Option<Violation> {
-        let Op { f, index, .. } = self.excuse.as_ref().filter(|_| self.lost_count == 0)?;
+        if self.lost_count > 0 {
+            return None;
+        }
+        let Op { f, index, .. } = self.excuse.as_ref()?;
+
         let words = ["acknowledged message may be lost", "acknowledged messages may be lost"];
-        let messages = self.missing.iter().map(|(message, _)| message);
-        let listed = Violation::listed(AnomalyKind::Other("possibly-lost"), words, self.missing.len(), messages)?;
+        let listed = self.list_missing(AnomalyKind::Other("possibly-lost"), words)?;
         let sentence = format!(
             "{}. No operation returned {them}, but a {f} with an unknown outcome, such as operation {index}, may have \
              taken {them}. The outcomes of those operations would decide it: report one as fail if it cannot have \
              removed a message for good, as when the client acknowledges each message and acknowledged none. \
              Otherwise, give it the messages that the client received as its value",
             listed.sentence,
-            them = if listed.count == 1 { "it" } else { "them" }
+            them = singular_or_plural(listed.count, "it", "them")
         );
         Some(Violation { sentence, ..listed })
     }
 
+    /// Describes the missing messages if at least one of them is certainly lost.
     fn lost(&self) -> Option<Violation> {
-        let (count, messages) = (self.lost_count, self.missing.iter().map(|(message, _)| message));
-        if count == self.missing.len() {
-            let words = ["acknowledged message was lost", "acknowledged messages were lost"];
-            return Violation::listed(BasicAnomaly::LostMessage.into(), words, count, messages);
+        let count = self.lost_count;
+        if count == 0 {
+            return None;
         }
-        let listed = Violation::listed(
-            BasicAnomaly::LostMessage.into(),
-            ["acknowledged messages"; 2],
-            self.missing.len(),
-            messages,
-        )?;
+        let anomaly = BasicAnomaly::LostMessage.into();
+        if count == self.missing.len() {
+            return self.list_missing(anomaly, ["acknowledged message was lost", "acknowledged messages were lost"]);
+        }
+
+        // Indeterminate operations may have taken some of the messages, but the history does not show which.
+        let listed = self.list_missing(anomaly, ["acknowledged message", "acknowledged messages"])?;
         let sentence = format!("the queue lost at least {count} of these {}", listed.sentence);
-        (count > 0).then_some(Violation { count, sentence, ..listed })
+        Some(Violation { anomaly, count, sentence })
     }
 
+    /// Explains the loss with the first few enqueues and the final drain, if any message is certainly lost.
     fn lost_paragraph(&self) -> Option<Paragraph> {
-        let (title, drain) = (self.lost()?.sentence, self.final_drain?);
-        let examples = self.missing.iter().take(MAX_EXAMPLES);
-        let enqueues = examples.clone().map(|(message, op)| format!("Operation {op} enqueued {}.", quoted(message)));
-        let missing = if self.missing.len() == 1 { "the message" } else { "the messages" };
-        let drained = format!(
+        let drain = self.final_drain?;
+        let mut lines = vec![self.lost()?.sentence];
+        let mut ops = vec![drain];
+        for (message, enqueue) in self.missing.iter().take(MAX_EXAMPLES) {
+            lines.push(format!("Operation {enqueue} enqueued {}.", quoted(message)));
+            ops.push(*enqueue);
+        }
+        let missing = singular_or_plural(self.missing.len(), "the message", "the messages");
+        lines.push(format!(
             "The final drain (operation {drain}) began later and succeeded, but no operation returned {missing}."
-        );
+        ));
+
         let excused = self.missing.len() - self.lost_count;
-        let blind = (excused > 0)
-            .then(|| format!("Operations with an unknown outcome may have taken {excused} of the messages."));
-        let late = self.late_excuse.as_ref().map(|Op { f, index, .. }| {
-            format!("A {f} with an unknown outcome (operation {index}) began only after a drain had emptied the queue.")
-        });
-        let lines = [title].into_iter().chain(enqueues).chain([drained]).chain(blind).chain(late);
-        Some(Paragraph::new("lost", lines).with_ops(examples.map(|(_, op)| *op).chain([drain])))
+        if excused > 0 {
+            lines.push(format!("Operations with an unknown outcome may have taken {excused} of the messages."));
+        }
+        if let Some(Op { f, index, .. }) = &self.late_excuse {
+            lines.push(format!(
+                "A {f} with an unknown outcome (operation {index}) began only after a drain had emptied the queue."
+            ));
+        }
+        Some(Paragraph::new("lost", lines).with_ops(ops))
+    }
+
+    /// Iterates over the delivered messages that no client tried to enqueue.
+    fn invented(&self) -> impl Iterator<Item = &Unexpected> {
+        self.unexpected.iter().filter(|it| it.enqueue.is_none())
     }
 
     /// Returns whether only indeterminate operations stand between the history and the loss of a message.
@@ -245,10 +323,8 @@ impl QueueReport {
             self.forbidden_duplicates().len(),
             self.forbidden_duplicates().iter().map(|(message, _)| message),
         );
-        [self.lost(), unexpected, duplicated, self.order.as_ref().and_then(order::OrderReport::violation)]
-            .into_iter()
-            .flatten()
-            .collect()
+        let out_of_order = self.order.as_ref().and_then(order::OrderReport::violation);
+        [self.lost(), unexpected, duplicated, out_of_order].into_iter().flatten().collect()
     }
 }
 
@@ -265,7 +341,8 @@ impl Unexpected {
 }
 
 fn duplicate_paragraph((message, deliveries): &(Value, Vec<u64>)) -> Paragraph {
-    let (message, count) = (quoted(message), deliveries.len());
+    let message = quoted(message);
+    let count = deliveries.len();
     let title = format!("{message} was delivered {count} times, which is more often than it was enqueued");
     Paragraph::new("duplicated", [title]).with_ops(deliveries.iter().copied().take(MAX_EXAMPLES))
 }
@@ -276,9 +353,7 @@ impl CheckReport for QueueReport {
     }
 
     fn to_edn(&self) -> Value {
-        let messages = |all: &mut dyn Iterator<Item = &Value>| all.cloned().collect();
-        let overtaken = messages(&mut self.overtaken().iter().map(|it| &it.message));
-        let entries = [
+        let mut entries = vec![
             ("valid?", self.verdict().to_value()),
             ("attempt-count", Value::count(self.attempt_count)),
             ("acknowledged-count", Value::count(self.acknowledged_count)),
@@ -286,12 +361,15 @@ impl CheckReport for QueueReport {
             ("lost-count", Value::count(self.lost_count)),
             ("unexpected-count", Value::count(self.unexpected.len())),
             ("duplicated-count", Value::count(self.duplicated.len())),
-            ("missing", messages(&mut self.missing.iter().map(|(message, _)| message))),
-            ("unexpected", messages(&mut self.unexpected.iter().map(|it| &it.message))),
-            ("duplicated", messages(&mut self.duplicated.iter().map(|(message, _)| message))),
+            ("missing", self.missing.iter().map(|(message, _)| message.clone()).collect()),
+            ("unexpected", self.unexpected.iter().map(|it| it.message.clone()).collect()),
+            ("duplicated", self.duplicated.iter().map(|(message, _)| message.clone()).collect()),
         ];
-        let overtaken = self.order.is_some().then_some(("out-of-order", overtaken));
-        Value::record(entries.into_iter().chain(overtaken).chain([in_words(&self.paragraphs())]))
+        if let Some(order) = &self.order {
+            entries.push(("out-of-order", order.overtaken.iter().map(|it| it.message.clone()).collect()));
+        }
+        entries.push(in_words(&self.paragraphs()));
+        Value::record(entries)
     }
 
     fn violations(&self) -> Vec<Violation> {
@@ -300,13 +378,17 @@ impl CheckReport for QueueReport {
     }
 
     fn caveats(&self) -> Vec<Caveat> {
-        let (remaining, duplicated) = (self.remaining_count, self.duplicated.len());
-        let caveats = [
-            (remaining > 0 && self.due_count > 0).then_some(Caveat::EnqueuedAfterDrain(remaining)),
-            self.order.as_ref().filter(|order| order.is_vacuous).map(|_| Caveat::NoOrderedMessages),
-            (duplicated > 0 && !self.is_exactly_once).then_some(Caveat::AllowedDuplicates(duplicated, EXACTLY_ONCE)),
-        ];
-        caveats.into_iter().flatten().collect()
+        let mut caveats = Vec::new();
+        if self.remaining_count > 0 && self.due_count > 0 {
+            caveats.push(Caveat::EnqueuedAfterDrain(self.remaining_count));
+        }
+        if self.order.as_ref().is_some_and(|order| order.is_vacuous) {
+            caveats.push(Caveat::NoOrderedMessages);
+        }
+        if !self.duplicated.is_empty() && !self.is_exactly_once {
+            caveats.push(Caveat::AllowedDuplicates(self.duplicated.len(), EXACTLY_ONCE));
+        }
+        caveats
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {

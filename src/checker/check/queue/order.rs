@@ -6,7 +6,7 @@
 //! and a dequeue that finds the queue empty is not checked, as with Knossos's `fifo-queue`.
 
 use super::EXACTLY_ONCE;
-use super::tracks::{Blind, Track, Tracks};
+use super::tracks::{Blind, Delivery, Track, Tracks};
 use crate::check::{AnomalyKind, BasicAnomaly, Paragraph, Violation, quoted};
 use crate::edn::Value;
 use crate::history::History;
@@ -58,37 +58,59 @@ struct Late {
     by: Overtaker,
 }
 
+/// The only enqueue of a message. Enqueues are ordered by their start.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct SoleEnqueue {
+    /// The position of the invocation.
+    start: usize,
+    /// The ID of the message.
+    id: usize,
+}
+
+/// The evidence about when a message left the queue.
+struct MessageRemoval {
+    /// The earliest position at which a known operation can have taken the message, or `usize::MAX` if none can.
+    earliest: usize,
+    /// A later message that precedes this one in the batch of its first delivery.
+    batch_overtaker: Option<Overtaker>,
+}
+
 /// Returns the position at which the only enqueue of a message began, unless the message was delivered before that.
 fn enqueued_at(track: &Track) -> Option<usize> {
     let [start] = track.possible[..] else { return None };
-    track.deliveries.first().is_none_or(|end| start < *end).then_some(start)
+    let is_premature = track.deliveries.first().is_some_and(|end| *end < start);
+    if is_premature { None } else { Some(start) }
 }
 
+/// Finds the messages that were overtaken. A late message is excused if a blind operation may have taken it in time.
 pub(super) fn check(history: &History, tracks: &Tracks, is_exactly_once: bool) -> OrderReport {
-    let (late, is_vacuous) = late_messages(history, tracks);
-    let (values, index) = (tracks.messages.values(), |at: usize| history.ops()[at].index);
-    let repeated = values.iter().zip(&tracks.all).find(|(_, track)| track.possible.len() > 1);
-    let mut report = OrderReport { repeated: repeated.map(|(it, _)| it.clone()), is_vacuous, ..OrderReport::default() };
-    let is_delivered = |id: usize| !tracks.all[id].deliveries.is_empty();
-    // A blind operation may have taken a message in time. If the message is delivered later, it was delivered twice.
-    let may_be_taken = |id: usize| !is_exactly_once || !is_delivered(id);
-    let deadlines = late.iter().filter(|late| may_be_taken(late.id)).map(|late| late.deadline);
+    let successors = first_successors(tracks);
+    let late_messages = late_messages(&successors, &removals(history, tracks));
+    let repeated = tracks.by_message().find(|(_, track)| track.possible.len() > 1);
+    let mut report = OrderReport {
+        repeated: repeated.map(|(message, _)| message.clone()),
+        is_vacuous: successors.iter().all(Option::is_none),
+        ..OrderReport::default()
+    };
+
+    // If a blind operation took a message that is delivered later, the message was delivered twice.
+    let is_excusable = |late: &Late| !is_exactly_once || !tracks.by_id[late.id].is_delivered();
+    let deadlines = late_messages.iter().filter(|late| is_excusable(late)).map(|late| late.deadline);
     let mut takers = Blind::assign(&tracks.blind, deadlines).into_iter();
-    for &Late { deadline, id, by } in &late {
-        let (track, later) = (&tracks.all[id], tracks.all[by.id].possible[0]);
-        let overtaken = Overtaken {
-            message: values[id].clone(),
-            enqueue: index(track.acknowledged[0]),
-            delivery: track.deliveries.first().copied().map(index),
-            later: values[by.id].clone(),
-            later_enqueue: index(history.partner(later).unwrap_or(later)),
-            later_delivery: index(by.end),
-            has_rival: may_be_taken(id) && tracks.blind.first().is_some_and(|blind| blind.start < deadline),
-        };
-        match may_be_taken(id).then(|| takers.next().expect("each deadline has an entry")).flatten() {
+
+    for late in &late_messages {
+        let mut overtaken = Overtaken::new(history, tracks, late);
+        if !is_excusable(late) {
+            report.overtaken.push(overtaken);
+            continue;
+        }
+
+        overtaken.has_rival = tracks.blind.first().is_some_and(|blind| blind.start < late.deadline);
+        let taker = takers.next().expect("each excusable message has an entry");
+        match taker {
             None => report.overtaken.push(overtaken),
-            Some(taker) if is_delivered(id) => {
-                report.maybe_redelivered.get_or_insert((overtaken, index(taker.end)));
+            Some(taker) if tracks.by_id[late.id].is_delivered() => {
+                report.maybe_redelivered.get_or_insert((overtaken, history.ops()[taker.end].index));
             }
             // The check for lost messages covers a message that is never delivered.
             Some(_) => {}
@@ -97,57 +119,101 @@ pub(super) fn check(history: &History, tracks: &Tracks, is_exactly_once: bool) -
     report
 }
 
-/// Returns the late messages in the order of their deadlines, and whether no delivered message had to follow another.
-fn late_messages(history: &History, tracks: &Tracks) -> (Vec<Late>, bool) {
-    let tracked = || tracks.all.iter().enumerate();
-    // The delivered messages in the order of their enqueues, each with the first delivery of it or of a later one.
-    let delivered =
-        tracked().filter_map(|(id, it)| Some((enqueued_at(it)?, Overtaker { end: *it.deliveries.first()?, id })));
-    let mut first_after: Vec<_> = delivered.collect();
-    first_after.sort_unstable();
-    for at in (1..first_after.len()).rev() {
-        first_after[at - 1].1 = first_after[at - 1].1.min(first_after[at].1);
-    }
-    let (earliest, in_batch) = earliest_deliveries(history, tracks);
-    let (mut late, mut is_vacuous) = (Vec::new(), true);
-    for (id, track) in tracked().filter(|(_, track)| enqueued_at(track).is_some()) {
-        let Some(acknowledged) = track.acknowledged.first() else { continue };
-        let first = first_after.get(first_after.partition_point(|(start, _)| start < acknowledged)).map(|(_, by)| *by);
-        is_vacuous &= first.is_none();
-        let by = first.filter(|by| by.end < earliest[id]).or(in_batch[id]);
-        late.extend(first.zip(by).map(|(first, by)| Late { deadline: first.end, id, by }));
-    }
-    late.sort_unstable();
-    (late, is_vacuous)
-}
-
-/// Returns the earliest position at which a known operation can have taken each message, and for each message a later
-/// one that precedes it in the batch of its first delivery.
-fn earliest_deliveries(history: &History, tracks: &Tracks) -> (Vec<usize>, Vec<Option<Overtaker>>) {
-    let received = |track: &Track| track.receipts.iter().copied().min().unwrap_or(usize::MAX);
-    let mut earliest: Vec<_> = tracks.all.iter().map(received).collect();
-    let (mut in_batch, mut is_seen) = (vec![None; earliest.len()], vec![false; earliest.len()]);
-    for delivery in &tracks.deliveries {
-        // Among the messages so far in this batch, the one whose enqueue began last.
-        let mut newest = None;
-        for &id in &delivery.messages {
-            let track = &tracks.all[id];
-            earliest[id] = earliest[id].min(newest.map_or(0, |(start, _)| start).max(delivery.start));
-            let is_first = !std::mem::replace(&mut is_seen[id], true);
-            let is_elsewhere = |end: &usize| *end != delivery.end && history.partner(*end) < Some(delivery.end);
-            if is_first && received(track) > delivery.end && !track.deliveries.iter().any(is_elsewhere) {
-                let is_later = |(start, _): &(usize, usize)| track.acknowledged.first().is_some_and(|end| end < start);
-                in_batch[id] = newest.filter(is_later).map(|(_, id)| Overtaker { end: delivery.end, id });
-            }
-            newest = newest.max(enqueued_at(track).filter(|_| delivery.is_ordered).map(|start| (start, id)));
+/// Returns, for each message, the first delivery of a message whose enqueue began after this one's had succeeded. Only
+/// messages with a single enqueue take part.
+fn first_successors(tracks: &Tracks) -> Vec<Option<Overtaker>> {
+    let mut delivered = Vec::new();
+    for (id, track) in tracks.by_id.iter().enumerate() {
+        if let (Some(start), Some(&end)) = (enqueued_at(track), track.deliveries.first()) {
+            delivered.push((start, Overtaker { end, id }));
         }
     }
-    (earliest, in_batch)
+    delivered.sort_unstable();
+
+    // For each enqueue, keep the first delivery of its message or of any message that was enqueued later.
+    let (enqueue_starts, mut first_deliveries): (Vec<usize>, Vec<Overtaker>) = delivered.into_iter().unzip();
+    for index in (1..first_deliveries.len()).rev() {
+        first_deliveries[index - 1] = first_deliveries[index - 1].min(first_deliveries[index]);
+    }
+
+    let mut successors = vec![None; tracks.by_id.len()];
+    for (id, track) in tracks.by_id.iter().enumerate() {
+        if enqueued_at(track).is_some()
+            && let Some(acknowledged) = track.acknowledged.first()
+        {
+            let next_enqueue = enqueue_starts.partition_point(|start| start < acknowledged);
+            successors[id] = first_deliveries.get(next_enqueue).copied();
+        }
+    }
+    successors
+}
+
+/// Returns the late messages in the order of their deadlines. Both arguments are indexed by message ID.
+fn late_messages(successors: &[Option<Overtaker>], removals: &[MessageRemoval]) -> Vec<Late> {
+    let mut late = Vec::new();
+    for (id, removal) in removals.iter().enumerate() {
+        let Some(successor) = successors[id] else { continue };
+        let deadline = successor.end;
+        if deadline < removal.earliest {
+            late.push(Late { deadline, id, by: successor });
+        } else if let Some(overtaker) = removal.batch_overtaker {
+            late.push(Late { deadline, id, by: overtaker });
+        }
+    }
+    late.sort_unstable();
+    late
+}
+
+/// Returns the evidence about when each message left the queue, indexed by message ID.
+fn removals(history: &History, tracks: &Tracks) -> Vec<MessageRemoval> {
+    let mut removals = Vec::with_capacity(tracks.by_id.len());
+    for track in &tracks.by_id {
+        let earliest = track.receipts.iter().copied().min().unwrap_or(usize::MAX);
+        removals.push(MessageRemoval { earliest, batch_overtaker: None });
+    }
+
+    let mut is_seen = vec![false; removals.len()];
+    for delivery in &tracks.deliveries {
+        // Among the messages so far in this batch, the enqueue that began last.
+        let mut newest: Option<SoleEnqueue> = None;
+        for &id in &delivery.messages {
+            let track = &tracks.by_id[id];
+            let removal = &mut removals[id];
+            // A batch takes a message only after the messages ahead of it, and so after their enqueues began.
+            let taken_after = newest.map_or(delivery.start, |enqueue| enqueue.start.max(delivery.start));
+            removal.earliest = removal.earliest.min(taken_after);
+
+            if !is_seen[id]
+                && let Some(newest) = newest
+            {
+                let is_older = track.acknowledged.first().is_some_and(|end| *end < newest.start);
+                if is_older && !may_be_taken_earlier(history, track, delivery) {
+                    removal.batch_overtaker = Some(Overtaker { end: delivery.end, id: newest.id });
+                }
+            }
+            is_seen[id] = true;
+
+            if delivery.is_ordered
+                && let Some(start) = enqueued_at(track)
+            {
+                newest = newest.max(Some(SoleEnqueue { start, id }));
+            }
+        }
+    }
+    removals
+}
+
+/// Returns whether another operation that got the message began before `delivery` completed.
+fn may_be_taken_earlier(history: &History, track: &Track, delivery: &Delivery) -> bool {
+    let other_ends = track.deliveries.iter().filter(|end| **end != delivery.end);
+    let other_starts = other_ends.filter_map(|end| history.partner(*end));
+    track.receipts.iter().copied().chain(other_starts).any(|start| start < delivery.end)
 }
 
 impl OrderReport {
     pub(super) fn violation(&self) -> Option<Violation> {
-        let (title, count) = (self.overtaken.first()?.title(), self.overtaken.len());
+        let title = self.overtaken.first()?.title();
+        let count = self.overtaken.len();
         let sentence = if count == 1 { title } else { format!("{title} ({count} messages were overtaken)") };
         Some(Violation { anomaly: ANOMALY, count, sentence })
     }
@@ -169,6 +235,22 @@ impl OrderReport {
 }
 
 impl Overtaken {
+    /// Looks up the operations on a late message and on its overtaker. Each of the two has exactly one enqueue.
+    fn new(history: &History, tracks: &Tracks, late: &Late) -> Self {
+        let op_index = |position: usize| history.ops()[position].index;
+        let track = &tracks.by_id[late.id];
+        let later_start = tracks.by_id[late.by.id].possible[0];
+        Self {
+            message: tracks.messages[late.id].clone(),
+            enqueue: op_index(track.acknowledged[0]),
+            delivery: track.deliveries.first().copied().map(op_index),
+            later: tracks.messages[late.by.id].clone(),
+            later_enqueue: op_index(history.partner(later_start).unwrap_or(later_start)),
+            later_delivery: op_index(late.by.end),
+            has_rival: false,
+        }
+    }
+
     fn overtaking(&self) -> String {
         format!("message {} overtook message {}", quoted(&self.later), quoted(&self.message))
     }
@@ -178,9 +260,12 @@ impl Overtaken {
         format!("{}{rival}", self.overtaking())
     }
 
+    /// Explains the anomaly with the enqueues and the deliveries of both messages.
     pub(super) fn paragraph(&self) -> Paragraph {
         let Self { enqueue, later_enqueue, later_delivery, .. } = *self;
-        let (message, later) = (quoted(&self.message), quoted(&self.later));
+        let message = quoted(&self.message);
+        let later = quoted(&self.later);
+
         let enqueued = format!(
             "Operation {enqueue} enqueued {message} before the enqueue of {later} (operation {later_enqueue}) began."
         );
@@ -191,10 +276,14 @@ impl Overtaken {
                 format!("Operation {later_delivery} returned {later} before operation {op} can have taken {message}.")
             }
         };
-        let rival = self.has_rival.then(|| {
-            "Too few operations with an unknown outcome had begun to have taken all the overtaken messages.".to_owned()
-        });
-        Paragraph::new(ANOMALY.name(), [self.title(), enqueued, delivered].into_iter().chain(rival))
-            .with_ops([enqueue, later_enqueue, later_delivery].into_iter().chain(self.delivery))
+        let mut lines = vec![self.title(), enqueued, delivered];
+        if self.has_rival {
+            let line = "Too few operations with an unknown outcome had begun to have taken all the overtaken messages.";
+            lines.push(line.to_owned());
+        }
+
+        let mut ops = vec![enqueue, later_enqueue, later_delivery];
+        ops.extend(self.delivery);
+        Paragraph::new(ANOMALY.name(), lines).with_ops(ops)
     }
 }

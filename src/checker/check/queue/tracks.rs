@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::QueueReport;
+use super::{QueueReport, Unexpected};
 use crate::check::interner::Interner;
 use crate::check::{CheckReport as _, Verdict, quoted};
 use crate::edn::Value;
@@ -21,6 +21,17 @@ pub(super) struct Track {
     pub(super) deliveries: Vec<usize>,
     /// The invocations of the indeterminate operations that report having received the message.
     pub(super) receipts: Vec<usize>,
+}
+
+impl Track {
+    /// Returns whether an enqueue that did not fail began before `position`.
+    pub(super) fn may_be_enqueued_before(&self, position: usize) -> bool {
+        self.possible.first().is_some_and(|invocation| *invocation < position)
+    }
+
+    pub(super) const fn is_delivered(&self) -> bool {
+        !self.deliveries.is_empty()
+    }
 }
 
 /// A successful dequeue or drain.
@@ -48,14 +59,18 @@ pub(super) struct Blind {
 impl Blind {
     /// Matches as many messages as possible with operations that can have taken them. Each message is given by the
     /// position by which it had left the queue, in ascending order. Returns the operation for each message.
-    pub(super) fn assign(all: &[Self], deadlines: impl Iterator<Item = usize>) -> Vec<Option<&Self>> {
-        let mut unused = all;
-        let take = |deadline| {
-            let (first, others) = unused.split_first().filter(|(first, _)| first.start < deadline)?;
-            unused = if first.is_unlimited { unused } else { others };
-            Some(first)
-        };
-        deadlines.map(take).collect()
+    pub(super) fn assign(operations: &[Self], deadlines: impl Iterator<Item = usize>) -> Vec<Option<&Self>> {
+        let mut takers = Vec::new();
+        // The operations are in invocation order. If the next one began too late, so did all the others.
+        let mut next = 0;
+        for deadline in deadlines {
+            let taker = operations.get(next).filter(|op| op.start < deadline);
+            if taker.is_some_and(|op| !op.is_unlimited) {
+                next += 1;
+            }
+            takers.push(taker);
+        }
+        takers
     }
 }
 
@@ -64,7 +79,7 @@ impl Blind {
 pub(super) struct Tracks {
     pub(super) messages: Interner,
     /// The track of each message, by the message's ID.
-    pub(super) all: Vec<Track>,
+    pub(super) by_id: Vec<Track>,
     /// The successful dequeues and drains, in completion order.
     pub(super) deliveries: Vec<Delivery>,
     /// The blind operations, in invocation order.
@@ -80,44 +95,93 @@ pub(super) struct Tracks {
 }
 
 impl Tracks {
+    /// Groups the operations of a history by message.
     pub(super) fn of(history: &History) -> Self {
-        let (ops, mut tracks) = (history.ops(), Self::default());
-        let invocations = || history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke);
-        for (position, op) in invocations().filter(|(_, op)| op.f == "enqueue") {
-            let (id, end) = (tracks.intern(&op.value), history.partner(position));
-            let (track, outcome) = (&mut tracks.all[id], end.map_or(OpKind::Info, |at| ops[at].kind));
-            track.first_enqueue.get_or_insert(end.unwrap_or(position));
-            track.possible.extend((outcome != OpKind::Fail).then_some(position));
-            track.acknowledged.extend(end.filter(|_| outcome == OpKind::Ok));
-            tracks.has_lists |= op.value.items().is_some();
+        let mut tracks = Self::default();
+        // Enqueues come first, because they decide whether a returned list is a message or a batch. Indeterminate
+        // operations come last, because they may have taken a whole batch if any dequeue returned one.
+        tracks.record_enqueues(history);
+        tracks.record_deliveries(history);
+        tracks.record_indeterminate(history);
+        tracks
+    }
+
+    /// Iterates over the messages and their tracks, in the order of their IDs.
+    pub(super) fn by_message(&self) -> impl Iterator<Item = (&Value, &Track)> {
+        self.messages.values().iter().zip(&self.by_id)
+    }
+
+    /// Starts a track for each message that a client tried to enqueue.
+    fn record_enqueues(&mut self, history: &History) {
+        for (start, op) in history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke && op.f == "enqueue") {
+            let end = history.partner(start).unwrap_or(start);
+            let outcome = history.ops()[end].kind;
+            self.has_lists |= op.value.items().is_some();
+
+            let id = self.intern(&op.value);
+            let track = &mut self.by_id[id];
+            track.first_enqueue.get_or_insert(end);
+            if outcome != OpKind::Fail {
+                track.possible.push(start);
+            }
+            if outcome == OpKind::Ok {
+                track.acknowledged.push(end);
+            }
         }
-        tracks.enqueued = tracks.all.len();
-        tracks.all.iter_mut().for_each(|track| track.acknowledged.sort_unstable());
+
+        self.enqueued = self.by_id.len();
+        // Concurrent enqueues may complete in another order than they began.
+        for track in &mut self.by_id {
+            track.acknowledged.sort_unstable();
+        }
+    }
+
+    /// Records the successful dequeues and drains.
+    fn record_deliveries(&mut self, history: &History) {
         for (end, op) in history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok && op.f != "enqueue") {
             let start = history.partner(end).expect("checkers get only histories in which every completion is paired");
-            let messages: Vec<_> = tracks.returned(op).iter().map(|message| tracks.intern(message)).collect();
-            for id in &messages {
-                tracks.all[*id].deliveries.push(end);
+            let mut messages = Vec::new();
+            for message in self.read_messages(op) {
+                let id = self.intern(&message);
+                self.by_id[id].deliveries.push(end);
+                messages.push(id);
             }
-            tracks.deliveries.push(Delivery { start, end, messages, is_ordered: !matches!(op.value, Value::Set(_)) });
+            self.deliveries.push(Delivery { start, end, messages, is_ordered: !matches!(op.value, Value::Set(_)) });
         }
-        for (start, op) in invocations().filter(|(_, op)| op.f != "enqueue") {
+    }
+
+    /// Records the dequeues and drains with an unknown outcome. Such a dequeue is blind unless it names the messages
+    /// that it received, but a drain may always have taken more.
+    fn record_indeterminate(&mut self, history: &History) {
+        for (start, op) in history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke && op.f != "enqueue") {
             let end = history.partner(start).unwrap_or(start);
-            if matches!(ops[end].kind, OpKind::Invoke | OpKind::Info) {
-                // A completion that only repeats its invocation holds an argument, such as the size of a batch.
-                let has_receipt = !ops[end].value.same(&op.value) && tracks.receive(&ops[end], start, end);
-                let is_unlimited = op.f == "drain";
-                tracks.blind.extend((is_unlimited || !has_receipt).then_some(Blind { start, end, is_unlimited }));
+            let last_entry = &history.ops()[end];
+            if matches!(last_entry.kind, OpKind::Ok | OpKind::Fail) {
+                continue;
+            }
+
+            // A completion that only repeats its invocation holds an argument, such as the size of a batch.
+            let mut has_receipt = false;
+            if !last_entry.value.same(&op.value) {
+                has_receipt = self.record_receipts(last_entry, start, end);
+            }
+            let is_drain = op.f == "drain";
+            if is_drain || !has_receipt {
+                self.blind.push(Blind { start, end, is_unlimited: is_drain });
             }
         }
+
         // A history does not record how large a batch can be.
-        tracks.blind.iter_mut().for_each(|blind| blind.is_unlimited |= tracks.has_batches);
-        tracks
+        if self.has_batches {
+            for blind in &mut self.blind {
+                blind.is_unlimited = true;
+            }
+        }
     }
 
     fn intern(&mut self, message: &Value) -> usize {
         let id = self.messages.intern(message);
-        self.all.resize_with(self.messages.values().len(), Track::default);
+        self.by_id.resize_with(self.messages.values().len(), Track::default);
         id
     }
 
@@ -125,15 +189,23 @@ impl Tracks {
         self.messages.of(value).is_some_and(|id| id < self.enqueued)
     }
 
-    /// Returns the messages in the completion of a dequeue or a drain. A dequeue of nil found the queue empty.
-    fn returned(&mut self, op: &Op) -> Vec<Value> {
+    /// Returns the messages in the completion of a dequeue or a drain, and notes whether a dequeue returned a batch. A
+    /// dequeue of nil found the queue empty.
+    fn read_messages(&mut self, op: &Op) -> Vec<Value> {
         if op.f == "drain" {
-            return op.value.items().into_iter().flatten().flat_map(|it| self.unpacked(&it)).collect();
+            let Some(items) = op.value.items() else { return Vec::new() };
+            return items.flat_map(|item| self.unpack(&item)).collect();
         }
-        let is_batch = self.is_batch(&op.value);
-        let messages = if op.value.is_nil() { Vec::new() } else { self.unpacked(&op.value) };
+        if op.value.is_nil() {
+            return Vec::new();
+        }
+
+        let messages = self.unpack(&op.value);
         // The value of an indeterminate dequeue may also be an error, such as `[:timeout "…"]`.
-        self.has_batches |= is_batch && (op.kind == OpKind::Ok || messages.iter().all(|it| self.is_enqueued(it)));
+        let may_be_error = op.kind != OpKind::Ok && messages.iter().any(|it| !self.is_enqueued(it));
+        if self.is_batch(&op.value) && !may_be_error {
+            self.has_batches = true;
+        }
         messages
     }
 
@@ -141,11 +213,17 @@ impl Tracks {
     /// common with the enqueued messages is an invented message.
     fn is_batch(&self, value: &Value) -> bool {
         let Some(mut items) = value.items() else { return false };
-        !self.has_lists || !self.is_enqueued(value) && (items.len() == 0 || items.any(|it| self.is_enqueued(&it)))
+        if !self.has_lists {
+            return true;
+        }
+        if self.is_enqueued(value) {
+            return false;
+        }
+        items.len() == 0 || items.any(|it| self.is_enqueued(&it))
     }
 
-    /// Returns the messages of a batch, or else the value itself.
-    fn unpacked(&mut self, value: &Value) -> Vec<Value> {
+    /// Returns the messages of a batch, or else the value itself. Notes the first message that could also be a batch.
+    fn unpack(&mut self, value: &Value) -> Vec<Value> {
         if self.is_batch(value) {
             // A client may fill a short batch with nil, which is no message.
             return value.items().into_iter().flatten().filter(|it| !it.is_nil()).map(Cow::into_owned).collect();
@@ -158,58 +236,65 @@ impl Tracks {
 
     /// Records the messages that an indeterminate completion names. Returns false if it names none that a client had
     /// begun to enqueue.
-    fn receive(&mut self, op: &Op, start: usize, end: usize) -> bool {
-        let mut has_any = false;
-        for message in self.returned(op) {
-            let track = self.messages.of(&message).map(|id| &mut self.all[id]);
-            if let Some(track) = track.filter(|track| track.possible.first().is_some_and(|at| *at < end)) {
+    fn record_receipts(&mut self, op: &Op, start: usize, end: usize) -> bool {
+        let mut has_receipt = false;
+        for message in self.read_messages(op) {
+            let Some(id) = self.messages.of(&message) else { continue };
+            let track = &mut self.by_id[id];
+            if track.may_be_enqueued_before(end) {
                 track.receipts.push(start);
-                has_any = true;
+                has_receipt = true;
             }
         }
-        has_any
+        has_receipt
     }
 
     /// Returns the reason why the lists in the history may not mean what `report` took them for.
-    pub(super) fn doubt(&self, history: &History, report: &QueueReport) -> Option<String> {
+    pub(super) fn ambiguity(&self, history: &History, report: &QueueReport) -> Option<String> {
         let is_valid = report.verdict() == Verdict::True;
-        if let Some(list) = self.double_meaning.as_ref().filter(|_| self.has_batches || !is_valid) {
+        let does_meaning_matter = self.has_batches || !is_valid;
+        if does_meaning_matter && let Some(list) = &self.double_meaning {
             return Some(format!(
                 "the returned list {} may be one message or a batch of messages, because clients enqueued both the \
                  list and each of its elements. Use messages that are not lists.",
                 quoted(list)
             ));
         }
+
+        // The other doubts are only about whether a failure is real.
         if is_valid {
             return None;
         }
-        self.has_lists.then(|| self.doubt_about_lists(history, report)).flatten().or_else(|| {
-            let mut invented = report.unexpected.iter().filter(|it| it.enqueue.is_none());
-            let (wrapper, message) = invented.find_map(|it| Some((it, self.undelivered_within(&it.message)?)))?;
-            Some(format!(
-                "operation {} returned {}, which no client enqueued, but which contains the message {}. Return the \
-                 messages as they were enqueued, alone or in a list.",
-                wrapper.delivery,
-                quoted(&wrapper.message),
-                quoted(&message)
-            ))
-        })
+        if self.has_lists
+            && let Some(reason) = self.ambiguity_of_lists(history, report)
+        {
+            return Some(reason);
+        }
+        let (wrapper, message) = report.invented().find_map(|it| Some((it, self.undelivered_within(&it.message)?)))?;
+        Some(format!(
+            "operation {} returned {}, which no client enqueued, but which contains the message {}. Return the \
+             messages as they were enqueued, alone or in a list.",
+            wrapper.delivery,
+            quoted(&wrapper.message),
+            quoted(&message)
+        ))
     }
 
     /// Returns a message within a list or a map, such as `{:offset 0, :body 7}`, that was not delivered otherwise.
     fn undelivered_within(&self, value: &Value) -> Option<Value> {
-        let of_map = value.entries().into_iter().flatten().map(|(_, it)| Cow::Borrowed(it));
-        value.items().into_iter().flatten().chain(of_map).find_map(|part| {
-            let is_undelivered = self.messages.of(&part).is_some_and(|id| self.all[id].deliveries.is_empty());
-            if is_undelivered { Some(part.into_owned()) } else { self.undelivered_within(&part) }
-        })
+        let search = |part: &Value| match self.messages.of(part) {
+            Some(id) if !self.by_id[id].is_delivered() => Some(part.clone()),
+            _ => self.undelivered_within(part),
+        };
+        match value.entries() {
+            Some(entries) => entries.iter().find_map(|(_, part)| search(part)),
+            None => value.items()?.find_map(|part| search(&part)),
+        }
     }
 
     /// Returns the reason why the enqueued lists may not be messages.
-    fn doubt_about_lists(&self, history: &History, report: &QueueReport) -> Option<String> {
-        let is_keyed =
-            |op: &Op| op.value.items().is_some_and(|it| it.len() == 2 && it.last().is_some_and(|it| it.is_nil()));
-        if let Some((op, _)) = history.pairs().find(|(op, _)| op.f != "enqueue" && is_keyed(op)) {
+    fn ambiguity_of_lists(&self, history: &History, report: &QueueReport) -> Option<String> {
+        if let Some((op, _)) = history.pairs().find(|(op, _)| op.f != "enqueue" && is_key_with_nil(&op.value)) {
             return Some(format!(
                 "the {} at index {} has the value {}, so the history seems to have a queue for each key. Check each \
                  queue in a history of its own, without the keys.",
@@ -218,32 +303,44 @@ impl Tracks {
                 quoted(&op.value)
             ));
         }
-        self.split_list(report).map(|part| {
-            format!(
-                "{} was returned, but was enqueued only within a list, so the enqueues seem to be batches. Report an \
-                 enqueue for each message.",
-                quoted(&part)
-            )
-        })
+
+        let element = self.separated_element(report)?;
+        Some(format!(
+            "{} was returned, but was enqueued only within a list, so the enqueues seem to be batches. Report an \
+             enqueue for each message.",
+            quoted(&element)
+        ))
     }
 
     /// Returns an element of an enqueued list that was delivered alone or in another list.
-    fn split_list(&self, report: &QueueReport) -> Option<Value> {
-        let (mut parts, enqueued) = (Interner::default(), &self.messages.values()[..self.enqueued]);
-        for part in enqueued.iter().filter_map(Value::items).flatten() {
-            parts.intern(&part);
+    fn separated_element(&self, report: &QueueReport) -> Option<Value> {
+        let enqueued = &self.messages.values()[..self.enqueued];
+        let mut elements = Interner::default();
+        let mut occurrences = 0;
+        for element in enqueued.iter().filter_map(Value::items).flatten() {
+            elements.intern(&element);
+            occurrences += 1;
         }
         // Messages such as `[producer number]` share their elements, but the messages of batches are unique.
-        let are_unique =
-            parts.values().len() == enqueued.iter().filter_map(Value::items).map(|it| it.len()).sum::<usize>();
-        let is_part = |value: &Value| parts.of(value).is_some();
-        let first_part = |message: &Value| match message.items() {
-            Some(mut items) if are_unique => {
-                items.all(|it| is_part(&it)).then(|| message.items()?.next())?.map(Cow::into_owned)
+        let are_unique = elements.values().len() == occurrences;
+
+        let is_element = |value: &Value| elements.of(value).is_some();
+        for Unexpected { message, .. } in report.invented() {
+            if let Some(items) = message.items() {
+                let items: Vec<Value> = items.map(Cow::into_owned).collect();
+                if are_unique && !items.is_empty() && items.iter().all(is_element) {
+                    return items.into_iter().next();
+                }
+            } else if is_element(message) {
+                return Some(message.clone());
             }
-            Some(_) => None,
-            None => is_part(message).then(|| message.clone()),
-        };
-        report.unexpected.iter().filter(|it| it.enqueue.is_none()).find_map(|it| first_part(&it.message))
+        }
+        None
     }
+}
+
+/// Returns whether a value has the form `[key nil]`.
+fn is_key_with_nil(value: &Value) -> bool {
+    let Some(items) = value.items() else { return false };
+    items.len() == 2 && items.last().is_some_and(|last| last.is_nil())
 }
