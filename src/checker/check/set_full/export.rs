@@ -8,46 +8,53 @@ use crate::history::Op;
 impl CheckReport for SetReport {
     /// The verdict is invalid if an element was lost. Otherwise it is unknown if no element is stable.
     fn verdict(&self) -> Verdict {
-        match (self.lost.len(), self.stable) {
-            (0, 0) => Verdict::Unknown,
-            (0, _) => Verdict::True,
-            _ => Verdict::False,
+        if !self.lost.is_empty() {
+            Verdict::False
+        } else if self.stable == 0 {
+            Verdict::Unknown
+        } else {
+            Verdict::True
         }
     }
 
     fn to_edn(&self) -> Value {
-        let list = |values: &[Value]| Value::List(values.to_vec());
-        let count = |values: &[Value]| Value::count(values.len());
-        let entries = [
-            ("valid?", Some(self.verdict().to_value())),
-            ("attempt-count", Some(Value::count(self.attempts))),
-            ("stable-count", Some(Value::count(self.stable))),
-            ("lost-count", Some(count(&self.lost))),
-            ("lost", Some(list(&self.lost))),
-            ("never-read-count", Some(count(&self.never_read))),
-            ("never-read", Some(list(&self.never_read))),
-            ("stale-count", Some(count(&self.stale))),
-            ("stale", Some(list(&self.stale))),
-            ("worst-stale", Some(Value::List(self.worst_stale.iter().map(StaleElement::to_edn).collect()))),
-            ("stable-latencies", self.stable_latencies.map(Quantiles::to_edn)),
-            ("lost-latencies", self.lost_latencies.map(Quantiles::to_edn)),
-            // Maelstrom's check for duplicates within a read never fires (protocol §13.3).
-            ("duplicated-count", Some(Value::Int(0))),
-            ("duplicated", Some(Value::Map(vec![]))),
-            ("gloomers", Some(self.extended_to_edn())),
+        let mut entries = vec![
+            ("valid?", self.verdict().to_value()),
+            ("attempt-count", Value::count(self.attempts)),
+            ("stable-count", Value::count(self.stable)),
+            ("lost-count", Value::count(self.lost.len())),
+            ("lost", Value::List(self.lost.clone())),
+            ("never-read-count", Value::count(self.never_read.len())),
+            ("never-read", Value::List(self.never_read.clone())),
+            ("stale-count", Value::count(self.stale.len())),
+            ("stale", Value::List(self.stale.clone())),
+            ("worst-stale", Value::List(self.worst_stale.iter().map(StaleElement::to_edn).collect())),
         ];
-        Value::record(entries.into_iter().filter_map(|(key, value)| Some((key, value?))))
+        if let Some(latencies) = self.stable_latencies {
+            entries.push(("stable-latencies", latencies.to_edn()));
+        }
+        if let Some(latencies) = self.lost_latencies {
+            entries.push(("lost-latencies", latencies.to_edn()));
+        }
+
+        // Maelstrom's check for duplicates within a read never fires (protocol §13.3).
+        entries.push(("duplicated-count", Value::Int(0)));
+        entries.push(("duplicated", Value::Map(vec![])));
+        entries.push(("gloomers", self.extended_to_edn()));
+        Value::record(entries)
     }
 
     fn violations(&self) -> Vec<Violation> {
-        let what = ["acknowledged value was lost", "acknowledged values were lost"];
-        let lost = Violation::listed(BasicAnomaly::LostValue.into(), what, self.lost.len(), &self.lost);
-        let none_stable = (self.stable == 0 && self.verdict() != Verdict::True).then(|| Violation {
-            anomaly: BasicAnomaly::NoneStable.into(),
-            count: 1,
-            sentence: "no value became stable, that is, visible in all later reads".to_owned(),
-        });
-        lost.into_iter().chain(none_stable).collect()
+        let mut violations = Vec::new();
+        let words = ["acknowledged value was lost", "acknowledged values were lost"];
+        if let Some(lost) = Violation::listed(BasicAnomaly::LostValue.into(), words, self.lost.len(), &self.lost) {
+            violations.push(lost);
+        }
+        if self.stable == 0 {
+            let sentence = "no value became stable, that is, visible in all later reads".to_owned();
+            violations.push(Violation { anomaly: BasicAnomaly::NoneStable.into(), count: 1, sentence });
+        }
+        violations
     }
 
     fn extended_verdict(&self) -> Option<Verdict> {
@@ -76,15 +83,19 @@ impl SetReport {
     fn extended_paragraphs(&self) -> Vec<Paragraph> {
         self.extended
             .iter()
-            .flat_map(|of| of.sentences().map(|sentence| Paragraph::labeled(of.anomaly.name(), sentence)))
+            .flat_map(|it| it.sentences().map(|sentence| Paragraph::labeled(it.anomaly.name(), sentence)))
             .collect()
     }
 
+    /// Returns the `:gloomers` map, with the anomalies that Maelstrom does not report.
     fn extended_to_edn(&self) -> Value {
-        let anomalies = self.extended.iter().map(|violation| (violation.anomaly.name(), violation.to_edn()));
-        let sentences = (!self.extended.is_empty()).then(|| in_words(&self.extended_paragraphs()));
-        let is_valid = ("valid?", self.extended.is_empty().into());
-        Value::record(std::iter::once(is_valid).chain(anomalies).chain(sentences))
+        let is_valid = self.extended.is_empty();
+        let mut entries = vec![("valid?", is_valid.into())];
+        entries.extend(self.extended.iter().map(|violation| (violation.anomaly.name(), violation.to_edn())));
+        if !is_valid {
+            entries.push(in_words(&self.extended_paragraphs()));
+        }
+        Value::record(entries)
     }
 }
 

@@ -9,12 +9,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{ElementOutcome, ElementState, Elements};
+use super::{ElementOutcome, Elements};
 pub use crate::check::anomaly_kind::SetAnomaly;
 use crate::check::interner::Interner;
 use crate::check::quoted;
 use crate::edn::Value;
-use crate::history::{History, Process};
+use crate::history::{History, Op, Process};
 
 /// The maximum number of cases per anomaly that get an explanation.
 const MAX_EXPLAINED: usize = 3;
@@ -39,14 +39,28 @@ struct Duplicate {
 impl Duplicates {
     /// Counts a repeated occurrence of a value in the read that completed at `position`.
     pub(super) fn add(&mut self, id: usize, read: usize, position: usize) {
-        let copied = self.0.entry(id).or_insert(Duplicate { read, times: 1, max_times: 0, position });
-        if copied.read != read {
-            (copied.read, copied.times) = (read, 1);
+        // In each read, the count starts at 1 for the first occurrence, which is not passed to this function.
+        let duplicate = self.0.entry(id).or_insert(Duplicate { read, times: 1, max_times: 0, position });
+        if duplicate.read != read {
+            duplicate.read = read;
+            duplicate.times = 1;
         }
-        copied.times += 1;
-        if copied.times > copied.max_times {
-            (copied.max_times, copied.position) = (copied.times, position);
+
+        duplicate.times += 1;
+        if duplicate.times > duplicate.max_times {
+            duplicate.max_times = duplicate.times;
+            duplicate.position = position;
         }
+    }
+
+    /// Returns a case for each value, with the read in which it appears most often.
+    fn cases(&self, history: &History, values: &Interner) -> Vec<SetCase> {
+        let mut cases = Vec::new();
+        for (id, duplicate) in &self.0 {
+            let read = &history.ops()[duplicate.position];
+            cases.push(SetCase { times: duplicate.max_times, ..SetCase::new(&values[*id], read) });
+        }
+        cases
     }
 }
 
@@ -54,19 +68,34 @@ impl Duplicates {
 #[derive(Default)]
 pub(super) struct Invented {
     ids: Interner,
-    /// For each value, the position of the first read that returned it and the sequence number of the last such read.
-    seen: Vec<(usize, usize)>,
+    /// The reads of each value, by its ID.
+    reads: Vec<InventedReads>,
     duplicates: Duplicates,
 }
 
+/// The reads that returned an invented value.
+struct InventedReads {
+    /// The history position of the first read's completion.
+    first_position: usize,
+    /// The sequence number of the last read.
+    last_number: usize,
+}
+
 impl Invented {
+    /// Records a value in the read with sequence number `read`, which completed at `position`.
     pub(super) fn see(&mut self, value: &Value, read: usize, position: usize) {
         let id = self.ids.intern(value);
-        match self.seen.get_mut(id) {
-            None => self.seen.push((position, read)),
-            Some((_, last)) if *last == read => self.duplicates.add(id, read, position),
-            Some((_, last)) => *last = read,
+        match self.reads.get_mut(id) {
+            None => self.reads.push(InventedReads { first_position: position, last_number: read }),
+            Some(reads) if reads.last_number == read => self.duplicates.add(id, read, position),
+            Some(reads) => reads.last_number = read,
         }
+    }
+
+    /// Returns a case for each value, with the first read that returned it.
+    fn cases(&self, history: &History) -> Vec<SetCase> {
+        let values = self.ids.values().iter().zip(&self.reads);
+        values.map(|(value, reads)| SetCase::new(value, &history.ops()[reads.first_position])).collect()
     }
 }
 
@@ -79,13 +108,14 @@ pub(super) enum FinalReads {
 }
 
 impl FinalReads {
+    /// Uses the marks if any read has one, and otherwise the quiet period after the last add or fault.
     pub(super) fn of(history: &History) -> Self {
         let ops = history.ops();
         if ops.iter().any(|op| op.f == "read" && op.is_final()) {
             return Self::Marked;
         }
-        let last = ops.iter().rev().find(|op| !op.is_client() || op.f != "read");
-        Self::From(last.map_or(0, |op| op.time).saturating_add(QUIET_NS))
+        let last_change = ops.iter().rev().find(|op| !op.is_client() || op.f != "read");
+        Self::From(last_change.map_or(0, |op| op.time).saturating_add(QUIET_NS))
     }
 
     pub(super) fn contains(&self, history: &History, invocation: usize) -> bool {
@@ -131,6 +161,12 @@ pub struct SetCase {
     pub read: (Process, u64),
 }
 
+impl SetCase {
+    fn new(value: &Value, read: &Op) -> Self {
+        Self { value: value.clone(), times: 1, read: (read.process, read.index) }
+    }
+}
+
 impl SetViolation {
     /// Describes the first few cases, one sentence each.
     pub(super) fn sentences(&self) -> impl Iterator<Item = String> + '_ {
@@ -166,51 +202,53 @@ impl SetViolation {
 
 /// Returns one violation for each anomaly that occurs.
 pub(super) fn find(history: &History, elements: &Elements) -> Vec<SetViolation> {
-    let Elements { ids, all, invented, duplicates, .. } = elements;
-    let case = |value: &Value, position: usize, times: usize| {
-        let op = &history.ops()[position];
-        SetCase { value: value.clone(), times, read: (op.process, op.index) }
-    };
-    let duplicated = |ids: &Interner, duplicates: &Duplicates| {
-        let case = |(id, duplicate): (&usize, &Duplicate)| case(&ids[*id], duplicate.position, duplicate.max_times);
-        duplicates.0.iter().map(case).collect::<Vec<_>>()
-    };
-    // If every add of an element failed, only a read can have made it known.
-    let failed = |element: &ElementState| if element.failed == element.invoked { element.known } else { 0 };
-    let missed = |element: &ElementState| if element.outcome() == ElementOutcome::Lost { 0 } else { element.missed };
-    let of_elements = |shown_by: &dyn Fn(&ElementState) -> usize| {
-        let shown = ids
-            .values()
-            .iter()
-            .zip(all)
-            .filter_map(|(value, element)| Some((value, shown_by(element).checked_sub(1)?)));
-        shown.map(|(value, position)| case(value, position, 1)).collect()
-    };
-    let first_reads = invented.ids.values().iter().zip(&invented.seen);
-    let found = [
-        (
-            SetAnomaly::Duplicated,
-            [duplicated(ids, duplicates), duplicated(&invented.ids, &invented.duplicates)].concat(),
-        ),
-        (SetAnomaly::Invented, first_reads.map(|(value, (position, _))| case(value, *position, 1)).collect()),
-        (SetAnomaly::Failed, of_elements(&failed)),
-        (SetAnomaly::Missing, of_elements(&missed)),
+    let Elements { ids, states, invented, duplicates, .. } = elements;
+    let mut duplicated = duplicates.cases(history, ids);
+    duplicated.extend(invented.duplicates.cases(history, &invented.ids));
+
+    let mut failed = Vec::new();
+    let mut missing = Vec::new();
+    for (value, state) in ids.values().iter().zip(states) {
+        // If every add of an element failed, only a read can have made it known.
+        if state.failed == state.invoked
+            && let Some(read) = state.known.op(history)
+        {
+            failed.push(SetCase::new(value, read));
+        }
+        // A lost element is already reported as such.
+        if state.outcome() != ElementOutcome::Lost
+            && let Some(read) = state.missed.op(history)
+        {
+            missing.push(SetCase::new(value, read));
+        }
+    }
+
+    let cases_by_anomaly = [
+        (SetAnomaly::Duplicated, duplicated),
+        (SetAnomaly::Invented, invented.cases(history)),
+        (SetAnomaly::Failed, failed),
+        (SetAnomaly::Missing, missing),
     ];
-    let found = found.into_iter().filter(|(_, cases)| !cases.is_empty());
-    found.map(|(anomaly, cases)| SetViolation { anomaly, cases: in_order(cases) }).collect()
+    cases_by_anomaly
+        .into_iter()
+        .filter(|(_, cases)| !cases.is_empty())
+        .map(|(anomaly, cases)| SetViolation { anomaly, cases: worst_per_value(cases) })
+        .collect()
 }
 
 /// Keeps the case with the highest count for each value, and sorts the cases if the values are comparable.
-fn in_order(cases: Vec<SetCase>) -> Vec<SetCase> {
+fn worst_per_value(cases: Vec<SetCase>) -> Vec<SetCase> {
     let mut ids = Interner::default();
     let mut worst: Vec<SetCase> = Vec::with_capacity(cases.len());
     for case in cases {
-        match worst.get_mut(ids.intern(&case.value)) {
+        let id = ids.intern(&case.value);
+        match worst.get_mut(id) {
             None => worst.push(case),
             Some(other) if other.times < case.times => *other = case,
             Some(_) => {}
         }
     }
+
     match Value::sorted(ids.values().to_vec()) {
         Ok(order) => order.iter().filter_map(|value| ids.of(value).map(|id| worst[id].clone())).collect(),
         Err(_) => worst,
