@@ -155,15 +155,19 @@ pub fn quoted(value: &Value) -> String {
 /// Joins values with `separator` up to [`MAX_LIST_CHARS`]. Only the first value may be cut, because a part of a number
 /// looks like another number.
 fn brief_list<T: AsRef<str>>(values: &[T], separator: &str) -> String {
-    let values: Vec<&str> = values.iter().map(AsRef::as_ref).collect();
-    let mut length = 0;
-    let fits = |value: &&&str| {
-        length += value.chars().count() + separator.len();
-        length <= MAX_LIST_CHARS + separator.len()
-    };
-    let count = values.iter().take_while(fits).count().max(1).min(values.len());
-    let more = if count < values.len() { format!("{separator}…") } else { String::new() };
-    truncate_chars(&values[..count].join(separator), MAX_LIST_CHARS) + &more
+    let Some((first, others)) = values.split_first() else { return String::new() };
+    let mut list = truncate_chars(first.as_ref(), MAX_LIST_CHARS);
+    let mut length = first.as_ref().chars().count();
+    for value in others.iter().map(AsRef::as_ref) {
+        list.push_str(separator);
+        length += separator.len() + value.chars().count();
+        if length > MAX_LIST_CHARS {
+            list.push('…');
+            break;
+        }
+        list.push_str(value);
+    }
+    list
 }
 
 /// Returns `part / whole` as a 32-bit float, the precision that Maelstrom reports.

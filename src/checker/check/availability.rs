@@ -54,6 +54,8 @@ impl CheckReport for AvailabilityReport {
         if self.verdict() == Verdict::True {
             return Vec::new();
         }
+
+        // The percentage is derived from the fraction as the results print it.
         let percent = Value::single(self.ok_fraction).as_float().unwrap_or_default() * 100.0;
         let required = match self.required {
             Some(Availability::AtLeast(fraction)) => format!("a fraction of {fraction}"),

@@ -4,13 +4,13 @@
 //! compares every read with one *reference read* instead.
 
 use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::brief_list;
 use super::{AnomalyKind, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words, quoted};
 pub use crate::check::anomaly_kind::BankAnomaly as Anomaly;
 use crate::edn::Value;
-use crate::history::{History, Op, OpKind};
+use crate::history::{self, History, Op, OpKind};
 use crate::quote::quote;
 
 /// The consistency model that allows balances below zero.
@@ -28,7 +28,7 @@ pub struct BankReport {
     /// The reason why the history cannot be called valid, even if no read has an error.
     gap: Option<&'static str>,
     /// The explanations of the first few reads with each error.
-    examples: Vec<Paragraph>,
+    examples: BTreeMap<Anomaly, Vec<Paragraph>>,
 }
 
 /// A successful read.
@@ -40,6 +40,23 @@ struct Read<'a> {
     op: &'a Op,
     /// The sum of the balances, or `None` if a balance is nil.
     total: Option<i128>,
+}
+
+/// The first error of a read. Reads with equal errors show the same damage.
+#[derive(PartialEq)]
+struct BalanceError<'a> {
+    anomaly: Anomaly,
+    /// The account that has the error, or the empty string for a wrong total.
+    account: Cow<'a, str>,
+    /// The total of the read.
+    total: Option<i128>,
+}
+
+/// The value of a transfer.
+pub struct BankTransfer<'a> {
+    from: &'a Value,
+    to: &'a Value,
+    amount: i64,
 }
 
 /// The facts that each read is compared with.
@@ -56,35 +73,61 @@ struct Bank<'a> {
 /// Returns whether `value` is a map or a list of balances, each of which is an integer or nil.
 pub fn is_balances(value: &Value) -> bool {
     let is_balance = |balance: &Value| balance.is_nil() || balance.as_int().is_some();
-    value.entries().is_some_and(|entries| entries.iter().all(|(_, balance)| is_balance(balance)))
-        || value.items().is_some_and(|mut items| items.all(|balance| is_balance(&balance)))
+    match value.entries() {
+        Some(entries) => entries.iter().all(|(_, balance)| is_balance(balance)),
+        None => value.items().is_some_and(|mut items| items.all(|balance| is_balance(&balance))),
+    }
 }
 
-/// Returns the source, the destination and the amount of a transfer, or `None` if `value` is malformed.
-pub fn transfer(value: &Value) -> Option<(&Value, &Value, i64)> {
+/// Parses the value of a transfer. Returns `None` if it is malformed.
+pub fn transfer(value: &Value) -> Option<BankTransfer<'_>> {
+    let entries = value.entries()?;
     let field = |name: &str| {
-        let is_named = |key: &Value| key.as_keyword().or_else(|| key.as_str()) == Some(name);
-        value.entries()?.iter().find_map(|(key, value)| (is_named(key) && !value.is_nil()).then_some(value))
+        let (_, found) = entries.iter().find(|(key, value)| history::name(key) == Some(name) && !value.is_nil())?;
+        Some(found)
     };
-    Some((field("from")?, field("to")?, field("amount")?.as_int()?))
+    Some(BankTransfer { from: field("from")?, to: field("to")?, amount: field("amount")?.as_int()? })
 }
 
 /// Returns the name of an account. The keys of a JSON object are strings, so `3` and `"3"` name the same account.
 fn account_name(account: &Value) -> Cow<'_, str> {
-    account.as_str().or_else(|| account.as_keyword()).map_or_else(|| account.to_string().into(), Cow::Borrowed)
+    match history::name(account) {
+        Some(name) => Cow::Borrowed(name),
+        None => Cow::Owned(account.to_string()),
+    }
 }
 
 /// Iterates over the accounts of a read and their balances. The accounts of a list are numbered from 0.
 fn balances(read: &Op) -> impl Iterator<Item = (Cow<'_, str>, Option<i64>)> {
-    let of_map = read.value.entries().into_iter().flatten().map(|(key, balance)| (account_name(key), balance.as_int()));
-    let of_list = read.value.items().into_iter().flatten().enumerate();
-    of_map.chain(of_list.map(|(account, balance)| (account.to_string().into(), balance.as_int())))
+    // A value is a map or a list, so one of these two iterators is empty.
+    let entries = read.value.entries().unwrap_or_default().iter();
+    let items = read.value.items().into_iter().flatten();
+
+    let named = entries.map(|(account, balance)| (account_name(account), balance.as_int()));
+    let numbered = items.enumerate().map(|(account, balance)| (account.to_string().into(), balance.as_int()));
+    named.chain(numbered)
 }
 
-/// Iterates over the positions and invocations of the transfers, each with the position of its completion.
-fn transfers(history: &History) -> impl Iterator<Item = (usize, &Op, Option<usize>)> {
-    let invocations = history.client_ops().filter(|(_, op)| op.f == "transfer" && op.kind == OpKind::Invoke);
-    invocations.map(|(position, op)| (position, op, history.partner(position)))
+/// Iterates over the positions and invocations of the transfers.
+fn transfers(history: &History) -> impl Iterator<Item = (usize, &Op)> {
+    history.client_ops().filter(|(_, op)| op.f == "transfer" && op.kind == OpKind::Invoke)
+}
+
+/// Returns the position of the completion of an operation, if it succeeded.
+fn acknowledgment(history: &History, invocation: usize) -> Option<usize> {
+    history.partner(invocation).filter(|completion| history.ops()[*completion].kind == OpKind::Ok)
+}
+
+/// Returns the successful reads in completion order.
+fn successful_reads(history: &History) -> Vec<Read<'_>> {
+    let mut reads = Vec::new();
+    for (completion, op) in history.client_ops().filter(|(_, op)| op.f == "read" && op.kind == OpKind::Ok) {
+        let invocation =
+            history.partner(completion).expect("checkers get only histories in which every completion is paired");
+        let total = balances(op).map(|(_, balance)| balance.map(i128::from)).sum();
+        reads.push(Read { invocation, completion, op, total });
+    }
+    reads
 }
 
 /// Checks a history whose operations are all well-formed transfers and reads. `total` is the sum of all balances, or
@@ -97,30 +140,28 @@ pub fn check(history: &History, total: &Value, models: &[String]) -> Result<Bank
         let problem = format!("the initial value of a bank is its total, an integer, but {} was given", quoted(total));
         return Err(CheckError::Invalid(problem));
     }
-    let reads = history.client_ops().filter(|(_, op)| op.f == "read" && op.kind == OpKind::Ok);
-    let sum = |op| balances(op).map(|(_, balance)| balance.map(i128::from)).sum();
-    let invocation = |at| history.partner(at).expect("checkers get only histories in which every completion is paired");
-    let reads =
-        reads.map(|(completion, op)| Read { invocation: invocation(completion), completion, op, total: sum(op) });
-    let reads: Vec<_> = reads.collect();
+    let reads = successful_reads(history);
     let bank = Bank::new(history, &reads, total.as_int().map(i128::from));
-
     let allows_negative = models.iter().any(|model| model == NEGATIVE_BALANCES);
-    let (mut errors, mut examples) = (Vec::new(), Vec::<(Anomaly, Paragraph)>::new());
-    let mut previous = None;
+
+    let mut errors = Vec::new();
+    let mut examples = BTreeMap::<Anomaly, Vec<Paragraph>>::new();
+    let mut previous_error = None;
     for read in &reads {
-        let error = bank.error(read, allows_negative);
+        let Some(error) = bank.first_error(read, allows_negative) else {
+            previous_error = None;
+            continue;
+        };
+        errors.push((read.op.index, error.anomaly));
+
         // Lasting damage shows in every later read, but only the first of those reads is a useful example.
-        let symptom = error.clone().zip(Some(read.total));
-        let is_repeated = std::mem::replace(&mut previous, symptom) == previous;
-        let Some((anomaly, account)) = error else { continue };
-        errors.push((read.op.index, anomaly));
-        if !is_repeated && examples.iter().filter(|(other, _)| *other == anomaly).count() < MAX_EXAMPLES {
-            examples.push((anomaly, bank.explain(read, anomaly, &account)));
+        let is_repeated = previous_error.as_ref() == Some(&error);
+        let paragraphs = examples.entry(error.anomaly).or_default();
+        if !is_repeated && paragraphs.len() < MAX_EXAMPLES {
+            paragraphs.push(bank.explain(read, &error));
         }
+        previous_error = Some(error);
     }
-    examples.sort_by_key(|(anomaly, _)| *anomaly);
-    let examples = examples.into_iter().map(|(_, paragraph)| paragraph).collect();
     Ok(BankReport { read_count: reads.len(), total: bank.total(), errors, gap: bank.gap(), examples })
 }
 
@@ -130,26 +171,34 @@ pub fn check(history: &History, total: &Value, models: &[String]) -> Result<Bank
 fn reference<'a>(history: &History, reads: &'a [Read<'a>], given_total: Option<i128>) -> Option<&'a Read<'a>> {
     let complete: Vec<_> = reads.iter().filter(|it| it.total.is_some() && balances(it.op).next().is_some()).collect();
     let first = *complete.first()?;
-    let with_total = |total| complete.iter().copied().find(|read| read.total == total);
     if given_total.is_some() {
-        return with_total(given_total).or(Some(first));
+        let matching = complete.iter().copied().find(|read| read.total == given_total);
+        return Some(matching.unwrap_or(first));
     }
-    if transfers(history).next().is_none_or(|(invocation, ..)| first.completion < invocation) {
+
+    let precedes_transfers = transfers(history).next().is_none_or(|(invocation, _)| first.completion < invocation);
+    if precedes_transfers {
         return Some(first);
     }
+
     let mut counts = HashMap::<_, usize>::new();
     for read in &complete {
         *counts.entry(read.total).or_default() += 1;
     }
-    complete.iter().copied().find(|read| 2 * counts[&read.total] > complete.len()).or(Some(first))
+    let in_majority = complete.iter().copied().find(|read| counts[&read.total] > complete.len() / 2);
+    Some(in_majority.unwrap_or(first))
 }
 
 impl<'a> Bank<'a> {
     fn new(history: &'a History, reads: &'a [Read<'a>], given_total: Option<i128>) -> Self {
         let reference = reference(history, reads, given_total);
-        let transferred = transfers(history).filter_map(|(_, op, _)| transfer(&op.value));
-        let mut accounts: HashSet<_> = transferred.flat_map(|(from, to, _)| [from, to].map(account_name)).collect();
-        accounts.extend(reference.into_iter().flat_map(|read| balances(read.op)).map(|(account, _)| account));
+        let mut accounts = HashSet::new();
+        for BankTransfer { from, to, .. } in transfers(history).filter_map(|(_, op)| transfer(&op.value)) {
+            accounts.extend([account_name(from), account_name(to)]);
+        }
+        if let Some(reference) = reference {
+            accounts.extend(balances(reference.op).map(|(account, _)| account));
+        }
         Self { history, reads, given_total, reference, accounts }
     }
 
@@ -159,113 +208,162 @@ impl<'a> Bank<'a> {
 
     /// Returns the reason why the history gives no evidence that transfers keep the total.
     fn gap(&self) -> Option<&'static str> {
-        let is_acknowledged = |end: Option<usize>| end.is_some_and(|at| self.history.ops()[at].kind == OpKind::Ok);
-        let first_transfer = transfers(self.history).find(|(.., end)| is_acknowledged(*end));
-        match (self.reads.last(), first_transfer) {
-            (None, _) => Some("no read succeeded"),
-            _ if self.reference.is_none() => Some("no read returned any account"),
-            (_, None) => Some("no transfer succeeded"),
-            (Some(last), Some((invocation, ..))) if last.completion < invocation => {
-                Some("every successful read ended before the first successful transfer began")
-            }
-            _ if self.reads.len() == 1 && self.given_total.is_none() => {
-                Some("only one read succeeded, so there is no other total to compare it with")
-            }
-            _ => None,
+        let Some(last_read) = self.reads.last() else { return Some("no read succeeded") };
+        if self.reference.is_none() {
+            return Some("no read returned any account");
         }
+
+        let first_success = transfers(self.history).find(|(start, _)| acknowledgment(self.history, *start).is_some());
+        let Some((transfer_start, _)) = first_success else { return Some("no transfer succeeded") };
+        if last_read.completion < transfer_start {
+            return Some("every successful read ended before the first successful transfer began");
+        }
+        if self.reads.len() == 1 && self.given_total.is_none() {
+            return Some("only one read succeeded, so there is no other total to compare it with");
+        }
+        None
     }
 
-    /// Returns the first error of a read, and the account that has it. The account is empty for a wrong total.
-    fn error(&self, read: &Read<'a>, allows_negative: bool) -> Option<(Anomaly, Cow<'a, str>)> {
-        let find = |anomaly, is_wrong: &dyn Fn(&str, Option<i64>) -> bool| {
-            balances(read.op).find(|(account, balance)| is_wrong(account, *balance)).map(|(name, _)| (anomaly, name))
-        };
-        find(Anomaly::UnexpectedKey, &|account, _| self.reference.is_some() && !self.accounts.contains(account))
-            .or_else(|| find(Anomaly::NilBalance, &|_, balance| balance.is_none()))
-            .or_else(|| self.total().filter(|it| read.total != Some(*it)).map(|_| (Anomaly::WrongTotal, "".into())))
-            .or_else(|| find(Anomaly::NegativeValue, &|_, it| !allows_negative && it.is_some_and(i64::is_negative)))
+    /// Returns the first error of a read, in the order in which the anomalies are declared.
+    fn first_error(&self, read: &Read<'a>, allows_negative: bool) -> Option<BalanceError<'a>> {
+        let total = read.total;
+        if self.reference.is_some()
+            && let Some((account, _)) = balances(read.op).find(|(account, _)| !self.accounts.contains(account))
+        {
+            return Some(BalanceError { anomaly: Anomaly::UnexpectedKey, account, total });
+        }
+        if let Some((account, _)) = balances(read.op).find(|(_, balance)| balance.is_none()) {
+            return Some(BalanceError { anomaly: Anomaly::NilBalance, account, total });
+        }
+        if self.total().is_some_and(|expected| total != Some(expected)) {
+            return Some(BalanceError { anomaly: Anomaly::WrongTotal, account: Cow::default(), total });
+        }
+
+        if allows_negative {
+            return None;
+        }
+        let (account, _) = balances(read.op).find(|(_, balance)| balance.is_some_and(i64::is_negative))?;
+        Some(BalanceError { anomaly: Anomaly::NegativeValue, account, total })
     }
 
-    fn explain(&self, read: &Read<'_>, anomaly: Anomaly, account: &str) -> Paragraph {
-        let (index, account) = (read.op.index, quote(account));
+    /// Explains the error of a read, and lists the operations that the explanation names.
+    fn explain(&self, read: &Read<'_>, error: &BalanceError<'_>) -> Paragraph {
+        let index = read.op.index;
+        let account = quote(&error.account);
         let mut ops = vec![index];
-        let mut lines = match (anomaly, self.reference) {
-            (Anomaly::WrongTotal, _) => self.explain_total(read, &mut ops),
-            (Anomaly::UnexpectedKey, reference) => {
-                let reference = reference.expect("only a reference read makes an account unexpected").op.index;
+        let mut lines = match error.anomaly {
+            Anomaly::WrongTotal => self.explain_total(read, &mut ops),
+            Anomaly::UnexpectedKey => {
+                let reference = self.reference.expect("only a reference read makes an account unexpected").op.index;
                 ops.push(reference);
                 vec![format!(
                     "operation {index} read account {account}, which neither operation {reference} nor any transfer \
                      names"
                 )]
             }
-            (Anomaly::NilBalance, _) => vec![format!("operation {index} read no balance for account {account}")],
-            (Anomaly::NegativeValue, _) => vec![
+            Anomaly::NilBalance => vec![format!("operation {index} read no balance for account {account}")],
+            Anomaly::NegativeValue => vec![
                 format!("operation {index} read a negative balance in account {account}"),
                 format!("If the bank allows overdrafts, pass --consistency-models {NEGATIVE_BALANCES}."),
             ],
         };
+
+        // The first line is the title, and the balances follow it directly.
         lines.insert(1, format!("Operation {index} returned {}.", quoted(&read.op.value)));
-        Paragraph::new(anomaly.name(), lines).with_ops(ops)
+        Paragraph::new(error.anomaly.name(), lines).with_ops(ops)
     }
 
-    /// Describes a read with a wrong total, and adds the other operations that the lines name to `ops`. Transfers whose
-    /// amount equals the difference are listed first.
+    /// Describes a read with a wrong total, and adds the other operations that the lines name to `ops`.
     fn explain_total(&self, read: &Read<'_>, ops: &mut Vec<u64>) -> Vec<String> {
-        let (found, expected) = read.total.zip(self.total()).expect("a wrong total differs from a known total");
-        let source = match self.reference.filter(|_| self.given_total.is_none()) {
-            Some(reference) => {
-                ops.push(reference.op.index);
-                format!("operation {} read", reference.op.index)
-            }
-            None => "--initial-value is".to_owned(),
-        };
-        let (index, all) = (read.op.index, self.reads.len());
+        let index = read.op.index;
+        let found = read.total.expect("a read with a wrong total has no nil balance");
+        let expected = self.total().expect("a wrong total differs from a known total");
+
+        let mut lines = Vec::new();
+        if self.given_total.is_none()
+            && let Some(reference) = self.reference
+        {
+            let other = reference.op.index;
+            lines.push(format!("operation {index} read a total of {found}, but operation {other} read {expected}"));
+            ops.push(other);
+        } else {
+            lines.push(format!("operation {index} read a total of {found}, but --initial-value is {expected}"));
+        }
+
         let agreeing = self.reads.iter().filter(|other| other.total == Some(expected)).count();
-        let mut lines = vec![
-            format!("operation {index} read a total of {found}, but {source} {expected}"),
-            format!("The total is {expected} in {agreeing} of the {all} reads."),
-        ];
-        let present: HashSet<_> = balances(read.op).map(|(account, _)| account).collect();
-        let accounts = self.reference.into_iter().flat_map(|reference| balances(reference.op));
-        let absent: Vec<_> = accounts.filter(|(it, _)| !present.contains(it)).map(|(it, _)| quote(&it)).collect();
+        lines.push(format!("The total is {expected} in {agreeing} of the {} reads.", self.reads.len()));
+
+        let absent = self.absent_accounts(read);
         if !absent.is_empty() {
             lines.push(format!("Operation {index} lacks these accounts: {}.", brief_list(&absent, ", ")));
         }
+        lines.extend(self.describe_transfers(read, found - expected, ops));
+        lines
+    }
+
+    /// Returns the quoted names of the accounts that the reference read has and `read` lacks.
+    fn absent_accounts(&self, read: &Read<'_>) -> Vec<String> {
+        let Some(reference) = self.reference else { return Vec::new() };
+        let present: HashSet<_> = balances(read.op).map(|(account, _)| account).collect();
+        let expected = balances(reference.op).map(|(account, _)| account);
+        expected.filter(|account| !present.contains(account)).map(|account| quote(&account)).collect()
+    }
+
+    /// Describes a few recent transfers that may explain why the total of `read` is off by `difference`, and adds them
+    /// to `ops`.
+    fn describe_transfers(&self, read: &Read<'_>, difference: i128, ops: &mut Vec<u64>) -> Vec<String> {
         let mut recent = self.recent_transfers(read);
-        recent.sort_by_key(|(_, (.., amount))| i128::from(*amount).abs() != (found - expected).abs());
-        let omitted = recent.len().saturating_sub(MAX_EXAMPLES);
-        for (end, (from, to, amount)) in recent.into_iter().take(MAX_EXAMPLES) {
-            let (other, from, to) = (self.history.ops()[end].index, quoted(from), quoted(to));
-            let when = if end > read.invocation { "overlaps" } else { "precedes" };
-            lines.push(format!("Operation {other} {when} the read, and moved {amount} from account {from} to {to}."));
-            ops.push(other);
+        // Transfers whose amount equals the difference come first.
+        recent.sort_by_key(|(_, transfer)| i128::from(transfer.amount).abs() != difference.abs());
+
+        let mut lines = Vec::new();
+        for (completion, BankTransfer { from, to, amount }) in recent.iter().take(MAX_EXAMPLES) {
+            let index = self.history.ops()[*completion].index;
+            let relation = if *completion > read.invocation { "overlaps" } else { "precedes" };
+            lines.push(format!(
+                "Operation {index} {relation} the read, and moved {amount} from account {} to {}.",
+                quoted(from),
+                quoted(to)
+            ));
+            ops.push(index);
         }
-        if omitted > 0 {
-            lines.push(format!("Not shown: {omitted} more of the recent transfers."));
+        if recent.len() > MAX_EXAMPLES {
+            lines.push(format!("Not shown: {} more of the recent transfers.", recent.len() - MAX_EXAMPLES));
         }
         lines
     }
 
     /// Returns the successful transfers that overlap `read` or the time since the last read with the right total. Each
     /// comes with the position of its completion, and the transfer that began last comes first.
-    fn recent_transfers(&self, read: &Read<'_>) -> Vec<(usize, (&'a Value, &'a Value, i64))> {
+    fn recent_transfers(&self, read: &Read<'_>) -> Vec<(usize, BankTransfer<'a>)> {
         let last_right = self.reads.iter().rfind(|it| it.completion < read.invocation && it.total == self.total());
         let since = last_right.map_or(0, |it| it.invocation);
-        let begun = transfers(self.history).take_while(|(invocation, ..)| *invocation < read.completion);
-        let is_recent = |end: &usize| *end > since && self.history.ops()[*end].kind == OpKind::Ok;
-        let mut recent: Vec<_> =
-            begun.filter_map(|(_, op, end)| end.filter(is_recent).zip(transfer(&op.value))).collect();
+
+        let mut recent = Vec::new();
+        for (invocation, op) in transfers(self.history).take_while(|(invocation, _)| *invocation < read.completion) {
+            let Some(completion) = acknowledgment(self.history, invocation) else { continue };
+            if completion > since
+                && let Some(transfer) = transfer(&op.value)
+            {
+                recent.push((completion, transfer));
+            }
+        }
         recent.reverse();
         recent
     }
 }
 
 impl BankReport {
-    /// Returns each error that occurred, with the number of reads that have it and its first example.
-    fn by_anomaly(&self) -> impl Iterator<Item = (&Paragraph, usize)> {
-        let count = |first: &Paragraph| self.errors.iter().filter(|(_, it)| it.name() == first.anomaly).count();
-        self.examples.chunk_by(|one, next| one.anomaly == next.anomaly).map(move |all| (&all[0], count(&all[0])))
+    /// Returns the number of reads that have this error.
+    fn count(&self, anomaly: Anomaly) -> usize {
+        self.errors.iter().filter(|(_, other)| *other == anomaly).count()
+    }
+}
+
+fn total_to_edn(total: i128) -> Value {
+    match i64::try_from(total) {
+        Ok(small) => Value::Int(small),
+        Err(_) => Value::Big(total.to_string().into()),
     }
 }
 
@@ -275,13 +373,13 @@ impl CheckReport for BankReport {
     }
 
     fn to_edn(&self) -> Value {
-        let number =
-            |total: i128| i64::try_from(total).map_or_else(|_| Value::Big(total.to_string().into()), Value::Int);
-        let counts =
-            self.by_anomaly().map(|(first, count)| (first.anomaly, Value::record([("count", Value::count(count))])));
+        let counts = self.examples.keys().map(|anomaly| {
+            let count = Value::count(self.count(*anomaly));
+            (anomaly.name(), Value::record([("count", count)]))
+        });
         Value::record([
             ("valid?", self.verdict().to_value()),
-            ("total", self.total.map_or(Value::Nil, number)),
+            ("total", self.total.map_or(Value::Nil, total_to_edn)),
             ("read-count", Value::count(self.read_count)),
             ("error-count", Value::count(self.errors.len())),
             ("errors", Value::record(counts)),
@@ -290,21 +388,25 @@ impl CheckReport for BankReport {
     }
 
     fn violations(&self) -> Vec<Violation> {
-        if self.errors.is_empty() {
-            return self.gap.map(|reason| Violation::unchecked("the total", reason)).into_iter().collect();
+        if self.errors.is_empty()
+            && let Some(reason) = self.gap
+        {
+            return vec![Violation::unchecked("the total", reason)];
         }
-        let violation = |(Paragraph { anomaly, title, .. }, count): (&Paragraph, usize)| {
+
+        let mut violations = Vec::new();
+        for (&anomaly, examples) in &self.examples {
+            let title = &examples.first().expect("the first read with an anomaly is explained").title;
+            let count = self.count(anomaly);
             let sentence =
                 if count == 1 { title.clone() } else { format!("{title} ({count} reads have this anomaly)") };
-            let anomaly =
-                Anomaly::ALL.iter().find(|it| it.name() == *anomaly).expect("an example has a bank's anomaly");
-            Violation { anomaly: AnomalyKind::Bank(*anomaly), count, sentence }
-        };
-        self.by_anomaly().map(violation).collect()
+            violations.push(Violation { anomaly: AnomalyKind::Bank(anomaly), count, sentence });
+        }
+        violations
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.examples.clone()
+        self.examples.values().flatten().cloned().collect()
     }
 }
 

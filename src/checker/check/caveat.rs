@@ -114,6 +114,7 @@ const EACH_READ: &str = "each read is checked against the writes that it must or
     does not search for an order of operations across all keys";
 
 impl ModelGap {
+    /// Writes the sentence that says which part of `model` is not checked.
     fn describe(self, model: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !matches!(self, Self::Everything(_)) {
             write!(f, "{model} is only partially checked: ")?;

@@ -39,18 +39,10 @@ pub struct CounterReport {
 /// # Errors
 /// Fails if the value of an add or a final read is not a 64-bit integer.
 pub fn check(history: &History, sent: &[Value]) -> Result<CounterReport, CheckError> {
-    let with = |kind: OpKind, f: &'static str| {
-        let ops = history.client_ops().map(|(_, op)| op);
-        ops.filter(move |op| op.kind == kind && op.f == f)
-    };
-    let definite = with(OpKind::Ok, "add").try_fold(0_i64, |sum, add| integer(add).map(|by| sum.saturating_add(by)))?;
-    // An add that never completed is indeterminate, too.
-    let open = history.pairs().filter(|(op, end)| op.f == "add" && end.is_none()).map(|(op, _)| op);
-    let acceptable = with(OpKind::Info, "add")
-        .chain(open)
-        .try_fold(vec![(definite, definite)], |sums, add| integer(add).map(|delta| with_or_without(&sums, delta)))?;
-    let (mut final_reads, mut wrong) = (Vec::new(), Vec::new());
-    for read in with(OpKind::Ok, "read").filter(|op| op.is_final()) {
+    let acceptable = possible_sums(history)?;
+    let mut final_reads = Vec::new();
+    let mut wrong = Vec::new();
+    for read in completions(history, "read", OpKind::Ok).filter(|op| op.is_final()) {
         let value = integer(read)?;
         if !acceptable.iter().any(|(low, high)| (*low..=*high).contains(&value)) {
             wrong.push(read.clone());
@@ -60,6 +52,26 @@ pub fn check(history: &History, sent: &[Value]) -> Result<CounterReport, CheckEr
     Ok(CounterReport { final_reads, acceptable, wrong, non_final: reads::check(history, sent) })
 }
 
+/// Returns the values that the counter may have after all adds, as sorted inclusive intervals.
+fn possible_sums(history: &History) -> Result<Vec<(i64, i64)>, CheckError> {
+    let mut acknowledged_sum = 0_i64;
+    for add in completions(history, "add", OpKind::Ok) {
+        acknowledged_sum = acknowledged_sum.saturating_add(integer(add)?);
+    }
+
+    // An add that never completed is indeterminate, too.
+    let open_adds = history.pairs().filter(|(op, end)| op.f == "add" && end.is_none()).map(|(op, _)| op);
+    let mut sums = vec![(acknowledged_sum, acknowledged_sum)];
+    for add in completions(history, "add", OpKind::Info).chain(open_adds) {
+        sums = with_or_without(&sums, integer(add)?);
+    }
+    Ok(sums)
+}
+
+fn completions<'a>(history: &'a History, f: &'a str, outcome: OpKind) -> impl Iterator<Item = &'a Op> {
+    history.client_ops().map(|(_, op)| op).filter(move |op| op.kind == outcome && op.f == f)
+}
+
 fn integer(op: &Op) -> Result<i64, CheckError> {
     op.value.as_int().ok_or_else(|| CheckError::malformed(op, "counter values must be 64-bit integers"))
 }
@@ -67,21 +79,28 @@ fn integer(op: &Op) -> Result<i64, CheckError> {
 /// Returns the sums that are possible after an optional add of `delta`, as sorted and merged intervals.
 fn with_or_without(sums: &[(i64, i64)], delta: i64) -> Vec<(i64, i64)> {
     let shifted = sums.iter().map(|(low, high)| (low.saturating_add(delta), high.saturating_add(delta)));
-    let mut all: Vec<_> = sums.iter().copied().chain(shifted).collect();
-    all.sort_unstable();
+    let mut intervals: Vec<_> = sums.iter().copied().chain(shifted).collect();
+    intervals.sort_unstable();
+
     let mut merged: Vec<(i64, i64)> = Vec::new();
-    for (low, high) in all {
+    for (low, high) in intervals {
         match merged.last_mut() {
-            Some(last) if low <= last.1.saturating_add(1) => last.1 = last.1.max(high),
+            // The intervals are inclusive, so adjacent ones merge, too.
+            Some((_, last_high)) if low <= last_high.saturating_add(1) => *last_high = high.max(*last_high),
             Some(_) | None => merged.push((low, high)),
         }
     }
     merged
 }
 
+fn describe_interval(low: i64, high: i64) -> String {
+    if low == high { low.to_string() } else { format!("{low} to {high}") }
+}
+
 /// Describes an impossible read.
 fn describe_impossible_read(read: &Op) -> String {
-    let (index, value) = (read.index, quoted(&read.value));
+    let index = read.index;
+    let value = quoted(&read.value);
     format!(
         "operation {index} read {value}, which is not the sum of any subset of the adds invoked before the read \
          completed"
@@ -96,36 +115,41 @@ impl CheckReport for CounterReport {
     fn to_edn(&self) -> Value {
         let errors = Value::List(self.wrong.iter().map(Op::to_value).collect());
         let acceptable = self.acceptable.iter().map(|(low, high)| Value::ints(vec![*low, *high]));
-        let impossible = &self.non_final.impossible;
-        let extended = (!impossible.is_empty()).then(|| {
-            let first = Value::List(impossible.iter().take(MAX_LISTED).map(Op::to_value).collect());
-            let count = Value::count(impossible.len());
-            let entries = [("valid?", false.into()), ("impossible-read-count", count), ("impossible-reads", first)];
-            ("gloomers", Value::record(entries))
-        });
-        let entries = [
+        let mut entries = vec![
             ("valid?", self.verdict().to_value()),
             ("errors", if self.wrong.is_empty() { Value::Nil } else { errors }),
             ("final-reads", Value::List(self.final_reads.iter().copied().map(Value::Int).collect())),
             ("acceptable", Value::List(acceptable.collect())),
         ];
-        Value::record(entries.into_iter().chain(extended))
+
+        let impossible = &self.non_final.impossible;
+        if !impossible.is_empty() {
+            let extended = Value::record([
+                ("valid?", false.into()),
+                ("impossible-read-count", Value::count(impossible.len())),
+                ("impossible-reads", Value::List(impossible.iter().take(MAX_LISTED).map(Op::to_value).collect())),
+            ]);
+            entries.push(("gloomers", extended));
+        }
+        Value::record(entries)
     }
 
     fn violations(&self) -> Vec<Violation> {
         if self.wrong.is_empty() {
             return Vec::new();
         }
+
         let mut distinct: Vec<String> = Vec::new();
         for value in self.final_reads.iter().map(ToString::to_string) {
             if !distinct.contains(&value) {
                 distinct.push(value);
             }
         }
-        let range = |(low, high): &(i64, i64)| if low == high { low.to_string() } else { format!("{low} to {high}") };
-        let ranges: Vec<_> = self.acceptable.iter().map(range).collect();
-        let (read, should) = (brief_list(&distinct, ", "), brief_list(&ranges, " or "));
-        let sentence = format!("the counter should be {should}, but the final reads returned {read}");
+        let returned = brief_list(&distinct, ", ");
+
+        let intervals: Vec<_> = self.acceptable.iter().map(|&(low, high)| describe_interval(low, high)).collect();
+        let expected = brief_list(&intervals, " or ");
+        let sentence = format!("the counter should be {expected}, but the final reads returned {returned}");
         vec![Violation { anomaly: BasicAnomaly::WrongSum.into(), count: self.wrong.len(), sentence }]
     }
 
@@ -144,12 +168,8 @@ impl CheckReport for CounterReport {
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.non_final
-            .impossible
-            .iter()
-            .take(1)
-            .map(|read| Paragraph::labeled(IMPOSSIBLE.name(), describe_impossible_read(read)))
-            .collect()
+        let Some(first) = self.non_final.impossible.first() else { return Vec::new() };
+        vec![Paragraph::labeled(IMPOSSIBLE.name(), describe_impossible_read(first))]
     }
 
     fn requested_violations(&self) -> Vec<Violation> {
@@ -157,7 +177,7 @@ impl CheckReport for CounterReport {
     }
 
     fn caveats(&self) -> Vec<Caveat> {
-        self.non_final.is_approximate.then_some(Caveat::CounterRange).into_iter().collect()
+        if self.non_final.is_approximate { vec![Caveat::CounterRange] } else { Vec::new() }
     }
 }
 
@@ -173,7 +193,10 @@ mod tests {
         let adds = adds.iter().map(|add| format!("0 {}", add.replace(' ', " add ")));
         let reads = reads.iter().map(|value| format!("0 ok read {value}, :final? true"));
         let lines: Vec<_> = ["0 ok read 0".to_owned()].into_iter().chain(adds).chain(reads).collect();
-        check(&run(&lines), &[]).map_or_else(|problem| problem.to_string(), |report| report.to_edn().to_string())
+        match check(&run(&lines), &[]) {
+            Ok(report) => report.to_edn().to_string(),
+            Err(problem) => problem.to_string(),
+        }
     }
 
     #[test]

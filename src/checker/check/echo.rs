@@ -28,23 +28,32 @@ pub struct EchoReport(pub Vec<WrongEcho>);
 /// Checks echo replies. The history is invalid if any reply is wrong.
 #[must_use]
 pub fn check(history: &History) -> EchoReport {
-    let ended = history.pairs().filter_map(|(invocation, completion)| {
-        Some((invocation, completion.filter(|completion| completion.kind != OpKind::Info)?))
-    });
-    let wrong = ended.filter_map(|(invocation, completion)| {
-        let wrong = WrongEcho {
-            sent: invocation.value.clone(),
-            received: completion.value.clone(),
-            reply_index: (completion.kind == OpKind::Ok).then_some(completion.index),
-        };
-        (!wrong.sent.same(wrong.echo())).then_some(wrong)
-    });
-    EchoReport(wrong.collect())
+    let mut wrong = Vec::new();
+    for (request, completion) in history.pairs() {
+        let Some(completion) = completion else { continue };
+        if completion.kind == OpKind::Info || request.value.same(payload(&completion.value)) {
+            continue;
+        }
+        let reply_index = if completion.kind == OpKind::Ok { Some(completion.index) } else { None };
+        wrong.push(WrongEcho { sent: request.value.clone(), received: completion.value.clone(), reply_index });
+    }
+    EchoReport(wrong)
+}
+
+/// Returns the echoed value in a reply, or nil.
+fn payload(reply: &Value) -> &Value {
+    reply.get("echo").unwrap_or(&Value::Nil)
 }
 
 impl WrongEcho {
-    fn echo(&self) -> &Value {
-        self.received.get("echo").unwrap_or(&Value::Nil)
+    /// Returns the error in Maelstrom's words.
+    fn to_edn(&self) -> Value {
+        Value::Vector(vec![
+            "Expected a message with :echo".into(),
+            self.sent.clone(),
+            "But received".into(),
+            self.received.clone(),
+        ])
     }
 
     /// Describes the wrong reply.
@@ -52,7 +61,7 @@ impl WrongEcho {
     pub fn sentence(&self) -> String {
         let sent = quoted(&self.sent);
         if self.reply_index.is_some() {
-            format!("{sent} was echoed as {}", quoted(self.echo()))
+            format!("{sent} was echoed as {}", quoted(payload(&self.received)))
         } else {
             format!("{sent} received an error reply instead of an echo")
         }
@@ -65,26 +74,24 @@ impl CheckReport for EchoReport {
     }
 
     fn to_edn(&self) -> Value {
-        let errors = self.0.iter().map(|WrongEcho { sent, received, .. }| {
-            let (expected, but) = ("Expected a message with :echo".into(), "But received".into());
-            Value::Vector(vec![expected, sent.clone(), but, received.clone()])
-        });
-        let words = (!self.0.is_empty()).then(|| ("gloomers", Value::record([in_words(&self.paragraphs())])));
-        let result = [("valid?", self.verdict().to_value()), ("errors", Value::List(errors.collect()))];
-        Value::record(result.into_iter().chain(words))
+        let Self(wrong) = self;
+        let errors = Value::List(wrong.iter().map(WrongEcho::to_edn).collect());
+        let mut entries = vec![("valid?", self.verdict().to_value()), ("errors", errors)];
+        if !wrong.is_empty() {
+            entries.push(("gloomers", Value::record([in_words(&self.paragraphs())])));
+        }
+        Value::record(entries)
     }
 
     fn violations(&self) -> Vec<Violation> {
-        let violation = |first: &WrongEcho| {
-            let (count, first) = (self.0.len(), first.sentence());
-            let sentence = if count == 1 {
-                format!("1 echo reply was wrong: {first}")
-            } else {
-                format!("{count} echo replies were wrong; for example, {first}")
-            };
-            Violation { anomaly: BasicAnomaly::WrongEcho.into(), count, sentence }
+        let Self(wrong) = self;
+        let count = wrong.len();
+        let sentence = match wrong.as_slice() {
+            [] => return Vec::new(),
+            [only] => format!("1 echo reply was wrong: {}", only.sentence()),
+            [first, ..] => format!("{count} echo replies were wrong; for example, {}", first.sentence()),
         };
-        self.0.first().map(violation).into_iter().collect()
+        vec![Violation { anomaly: BasicAnomaly::WrongEcho.into(), count, sentence }]
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {

@@ -27,32 +27,40 @@ impl Interner {
         if let Some(id) = self.of(value) {
             return id;
         }
+
         let id = self.values.len();
         self.values.push(value.clone());
-        match (value.as_int().and_then(small), u32::try_from(id)) {
-            (Some(index), Ok(number)) if number != NONE => {
-                if self.small.len() <= index {
-                    self.small.resize(index + 1, NONE);
-                }
-                self.small[index] = number;
+        if let Some(index) = value.as_int().and_then(table_index)
+            && let Ok(entry) = u32::try_from(id)
+            && entry != NONE
+        {
+            if self.small.len() <= index {
+                self.small.resize(index + 1, NONE);
             }
-            _ => drop(self.others.insert(value.identity(), id)),
+            self.small[index] = entry;
+        } else {
+            self.others.insert(value.identity(), id);
         }
         id
     }
+
+    /// Returns the values in the order of their IDs.
     pub(super) fn values(&self) -> &[Value] {
         &self.values
     }
 
+    /// Returns the ID of `value`, if it has one.
     pub(super) fn of(&self, value: &Value) -> Option<usize> {
         if let Value::Int(int) = value { self.of_int(*int) } else { self.others.get(&value.identity()).copied() }
     }
 
+    /// Returns the ID of an integer, if it has one.
     #[inline]
     pub(super) fn of_int(&self, int: i64) -> Option<usize> {
-        if let Some(index) = small(int) {
+        if let Some(index) = table_index(int) {
             return self.small.get(index).filter(|id| **id != NONE).map(|id| *id as usize);
         }
+        // Avoid computing an identity that cannot be found.
         if self.others.is_empty() {
             return None;
         }
@@ -69,7 +77,7 @@ impl Index<usize> for Interner {
 }
 
 #[inline]
-fn small(int: i64) -> Option<usize> {
+fn table_index(int: i64) -> Option<usize> {
     usize::try_from(int).ok().filter(|index| *index < TABLE_SIZE)
 }
 

@@ -8,24 +8,31 @@ use crate::history::{History, Op};
 
 /// One report per key.
 #[derive(Debug)]
-struct Keyed(Vec<(Value, Box<dyn CheckReport>)>);
+struct Keyed {
+    reports: Vec<(Value, Box<dyn CheckReport>)>,
+}
 
 /// The history of each key, in the order in which the keys first appear.
 pub type Split = Vec<(Value, History)>;
 
 /// Splits a history by key. `keyed` maps an operation to its key and to the operation to record in that key's history.
-/// Returns `None` if any operation has no key.
+/// Returns `None` if any operation has no key, or if there are no operations.
 pub(super) fn split(history: &History, keyed: impl Fn(&Op) -> Option<(Value, Op)>) -> Option<Split> {
-    let (mut keys, mut indices) = (Vec::new(), HashMap::new());
+    let mut groups: Vec<(Value, Vec<Op>)> = Vec::new();
+    let mut group_indices = HashMap::new();
     for (_, op) in history.client_ops() {
-        let (key, op) = keyed(op)?;
-        let index = *indices.entry(key.identity()).or_insert(keys.len());
-        if index == keys.len() {
-            keys.push((key, Vec::new()));
+        let (key, recorded_op) = keyed(op)?;
+        let index = *group_indices.entry(key.identity()).or_insert(groups.len());
+        match groups.get_mut(index) {
+            Some((_, ops)) => ops.push(recorded_op),
+            None => groups.push((key, vec![recorded_op])),
         }
-        keys[index].1.push(op);
     }
-    (!keys.is_empty()).then(|| keys.into_iter().map(|(key, ops)| (key, ops.into_iter().collect())).collect())
+
+    if groups.is_empty() {
+        return None;
+    }
+    Some(groups.into_iter().map(|(key, ops)| (key, History::from_iter(ops))).collect())
 }
 
 /// Splits a history by the `:key` field of its operations. Returns `None` if any operation lacks that field.
@@ -43,34 +50,37 @@ pub fn check<R: CheckReport>(
     keys: Option<Split>,
     checker: impl Fn(&History) -> Result<R, CheckError>,
 ) -> Result<Box<dyn CheckReport>, CheckError> {
-    let boxed = |history: &History| checker(history).map(|report| Box::new(report) as Box<dyn CheckReport>);
-    let Some(keys) = keys else { return boxed(history) };
-    let reports = keys.into_iter().map(|(key, history)| boxed(&history).map(|report| (key, report)));
-    Ok(Box::new(Keyed(reports.collect::<Result<_, _>>()?)))
+    let Some(keys) = keys else { return Ok(Box::new(checker(history)?)) };
+    let mut reports = Vec::new();
+    for (key, key_history) in keys {
+        let report: Box<dyn CheckReport> = Box::new(checker(&key_history)?);
+        reports.push((key, report));
+    }
+    Ok(Box::new(Keyed { reports }))
 }
 
 impl Keyed {
     /// Collects the violations of all keys, prefixing each sentence with its key.
-    fn all(&self, of: fn(&dyn CheckReport) -> Vec<Violation>) -> Vec<Violation> {
-        let named = |(key, report): &(Value, Box<dyn CheckReport>)| {
-            let name = quoted(key);
-            of(&**report).into_iter().map(move |violation| {
-                let sentence = format!("key {name}: {}", violation.sentence);
-                Violation { sentence, ..violation }
-            })
-        };
-        self.0.iter().flat_map(named).collect()
+    fn collect_violations(&self, select: fn(&dyn CheckReport) -> Vec<Violation>) -> Vec<Violation> {
+        let mut violations = Vec::new();
+        for (key, report) in &self.reports {
+            for violation in select(report.as_ref()) {
+                let sentence = format!("key {}: {}", quoted(key), violation.sentence);
+                violations.push(Violation { sentence, ..violation });
+            }
+        }
+        violations
     }
 }
 
 impl CheckReport for Keyed {
     fn verdict(&self) -> Verdict {
-        self.0.iter().map(|(_, report)| report.verdict()).fold(Verdict::True, Verdict::merge)
+        self.reports.iter().map(|(_, report)| report.verdict()).fold(Verdict::True, Verdict::merge)
     }
 
     fn to_edn(&self) -> Value {
-        let results = self.0.iter().map(|(key, report)| (key.clone(), report.to_edn()));
-        let failed = self.0.iter().filter(|(_, report)| report.verdict() == Verdict::False);
+        let results = self.reports.iter().map(|(key, report)| (key.clone(), report.to_edn()));
+        let failed = self.reports.iter().filter(|(_, report)| report.verdict() == Verdict::False);
         Value::record([
             ("valid?", self.verdict().to_value()),
             ("results", Value::Map(results.collect())),
@@ -79,28 +89,28 @@ impl CheckReport for Keyed {
     }
 
     fn violations(&self) -> Vec<Violation> {
-        self.all(CheckReport::violations)
+        self.collect_violations(CheckReport::violations)
     }
 
     fn extended_verdict(&self) -> Option<Verdict> {
-        self.0.iter().filter_map(|(_, report)| report.extended_verdict()).max()
+        self.reports.iter().filter_map(|(_, report)| report.extended_verdict()).max()
     }
 
     fn extended_violations(&self) -> Vec<Violation> {
-        self.all(CheckReport::extended_violations)
+        self.collect_violations(CheckReport::extended_violations)
     }
 
     fn requested_violations(&self) -> Vec<Violation> {
-        self.all(CheckReport::requested_violations)
+        self.collect_violations(CheckReport::requested_violations)
     }
 
     fn caveats(&self) -> Vec<Caveat> {
-        let mut caveats: Vec<_> = self.0.iter().flat_map(|(_, report)| report.caveats()).collect();
+        let mut caveats: Vec<_> = self.reports.iter().flat_map(|(_, report)| report.caveats()).collect();
         caveats.dedup();
         caveats
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.0.iter().flat_map(|(_, report)| report.paragraphs()).collect()
+        self.reports.iter().flat_map(|(_, report)| report.paragraphs()).collect()
     }
 }

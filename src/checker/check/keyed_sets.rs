@@ -16,10 +16,17 @@ pub fn check(history: &History, sent: &[Value]) -> Result<Box<dyn CheckReport>, 
 
 /// Splits an operation whose value is a `[key value]` pair into the key and an operation with just the value.
 fn without_key(op: &Op) -> Option<(Value, Op)> {
-    let parts: Vec<Value> = op.value.items()?.take(3).map(std::borrow::Cow::into_owned).collect();
-    let [key, value]: [Value; 2] = parts.try_into().ok()?;
-    let is_list = value.is_nil() || value.items().is_some();
-    (key.items().is_none() && is_list == (op.f == "read")).then(|| (key, Op { value, ..op.clone() }))
+    let mut pair = op.value.items().filter(|items| items.len() == 2)?;
+    let key = pair.next()?.into_owned();
+    let value = pair.next()?.into_owned();
+
+    // A set without keys can have pairs, too. A key is no list, a read has a list or nil, and an add has an element.
+    let is_list_or_nil = value.is_nil() || value.items().is_some();
+    let value_fits = if op.f == "read" { is_list_or_nil } else { !is_list_or_nil };
+    if key.items().is_some() || !value_fits {
+        return None;
+    }
+    Some((key, Op { value, ..op.clone() }))
 }
 
 #[cfg(test)]

@@ -38,20 +38,26 @@ impl CheckReport for NetReport {
     }
 
     fn to_edn(&self) -> Value {
-        let group = |traffic: Traffic, per_op: Option<Value>| {
-            let counts = [("send-count", traffic.send), ("recv-count", traffic.recv), ("msg-count", traffic.msg)];
-            let counts = counts.map(|(key, count)| (key, Value::count(count)));
-            let entries = counts.into_iter().chain(per_op.map(|per_op| ("msgs-per-op", per_op)));
-            Value::record(entries)
-        };
         let Counts { all, clients, servers } = self.counts;
         Value::record([
-            ("all", group(all, self.per_op(all))),
-            ("clients", group(clients, None)),
-            ("servers", group(servers, self.per_op(servers))),
+            ("all", traffic_to_edn(all, self.per_op(all))),
+            ("clients", traffic_to_edn(clients, None)),
+            ("servers", traffic_to_edn(servers, self.per_op(servers))),
             ("valid?", true.into()),
         ])
     }
+}
+
+fn traffic_to_edn(traffic: Traffic, per_op: Option<Value>) -> Value {
+    let mut entries = vec![
+        ("send-count", Value::count(traffic.send)),
+        ("recv-count", Value::count(traffic.recv)),
+        ("msg-count", Value::count(traffic.msg)),
+    ];
+    if let Some(per_op) = per_op {
+        entries.push(("msgs-per-op", per_op));
+    }
+    Value::record(entries)
 }
 
 #[cfg(test)]

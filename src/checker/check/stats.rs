@@ -86,11 +86,12 @@ impl CheckReport for StatsReport {
 
     fn to_edn(&self) -> Value {
         let by_f = self.by_f.iter().map(|(f, outcomes)| {
-            let entries = Value::record(outcomes.to_entries(Verdict::from(outcomes.ok > 0)));
-            (Value::Keyword(f.to_string().into()), entries)
+            let counts = Value::record(outcomes.to_entries(Verdict::from(outcomes.ok > 0)));
+            (Value::Keyword(f.to_string().into()), counts)
         });
-        let [verdict, count, ok, fail, info] = self.total.to_entries(self.verdict());
-        Value::record([verdict, count, ok, fail, info, ("by-f", Value::Map(by_f.collect()))])
+        let mut entries = Vec::from(self.total.to_entries(self.verdict()));
+        entries.push(("by-f", Value::Map(by_f.collect())));
+        Value::record(entries)
     }
 
     fn violations(&self) -> Vec<Violation> {

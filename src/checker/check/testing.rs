@@ -20,17 +20,22 @@ pub fn read<L: AsRef<str>>(lines: &[L]) -> History {
 
 /// Like [`history`], but inserts an invocation with the same value before each completion that lacks one.
 pub fn run<L: AsRef<str>>(lines: &[L]) -> History {
-    let (mut open, mut all) = (BTreeSet::new(), Vec::new());
+    let mut busy_processes = BTreeSet::new();
+    let mut paired_lines = Vec::new();
     for line in lines.iter().map(AsRef::as_ref) {
         let [process, kind, f, value] = parts(line);
+        let is_nemesis = process.starts_with(':');
         if kind == "invoke" {
-            open.insert(process);
-        } else if !open.remove(process) && !process.starts_with(':') {
-            all.push(format!("{process} invoke {f} {value}"));
+            busy_processes.insert(process);
+        } else {
+            let was_invoked = busy_processes.remove(process);
+            if !was_invoked && !is_nemesis {
+                paired_lines.push(format!("{process} invoke {f} {value}"));
+            }
         }
-        all.push(line.to_owned());
+        paired_lines.push(line.to_owned());
     }
-    read(&all)
+    read(&paired_lines)
 }
 
 /// Returns the lines of all paragraphs in a report.

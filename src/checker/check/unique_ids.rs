@@ -1,5 +1,8 @@
 //! Checks that generated IDs are unique (protocol §13.2).
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use super::interner::Interner;
 use super::{BasicAnomaly, CheckError, CheckReport, Verdict, Violation};
 use crate::edn::Value;
@@ -44,27 +47,31 @@ pub fn check(history: &History) -> Result<UniqueIdsReport, CheckError> {
 
 /// Returns the duplicated IDs with their counts, in order of first occurrence.
 fn duplicates(ids: &[&Value]) -> Vec<(Value, usize)> {
-    let (mut distinct, mut counts) = (Interner::default(), Vec::new());
+    let mut distinct = Interner::default();
+    let mut counts = Vec::new();
     for id in ids {
-        let id = distinct.intern(id);
-        counts.resize(counts.len().max(id + 1), 0);
-        counts[id] += 1;
+        let index = distinct.intern(id);
+        if index == counts.len() {
+            counts.push(0);
+        }
+        counts[index] += 1;
     }
+
     let counted = distinct.values().iter().zip(counts);
     counted.filter(|(_, count)| *count > 1).map(|(id, count)| (id.clone(), count)).collect()
 }
 
 /// Returns the [`MAX_LISTED`] most frequently duplicated IDs with their counts, sorted by ID.
 fn most_frequent(duplicated: &[(Value, usize)]) -> Result<Vec<(Value, usize)>, CheckError> {
-    let mut distinct = Interner::default();
-    for (id, _) in duplicated {
-        distinct.intern(id);
-    }
-    let count_of = |id: &Value| distinct.of(id).map_or(0, |index| duplicated[index].1);
-    let mut ids = Value::sorted(distinct.values().to_vec())?;
+    let counts: BTreeMap<_, _> = duplicated.iter().map(|(id, count)| (id.identity(), *count)).collect();
+    let count_of = |id: &Value| counts[&id.identity()];
+
+    // The sort by count is stable, so reversing first keeps the greatest IDs among equally frequent ones.
+    let mut ids = Value::sorted(duplicated.iter().map(|(id, _)| id.clone()).collect())?;
     ids.reverse();
-    ids.sort_by_key(|id| std::cmp::Reverse(count_of(id)));
+    ids.sort_by_cached_key(|id| Reverse(count_of(id)));
     ids.truncate(MAX_LISTED);
+
     let ids = Value::sorted(ids)?;
     Ok(ids.into_iter().map(|id| (id.clone(), count_of(&id))).collect())
 }
@@ -72,7 +79,8 @@ fn most_frequent(duplicated: &[(Value, usize)]) -> Result<Vec<(Value, usize)>, C
 /// Returns the minimum and maximum ID.
 fn range(ids: &[&Value]) -> Result<Option<(Value, Value)>, CheckError> {
     let Some((first, rest)) = ids.split_first() else { return Ok(None) };
-    let (mut least, mut greatest) = (*first, *first);
+    let mut least = *first;
+    let mut greatest = *first;
     for id in rest {
         if id.compare(least)?.is_lt() {
             least = id;

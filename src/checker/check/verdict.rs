@@ -6,6 +6,7 @@ use std::fmt;
 use super::{AnomalyKind, Caveat, brief_list, quoted};
 use crate::edn::Value;
 use crate::quote::truncate_chars;
+use crate::words::singular_or_plural;
 
 /// The outcome of a checker or of a whole run, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -157,7 +158,10 @@ impl Paragraph {
     /// Returns the paragraph's lines as they appear in the results.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
-        let first = self.label.as_ref().map_or_else(|| self.title.clone(), |label| format!("{label}: {}", self.title));
+        let first = match &self.label {
+            Some(label) => format!("{label}: {}", self.title),
+            None => self.title.clone(),
+        };
         std::iter::once(first).chain(self.details.iter().cloned()).collect()
     }
 }
@@ -193,19 +197,31 @@ impl Violation {
         count: usize,
         values: impl IntoIterator<Item = &'a Value>,
     ) -> Option<Self> {
+        if count == 0 {
+            return None;
+        }
+
         let brief = |value: &Value| truncate_chars(&quoted(value), MAX_VALUE_CHARS);
         let mut listed_values: Vec<_> = values.into_iter().take(MAX_VALUES).map(brief).collect();
-        listed_values.extend((count > listed_values.len()).then(|| "…".to_owned()));
-        let description = if count == 1 { singular } else { plural };
+        if count > listed_values.len() {
+            listed_values.push("…".to_owned());
+        }
+
+        let description = singular_or_plural(count, singular, plural);
         let sentence = format!("{count} {description}: {}", brief_list(&listed_values, ", "));
-        (count > 0).then_some(Self { anomaly, count, sentence })
+        Some(Self { anomaly, count, sentence })
     }
 }
 
-/// Builds the `:in-words` entry, which maps each anomaly's name to the paragraphs that explain it.
+/// Builds the `:in-words` entry, which maps each anomaly's name to the paragraphs that explain it. The paragraphs of
+/// one anomaly must be adjacent.
 pub(super) fn in_words(paragraphs: &[Paragraph]) -> (&'static str, Value) {
-    let of_one = |all: &[Paragraph]| (all[0].anomaly, all.iter().map(|it| Value::lines(it.lines())).collect());
-    ("in-words", Value::record(paragraphs.chunk_by(|one, next| one.anomaly == next.anomaly).map(of_one)))
+    let mut entries = Vec::new();
+    for group in paragraphs.chunk_by(|one, next| one.anomaly == next.anomaly) {
+        let texts = group.iter().map(|paragraph| Value::lines(paragraph.lines())).collect();
+        entries.push((group[0].anomaly, texts));
+    }
+    ("in-words", Value::record(entries))
 }
 
 /// Quantiles of latencies in milliseconds, at the levels that Maelstrom reports.
@@ -233,13 +249,18 @@ impl Quantiles {
     pub fn of(mut ms: Vec<i64>) -> Option<Self> {
         let last = ms.len().checked_sub(1)?;
         ms.sort_unstable();
-        Some(Self(Self::LEVELS.map(|level| ms[last.min((ms.len() as f64 * level) as usize)])))
+        let quantiles = Self::LEVELS.map(|level| {
+            let rank = (ms.len() as f64 * level) as usize;
+            ms[rank.min(last)]
+        });
+        Some(Self(quantiles))
     }
 
     /// Returns the latency in milliseconds at `level`, or `None` if `level` is not in [`Self::LEVELS`].
     #[must_use]
     pub fn at(&self, level: f64) -> Option<i64> {
-        self.iter().find(|(known, _)| (known - level).abs() < 1e-9).map(|(_, ms)| ms)
+        const TOLERANCE: f64 = 1e-9;
+        self.iter().find(|(known, _)| (known - level).abs() < TOLERANCE).map(|(_, ms)| ms)
     }
 
     /// Iterates over `(level, milliseconds)` pairs.

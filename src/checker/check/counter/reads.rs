@@ -23,19 +23,27 @@ pub struct NonFinalReads {
 /// Checks the non-final reads. Each integer in `sent` counts as a possible add from outside the history.
 pub(super) fn check(history: &History, sent: &[Value]) -> NonFinalReads {
     let mut sums = Sums { intervals: vec![(0, 0)], is_range: false };
-    sent.iter().filter_map(Value::as_int).for_each(|delta| sums.add(delta));
+    for delta in sent.iter().filter_map(Value::as_int) {
+        sums.add(delta);
+    }
+
     let mut reads = NonFinalReads::default();
     for (position, op) in history.client_ops() {
-        if op.f == "add" && op.kind == OpKind::Invoke {
-            let has_failed = history.partner(position).is_some_and(|end| history.ops()[end].kind == OpKind::Fail);
-            if let Some(delta) = op.value.as_int().filter(|_| !has_failed) {
-                sums.add(delta);
+        match op.kind {
+            OpKind::Invoke if op.f == "add" => {
+                let has_failed = history.partner(position).is_some_and(|end| history.ops()[end].kind == OpKind::Fail);
+                if !has_failed && let Some(delta) = op.value.as_int() {
+                    sums.add(delta);
+                }
             }
-        } else if op.f == "read" && op.kind == OpKind::Ok && !op.is_final() {
-            reads.is_approximate |= sums.is_range;
-            if !op.value.as_int().is_some_and(|value| sums.contains(value)) {
-                reads.impossible.push(op.clone());
+            OpKind::Ok if op.f == "read" && !op.is_final() => {
+                reads.is_approximate |= sums.is_range;
+                let is_possible = op.value.as_int().is_some_and(|value| sums.contains(value));
+                if !is_possible {
+                    reads.impossible.push(op.clone());
+                }
             }
+            OpKind::Invoke | OpKind::Ok | OpKind::Fail | OpKind::Info => {}
         }
     }
     reads
@@ -49,11 +57,14 @@ struct Sums {
 }
 
 impl Sums {
+    /// Includes an add that may or may not take effect.
     fn add(&mut self, delta: i64) {
         self.intervals = with_or_without(&self.intervals, delta);
         self.is_range |= self.intervals.len() > MAX_INTERVALS;
         if self.is_range {
-            self.intervals = vec![(self.intervals[0].0, self.intervals[self.intervals.len() - 1].1)];
+            let (min, _) = self.intervals[0];
+            let (_, max) = self.intervals[self.intervals.len() - 1];
+            self.intervals = vec![(min, max)];
         }
     }
 
