@@ -4,41 +4,41 @@
 //! checks the history even after a crash, and `gloomers check` calls [`judge_stored`]. No other code decides what
 //! counts as a failure, so a configuration gets the same verdict whichever command runs it.
 
-mod added;
+mod added_reports;
 mod advice;
-mod anomalies;
+mod anomaly_table;
 mod assertions;
 mod assessment;
-mod catalog;
 mod challenge;
+mod check_outcome;
 mod check_row;
+mod check_table;
 #[cfg(feature = "command")]
-mod checker;
-mod checks;
+mod checker_program;
 mod conclusion;
+mod counter_failures;
 mod discount;
-mod evidence;
+mod distinct_failures;
+mod evidence_checks;
 mod excuses;
 pub mod exit_status;
 mod facts;
 mod failure;
+mod failure_kind;
 mod final_reads;
 mod finality;
-mod kind;
-mod kinds;
 mod majority;
 pub mod metrics;
 mod mode;
 mod muting;
 mod need;
-mod outcomes;
-mod partial;
+mod partial_history;
 mod progress;
+mod result_checks;
 mod result_keys;
 mod results;
 mod standing;
 mod stored;
-mod sums;
 pub mod testing;
 
 use std::borrow::Cow;
@@ -50,22 +50,22 @@ use crate::runner::{Outcome, TestConfig, TestError};
 use excuses::Excuses;
 use mode::Mode;
 
-pub use added::{AddedFindings, AddedReport, anomaly_name};
-pub use anomalies::{AnomalyRow, Disturbance};
+pub use added_reports::{AddedFindings, AddedReport, anomaly_name};
+pub use anomaly_table::{AnomalyRow, Disturbance};
 pub use assertions::AssertionsReport;
 pub use assessment::{Assessment, EarlyEnd};
-pub use catalog::Check;
+pub use check_outcome::{CheckOutcome, CheckResult, Excuse};
 pub use check_row::{Premise, RequiredBy, Subject};
-pub use checks::{CheckOutcome, CheckResult, Excuse};
+pub use check_table::Check;
 pub use conclusion::{Conclusion, RunVerdict};
 pub use discount::Layout;
-pub use evidence::had_fault_while_serving;
+pub use distinct_failures::failures_by_kind;
+pub use evidence_checks::had_fault_while_serving;
 pub use excuses::check_with_trials;
 pub use facts::FactsReport;
 pub use failure::{Failure, Signature};
+pub use failure_kind::{Aliases, FailureKind, KindSource, KnownKinds};
 pub use finality::{EndsRun, execute_until};
-pub use kind::{Aliases, FailureKind, KindSource, KnownKinds};
-pub use kinds::failures_by_kind;
 pub use mode::Standard;
 pub use need::Need;
 pub use results::Results;
@@ -139,8 +139,8 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let mut extended = outcome.extended.clone();
     let mut added = Vec::new();
     if !options.is_partial {
-        extended.remarks.extend(evidence::missing_overlap(outcome, config, mode));
-        extended.remarks.extend(evidence::unchecked(&*checked.report, config));
+        extended.remarks.extend(evidence_checks::missing_overlap(outcome, config, mode));
+        extended.remarks.extend(evidence_checks::unchecked(&*checked.report, config));
         added.extend(results::checker_report(config.checker.as_deref(), history, &options.budget));
     }
     let results = Results {
@@ -156,13 +156,13 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         ..Results::with_report(config.workload, checked.report, history, &options, Some(&outcome.counts))
     };
 
-    let mut checks = outcomes::of_results(&results, mode.standard);
+    let mut checks = result_checks::of_results(&results, mode.standard);
     if options.is_partial {
-        checks.extend(evidence::joined_messages(outcome, config));
+        checks.extend(evidence_checks::joined_messages(outcome, config));
         if mode.standard != Standard::Maelstrom {
             checks.push(CheckOutcome::of(
                 Check::Evidence,
-                evidence::contradiction(&results).as_slice(),
+                evidence_checks::contradiction(&results).as_slice(),
                 &["history.txt"],
             ));
         }
@@ -172,7 +172,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     }
     if let Some(counter) = results.workload_as() {
         let workload = checks.iter_mut().find(|it| it.check == Check::Workload).expect("every test has this check");
-        workload.refined = sums::kinds(counter, &outcome.extended.stale_readers, layout);
+        workload.refined = counter_failures::kinds(counter, &outcome.extended.stale_readers, layout);
     }
     let progress = progress::check(&outcome.requests, config);
     let excuses = Excuses::of(outcome, config, mode, &results, &progress);
@@ -185,14 +185,14 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         checks.extend(stored::model_coverage(&options, &results));
     }
     if mode.is_plan {
-        checks.extend(evidence::plan_steps(outcome, config));
+        checks.extend(evidence_checks::plan_steps(outcome, config));
     }
 
     let checks = checks.into_iter().map(|check| excuses.review(check)).collect();
     let mut assessment = Assessment::new(results, checks, mode.standard, outcome.aborted_by.as_ref().map(EarlyEnd::of));
     let remarks = &mut assessment.results.extended.as_mut().expect("a run has extended results").remarks;
     if assessment.verdict == Verdict::True {
-        remarks.extend(evidence::missing_preemption(outcome, config));
+        remarks.extend(evidence_checks::missing_preemption(outcome, config));
     }
     if may_lack_majority {
         remarks.extend(majority::remark(outcome, config));
@@ -209,12 +209,12 @@ fn check_run(
     history: &History,
     progress: CheckOutcome,
 ) -> Vec<CheckOutcome> {
-    let completion = evidence::completion(outcome);
-    let mut evidence = evidence::check(outcome, config, results, progress.result == CheckResult::Failed);
+    let completion = evidence_checks::completion(outcome);
+    let mut evidence = evidence_checks::check(outcome, config, results, progress.result == CheckResult::Failed);
     // A failure of any of these checks would already explain missing final reads.
     let has_final_reads = [&completion, &evidence, &progress].iter().all(|check| check.result == CheckResult::Passed);
     if evidence.result == CheckResult::Passed
-        && let Some(unserved) = evidence::main_phase(outcome, mode)
+        && let Some(unserved) = evidence_checks::main_phase(outcome, mode)
     {
         evidence = unserved;
     }
@@ -222,7 +222,7 @@ fn check_run(
     let mut checks = vec![completion, evidence, progress];
     checks.extend(majority::check(outcome, config));
     checks.extend(challenge::checks(outcome, config, mode, results));
-    checks.extend(evidence::joined_messages(outcome, config));
+    checks.extend(evidence_checks::joined_messages(outcome, config));
     if has_final_reads {
         checks.extend(final_reads::check(history, config, results));
     }

@@ -2,7 +2,7 @@
 
 use gossip_gloomers_checker::quote::quote;
 
-use super::checks::violation;
+use super::check_outcome::violation;
 use super::{Check, CheckOutcome, Mode};
 use crate::network::{Fate, SECOND_INIT_OK};
 use crate::runner::{Outcome, RequestRecord, RequestResult, TestConfig};

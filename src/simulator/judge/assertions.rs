@@ -4,7 +4,7 @@ use gossip_gloomers_checker::check::{CheckReport, Verdict, Violation};
 use gossip_gloomers_checker::edn::Value;
 
 use super::anomaly_name;
-use super::checks::violation;
+use super::check_outcome::violation;
 use crate::cluster::assertions::{self, Assertion, Assertions, Location};
 use crate::runner::{Outcome, TestConfig};
 use crate::workload::WorkloadKind;

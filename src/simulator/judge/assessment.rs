@@ -2,8 +2,9 @@
 
 use gossip_gloomers_checker::check::Verdict;
 
+use super::check_outcome::{CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
 use super::check_row::Counted;
-use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
+use super::check_table::Check;
 use super::failure::Failure;
 use super::mode::Standard;
 use super::results::Results;

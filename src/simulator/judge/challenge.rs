@@ -7,7 +7,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, OpKind};
 use gossip_gloomers_runtime::time::Duration;
 
-use super::checks::violation;
+use super::check_outcome::violation;
 use super::metrics::Metrics;
 use super::{Check, CheckOutcome, CheckResult, Excuse, Layout, Mode, Results};
 use crate::config::ChallengeLimits;

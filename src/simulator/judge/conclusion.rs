@@ -6,10 +6,11 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::assessment::{Assessment, EarlyEnd};
-use super::checks::{Check, CheckOutcome, CheckResult};
-use super::evidence::first_success;
+use super::check_outcome::{CheckOutcome, CheckResult};
+use super::check_table::Check;
+use super::distinct_failures::failures_by_kind;
+use super::evidence_checks::first_success;
 use super::exit_status::{status_of, status_of_early_end};
-use super::kinds::failures_by_kind;
 use super::{AssertionsReport, FactsReport, Failure, Judgement, KnownKinds, Mode, Need, RequiredBy, Standard};
 use crate::nemesis::{Fault, FaultSpans, SpanKind};
 use crate::runner::{Outcome, TestConfig};

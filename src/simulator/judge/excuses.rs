@@ -10,7 +10,8 @@ use gossip_gloomers_checker::check::{CheckReport, CheckerOptions, Verdict};
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS, UNREAD_WRITES};
+use super::check_outcome::{CheckOutcome, CheckResult, Excuse, NO_SUCCESS, UNREAD_WRITES};
+use super::check_table::Check;
 use super::discount::{discounted, has_kills, loses_quorum, until_total_state_loss};
 use super::muting::Muting;
 use super::results::report;

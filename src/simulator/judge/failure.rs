@@ -8,7 +8,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::truncate_chars;
 use serde::{Deserialize, Serialize};
 
-use super::kind::{Aliases, FailureKind, KindSource};
+use super::failure_kind::{Aliases, FailureKind, KindSource};
 use super::{Check, CheckOutcome};
 use crate::cluster::OutputTail;
 use crate::cluster::crash_output::{CrashIdentity, cause};
@@ -163,7 +163,7 @@ fn without_registry(word: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::judge::checks::violation;
+    use crate::judge::check_outcome::violation;
 
     fn failure(check: Check, anomalies: &[&'static str], sentence: &str) -> Failure {
         let violations: Vec<_> = anomalies.iter().map(|anomaly| violation(anomaly, sentence.to_owned())).collect();

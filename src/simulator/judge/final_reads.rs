@@ -9,7 +9,7 @@ use gossip_gloomers_checker::check::{Verdict, Violation};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind};
 
-use super::checks::violation;
+use super::check_outcome::violation;
 use super::{Check, CheckOutcome, Layout, Results};
 use crate::runner::TestConfig;
 use crate::workload::Agreement;

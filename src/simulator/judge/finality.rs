@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 use gossip_gloomers_checker::check::SearchBudget;
 
-use super::partial::SKIPPED;
+use super::partial_history::SKIPPED;
 use super::{
     Check, CheckOutcome, CheckResult, Failure, FailureKind, Mode, Premise, Standard, Subject, failures_by_kind, judge,
     judges_history_after_crash,

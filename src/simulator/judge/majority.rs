@@ -1,6 +1,6 @@
 //! Judges whether a majority of the nodes served requests while the others were cut off.
 
-use super::checks::violation;
+use super::check_outcome::violation;
 use super::{Check, CheckOutcome};
 use crate::runner::{MajorityResult, MajorityTrial, Outcome, Remark, TestConfig};
 

@@ -1,8 +1,8 @@
 //! The mode of a test, which selects the rules of its verdict.
 
-use super::anomalies::AnomalyRow;
+use super::anomaly_table::AnomalyRow;
+use super::check_outcome::CheckOutcome;
 use super::check_row::Counted;
-use super::checks::CheckOutcome;
 use crate::runner::TestConfig;
 
 /// Selects the checks that count toward the verdict.

@@ -5,7 +5,7 @@ use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Duration;
 use serde::{Deserialize, Serialize};
 
-use super::evidence::had_fault_while_serving;
+use super::evidence_checks::had_fault_while_serving;
 use super::{Check, FailureKind, Mode, Premise, anomaly_name};
 use crate::config::ChallengeLimits;
 use crate::runner::{NodeSource, Outcome, RequestRecord, RequestResult, TestConfig};

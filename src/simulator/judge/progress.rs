@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gossip_gloomers_checker::check::Violation;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::checks::violation;
+use super::check_outcome::violation;
 use super::{Check, CheckOutcome};
 use crate::runner::{RECOVERY, RequestLog, RequestRecord, RequestResult, TestConfig};
 

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::path::Path;
 
 #[cfg(feature = "command")]
-use super::checker::{self, CheckerReport};
+use super::checker_program::{self, CheckerReport};
 use gossip_gloomers_checker::check::availability::{self, AvailabilityReport};
 use gossip_gloomers_checker::check::exceptions::{self, ExceptionsReport};
 use gossip_gloomers_checker::check::net::{self, NetReport};
@@ -14,7 +14,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::partial::{self, SkippedReport};
+use super::partial_history::{self, SkippedReport};
 use super::{AddedReport, AssertionsReport, Check, FactsReport, Subject, result_keys};
 use crate::cluster::crash_output::DataRace;
 use crate::runner::{Convergence, EffectiveFault, ExtendedResults, Guarantees, Throughput};
@@ -54,7 +54,7 @@ pub struct Results {
 /// Runs the workload's checker. If the checker cannot reach a verdict, its error serves as the report.
 pub(super) fn report(workload: WorkloadKind, history: &History, options: &CheckerOptions) -> Box<dyn CheckReport> {
     if options.is_partial {
-        return partial::report(workload, history, options).unwrap_or_else(|| Box::new(SkippedReport));
+        return partial_history::report(workload, history, options).unwrap_or_else(|| Box::new(SkippedReport));
     }
     workload.check(history, options).unwrap_or_else(|problem| Box::new(problem))
 }
@@ -62,7 +62,7 @@ pub(super) fn report(workload: WorkloadKind, history: &History, options: &Checke
 /// Runs the checker program, if there is one.
 #[cfg(feature = "command")]
 pub(super) fn checker_report(program: Option<&Path>, history: &History, budget: &SearchBudget) -> Option<AddedReport> {
-    program.map(|program| checker::check(program, history, budget))
+    program.map(|program| checker_program::check(program, history, budget))
 }
 
 #[cfg(not(feature = "command"))]
@@ -138,7 +138,7 @@ impl Results {
 
     /// Returns the verdict that Maelstrom would give, unless its checkers did not get the whole history.
     pub fn maelstrom_verdict(&self) -> Option<Verdict> {
-        let is_open = self.is_partial && !partial::is_refuted(&*self.workload);
+        let is_open = self.is_partial && !partial_history::is_refuted(&*self.workload);
         if self.has_other_history || is_open { None } else { Some(self.verdict()) }
     }
 

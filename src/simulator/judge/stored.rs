@@ -24,8 +24,8 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind, steps_back};
 use gossip_gloomers_checker::quote::{one_line, quote, shell_word};
 
-use super::checks::violation;
-use super::{Assessment, Check, CheckOutcome, Results, Standard, Subject, finality, outcomes, results};
+use super::check_outcome::violation;
+use super::{Assessment, Check, CheckOutcome, Results, Standard, Subject, finality, result_checks, results};
 use crate::workload::{Data, WorkloadKind, predicates, shape};
 
 /// The extra operation fields that are not reported as unused: a checker reads them, or Maelstrom records them without
@@ -174,7 +174,7 @@ pub fn judge_stored(
     let mut notes = notes(workload.descriptor().data, history, options, &results);
     // A checker program gets every field.
     notes.retain(|note| rules.checker.is_none() || !matches!(note, Note::UnusedFields(_)));
-    let mut checks = outcomes::of_results(&results, Standard::of(rules.is_strict));
+    let mut checks = result_checks::of_results(&results, Standard::of(rules.is_strict));
     count_requested_violations(&mut checks, &results);
     if options.is_partial {
         checks.extend(rules.run_findings.iter().map(RunFinding::outcome));
@@ -432,7 +432,7 @@ fn notes(data: Data, history: &History, options: &CheckerOptions, results: &Resu
 impl CoverageGap {
     const fn name(&self) -> &'static str {
         match self {
-            Self::NoSuccess => super::checks::NO_SUCCESS,
+            Self::NoSuccess => super::check_outcome::NO_SUCCESS,
             Self::NoRead => "no-read",
             Self::OnlyNilReads => "only-nil-reads",
             Self::NoDependency => Anomaly::EmptyGraph.name(),

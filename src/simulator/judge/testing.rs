@@ -4,7 +4,7 @@ use gossip_gloomers_checker::check::CheckerOptions;
 use gossip_gloomers_checker::check::net::Counts;
 use gossip_gloomers_checker::history::History;
 
-use super::{Assessment, Results, Standard, outcomes, results};
+use super::{Assessment, Results, Standard, result_checks, results};
 use crate::workload::WorkloadKind;
 
 /// Judges a history using only the checkers' reports. `counts` are the run's message counts, if known.
@@ -21,6 +21,6 @@ pub fn judge_history(
 
 /// Assesses `results` using only the checks that need no other data from the run.
 pub fn assess_results(results: Results, is_strict: bool) -> Assessment {
-    let checks = outcomes::of_results(&results, Standard::of(is_strict));
+    let checks = result_checks::of_results(&results, Standard::of(is_strict));
     Assessment::new(results, checks, Standard::of(is_strict), None)
 }

@@ -7,7 +7,7 @@ use gossip_gloomers_checker::check::{AnomalyKind, CheckError, CheckReport, Check
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind};
 
-use super::catalog::Check;
+use super::check_table::Check;
 use crate::workload::{Data, WorkloadKind};
 
 /// The report of a checker that needs the rest of the test.

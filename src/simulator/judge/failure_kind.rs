@@ -8,9 +8,9 @@ use gossip_gloomers_checker::check::BasicAnomaly;
 use gossip_gloomers_checker::check::set_full::SetAnomaly;
 use serde::{Deserialize, Serialize};
 
-use super::anomalies::{AnomalyRow, Disturbance};
-use super::catalog::Check;
+use super::anomaly_table::{AnomalyRow, Disturbance};
 use super::check_row::{CheckRow, Premise, Subject};
+use super::check_table::Check;
 use crate::cluster::crash_output::CrashIdentity;
 use crate::runner::{TestConfig, TestError};
 

@@ -4,7 +4,7 @@ use gossip_gloomers_checker::check::{BasicAnomaly, CheckReport, Violation, txn};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::checks::{NO_SUCCESS, UNREAD_WRITES, violation};
+use super::check_outcome::{NO_SUCCESS, UNREAD_WRITES, violation};
 use super::failure::describe;
 use super::{Check, CheckOutcome, FailureKind, KindSource, Mode, Results, progress};
 use crate::cluster::Threads;

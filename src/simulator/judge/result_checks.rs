@@ -3,8 +3,9 @@
 use gossip_gloomers_checker::check::stats::StatsReport;
 use gossip_gloomers_checker::check::{CheckReport, Verdict, Violation};
 
+use super::check_outcome::{CheckOutcome, NOT_COMPARED, violation};
 use super::check_row::Subject;
-use super::checks::{Check, CheckOutcome, NOT_COMPARED, violation};
+use super::check_table::Check;
 use super::mode::Standard;
 use super::results::Results;
 use crate::cluster::crash_output::DataRace;

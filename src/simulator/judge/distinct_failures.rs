@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use gossip_gloomers_checker::check::{BasicAnomaly, Violation};
 
-use super::checks::violation;
+use super::check_outcome::violation;
 use super::progress::{ABORTED, NO_PROGRESS};
 use super::{
     Assessment, Check, CheckOutcome, CheckResult, Disturbance, Failure, FailureKind, Judgement, Results, anomaly_name,

@@ -5,10 +5,10 @@ use std::fmt;
 use gossip_gloomers_checker::check::{AnomalyKind, Verdict, Violation};
 use gossip_gloomers_checker::edn::Value;
 
-use super::anomalies::AnomalyRow;
-pub(super) use super::catalog::Check;
+use super::anomaly_table::AnomalyRow;
 use super::check_row::Finality;
-use super::kind::FailureKind;
+use super::check_table::Check;
+use super::failure_kind::FailureKind;
 
 /// The anomaly name used when the replicas could not be compared, for example because a node did not reply.
 pub(super) const NOT_COMPARED: &str = "not-compared";

@@ -2,7 +2,7 @@
 
 use gossip_gloomers_checker::check::AnomalyKind;
 
-use super::anomalies::{AnomalyFinality, AnomalyRow};
+use super::anomaly_table::{AnomalyFinality, AnomalyRow};
 use super::check_row::Premise::{
     CorrectData, IdleMachine, NoMuting, SeparateLines, Service, VirtualTime, WholeRun, WorkingNodes,
 };
