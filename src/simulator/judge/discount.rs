@@ -152,6 +152,27 @@ mod tests {
     }
 
     #[test]
+    fn the_history_ends_once_no_node_has_its_state() {
+        let history: History = "
+            {:index 0, :time 1, :type :invoke, :process 0, :f :write, :value [0 7]}
+            {:index 1, :time 2, :type :ok, :process 0, :f :write, :value [0 7]}
+            {:index 2, :time 3, :type :invoke, :process 0, :f :read, :value [0 nil]}
+            {:index 3, :time 4, :type :info, :process :nemesis, :f :kill, :value {\"n0\" :killed}}
+            {:index 4, :time 5, :type :ok, :process 0, :f :read, :value [0 7]}
+            {:index 5, :time 6, :type :invoke, :process 0, :f :read, :value [0 nil]}
+            {:index 6, :time 7, :type :ok, :process 0, :f :read, :value [0 nil]}"
+            .parse()
+            .expect("a history");
+        let nodes = TestConfig::numbered_nodes(3);
+        let layout = |count| Layout { nodes: &nodes[..count], concurrency: count };
+        let truncated = until_total_state_loss(&history, layout(1));
+        let kinds: Vec<_> = truncated.ops().iter().map(|op| op.kind).collect();
+        assert_eq!(kinds, [Invoke, Ok, Invoke, Info, Info]);
+        assert_eq!(truncated.ops()[4].value, history.ops()[2].value);
+        assert!(loses_quorum(&history, layout(2)) && !loses_quorum(&history, layout(3)));
+    }
+
+    #[test]
     fn the_order_in_which_a_killed_node_saw_values_is_discounted() {
         // n1 lost its write of 2 to key 5, so its process then read n0's value 1. Its write to key 6 had been
         // replicated.

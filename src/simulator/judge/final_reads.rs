@@ -57,3 +57,26 @@ fn contents(value: &Value) -> BTreeSet<i64> {
         None => value.as_int().into_iter().collect(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_checker::check::testing::history;
+
+    use super::*;
+
+    #[test]
+    fn final_reads_must_succeed_agree_and_have_every_acknowledged_value() {
+        let config = TestConfig { nodes: TestConfig::numbered_nodes(2), concurrency: 2, ..TestConfig::default() };
+        for (on_n0, on_n1, expected) in [
+            ("0 ok read [7]", "1 ok read [7]", None),
+            ("0 fail read nil", "1 ok read [7]", Some("the final read on n0 did not succeed")),
+            ("0 ok read [7]", "1 info read nil", Some("the final read on n1 did not succeed")),
+            ("0 ok read []", "1 ok read [7]", Some("the final reads on n0 and n1 disagree about 7")),
+            ("0 ok read []", "1 ok read []", Some("n1 acknowledged 7, but no final read returned it")),
+        ] {
+            let lines = ["1 invoke add 7", "1 ok add 7", "0 invoke read nil", on_n0, "1 invoke read nil", on_n1];
+            let found = first_violation(&history(&lines), &config, Agreement::Complete);
+            assert_eq!(found.map(|it| it.sentence).as_deref(), expected);
+        }
+    }
+}
