@@ -17,6 +17,7 @@ mod check_table;
 mod checker_program;
 mod conclusion;
 mod counter_failures;
+mod coverage;
 mod discount;
 mod distinct_failures;
 mod evidence_checks;
@@ -34,11 +35,15 @@ mod muting;
 mod need;
 mod partial_history;
 mod progress;
+mod remarks;
 mod result_checks;
 mod result_keys;
 mod results;
+mod run_entries;
+mod run_verdict;
 mod standing;
 mod stored;
+mod stored_notes;
 pub mod testing;
 
 use std::borrow::Cow;
@@ -57,7 +62,7 @@ pub use assessment::{Assessment, EarlyEnd};
 pub use check_outcome::{CheckOutcome, CheckResult, Excuse};
 pub use check_row::{Premise, RequiredBy, Subject};
 pub use check_table::Check;
-pub use conclusion::{Conclusion, RunVerdict};
+pub use conclusion::Conclusion;
 pub use discount::Layout;
 pub use distinct_failures::failures_by_kind;
 pub use evidence_checks::had_fault_while_serving;
@@ -69,8 +74,10 @@ pub use finality::{EndsRun, execute_until};
 pub use mode::Standard;
 pub use need::Need;
 pub use results::Results;
+pub use run_verdict::RunVerdict;
 pub use standing::RunStanding;
-pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
+pub use stored::{RunFinding, StoredJudgement, StoredRules, judge_stored};
+pub use stored_notes::Note;
 
 /// The result of judging a test.
 #[derive(Debug)]
@@ -87,15 +94,14 @@ pub enum Judgement {
 
 /// Judges a test by the rules in its configuration. `budget` limits the checkers' searches.
 pub fn judge(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Judgement {
-    match Failure::of_crashes(&outcome.crashes) {
-        Some(crash) => Judgement::Broken {
-            failure: crash
-                .with_violations(Check::Facts, FactsReport::of(outcome))
-                .with_violations(Check::Assertions, AssertionsReport::of(outcome, config)),
-            invalid_history: invalid_history(outcome, config, budget),
-        },
-        None => Judgement::Checked(Box::new(assess(outcome, config, budget))),
-    }
+    let Some(crash) = Failure::of_crashes(&outcome.crashes) else {
+        return Judgement::Checked(Box::new(assess(outcome, config, budget)));
+    };
+    // The violations that are added last determine the kind, so assertions take precedence over facts.
+    let failure = crash
+        .with_violations(Check::Facts, FactsReport::of(outcome))
+        .with_violations(Check::Assertions, AssertionsReport::of(outcome, config));
+    Judgement::Broken { failure, invalid_history: invalid_history(outcome, config, budget) }
 }
 
 /// Returns whether the history is checked despite a crash. Under a swarm's rules, a crash must not hide a lost write.
@@ -112,92 +118,104 @@ fn invalid_history(outcome: &Outcome, config: &TestConfig, budget: SearchBudget)
     if config.excuses_kills() && discount::has_kills(&outcome.history) {
         return None;
     }
+
     let assessment = assess(outcome, config, budget);
-    let is_anomaly = |it: &CheckOutcome| it.check.row().subject == Subject::History && it.result == CheckResult::Failed;
-    if assessment.not_passed().any(is_anomaly) { Some(Box::new(assessment)) } else { None }
+    let has_anomaly = assessment.failed().any(|it| it.check.row().subject == Subject::History);
+    if has_anomaly { Some(Box::new(assessment)) } else { None }
 }
 
 /// Checks the history of a test even if nodes crashed. The test kit needs this because its report always includes
 /// results.
 pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Assessment {
     let mode = Mode::of(config);
-    let sent = sent_values(outcome.extended.sent.iter().map(String::as_str));
-    let consistency_models = config.consistency_models.clone();
-    let options = CheckerOptions {
-        availability: config.availability,
-        consistency_models,
-        budget,
-        sent,
-        is_partial: outcome.extended.settled_at.is_some(),
-        has_one_node: config.nodes.len() == 1,
-        ..CheckerOptions::default()
-    };
-    let (history, layout) = (&outcome.history, Layout::of(config));
-    let excused_kills = if config.excuses_kills() { Some(layout) } else { None };
-    let with_trials = if config.needs_majority { outcome.whole_history.as_ref() } else { None };
-    let checked = check_with_trials(config.workload, history, with_trials, &options, excused_kills);
-    let mut extended = outcome.extended.clone();
-    let mut added = Vec::new();
-    if !options.is_partial {
-        extended.remarks.extend(evidence_checks::missing_overlap(outcome, config, mode));
-        extended.remarks.extend(evidence_checks::unchecked(&*checked.report, config));
-        added.extend(results::checker_report(config.checker.as_deref(), history, &options.budget));
+    let options = checker_options(outcome, config, budget);
+    let (results, checked_history) = run_checkers(outcome, config, &options);
+    if results.is_partial {
+        return assess_unfinished(outcome, config, mode, results);
     }
-    let results = Results {
-        added,
-        assertions: AssertionsReport::of(outcome, config),
-        facts: FactsReport::of(outcome),
-        extended: Some(extended),
-        strict_workload: checked.strict_report,
-        has_other_history: match &checked.history {
-            Cow::Owned(discounted) => discounted != history,
-            Cow::Borrowed(whole) => whole.ops().len() > history.ops().len(),
-        },
-        ..Results::with_report(config.workload, checked.report, history, &options, Some(&outcome.counts))
-    };
 
-    let mut checks = result_checks::of_results(&results, mode.standard);
-    if options.is_partial {
-        checks.extend(evidence_checks::joined_messages(outcome, config));
-        if mode.standard != Standard::Maelstrom {
-            checks.push(CheckOutcome::of(
-                Check::Evidence,
-                evidence_checks::contradiction(&results).as_slice(),
-                &["history.txt"],
-            ));
-        }
-        checks.retain(|it| !finality::may_be_excused(it.check, outcome, config, mode));
-        finality::keep_final(&mut checks, mode.standard);
-        return Assessment::new(results, checks, mode.standard, None);
-    }
-    if let Some(counter) = results.workload_as() {
-        let workload = checks.iter_mut().find(|it| it.check == Check::Workload).expect("every test has this check");
-        workload.refined = counter_failures::kinds(counter, &outcome.extended.stale_readers, layout);
-    }
     let progress = progress::check(&outcome.requests, config);
     let excuses = Excuses::of(outcome, config, mode, &results, &progress);
-    let may_lack_majority = progress.result == CheckResult::Passed && excuses.lost_quorum().is_none();
-    checks.extend(check_run(outcome, config, mode, &results, &checked.history, progress));
-    // A client that chooses its own operations may never perform those that give the checker something to check.
-    if !config.guarantees().obeys_generator && results.verdict() == Verdict::True && outcome.aborted_by.is_none() {
-        checks.extend(stored::coverage(config.workload.descriptor().data, history, &options, &results));
-    } else if mode.standard != Standard::Maelstrom {
-        checks.extend(stored::model_coverage(&options, &results));
-    }
+    let kept_working = progress.result == CheckResult::Passed && excuses.lost_quorum().is_none();
+
+    // Reports list the checks in this order.
+    let mut checks = result_checks::check_all(&results, mode.standard);
+    counter_failures::refine(&mut checks, &results, &outcome.extended.stale_readers, Layout::of(config));
+    checks.extend(check_run(outcome, config, mode, &results, &checked_history, progress));
+    checks.extend(coverage::check_test(outcome, config, mode, &options, &results));
     if mode.is_plan {
         checks.extend(evidence_checks::plan_steps(outcome, config));
     }
 
-    let checks = checks.into_iter().map(|check| excuses.review(check)).collect();
-    let mut assessment = Assessment::new(results, checks, mode.standard, outcome.aborted_by.as_ref().map(EarlyEnd::of));
-    let remarks = &mut assessment.results.extended.as_mut().expect("a run has extended results").remarks;
-    if assessment.verdict == Verdict::True {
-        remarks.extend(evidence_checks::missing_preemption(outcome, config));
-    }
-    if may_lack_majority {
+    let reviewed = checks.into_iter().map(|check| excuses.review(check)).collect();
+    let early_end = outcome.aborted_by.as_ref().map(EarlyEnd::of);
+    let mut assessment = Assessment::new(results, reviewed, mode.standard, early_end);
+
+    let mut remarks = remarks::collect(outcome, config, mode, &assessment);
+    // The trials of a majority say nothing new about a cluster that has stalled or lost its quorum.
+    if kept_working {
         remarks.extend(majority::remark(outcome, config));
     }
+    let extended = assessment.results.extended.as_mut().expect("a run has extended results");
+    extended.remarks.extend(remarks);
     assessment
+}
+
+/// Returns what the checkers need to know about a test, besides its history.
+fn checker_options(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> CheckerOptions {
+    CheckerOptions {
+        availability: config.availability,
+        consistency_models: config.consistency_models.clone(),
+        budget,
+        sent: sent_values(outcome.extended.sent.iter().map(String::as_str)),
+        is_partial: outcome.extended.settled_at.is_some(),
+        has_one_node: config.nodes.len() == 1,
+        ..CheckerOptions::default()
+    }
+}
+
+/// Runs all checkers. Returns their reports, and the history that the workload's checker got.
+fn run_checkers<'a>(
+    outcome: &'a Outcome,
+    config: &TestConfig,
+    options: &CheckerOptions,
+) -> (Results, Cow<'a, History>) {
+    let history = &outcome.history;
+    let layout_if_excused = if config.excuses_kills() { Some(Layout::of(config)) } else { None };
+    let with_trials = if config.needs_majority { outcome.whole_history.as_ref() } else { None };
+    let checked = check_with_trials(config.workload, history, with_trials, options, layout_if_excused);
+    let has_other_history = checked.differs_from(history);
+
+    // A user's checker program expects a finished history.
+    let mut added = Vec::new();
+    if !options.is_partial {
+        added.extend(results::checker_report(config.checker.as_deref(), history, &options.budget));
+    }
+
+    let results = Results {
+        added,
+        assertions: AssertionsReport::of(outcome, config),
+        facts: FactsReport::of(outcome),
+        extended: Some(outcome.extended.clone()),
+        strict_workload: checked.strict_report,
+        has_other_history,
+        ..Results::with_report(config.workload, checked.report, history, options, Some(&outcome.counts))
+    };
+    (results, checked.history)
+}
+
+/// Assesses a run that has not reached its end, by the failures that no later event could undo or excuse.
+fn assess_unfinished(outcome: &Outcome, config: &TestConfig, mode: Mode, results: Results) -> Assessment {
+    let mut checks = result_checks::check_all(&results, mode.standard);
+    checks.extend(result_checks::joined_messages(outcome, config));
+    if mode.standard != Standard::Maelstrom {
+        let contradiction = evidence_checks::contradiction(&results);
+        checks.push(CheckOutcome::of(Check::Evidence, contradiction.as_slice(), &["history.txt"]));
+    }
+
+    checks.retain(|it| !finality::may_be_excused(it.check, outcome, config, mode));
+    finality::keep_final(&mut checks, mode.standard);
+    Assessment::new(results, checks, mode.standard, None)
 }
 
 /// Returns the checks that need the run's records, including `progress`. `history` is the one that the checker got.
@@ -210,11 +228,13 @@ fn check_run(
     progress: CheckOutcome,
 ) -> Vec<CheckOutcome> {
     let completion = evidence_checks::completion(outcome);
-    let mut evidence = evidence_checks::check(outcome, config, results, progress.result == CheckResult::Failed);
-    // A failure of any of these checks would already explain missing final reads.
-    let has_final_reads = [&completion, &evidence, &progress].iter().all(|check| check.result == CheckResult::Passed);
+    let mut evidence = evidence_checks::check(outcome, config, results, &progress);
+    // A failure of any of these checks would already explain missing final reads. An unserved main phase would not, so
+    // it is examined afterwards.
+    let expects_final_reads =
+        [&completion, &evidence, &progress].iter().all(|check| check.result == CheckResult::Passed);
     if evidence.result == CheckResult::Passed
-        && let Some(unserved) = evidence_checks::main_phase(outcome, mode)
+        && let Some(unserved) = evidence_checks::unserved_main_phase(outcome, mode)
     {
         evidence = unserved;
     }
@@ -222,8 +242,8 @@ fn check_run(
     let mut checks = vec![completion, evidence, progress];
     checks.extend(majority::check(outcome, config));
     checks.extend(challenge::checks(outcome, config, mode, results));
-    checks.extend(evidence_checks::joined_messages(outcome, config));
-    if has_final_reads {
+    checks.extend(result_checks::joined_messages(outcome, config));
+    if expects_final_reads {
         checks.extend(final_reads::check(history, config, results));
     }
     checks.extend(advice::timeouts(outcome, config, mode));

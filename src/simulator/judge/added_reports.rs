@@ -38,56 +38,65 @@ struct StoredFinding {
     ops: Vec<u64>,
 }
 
+impl StoredFinding {
+    fn into_paragraph(self) -> Paragraph {
+        let Self { anomaly, message, details, ops } = self;
+        Paragraph { anomaly: anomaly_name(&anomaly), label: None, title: message, details, ops }
+    }
+}
+
 impl AddedReport {
     /// Returns the report's map in the results.
     pub(super) fn to_edn(&self) -> Value {
         assert!(self.check.row().subject == Subject::Requested, "`gloomers explain` would not read {:?}", self.check);
         let AddedFindings { paragraphs, omitted } = AddedFindings::of(std::slice::from_ref(self));
-        let finding = |Paragraph { anomaly, title, details, ops, .. }| {
-            let ops = ops.into_iter().map(|index| Value::Int(i64::try_from(index).unwrap_or(i64::MAX)));
-            Value::record([
-                ("anomaly", Value::str(anomaly)),
-                ("message", Value::str(title)),
-                ("details", Value::lines(details)),
-                ("ops", Value::Vector(ops.collect())),
-            ])
-        };
+        let findings = paragraphs.into_iter().map(finding_to_edn).collect();
+
         let mut entries = self.report.to_edn().entries().expect("a report is a map").to_vec();
-        entries.push((Value::keyword("findings"), Value::Vector(paragraphs.into_iter().map(finding).collect())));
+        entries.push((Value::keyword("findings"), Value::Vector(findings)));
         entries.push((Value::keyword("omitted"), Value::count(omitted)));
         Value::Map(entries)
     }
 }
 
+/// Returns the form of a finding that [`StoredFinding`] reads back.
+fn finding_to_edn(finding: Paragraph) -> Value {
+    let ops = finding.ops.into_iter().map(|index| Value::Int(i64::try_from(index).unwrap_or(i64::MAX)));
+    Value::record([
+        ("anomaly", Value::str(finding.anomaly)),
+        ("message", Value::str(finding.title)),
+        ("details", Value::lines(finding.details)),
+        ("ops", Value::Vector(ops.collect())),
+    ])
+}
+
 impl AddedFindings {
     /// Collects the findings of the reports.
     pub fn of(reports: &[AddedReport]) -> Self {
-        let mut all = Self::default();
+        let mut findings = Self::default();
         for AddedReport { report, .. } in reports {
-            let (paragraphs, cases) = (report.paragraphs(), report.violations().iter().map(|it| it.count).sum());
-            all.omitted += usize::saturating_sub(cases, paragraphs.len());
-            all.paragraphs.extend(paragraphs);
+            let paragraphs = report.paragraphs();
+            let case_count: usize = report.violations().iter().map(|it| it.count).sum();
+            findings.omitted += case_count.saturating_sub(paragraphs.len());
+            findings.paragraphs.extend(paragraphs);
         }
-        all
+        findings
     }
 
     /// Reads the findings from the contents of a run's `results.json`. Malformed findings are skipped.
     pub fn stored(results: &Json) -> Self {
-        let mut all = Self::default();
+        let mut findings = Self::default();
         for check in Check::ALL.iter().filter(|check| check.row().subject == Subject::Requested) {
             let report = &results[check.name()];
-            let findings = report["findings"].as_array().into_iter().flatten();
-            let findings = findings.filter_map(|finding| StoredFinding::deserialize(finding).ok());
-            all.paragraphs.extend(findings.map(|StoredFinding { anomaly, message, details, ops }| Paragraph {
-                anomaly: anomaly_name(&anomaly),
-                label: None,
-                title: message,
-                details,
-                ops,
-            }));
-            all.omitted += u32::deserialize(&report["omitted"]).map_or(0, |count| count as usize);
+            if let Some(entries) = report["findings"].as_array() {
+                let well_formed = entries.iter().filter_map(|entry| StoredFinding::deserialize(entry).ok());
+                findings.paragraphs.extend(well_formed.map(StoredFinding::into_paragraph));
+            }
+            if let Ok(omitted) = u32::deserialize(&report["omitted"]) {
+                findings.omitted += omitted as usize;
+            }
         }
-        all
+        findings
     }
 }
 
@@ -98,11 +107,12 @@ impl AddedFindings {
 pub fn anomaly_name(name: &str) -> &'static str {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-    names.get(name).copied().unwrap_or_else(|| {
-        let name = &*Box::leak(Box::from(name));
-        names.insert(name);
-        name
-    })
+    if let Some(interned) = names.get(name) {
+        return interned;
+    }
+    let interned: &'static str = Box::leak(Box::from(name));
+    names.insert(interned);
+    interned
 }
 
 #[cfg(test)]

@@ -11,30 +11,40 @@ use crate::runner::{Outcome, RequestRecord, RequestResult, TestConfig};
 pub(super) fn timeouts(outcome: &Outcome, config: &TestConfig, mode: Mode) -> Option<CheckOutcome> {
     let log = &outcome.requests;
     let has_timed_out = |request: &&RequestRecord| request.result == RequestResult::Timeout;
-    let in_main_phase = log.requests[..log.main_phase].iter().filter(has_timed_out).count();
-    if mode.is_plan || 2 * in_main_phase <= log.main_phase {
+    let main_timeouts = log.requests[..log.main_phase].iter().filter(has_timed_out).count();
+    if mode.is_plan || main_timeouts <= log.main_phase / 2 {
         return None;
     }
-    let unanswered: Vec<_> = log.requests.iter().take(log.recorded).filter(has_timed_out).collect();
-    let dropped = describe_dropped(unanswered.first()?, outcome, config).unwrap_or_default();
-    let requests = if 2 * unanswered.len() > log.recorded {
-        format!("{} of {} requests", unanswered.len(), log.recorded)
+
+    // The warning counts the whole history if most of its requests timed out too.
+    let timed_out: Vec<_> = log.requests.iter().take(log.recorded).filter(has_timed_out).collect();
+    let requests = if timed_out.len() > log.recorded / 2 {
+        format!("{} of {} requests", timed_out.len(), log.recorded)
     } else {
-        format!("in the main phase, {in_main_phase} of {} requests", log.main_phase)
+        format!("in the main phase, {main_timeouts} of {} requests", log.main_phase)
     };
+
+    let first = timed_out.first()?;
+    let dropped = describe_dropped(first, outcome, config).unwrap_or_default();
     let sentence = format!("{requests} got no reply in time{dropped}");
     Some(CheckOutcome::of(Check::Timeouts, &[violation("timeouts", sentence)], &[]))
 }
 
-/// Names the first message to or from the node of a request that was dropped while the request waited.
+/// Returns a clause about the first message from a request's node, or reply to that node, that was dropped while the
+/// request waited.
 fn describe_dropped(request: &RequestRecord, outcome: &Outcome, config: &TestConfig) -> Option<String> {
     let node = config.nodes[request.node?].as_str();
-    let waiting = outcome.journal.zero() + request.sent..outcome.journal.zero() + request.ended;
-    let message = outcome.journal.records().iter().find(|message| {
-        waiting.contains(&message.sent)
-            && (*message.src == *node || *message.dest == *node && message.header.is_reply())
-            && matches!(message.fates[..], [(_, Fate::Partitioned | Fate::Lost)])
+    let test_start = outcome.journal.zero();
+    let waiting = (test_start + request.sent)..(test_start + request.ended);
+
+    let mut sent_meanwhile = outcome.journal.records().iter().filter(|message| waiting.contains(&message.sent));
+    let message = sent_meanwhile.find(|message| {
+        let is_from_node = *message.src == *node;
+        let is_reply_to_node = *message.dest == *node && message.header.is_reply();
+        let was_dropped = matches!(message.fates[..], [(_, Fate::Partitioned | Fate::Lost)]);
+        was_dropped && (is_from_node || is_reply_to_node)
     })?;
+
     Some(format!(
         "; while the first one waited on {node}, `{}` from {} to {} was dropped (message {})",
         quote(message.header.kind_or_empty()),

@@ -12,6 +12,9 @@ use crate::workload::WorkloadKind;
 /// The maximum number of violations that the check's one-line reason names. The explanations cover all of them.
 const MAX_NAMED: usize = 3;
 
+/// The results have times in nanoseconds, like the history.
+const NANOS_PER_MICRO: i64 = 1_000;
+
 /// The report of [`Check::Assertions`](super::Check::Assertions).
 #[derive(Debug)]
 pub struct AssertionsReport {
@@ -37,19 +40,23 @@ impl AssertionsReport {
     fn doubt(&self) -> Option<Violation> {
         if self.is_incomplete() {
             Some(violation("unreadable", "an assertion could not be read, and may have been violated".to_owned()))
+        } else if self.is_only_checker && !self.assertions.has_evaluations {
+            let sentence = "no assertion was evaluated, and the test has no other checker";
+            Some(violation("none-evaluated", sentence.to_owned()))
         } else {
-            let sentence = || "no assertion was evaluated, and the test has no other checker".to_owned();
-            (self.is_only_checker && !self.assertions.has_evaluations).then(|| violation("none-evaluated", sentence()))
+            None
         }
     }
 }
 
 impl CheckReport for AssertionsReport {
     fn verdict(&self) -> Verdict {
-        match (self.assertions.violations.is_empty(), self.doubt()) {
-            (false, _) => Verdict::False,
-            (true, Some(_)) => Verdict::Unknown,
-            (true, None) => Verdict::True,
+        if !self.assertions.violations.is_empty() {
+            Verdict::False
+        } else if self.doubt().is_some() {
+            Verdict::Unknown
+        } else {
+            Verdict::True
         }
     }
 
@@ -57,39 +64,59 @@ impl CheckReport for AssertionsReport {
         if self.assertions.violations.is_empty() {
             return self.doubt().into_iter().collect();
         }
-        let named = self.assertions.violations.iter().take(MAX_NAMED);
-        named.map(|it| violation(anomaly_name(&it.assertion.message), it.to_string())).collect()
+        all_violations(&self.assertions).take(MAX_NAMED).collect()
     }
 
     fn to_edn(&self) -> Value {
         let Assertions { known, violations, .. } = &self.assertions;
-        let violation = |assertions::Violation { assertion, host, time_us, details, location, other_hosts }: &_| {
-            let own = [
-                ("host", Value::str(host.as_str())),
-                ("time", Value::Int(time_us * 1_000)),
-                ("other-hosts", Value::lines(other_hosts.clone())),
-            ];
-            let details = details.as_deref().map(|details| ("details", Value::str(details)));
-            Value::record(entries(assertion, location.as_ref()).chain(own).chain(details))
-        };
-        let unreached = known.iter().filter(|(assertion, usage)| assertion.kind.must_be_reached() && !usage.is_reached);
-        let unreached = unreached.map(|(assertion, usage)| Value::record(entries(assertion, usage.location.as_ref())));
-        let error = self.doubt().filter(|_| violations.is_empty()).map(|it| ("error", Value::str(it.sentence)));
-        let entries = [
+        let unreached = known
+            .iter()
+            .filter(|(assertion, usage)| assertion.kind.must_be_reached() && !usage.is_reached)
+            .map(|(assertion, usage)| Value::record(identifying_entries(assertion, usage.location.as_ref())));
+
+        let mut entries = vec![
             ("valid?", self.verdict().to_value()),
             ("count", Value::count(known.len())),
-            ("violations", Value::Vector(violations.iter().map(violation).collect())),
+            ("violations", Value::Vector(violations.iter().map(violation_to_edn).collect())),
             ("unreached", Value::Vector(unreached.collect())),
         ];
-        Value::record(entries.into_iter().chain(error))
+        if violations.is_empty()
+            && let Some(doubt) = self.doubt()
+        {
+            entries.push(("error", Value::str(doubt.sentence)));
+        }
+        Value::record(entries)
     }
 }
 
+/// Describes each violated assertion. The assertion's message serves as the name of the anomaly.
+pub(super) fn all_violations(assertions: &Assertions) -> impl Iterator<Item = Violation> {
+    assertions.violations.iter().map(|it| violation(anomaly_name(&it.assertion.message), it.to_string()))
+}
+
+/// Returns an element of `:violations` in the results.
+fn violation_to_edn(violation: &assertions::Violation) -> Value {
+    let mut entries = identifying_entries(&violation.assertion, violation.location.as_ref());
+    entries.extend([
+        ("host", Value::str(violation.host.as_str())),
+        ("time", Value::Int(violation.time_us * NANOS_PER_MICRO)),
+        ("other-hosts", Value::lines(violation.other_hosts.clone())),
+    ]);
+    if let Some(details) = violation.details.as_deref() {
+        entries.push(("details", Value::str(details)));
+    }
+    Value::record(entries)
+}
+
 /// Returns the entries that identify an assertion in the results.
-fn entries(assertion: &Assertion, location: Option<&Location>) -> impl Iterator<Item = (&'static str, Value)> + use<> {
-    let location = location.map(|it| [("file", Value::str(it.file.as_str())), ("line", Value::Int(it.line.into()))]);
-    let name = [("kind", Value::keyword(assertion.kind.name())), ("message", Value::str(assertion.message.as_str()))];
-    name.into_iter().chain(location.into_iter().flatten())
+fn identifying_entries(assertion: &Assertion, location: Option<&Location>) -> Vec<(&'static str, Value)> {
+    let mut entries =
+        vec![("kind", Value::keyword(assertion.kind.name())), ("message", Value::str(assertion.message.as_str()))];
+    if let Some(location) = location {
+        entries.push(("file", Value::str(location.file.as_str())));
+        entries.push(("line", Value::Int(location.line.into())));
+    }
+    entries
 }
 
 #[cfg(test)]

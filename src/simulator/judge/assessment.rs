@@ -41,11 +41,12 @@ pub struct Assessment {
     pub results: Results,
     /// The checks that determine the verdict, in the order of the results map.
     pub checks: Vec<CheckOutcome>,
-    /// The strict checks that failed but do not affect the verdict, because `--strict` is off.
+    /// The strict checks that failed but do not affect the verdict, because `--strict` is off. A test's results store
+    /// them in `strict-findings`, and those of `gloomers check` as `warnings`.
     pub strict_findings: Vec<CheckOutcome>,
     /// The strict checks that do not affect the verdict, and were excused or undecided.
-    pub(super) unchecked: Vec<CheckOutcome>,
-    /// The checks that failed and that no standard counts.
+    pub(super) strict_set_aside: Vec<CheckOutcome>,
+    /// The checks that failed and that no standard counts. A test's results store them as `warnings`.
     pub advice: Vec<CheckOutcome>,
     /// The worst verdict among `checks`.
     pub verdict: Verdict,
@@ -54,36 +55,39 @@ pub struct Assessment {
 }
 
 impl Assessment {
-    /// Sorts the outcomes by whether they count.
-    pub fn new(results: Results, mut all: Vec<CheckOutcome>, standard: Standard, early_end: Option<EarlyEnd>) -> Self {
-        let was_stopped = early_end == Some(EarlyEnd::Stopped) && standard != Standard::Maelstrom;
-        if was_stopped || early_end == Some(EarlyEnd::Interrupted) {
-            for outcome in &mut all {
-                if outcome.result == CheckResult::Failed && standard.counts(outcome) {
-                    outcome.result = CheckResult::Excused(Excuse::Stopped);
-                }
-            }
-        }
+    /// Groups the outcomes by whether they count under `standard`, and derives the verdict from those that do.
+    pub fn new(
+        results: Results,
+        mut outcomes: Vec<CheckOutcome>,
+        standard: Standard,
+        early_end: Option<EarlyEnd>,
+    ) -> Self {
+        excuse_if_stopped(&mut outcomes, standard, early_end);
+
         // If no operation succeeded, Maelstrom's stats check has usually reported that already.
-        let fails_stats = all.iter().any(|it| it.check == Check::Stats && it.result == CheckResult::Failed);
+        let fails_stats = outcomes.iter().any(|it| it.check == Check::Stats && it.result == CheckResult::Failed);
         if fails_stats && standard != Standard::Strict {
-            all.retain(|it| it.anomaly_names() != [NO_SUCCESS]);
+            outcomes.retain(|it| it.anomaly_names() != [NO_SUCCESS]);
         }
 
-        let advice = all.extract_if(.., |it| it.check.row().counts == Counted::Never).collect();
-        let (mut checks, mut strict_findings, mut unchecked) = (Vec::new(), Vec::new(), Vec::new());
-        let mut verdict = Verdict::True;
-        for outcome in all {
-            if standard.counts(&outcome) {
-                verdict = verdict.merge(outcome.verdict());
+        let mut checks = Vec::new();
+        let mut strict_findings = Vec::new();
+        let mut strict_set_aside = Vec::new();
+        let mut advice = Vec::new();
+        for outcome in outcomes {
+            if outcome.check.row().counts == Counted::Never {
+                advice.push(outcome);
+            } else if standard.counts(&outcome) {
                 checks.push(outcome);
             } else if outcome.result == CheckResult::Failed {
                 strict_findings.push(outcome);
             } else if outcome.result != CheckResult::Passed {
-                unchecked.push(outcome);
+                strict_set_aside.push(outcome);
             }
         }
-        Self { results, checks, strict_findings, unchecked, advice, verdict, standard, early_end }
+
+        let verdict = checks.iter().map(CheckOutcome::verdict).fold(Verdict::True, Verdict::merge);
+        Self { results, checks, strict_findings, strict_set_aside, advice, verdict, standard, early_end }
     }
 
     /// Returns whether the verdict is valid, without a [caveat](Self::caveat).
@@ -96,10 +100,20 @@ impl Assessment {
         self.checks.iter().filter(|check| check.verdict() != Verdict::True)
     }
 
+    /// Returns the checks that affect the verdict and failed.
+    pub(super) fn failed(&self) -> impl Iterator<Item = &CheckOutcome> {
+        self.checks.iter().filter(|check| check.result == CheckResult::Failed)
+    }
+
+    /// Returns the strict findings that would undermine a valid verdict.
+    pub(super) fn caveats(&self) -> impl Iterator<Item = &CheckOutcome> {
+        self.strict_findings.iter().filter(|finding| finding.check.is_caveat())
+    }
+
     /// Returns the checks that neither passed nor failed, and that leave the verdict as it is.
     pub fn set_aside(&self) -> impl Iterator<Item = &CheckOutcome> {
-        let excused = self.checks.iter().filter(|it| it.result != CheckResult::Passed && it.verdict() == Verdict::True);
-        excused.chain(&self.unchecked)
+        let excused = self.checks.iter().filter(|it| it.passes_by_excuse());
+        excused.chain(&self.strict_set_aside)
     }
 
     /// Returns the verdict that the test would have with `--strict`.
@@ -110,8 +124,8 @@ impl Assessment {
     /// Returns the checks that would not pass with `--strict`. Failed checks precede undecided ones, and a cause
     /// precedes its effects.
     pub fn strict_findings(&self) -> Vec<&CheckOutcome> {
-        let all = self.checks.iter().chain(&self.strict_findings).chain(&self.unchecked);
-        let mut findings: Vec<_> = all.filter(|it| it.verdict() != Verdict::True).collect();
+        let outcomes = self.checks.iter().chain(&self.strict_findings).chain(&self.strict_set_aside);
+        let mut findings: Vec<_> = outcomes.filter(|it| it.verdict() != Verdict::True).collect();
         findings.sort_by_key(|it| (it.verdict() != Verdict::False, it.check.row().rank));
         findings
     }
@@ -122,17 +136,35 @@ impl Assessment {
         if self.verdict != Verdict::True {
             return None;
         }
-        let caveats = self.strict_findings.iter().filter(|warning| warning.check.is_caveat());
-        caveats.min_by_key(|caveat| caveat.check.row().rank)
+        self.caveats().min_by_key(|caveat| caveat.check.row().rank)
     }
 
     /// If the verdict is invalid, returns the failed check that most likely caused the other failures. A check that
     /// counts only in a plan or a challenge comes last, so that a test and its plan have the same signature.
     pub fn failure(&self) -> Option<Failure> {
-        let failed = self.checks.iter().filter(|check| check.result == CheckResult::Failed);
-        let order = |it: &&CheckOutcome| {
-            (self.standard != Standard::Strict && it.check.exceeds_maelstrom(), it.check.row().rank)
-        };
-        failed.min_by_key(order).map(Failure::of_check)
+        let cause = self.failed().min_by_key(|outcome| {
+            let comes_last = self.standard != Standard::Strict && outcome.check.exceeds_maelstrom();
+            (comes_last, outcome.check.row().rank)
+        })?;
+        Some(Failure::of_check(cause))
+    }
+}
+
+/// Excuses the failures that count, if the user ended the test: a value that appears lost may then only be delayed. A
+/// plain test that was stopped at its prompt keeps Maelstrom's verdict.
+fn excuse_if_stopped(outcomes: &mut [CheckOutcome], standard: Standard, early_end: Option<EarlyEnd>) {
+    let is_excused = match early_end {
+        Some(EarlyEnd::Interrupted) => true,
+        Some(EarlyEnd::Stopped) => standard != Standard::Maelstrom,
+        Some(EarlyEnd::Aborted) | None => false,
+    };
+    if !is_excused {
+        return;
+    }
+
+    for outcome in outcomes {
+        if outcome.result == CheckResult::Failed && standard.counts(outcome) {
+            outcome.result = CheckResult::Excused(Excuse::Stopped);
+        }
     }
 }

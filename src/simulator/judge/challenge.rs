@@ -3,25 +3,55 @@
 
 use std::collections::BTreeMap;
 
-use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{History, OpKind};
+use gossip_gloomers_checker::check::Violation;
+use gossip_gloomers_checker::history::{History, Op, OpKind, TxnStep, txn_steps};
 use gossip_gloomers_runtime::time::Duration;
 
 use super::check_outcome::violation;
 use super::metrics::Metrics;
 use super::{Check, CheckOutcome, CheckResult, Excuse, Layout, Mode, Results};
 use crate::config::ChallengeLimits;
-use crate::runner::{Convergence, Divergence, Outcome, TestConfig};
+use crate::runner::{Convergence, Divergence, Outcome, RequestLog, TestConfig};
 use crate::workload::Data;
 
 /// The minimum number of reads needed to conclude that the nodes store nothing if no read returns a value. A register
 /// is written 16 times before it is retired, so only one read in 17 precedes the first write.
 const MIN_READS: usize = 100;
 
-const NOTHING_REPLICATED: (&str, &str) = ("nothing-replicated", "no value was replicated");
+/// The links that a value crosses from and to a client, which have no latency.
+const CLIENT_LINKS: f64 = 2.0;
 
 /// Nodes that send messages must have had this long without a fault before they fail for replicating nothing.
 const MIN_TIME_TO_REPLICATE: Duration = Duration::from_secs(4);
+
+/// The time by which the workbench was late with its deliveries, in milliseconds.
+#[derive(Clone, Copy, Default)]
+struct LatenessMs {
+    mean: f64,
+    p99: f64,
+    max: f64,
+}
+
+impl LatenessMs {
+    /// Returns the measured lateness, or zeros in virtual time.
+    fn of(outcome: &Outcome, mode: Mode) -> Self {
+        if mode.is_virtual {
+            return Self::default();
+        }
+        let [mean, p99, max] = outcome.extended.lateness.in_ms();
+        Self { mean, p99, max }
+    }
+}
+
+/// A metric that a challenge limits.
+struct LimitedMetric {
+    anomaly: &'static str,
+    unit: &'static str,
+    measured: Option<f64>,
+    limit: f64,
+    /// The part of the measurement that late deliveries may have caused.
+    tolerance: f64,
+}
 
 /// Returns the checks of a test with the rules of a challenge. A plan is too small for them.
 pub(super) fn checks(outcome: &Outcome, config: &TestConfig, mode: Mode, results: &Results) -> Vec<CheckOutcome> {
@@ -30,61 +60,111 @@ pub(super) fn checks(outcome: &Outcome, config: &TestConfig, mode: Mode, results
         return checks;
     }
     if let Some(published) = &config.limits {
-        let lateness = if mode.is_virtual { [0.0; 3] } else { outcome.extended.lateness.in_ms() };
-        checks.push(limits(published, &Metrics::of(results), config.latency.mean_ms, lateness));
+        let lateness = LatenessMs::of(outcome, mode);
+        checks.push(check_limits(published, &Metrics::of(results), config.latency.mean_ms, lateness));
     }
     if config.workload.descriptor().data == Data::Versions && config.guarantees().obeys_generator {
-        checks.push(replication(outcome, config));
+        checks.push(check_replication(outcome, config));
     }
     checks
 }
 
-/// Compares the metrics with their limits. `lateness` is the mean, the 99th percentile and the maximum of the time by
-/// which the workbench was late with a delivery.
-#[expect(clippy::cast_precision_loss, reason = "a challenge's latency is small")]
-fn limits(limits: &ChallengeLimits, metrics: &Metrics, latency_ms: u64, [mean, p99, max]: [f64; 3]) -> CheckOutcome {
-    // A value that is within its limit has crossed at most this many links, including those from and to a client.
-    let hops = |limit: f64| (limit / latency_ms.max(1) as f64).floor() + 2.0;
-    let [msgs_per_op, median_ms, max_ms] = [limits.msgs_per_op, limits.median_ms, limits.max_ms].map(f64::from);
+/// Fails if a metric is not below its limit. The failure is excused if the workbench's lateness explains every excess.
+fn check_limits(limits: &ChallengeLimits, metrics: &Metrics, latency_ms: u64, lateness: LatenessMs) -> CheckOutcome {
     let challenge = limits.challenge;
-    let all = [
-        ("messages", "messages per operation", metrics.msgs_per_op, msgs_per_op, 0.0),
-        ("median-latency", "ms of median latency", metrics.median_ms, median_ms, hops(median_ms) * mean),
-        ("maximum-latency", "ms of maximum latency", metrics.max_ms, max_ms, (hops(max_ms) - 1.0) * p99 + max),
-    ];
-    let (mut violations, mut is_explained) = (Vec::new(), true);
-    for (anomaly, unit, measured, limit, explained) in all {
-        let Some(measured) = measured.filter(|measured| *measured >= limit) else { continue };
-        let sentence = format!("{measured} {unit}, but challenge {challenge} requires less than {limit}");
-        violations.push(violation(anomaly, sentence));
-        is_explained &= measured - explained < limit;
+    let mut violations = Vec::new();
+    let mut is_within_tolerance = true;
+    for metric in limited_metrics(limits, metrics, latency_ms, lateness) {
+        let LimitedMetric { anomaly, unit, limit, tolerance, .. } = metric;
+        if let Some(measured) = metric.measured
+            && measured >= limit
+        {
+            let sentence = format!("{measured} {unit}, but challenge {challenge} requires less than {limit}");
+            violations.push(violation(anomaly, sentence));
+            is_within_tolerance &= measured - tolerance < limit;
+        }
     }
-    let outcome = CheckOutcome::of(Check::Limits, &violations, &["report.html"]);
-    let is_excused = is_explained && !violations.is_empty();
-    if is_excused { CheckOutcome { result: CheckResult::Excused(Excuse::Lateness), ..outcome } } else { outcome }
+
+    let mut outcome = CheckOutcome::of(Check::Limits, &violations, &["report.html"]);
+    if !violations.is_empty() && is_within_tolerance {
+        outcome.result = CheckResult::Excused(Excuse::Lateness);
+    }
+    outcome
+}
+
+/// Pairs each metric with its limit and its tolerance. `latency_ms` is the latency of a link between two nodes.
+#[expect(clippy::cast_precision_loss, reason = "a challenge's latency is small")]
+fn limited_metrics(
+    limits: &ChallengeLimits,
+    metrics: &Metrics,
+    latency_ms: u64,
+    lateness: LatenessMs,
+) -> [LimitedMetric; 3] {
+    // A value that is within its limit has crossed at most this many links.
+    let max_links = |limit_ms: u32| (f64::from(limit_ms) / latency_ms.max(1) as f64).floor() + CLIENT_LINKS;
+    [
+        LimitedMetric {
+            anomaly: "messages",
+            unit: "messages per operation",
+            measured: metrics.msgs_per_op,
+            limit: limits.msgs_per_op.into(),
+            tolerance: 0.0,
+        },
+        LimitedMetric {
+            anomaly: "median-latency",
+            unit: "ms of median latency",
+            measured: metrics.median_ms,
+            limit: limits.median_ms.into(),
+            tolerance: max_links(limits.median_ms) * lateness.mean,
+        },
+        LimitedMetric {
+            anomaly: "maximum-latency",
+            unit: "ms of maximum latency",
+            measured: metrics.max_ms,
+            limit: limits.max_ms.into(),
+            // The slowest value may have met the worst delay on one link, and a long one on each of the others.
+            tolerance: (max_links(limits.max_ms) - 1.0) * lateness.p99 + lateness.max,
+        },
+    ]
 }
 
 /// Fails if no transaction read the write of another, or if no node ever got the write of another node.
-fn replication(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
-    let (log, convergence) = (&outcome.requests, &outcome.extended.convergence);
-    let shares_nothing = matches!(convergence, Some(Convergence::Different(Divergence::Values { equal: 0, .. })));
-    let main_phase = &log.requests[..log.main_phase];
-    let periods = main_phase.iter().map(|request| request.sent..request.sent + MIN_TIME_TO_REPLICATE);
-    let mut periods = periods.filter(|period| main_phase.last().is_some_and(|last| period.end <= last.ended));
-    let had_time = periods.any(|period| log.fault_free.covers(period, Duration::ZERO));
-    let found = match reach(&outcome.history, Layout::of(config)) {
-        Some(Reach::Transaction) => Some(("nothing-stored", "no write was ever read")),
-        Some(Reach::Node) | None if shares_nothing && outcome.counts.servers.send == 0 => Some(NOTHING_REPLICATED),
-        Some(Reach::Node) if shares_nothing && had_time => Some(NOTHING_REPLICATED),
-        Some(Reach::Node) if shares_nothing => {
+fn check_replication(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
+    let with_violations = |found: &[Violation]| CheckOutcome::of(Check::Replication, found, &["history.txt"]);
+    let reach = reach(&outcome.history, Layout::of(config));
+    if reach == Some(Reach::Transaction) {
+        return with_violations(&[violation("nothing-stored", "no write was ever read".to_owned())]);
+    }
+
+    let replicas_share_nothing =
+        matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Values { equal: 0, .. })));
+    if reach == Some(Reach::Cluster) || !replicas_share_nothing {
+        return with_violations(&[]);
+    }
+
+    // Nodes that sent messages may have tried to replicate, so they fail only after enough reads and enough time.
+    if outcome.counts.servers.send > 0 {
+        let has_too_few_reads = reach.is_none();
+        if has_too_few_reads {
+            return with_violations(&[]);
+        }
+        if !had_time_to_replicate(&outcome.requests) {
             let why = "no value was replicated, but the nodes had little time without a fault; try another seed, or \
                        raise --time-limit";
             return CheckOutcome::undecided(Check::Replication, "not-checked", why.to_owned());
         }
-        Some(Reach::Node | Reach::Cluster) | None => None,
-    };
-    let found = found.map(|(anomaly, sentence)| violation(anomaly, sentence.to_owned()));
-    CheckOutcome::of(Check::Replication, found.as_slice(), &["history.txt"])
+    }
+    with_violations(&[violation("nothing-replicated", "no value was replicated".to_owned())])
+}
+
+/// Returns whether, after some request, the main phase went on for [`MIN_TIME_TO_REPLICATE`] without a fault.
+fn had_time_to_replicate(log: &RequestLog) -> bool {
+    let main_phase = &log.requests[..log.main_phase];
+    let Some(last) = main_phase.last() else { return false };
+    main_phase.iter().any(|request| {
+        let deadline = request.sent + MIN_TIME_TO_REPLICATE;
+        deadline <= last.ended && log.fault_free.covers(request.sent..deadline, Duration::ZERO)
+    })
 }
 
 /// The largest scope in which any write was read.
@@ -97,29 +177,41 @@ enum Reach {
 
 /// Returns how far the writes of a history reached, or `None` if there were too few reads to tell.
 fn reach(history: &History, layout: Layout<'_>) -> Option<Reach> {
-    let all = history.pairs().flat_map(|(invoked, _)| steps("w", &invoked.value).map(move |it| (it, invoked)));
-    let writers: BTreeMap<_, _> = all.collect();
-    let (mut count, mut reach) = (0, Reach::Transaction);
-    for (invoked, completed) in history.pairs() {
-        let Some(completed) = completed.filter(|op| op.kind == OpKind::Ok) else { continue };
-        count += steps("r", &invoked.value).count();
-        let read_from = steps("r", &completed.value).filter_map(|read| writers.get(&read));
-        for writer in read_from.filter(|writer| writer.index != invoked.index) {
-            let is_local = layout.node_of(writer) == layout.node_of(invoked);
-            reach = reach.max(if is_local { Reach::Node } else { Reach::Cluster });
+    let mut writers = BTreeMap::new();
+    for (invocation, _) in history.pairs() {
+        for write in txn_steps(&invocation.value).filter(TxnStep::is_write).filter_map(key_and_value) {
+            writers.insert(write, invocation);
         }
     }
-    if count >= MIN_READS { Some(reach) } else { None }
+
+    let mut read_count = 0;
+    let mut furthest = Reach::Transaction;
+    for (invocation, completion) in history.pairs() {
+        let Some(completion) = completion.filter(|op| op.kind == OpKind::Ok) else { continue };
+        read_count += reads(invocation).count();
+        for writer in reads(completion).filter_map(|read| writers.get(&read)) {
+            let scope = if writer.index == invocation.index {
+                Reach::Transaction
+            } else if layout.node_of(writer) == layout.node_of(invocation) {
+                Reach::Node
+            } else {
+                Reach::Cluster
+            };
+            furthest = furthest.max(scope);
+        }
+    }
+
+    if read_count >= MIN_READS { Some(furthest) } else { None }
 }
 
-/// Returns the key and value of each micro-operation of kind `f` (`r` or `w`) in a transaction.
-fn steps<'a>(f: &'a str, txn: &'a Value) -> impl Iterator<Item = (i64, Option<i64>)> + 'a {
-    let steps = if let Value::Vector(steps) = txn { steps.as_slice() } else { &[] };
-    steps.iter().filter_map(move |step| {
-        let Value::Vector(parts) = step else { return None };
-        let is_wanted_kind = parts.first()?.as_keyword() == Some(f);
-        Some((parts.get(1)?.as_int()?, parts.get(2)?.as_int())).filter(|_| is_wanted_kind)
-    })
+/// Returns the key and value of each read in a transaction.
+fn reads(transaction: &Op) -> impl Iterator<Item = (i64, Option<i64>)> {
+    txn_steps(&transaction.value).filter(TxnStep::is_read).filter_map(key_and_value)
+}
+
+/// Returns `None` unless the key is an integer. The value is `None` unless it is an integer too.
+fn key_and_value(step: TxnStep<'_>) -> Option<(i64, Option<i64>)> {
+    Some((step.key.as_int()?, step.value.as_int()))
 }
 
 #[cfg(test)]
@@ -161,7 +253,9 @@ mod tests {
             ([30.0, 399.0, 700.0], [1.0, 10.0, 90.0], CheckResult::Failed),
         ] {
             let [msgs_per_op, median_ms, max_ms] = measured.map(Some);
-            let outcome = limits(&of_3d, &Metrics { msgs_per_op, median_ms, max_ms }, 100, lateness);
+            let [mean, p99, max] = lateness;
+            let outcome =
+                check_limits(&of_3d, &Metrics { msgs_per_op, median_ms, max_ms }, 100, LatenessMs { mean, p99, max });
             assert_eq!(outcome.result, expected, "{measured:?}, {lateness:?}");
         }
     }

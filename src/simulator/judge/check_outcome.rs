@@ -146,6 +146,11 @@ impl CheckOutcome {
         }
     }
 
+    /// Returns whether the check has a finding, and an excuse that lets the test pass anyway.
+    pub(super) fn passes_by_excuse(&self) -> bool {
+        self.result != CheckResult::Passed && self.verdict() == Verdict::True
+    }
+
     /// Returns the reason, followed by the excuse if there is one.
     pub fn reason(&self) -> String {
         self.with_excuse(&self.why)
@@ -153,27 +158,30 @@ impl CheckOutcome {
 
     /// Like [`reason`](Self::reason), but shortened to a few words if the summary prints the details elsewhere.
     pub fn brief(&self) -> String {
-        self.with_excuse(match (self.check, &*self.anomalies) {
+        let why = match (self.check, &*self.anomalies) {
             (Check::Muted, _) => "a node was muted (its later output was ignored)",
             (Check::Unread, _) => "a node printed extra output after a message",
             (Check::Converged, [AnomalyKind::Other(NOT_COMPARED)]) => "the replicas could not be compared",
             (Check::Converged, _) => "the replicas differ",
             _ => &self.why,
-        })
+        };
+        self.with_excuse(why)
     }
 
     /// Describes a failed check in a few words, for the table of challenges.
     pub fn summary(&self) -> String {
         let row = self.check.row();
-        match (self.check, self.anomalies.first(), row.caveat) {
-            (Check::Replication, ..) => self.why.clone(),
-            (Check::Muted, ..) => "a node was muted".to_owned(),
-            (Check::Replies, ..) => "malformed reply".to_owned(),
-            (_, Some(anomaly), _) if row.finality == Finality::PerAnomaly => {
-                AnomalyRow::of(*anomaly).summary.to_owned()
-            }
-            (_, _, Some(caveat)) => caveat.word.to_owned(),
-            (_, _, None) => format!("{} check failed", row.name),
+        if row.finality == Finality::PerAnomaly
+            && let Some(anomaly) = self.anomalies.first()
+        {
+            return AnomalyRow::of(*anomaly).summary.to_owned();
+        }
+        match (self.check, row.caveat) {
+            (Check::Replication, _) => self.why.clone(),
+            (Check::Muted, _) => "a node was muted".to_owned(),
+            (Check::Replies, _) => "malformed reply".to_owned(),
+            (_, Some(caveat)) => caveat.word.to_owned(),
+            (_, None) => format!("{} check failed", row.name),
         }
     }
 
@@ -182,7 +190,7 @@ impl CheckOutcome {
         format!("{why} ({excuse})")
     }
 
-    pub(super) fn to_edn(&self) -> Value {
+    fn to_edn(&self) -> Value {
         let anomalies = Value::Vector(self.anomalies.iter().map(|anomaly| Value::str(anomaly.name())).collect());
         Value::record([
             ("check", self.check.name().into()),
@@ -190,6 +198,11 @@ impl CheckOutcome {
             ("why", Value::str(self.reason())),
         ])
     }
+}
+
+/// Returns a list of outcomes in the form that the results store.
+pub(super) fn outcomes_to_edn<'a>(outcomes: impl IntoIterator<Item = &'a CheckOutcome>) -> Value {
+    Value::Vector(outcomes.into_iter().map(CheckOutcome::to_edn).collect())
 }
 
 /// Creates a single occurrence of a finding that does not come from the workload's checker.

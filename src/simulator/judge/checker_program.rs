@@ -7,6 +7,7 @@ use gossip_gloomers_checker::check::{AnomalyKind, CheckReport, Paragraph, Search
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op};
 use gossip_gloomers_checker::quote::{MAX_QUOTE, one_line, quote, truncate_chars};
+use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_runtime::time::Duration;
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -92,8 +93,9 @@ pub struct CheckerReport {
 /// The findings of one anomaly.
 #[derive(Debug)]
 struct Cases {
+    anomaly: &'static str,
     /// The first findings: at least one, and at most [`MAX_CASES`].
-    first: Vec<Paragraph>,
+    examples: Vec<Paragraph>,
     count: usize,
 }
 
@@ -117,25 +119,48 @@ fn json_line(op: &Op) -> String {
 }
 
 impl CheckerReport {
-    fn of(Filtered { stdout, stderr }: Filtered, history: &History) -> Self {
-        let stderr = String::from_utf8_lossy(&stderr);
-        let mut stderr: Vec<_> = stderr.trim_end().lines().rev().take(MAX_LINES).map(printable).collect();
-        stderr.reverse();
-        let answer = match stdout {
+    /// Reads the output of a checker program that was given `history`.
+    fn of(output: Filtered, history: &History) -> Self {
+        let stderr = last_lines(&String::from_utf8_lossy(&output.stderr));
+        let answer = match output.stdout {
             Ok(stdout) => read_answer(&String::from_utf8_lossy(&stdout), history),
             Err(FilterError::TimedOut(limit)) => Err(AnswerError::TimedOut(limit)),
             Err(error) => Err(AnswerError::Run(error)),
         };
         match answer {
             Ok((verdict, anomalies)) => Self { verdict, anomalies, error: None, stderr },
-            Err(error) => {
-                let error = format!("the checker program {error}");
-                let heading = stderr.first().map(|_| "Its stderr ends with:".to_owned());
-                let details = heading.into_iter().chain(stderr.iter().map(|line| format!("  {line}")));
-                let anomalies = vec![Cases::single("undecided", error.clone(), details.collect())];
-                Self { verdict: Verdict::Unknown, anomalies, error: Some(error), stderr }
-            }
+            Err(error) => Self::broken(&error, stderr),
         }
+    }
+
+    /// Returns the report of a program that gave no usable answer.
+    fn broken(error: &AnswerError, stderr: Vec<String>) -> Self {
+        let mut details = Vec::new();
+        if !stderr.is_empty() {
+            details.push("Its stderr ends with:".to_owned());
+            details.extend(stderr.iter().map(|line| format!("  {line}")));
+        }
+
+        let message = format!("the checker program {error}");
+        let anomalies = vec![Cases::single("undecided", message.clone(), details)];
+        Self { verdict: Verdict::Unknown, anomalies, error: Some(message), stderr }
+    }
+
+    /// Summarizes the findings of one anomaly in a sentence, which quotes the first of them.
+    fn summarize(&self, cases: &Cases) -> Violation {
+        let Cases { anomaly, count, .. } = *cases;
+        let title = &cases.examples[0].title;
+        let sentence = if self.is_broken() {
+            match cause(&self.stderr) {
+                Some(cause) => format!("{title}; it wrote to stderr: {cause}"),
+                None => title.clone(),
+            }
+        } else if count == 1 {
+            format!("{anomaly}: {title}")
+        } else {
+            format!("{anomaly}: {title} (and {} more)", count - 1)
+        };
+        Violation { anomaly: AnomalyKind::Other(anomaly), count, sentence }
     }
 
     /// Returns whether the program gave no usable answer, as opposed to the answer "unknown".
@@ -146,55 +171,88 @@ impl CheckerReport {
 
 /// Validates a program's stdout, and returns its verdict and its findings.
 fn read_answer(stdout: &str, history: &History) -> Result<(Verdict, Vec<Cases>), AnswerError> {
-    let text = stdout.trim();
-    if !text.starts_with('{') {
-        return Err(if text.is_empty() { AnswerError::Empty } else { AnswerError::NotAnObject(quote(text)) });
-    }
-    let Answer { valid, findings } = serde_json::from_str(text)
-        .map_err(|error| AnswerError::Malformed { problem: quote(&error.to_string()), text: quote(text) })?;
+    let Answer { valid, findings } = parse_answer(stdout.trim())?;
     let verdict = match valid.as_bool() {
-        Some(valid) => Verdict::from(valid),
+        Some(is_valid) => Verdict::from(is_valid),
         None if valid == "unknown" => Verdict::Unknown,
         None => return Err(AnswerError::BadVerdict(quote(&valid.to_string()))),
     };
+
     let findings = findings.unwrap_or_default();
-    let unexplained = |name| {
-        let title = format!("the checker program answered \"{}\" and gave no findings", verdict.word());
-        vec![Cases::single(name, title, Vec::new())]
-    };
-    let anomalies = match (verdict, findings.is_empty()) {
-        (Verdict::True, true) => Vec::new(),
-        (Verdict::True, false) => return Err(AnswerError::ValidWithFindings),
-        (Verdict::Unknown, true) => unexplained("undecided"),
-        (Verdict::False, true) => unexplained("invalid"),
-        (Verdict::Unknown | Verdict::False, false) => by_anomaly(findings, history)?,
-    };
-    Ok((verdict, anomalies))
+    if findings.is_empty() {
+        return Ok((verdict, placeholder_findings(verdict)));
+    }
+    if verdict == Verdict::True {
+        return Err(AnswerError::ValidWithFindings);
+    }
+    validate_findings(&findings, history)?;
+    Ok((verdict, group_by_anomaly(findings)))
 }
 
-/// Validates the findings, and groups them by anomaly.
-fn by_anomaly(findings: Vec<Finding>, history: &History) -> Result<Vec<Cases>, AnswerError> {
+/// Parses a program's trimmed stdout, which must be one JSON object.
+fn parse_answer(text: &str) -> Result<Answer, AnswerError> {
+    if text.is_empty() {
+        return Err(AnswerError::Empty);
+    }
+    if !text.starts_with('{') {
+        return Err(AnswerError::NotAnObject(quote(text)));
+    }
+    serde_json::from_str(text)
+        .map_err(|error| AnswerError::Malformed { problem: quote(&error.to_string()), text: quote(text) })
+}
+
+/// Returns the findings for an answer that has none, so that every verdict but "valid" has a reason.
+fn placeholder_findings(verdict: Verdict) -> Vec<Cases> {
+    let anomaly = match verdict {
+        Verdict::True => return Vec::new(),
+        Verdict::Unknown => "undecided",
+        Verdict::False => "invalid",
+    };
+    let title = format!("the checker program answered \"{}\" and gave no findings", verdict.word());
+    vec![Cases::single(anomaly, title, Vec::new())]
+}
+
+/// Checks that the findings cite only operations of the history, and that their anomalies have few and usable names.
+fn validate_findings(findings: &[Finding], history: &History) -> Result<(), AnswerError> {
     // The indices of a stored history need not be its positions.
     let indices: BTreeSet<_> = history.ops().iter().map(|op| op.index).collect();
-    if let Some(index) = findings.iter().flat_map(|it| it.ops.iter().flatten()).find(|it| !indices.contains(it)) {
-        return Err(AnswerError::UnknownOperation(*index));
+    let mut cited = findings.iter().filter_map(|finding| finding.ops.as_ref()).flatten();
+    if let Some(unknown) = cited.find(|index| !indices.contains(index)) {
+        return Err(AnswerError::UnknownOperation(*unknown));
     }
+
     if let Some(finding) = findings.iter().find(|finding| !is_name(&finding.anomaly)) {
         return Err(AnswerError::BadName(quote(&finding.anomaly)));
     }
-    if findings.iter().map(|finding| &finding.anomaly).collect::<BTreeSet<_>>().len() > MAX_ANOMALIES {
+
+    let names: BTreeSet<_> = findings.iter().map(|finding| &finding.anomaly).collect();
+    if names.len() > MAX_ANOMALIES {
         return Err(AnswerError::TooManyAnomalies);
     }
-    let mut anomalies = Vec::<Cases>::new();
+    Ok(())
+}
+
+/// Groups the findings in order of first appearance. A group counts all its findings, but keeps only the first few.
+fn group_by_anomaly(findings: Vec<Finding>) -> Vec<Cases> {
+    let mut groups: Vec<Cases> = Vec::new();
     for finding in findings {
-        if let Some(cases) = anomalies.iter_mut().find(|cases| cases.first[0].anomaly == finding.anomaly) {
-            cases.count += 1;
-            cases.first.extend((cases.count <= MAX_CASES).then(|| finding.into_paragraph()));
+        if let Some(group) = groups.iter_mut().find(|group| group.anomaly == finding.anomaly) {
+            group.count += 1;
+            if group.examples.len() < MAX_CASES {
+                group.examples.push(finding.into_paragraph());
+            }
         } else {
-            anomalies.push(Cases { first: vec![finding.into_paragraph()], count: 1 });
+            groups.push(Cases::new(finding.into_paragraph()));
         }
     }
-    Ok(anomalies)
+    groups
+}
+
+/// Returns the last [`MAX_LINES`] lines of a program's output, in printable form.
+fn last_lines(output: &str) -> Vec<String> {
+    let mut lines: Vec<_> = output.trim_end().lines().rev().take(MAX_LINES).map(printable).collect();
+    lines.reverse();
+    lines
 }
 
 /// Returns whether `name` can be the label of a line without looking like another part of a report.
@@ -209,23 +267,34 @@ fn printable(line: &str) -> String {
 }
 
 impl Finding {
+    /// Makes the message's first line the title. Lines and operations beyond the limits are only counted.
     fn into_paragraph(self) -> Paragraph {
         let mut lines = self.message.trim().lines();
         let title = printable(lines.next().unwrap_or("the checker program gave no message"));
         let mut details: Vec<_> = lines.by_ref().take(MAX_LINES - 1).map(printable).collect();
-        let mut ops = self.ops.unwrap_or_default();
-        for (count, noun) in [(lines.count(), "line"), (ops.len().saturating_sub(MAX_OPS), "operation")] {
-            details.extend((count > 0).then(|| format!("… {count} more {noun}{}", if count == 1 { "" } else { "s" })));
+        let omitted_lines = lines.count();
+        if omitted_lines > 0 {
+            details.push(format!("… {}", counted(omitted_lines, "more line")));
         }
-        ops.truncate(MAX_OPS);
+
+        let mut ops = self.ops.unwrap_or_default();
+        if ops.len() > MAX_OPS {
+            details.push(format!("… {}", counted(ops.len() - MAX_OPS, "more operation")));
+            ops.truncate(MAX_OPS);
+        }
+
         Paragraph { anomaly: anomaly_name(&self.anomaly), label: None, title, details, ops }
     }
 }
 
 impl Cases {
+    fn new(first: Paragraph) -> Self {
+        Self { anomaly: first.anomaly, examples: vec![first], count: 1 }
+    }
+
     /// Creates a finding that gloomers reports in the program's place.
     fn single(anomaly: &'static str, title: String, details: Vec<String>) -> Self {
-        Self { first: vec![Paragraph { anomaly, label: None, title, details, ops: Vec::new() }], count: 1 }
+        Self::new(Paragraph { anomaly, label: None, title, details, ops: Vec::new() })
     }
 }
 
@@ -235,28 +304,20 @@ impl CheckReport for CheckerReport {
     }
 
     fn to_edn(&self) -> Value {
-        let error = self.error.as_deref().map(|error| ("error", Value::str(error)));
-        let stderr = ("stderr", Value::lines(self.stderr.clone()));
-        Value::record([("valid?", self.verdict.to_value())].into_iter().chain(error).chain([stderr]))
+        let mut entries = vec![("valid?", self.verdict.to_value())];
+        if let Some(error) = self.error.as_deref() {
+            entries.push(("error", Value::str(error)));
+        }
+        entries.push(("stderr", Value::lines(self.stderr.clone())));
+        Value::record(entries)
     }
 
     fn violations(&self) -> Vec<Violation> {
-        let violation = |Cases { first, count }: &Cases| {
-            let Paragraph { anomaly, title, .. } = &first[0];
-            let sentence = match (self.is_broken(), count) {
-                (true, _) => {
-                    cause(&self.stderr).map_or_else(|| title.clone(), |it| format!("{title}; it wrote to stderr: {it}"))
-                }
-                (false, 1) => format!("{anomaly}: {title}"),
-                (false, _) => format!("{anomaly}: {title} (and {} more)", count - 1),
-            };
-            Violation { anomaly: AnomalyKind::Other(anomaly), count: *count, sentence }
-        };
-        self.anomalies.iter().map(violation).collect()
+        self.anomalies.iter().map(|cases| self.summarize(cases)).collect()
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.anomalies.iter().flat_map(|cases| cases.first.clone()).collect()
+        self.anomalies.iter().flat_map(|cases| cases.examples.clone()).collect()
     }
 }
 

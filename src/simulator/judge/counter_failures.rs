@@ -2,34 +2,62 @@
 //! different kinds of failure.
 
 use gossip_gloomers_checker::check::counter::CounterReport;
-use gossip_gloomers_checker::history::Op;
 
-use super::{Check, FailureKind, Layout};
+use super::{Check, CheckOutcome, FailureKind, Layout, Results};
 use crate::runner::StaleReader;
 
+/// Gives the workload's check its kinds of failure, if the workload is a counter.
+pub(super) fn refine(checks: &mut [CheckOutcome], results: &Results, stale: &[StaleReader], layout: Layout<'_>) {
+    let Some(report) = results.workload_as::<CounterReport>() else { return };
+    let workload = checks.iter_mut().find(|it| it.check == Check::Workload).expect("every test has this check");
+    workload.refined = kinds(report, stale, layout);
+}
+
 /// Returns the kinds of a counter's wrong final reads. A stale read is named only if it explains all of them.
-pub(super) fn kinds(report: &CounterReport, stale: &[StaleReader], layout: Layout<'_>) -> Vec<FailureKind> {
-    let Some(&(_, highest)) = report.acceptable.last() else { return Vec::new() };
-    let has_right_read = report.wrong.len() < report.final_reads.len();
-    let is_stale = |read: &Op, value: i64| {
-        let node = layout.node_of(read).map(|node| &layout.nodes[node]);
-        stale.iter().filter(|reader| Some(&reader.node) == node).any(|reader| {
-            let Some(fresh) = reader.shortfall.map(|it| value.saturating_add(it)) else { return value < highest };
-            let reaches = |&(low, high): &(i64, i64)| low <= value.max(fresh) && value.min(fresh) <= high;
-            has_right_read || report.acceptable.iter().any(reaches)
-        })
+fn kinds(report: &CounterReport, stale: &[StaleReader], layout: Layout<'_>) -> Vec<FailureKind> {
+    let Some(&(_, highest_sum)) = report.acceptable.last() else { return Vec::new() };
+
+    let mut unexplained = Vec::new();
+    for read in &report.wrong {
+        let Some(sum) = read.value.as_int() else { continue };
+        let node = layout.node_of(read).map(|index| &layout.nodes[index]);
+        let is_explained = stale.iter().any(|reader| Some(&reader.node) == node && explains(reader, sum, report));
+        if !is_explained {
+            unexplained.push(sum);
+        }
+    }
+
+    let mut kinds = Vec::new();
+    if unexplained.iter().any(|sum| *sum < highest_sum) {
+        kinds.push(FailureKind::of(Check::Workload, "sum-too-low"));
+    }
+    if unexplained.iter().any(|sum| *sum > highest_sum) {
+        kinds.push(FailureKind::of(Check::Workload, "sum-too-high"));
+    }
+    if unexplained.is_empty() && !report.wrong.is_empty() {
+        kinds.push(FailureKind::of(Check::Workload, "stale-read"));
+    }
+    kinds
+}
+
+/// Returns whether a node's stale read from a service explains the wrong sum that the node returned.
+fn explains(reader: &StaleReader, wrong_sum: i64, report: &CounterReport) -> bool {
+    let Some(shortfall) = reader.shortfall else {
+        // The node has missed an unknown amount, which explains any sum that is too low.
+        return report.acceptable.last().is_some_and(|&(_, highest_sum)| wrong_sum < highest_sum);
     };
-    let reads = report.wrong.iter().filter_map(|read| Some((read, read.value.as_int()?)));
-    let unexplained: Vec<_> = reads.filter(|(read, value)| !is_stale(read, *value)).map(|(_, value)| value).collect();
-    [
-        ("sum-too-low", unexplained.iter().any(|value| *value < highest)),
-        ("sum-too-high", unexplained.iter().any(|value| *value > highest)),
-        ("stale-read", unexplained.is_empty() && !report.wrong.is_empty()),
-    ]
-    .into_iter()
-    .filter(|(_, is_found)| *is_found)
-    .map(|(anomaly, _)| FailureKind::of(Check::Workload, anomaly))
-    .collect()
+
+    // A right final read shows that the adds were stored.
+    let has_right_read = report.wrong.len() < report.final_reads.len();
+    if has_right_read {
+        return true;
+    }
+
+    // Otherwise, an acceptable sum must lie between the wrong one and the result of a fresh read.
+    let fresh_sum = wrong_sum.saturating_add(shortfall);
+    let lower = wrong_sum.min(fresh_sum);
+    let upper = wrong_sum.max(fresh_sum);
+    report.acceptable.iter().any(|&(start, end)| start <= upper && lower <= end)
 }
 
 #[cfg(test)]
@@ -42,17 +70,23 @@ mod tests {
     /// Returns the kinds of two final reads after an add of 10. n0 has had a stale read for each of the `shortfalls`.
     fn names(reads: [i64; 2], shortfalls: &[Option<i64>]) -> String {
         let ops = [(0, "add", 10), (0, "read", reads[0]), (1, "read", reads[1])];
-        let events = ops.into_iter().flat_map(|op| [("invoke", op), ("ok", op)]);
-        let lines = events.enumerate().map(|(index, (kind, (process, f, value)))| {
-            let rest = format!(":process {process}, :f :{f}, :value {value}, :final? {}", f == "read");
-            format!("{{:index {index}, :time {index}, :type :{kind}, {rest}}}")
-        });
-        let history = lines.collect::<Vec<_>>().join("\n").parse().expect("a history");
+        let mut lines = Vec::new();
+        for (process, f, value) in ops {
+            let fields = format!(":process {process}, :f :{f}, :value {value}, :final? {}", f == "read");
+            for kind in ["invoke", "ok"] {
+                let index = lines.len();
+                lines.push(format!("{{:index {index}, :time {index}, :type :{kind}, {fields}}}"));
+            }
+        }
+        let history = lines.join("\n").parse().expect("a history");
         let report = counter::check(&history, &[]).expect("the values are integers");
-        let (zero, nodes) = (Duration::ZERO, ["n0", "n1"].map(str::to_owned));
-        let stale =
-            shortfalls.iter().map(|&shortfall| StaleReader { node: "n0".into(), state: zero, read: zero, shortfall });
-        let kinds = kinds(&report, &stale.collect::<Vec<_>>(), Layout { nodes: &nodes, concurrency: 2 });
+
+        let nodes = ["n0", "n1"].map(str::to_owned);
+        let stale: Vec<_> = shortfalls
+            .iter()
+            .map(|&shortfall| StaleReader { node: "n0".into(), state: Duration::ZERO, read: Duration::ZERO, shortfall })
+            .collect();
+        let kinds = kinds(&report, &stale, Layout { nodes: &nodes, concurrency: 2 });
         kinds.iter().map(|kind| kind.to_string().replace("workload:", "")).collect::<Vec<_>>().join(" ")
     }
 

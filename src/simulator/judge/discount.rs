@@ -40,6 +40,24 @@ impl<'a> Layout<'a> {
     }
 }
 
+/// The kill of a node.
+struct RecordedKill {
+    node: String,
+    /// The position of the kill in the history.
+    position: usize,
+}
+
+/// The state that a node holds, as far as the history shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HeldState {
+    /// The node has neither completed a request nor been killed.
+    Initial,
+    /// The node has completed a request that it received after its last start.
+    Present,
+    /// The node was killed at this position of the history, and has completed no later request.
+    Lost { killed_at: usize },
+}
+
 /// Returns whether the nemesis killed any node.
 pub(super) fn has_kills(history: &History) -> bool {
     !kills(history).is_empty()
@@ -47,68 +65,111 @@ pub(super) fn has_kills(history: &History) -> bool {
 
 /// Returns a copy of the history in which successful operations on nodes that were later killed are indeterminate.
 pub(super) fn discounted(history: &History, layout: Layout<'_>) -> History {
-    let killed: BTreeMap<_, _> = kills(history).into_iter().collect();
-    let discount = |(position, op): (usize, &Op)| {
-        let last_kill = layout.node_of(op).and_then(|node| killed.get(layout.nodes[node].as_str()));
-        match history.partner(position) {
-            Some(invocation) if op.kind == OpKind::Ok && last_kill.is_some_and(|last| invocation < *last) => Op {
-                kind: OpKind::Info,
-                value: history.ops()[invocation].value.clone(),
-                error: Some(Value::keyword("killed-later")),
-                ..op.clone()
-            },
-            Some(_) | None => op.clone(),
+    // The kills are in order, so the map keeps the last one of each node.
+    let last_kills: BTreeMap<_, _> = kills(history).into_iter().map(|kill| (kill.node, kill.position)).collect();
+
+    let mut ops = Vec::with_capacity(history.ops().len());
+    for (position, op) in history.ops().iter().enumerate() {
+        if op.kind == OpKind::Ok
+            && let Some(node) = layout.node_of(op)
+            && let Some(&killed_at) = last_kills.get(&layout.nodes[node])
+            && let Some(invoked_at) = history.partner(position)
+            && invoked_at < killed_at
+        {
+            let error = Some(Value::keyword("killed-later"));
+            ops.push(Op { error, ..indeterminate(op, &history.ops()[invoked_at]) });
+        } else {
+            ops.push(op.clone());
         }
-    };
-    history.ops().iter().enumerate().map(discount).collect()
+    }
+    History::from_iter(ops)
 }
 
-/// Yields, for each position in the history, the number of nodes that have lost their state and whether any node still
-/// holds a write. A killed node counts as recovered once it has completed a request that it received after its restart.
-fn state_loss(history: &History, layout: Layout<'_>) -> impl Iterator<Item = (usize, bool)> {
-    let (mut has_replied, mut last_kill) = (vec![false; layout.nodes.len()], vec![None; layout.nodes.len()]);
-    let mut kills = kills(history).into_iter().peekable();
-    history.ops().iter().enumerate().map(move |(position, op)| {
-        let invocation = history.partner(position);
-        if let Some(node) = layout.node_of(op).filter(|node| op.kind == OpKind::Ok && invocation >= last_kill[*node]) {
-            has_replied[node] = true;
+/// Returns a completion without its result.
+fn indeterminate(completion: &Op, invocation: &Op) -> Op {
+    Op { kind: OpKind::Info, value: invocation.value.clone(), error: None, ..completion.clone() }
+}
+
+/// Follows the state of each node through the history, and calls `condition` after each entry. Returns the first
+/// position at which the condition holds.
+fn first_position_where(
+    history: &History,
+    layout: Layout<'_>,
+    mut condition: impl FnMut(&[HeldState]) -> bool,
+) -> Option<usize> {
+    let mut states = vec![HeldState::Initial; layout.nodes.len()];
+    let mut pending_kills = kills(history).into_iter().peekable();
+    for (position, op) in history.ops().iter().enumerate() {
+        if op.kind == OpKind::Ok
+            && let Some(node) = layout.node_of(op)
+        {
+            // A reply that arrives after a kill may have been sent before it.
+            let proves_state = match states[node] {
+                HeldState::Initial | HeldState::Present => true,
+                HeldState::Lost { killed_at } => {
+                    history.partner(position).is_some_and(|invoked_at| invoked_at >= killed_at)
+                }
+            };
+            if proves_state {
+                states[node] = HeldState::Present;
+            }
         }
-        let victims = std::iter::from_fn(|| kills.next_if(|(_, killed_at)| *killed_at <= position));
-        for node in victims.filter_map(|(name, _)| layout.nodes.iter().position(|node| *node == name)) {
-            (has_replied[node], last_kill[node]) = (false, Some(position));
+
+        while let Some(kill) = pending_kills.next_if(|kill| kill.position <= position) {
+            if let Some(node) = layout.nodes.iter().position(|name| *name == kill.node) {
+                states[node] = HeldState::Lost { killed_at: position };
+            }
         }
-        let without_state =
-            last_kill.iter().zip(&has_replied).filter(|(kill, has_replied)| kill.is_some() && !**has_replied);
-        (without_state.count(), has_replied.contains(&true))
-    })
+
+        if condition(&states) {
+            return Some(position);
+        }
+    }
+    None
 }
 
 /// Returns whether at least half of the nodes had lost their state at the same time. No quorum is then guaranteed to
 /// hold every acknowledged write, so a strongly consistent cluster is right to stop permanently.
 pub(super) fn loses_quorum(history: &History, layout: Layout<'_>) -> bool {
-    state_loss(history, layout).any(|(without_state, _)| 2 * without_state >= layout.nodes.len())
+    let lost_at = first_position_where(history, layout, |states| {
+        let lost = states.iter().filter(|state| matches!(state, HeldState::Lost { .. })).count();
+        2 * lost >= states.len()
+    });
+    lost_at.is_some()
 }
 
-/// Truncates the history at the point where every node has lost its state.
+/// Ends the clients' operations at the point where the last node that held any state has lost it. Operations that are
+/// open at that point become indeterminate. The entries of the nemesis are all kept.
 pub(super) fn until_total_state_loss(history: &History, layout: Layout<'_>) -> History {
-    let mut had_state = false;
-    let all_lost = state_loss(history, layout)
-        .position(|(_, has_state)| std::mem::replace(&mut had_state, has_state) && !has_state);
-    let end = all_lost.unwrap_or(history.ops().len());
-    let truncate = |(position, op): (usize, &Op)| {
-        let invocation = history.partner(position).map_or(position, |partner| partner.min(position));
-        let is_late = position >= end && op.is_client();
-        let lost = Op { kind: OpKind::Info, value: history.ops()[invocation].value.clone(), error: None, ..op.clone() };
-        if is_late { (invocation < end).then_some(lost) } else { Some(op.clone()) }
-    };
-    history.ops().iter().enumerate().filter_map(truncate).collect()
+    let end = total_state_loss(history, layout).unwrap_or(history.ops().len());
+    let mut ops = Vec::with_capacity(history.ops().len());
+    for (position, op) in history.ops().iter().enumerate() {
+        if position < end || !op.is_client() {
+            ops.push(op.clone());
+        } else if let Some(invoked_at) = history.partner(position)
+            && invoked_at < end
+        {
+            ops.push(indeterminate(op, &history.ops()[invoked_at]));
+        }
+    }
+    History::from_iter(ops)
+}
+
+/// Returns the first position at which no node holds any state, although one did before.
+fn total_state_loss(history: &History, layout: Layout<'_>) -> Option<usize> {
+    let mut ever_had_state = false;
+    first_position_where(history, layout, |states| {
+        let has_state = states.contains(&HeldState::Present);
+        ever_had_state |= has_state;
+        ever_had_state && !has_state
+    })
 }
 
 /// Returns each kill of a node with its position in the history, in order. An exit after a disk error counts as a kill.
-fn kills(history: &History) -> Vec<(String, usize)> {
+fn kills(history: &History) -> Vec<RecordedKill> {
     let spans = FaultSpans::of(history);
     let kills = spans.all().iter().filter(|span| span.is_kill && span.kind != SpanKind::Injected(Fault::ClientKill));
-    kills.filter_map(|span| Some((span.host.clone()?, span.start.position))).collect()
+    kills.filter_map(|span| Some(RecordedKill { node: span.host.clone()?, position: span.start.position })).collect()
 }
 
 #[cfg(test)]

@@ -7,10 +7,9 @@ use std::collections::BTreeSet;
 
 use gossip_gloomers_checker::check::{BasicAnomaly, Violation};
 
-use super::check_outcome::violation;
 use super::progress::{ABORTED, NO_PROGRESS};
 use super::{
-    Assessment, Check, CheckOutcome, CheckResult, Disturbance, Failure, FailureKind, Judgement, Results, anomaly_name,
+    Assessment, Check, CheckOutcome, Disturbance, Failure, FailureKind, Judgement, Results, assertions, facts,
 };
 use crate::runner::Outcome;
 
@@ -27,27 +26,23 @@ impl FailureKind {
 
     /// Returns the failure of this kind, if a test has one.
     pub fn find(&self, outcome: &Outcome, judgement: &Judgement) -> Option<Failure> {
-        failures_by_kind(outcome, judgement).into_iter().find_map(|(kind, failure)| (kind == *self).then_some(failure))
+        let (_, failure) = failures_by_kind(outcome, judgement).into_iter().find(|(kind, _)| kind == self)?;
+        Some(failure)
     }
 }
 
 /// Returns the first failure of each kind that a test has. A likely cause precedes its effects.
 pub fn failures_by_kind(outcome: &Outcome, judgement: &Judgement) -> Vec<(FailureKind, Failure)> {
     let failures: Vec<Failure> = match judgement {
-        Judgement::Checked(assessment) => of_checks(outcome, assessment),
+        Judgement::Checked(assessment) => check_failures(outcome, assessment),
         Judgement::Broken { failure, .. } if outcome.crashes.is_empty() => vec![failure.clone()],
-        Judgement::Broken { invalid_history, .. } => {
-            let reported = [Check::Assertions, Check::Facts].map(|check| each(check, &reported(check, outcome)));
-            let crashes = of_each_crash(outcome);
-            let checked = invalid_history.iter().flat_map(|assessment| of_checks(outcome, assessment));
-            let anomalies = checked.filter(|it| it.kinds[0].is_of_history());
-            reported.into_iter().flatten().chain(crashes).chain(anomalies).collect()
-        }
+        Judgement::Broken { invalid_history, .. } => crashed_test_failures(outcome, invalid_history.as_deref()),
     };
+    // If the test was aborted before its final phase, a value that appears lost may only be delayed.
     let lacks_recovery =
         outcome.requests.final_phase.is_empty() && outcome.aborted_by.is_some() && judgement.assessment().is_some();
 
-    let mut all = Vec::new();
+    let mut by_kind = Vec::new();
     let mut seen = BTreeSet::new();
     for failure in &failures {
         for kind in &failure.kinds {
@@ -55,77 +50,90 @@ pub fn failures_by_kind(outcome: &Outcome, judgement: &Judgement) -> Vec<(Failur
                 continue;
             }
             if seen.insert(kind) {
-                all.push((kind.clone(), failure.clone()));
+                by_kind.push((kind.clone(), failure.clone()));
             }
         }
     }
-    all
+    by_kind
 }
 
-fn of_each_crash(outcome: &Outcome) -> Vec<Failure> {
-    let mut failures: Vec<_> = outcome.crashes.chunks(1).filter_map(Failure::of_crashes).collect();
-    if outcome.has_late_crash() {
-        for failure in &mut failures {
+/// Returns the failures of a test in which nodes crashed: its violated assertions and facts, each crash, and the
+/// anomalies in its history.
+fn crashed_test_failures(outcome: &Outcome, invalid_history: Option<&Assessment>) -> Vec<Failure> {
+    let mut failures = Vec::new();
+    for check in [Check::Assertions, Check::Facts] {
+        failures.extend(failure_per_violation(check, reported_violations(check, outcome)));
+    }
+
+    for crash in &outcome.crashes {
+        let mut failure = Failure::of_crashes(std::slice::from_ref(crash)).expect("there is a crash");
+        if outcome.has_late_crash() {
             failure.aliases.caller_name = Some(FailureKind::of_late_crash());
         }
+        failures.push(failure);
+    }
+
+    if let Some(assessment) = invalid_history {
+        let is_anomaly = |failure: &Failure| failure.kinds.first().is_some_and(FailureKind::is_of_history);
+        failures.extend(check_failures(outcome, assessment).into_iter().filter(is_anomaly));
     }
     failures
 }
 
-fn of_checks(outcome: &Outcome, assessment: &Assessment) -> Vec<Failure> {
-    let Assessment { results, checks, strict_findings, .. } = assessment;
+/// Returns a failure for each violation of each failed check, causes first. Omits a check that follows from another.
+fn check_failures(outcome: &Outcome, assessment: &Assessment) -> Vec<Failure> {
     // A caveat fails a regression test even without `--strict`.
-    let all = checks.iter().chain(strict_findings.iter().filter(|it| it.check.is_caveat()));
-    let mut failed: Vec<_> = all.filter(|it| it.result == CheckResult::Failed).collect();
-    failed.sort_by_key(|it| it.check.row().rank);
+    let mut failed_checks: Vec<_> = assessment.failed().chain(assessment.caveats()).collect();
+    failed_checks.sort_by_key(|it| it.check.row().rank);
+
     let mut failures = Vec::new();
-    for found in &failed {
-        if failed.iter().any(|cause| found.check.follows_from(cause.check)) {
+    for failed in &failed_checks {
+        if failed_checks.iter().any(|cause| failed.check.follows_from(cause.check)) {
             continue;
         }
-        let violations = violations(found, outcome, results);
+
+        let violations = single_violations(failed, outcome, &assessment.results);
         if violations.len() > 1 {
-            failures.extend(each(found.check, &violations));
-        } else if let (Check::Completed, Some(error)) = (found.check, &outcome.aborted_by) {
-            failures.push(Failure::of_check(found).with_caller_name(error));
+            failures.extend(failure_per_violation(failed.check, violations));
+        } else if failed.check == Check::Completed
+            && let Some(error) = &outcome.aborted_by
+        {
+            failures.push(Failure::of_check(failed).with_caller_name(error));
         } else {
-            failures.push(Failure::of_check(found));
+            failures.push(Failure::of_check(failed));
         }
     }
     failures
 }
 
 /// Returns the single violations behind a failed check, if the check has a report.
-fn violations(found: &CheckOutcome, outcome: &Outcome, results: &Results) -> Vec<Violation> {
-    let mut violations = if found.check == Check::Workload {
+fn single_violations(failed: &CheckOutcome, outcome: &Outcome, results: &Results) -> Vec<Violation> {
+    let mut violations = if failed.check == Check::Workload {
         results.workload.violations()
-    } else if let Some(added) = results.added.iter().find(|added| added.check == found.check) {
+    } else if let Some(added) = results.added.iter().find(|added| added.check == failed.check) {
         added.report.violations()
     } else {
-        return reported(found.check, outcome);
+        return reported_violations(failed.check, outcome);
     };
+
     // An excuse may have removed some anomalies from the outcome.
-    violations.retain(|violation| found.anomalies.contains(&violation.anomaly));
-    if found.anomalies.contains(&BasicAnomaly::LostValue.into()) {
+    violations.retain(|violation| failed.anomalies.contains(&violation.anomaly));
+    // That no value became stable says nothing new if values were lost.
+    if failed.anomalies.contains(&BasicAnomaly::LostValue.into()) {
         violations.retain(|violation| violation.anomaly != BasicAnomaly::NoneStable.into());
     }
     violations
 }
 
 /// Returns all violated assertions or facts, whereas the outcome of their check names only the first few.
-fn reported(check: Check, Outcome { extended, .. }: &Outcome) -> Vec<Violation> {
-    match (check, &extended.assertions, &extended.facts) {
-        (Check::Assertions, Some(all), _) => {
-            all.violations.iter().map(|it| violation(anomaly_name(&it.assertion.message), it.to_string())).collect()
-        }
-        (Check::Facts, _, Some(all)) => {
-            all.violations.iter().map(|it| violation(anomaly_name(&it.kind()), it.to_string())).collect()
-        }
+fn reported_violations(check: Check, outcome: &Outcome) -> Vec<Violation> {
+    match (check, &outcome.extended.assertions, &outcome.extended.facts) {
+        (Check::Assertions, Some(reported), _) => assertions::all_violations(reported).collect(),
+        (Check::Facts, _, Some(reported)) => facts::all_violations(reported).collect(),
         _ => Vec::new(),
     }
 }
 
-/// Returns a failure for each violation.
-fn each(check: Check, violations: &[Violation]) -> Vec<Failure> {
-    violations.chunks(1).map(|one| Failure::of_check(&CheckOutcome::of(check, one, &[]))).collect()
+fn failure_per_violation(check: Check, violations: Vec<Violation>) -> Vec<Failure> {
+    violations.into_iter().map(|violation| Failure::of_check(&CheckOutcome::of(check, &[violation], &[]))).collect()
 }

@@ -17,7 +17,7 @@ use super::muting::Muting;
 use super::results::report;
 use super::{Layout, Mode, Results};
 use crate::cluster::facts::Facts;
-use crate::nemesis::{FaultSpan, FaultSpans};
+use crate::nemesis::FaultSpans;
 use crate::runner::{Convergence, Outcome, RECOVERY, RequestRecord, RequestResult, TestConfig};
 use crate::workload::{Data, LossOnKill, WorkloadKind};
 
@@ -30,7 +30,7 @@ const MAX_DECLINED: usize = 80;
 const MAX_DECLINED_IN_PLAN: usize = 9;
 
 /// The result of checking a history after discounting the data that killed nodes may have lost.
-pub struct Excused<'a> {
+pub struct CheckedHistory<'a> {
     /// The history that was passed to the workload's checker.
     pub(super) history: Cow<'a, History>,
     /// The checker's report.
@@ -39,7 +39,16 @@ pub struct Excused<'a> {
     pub(super) strict_report: Option<Box<dyn CheckReport>>,
 }
 
-impl Excused<'_> {
+impl CheckedHistory<'_> {
+    /// Returns whether the checker got another history than the `original` one.
+    pub(super) fn differs_from(&self, original: &History) -> bool {
+        match &self.history {
+            Cow::Owned(discounted) => discounted != original,
+            // A borrowed history is the original, possibly followed by the trials of a majority.
+            Cow::Borrowed(whole) => whole.ops().len() > original.ops().len(),
+        }
+    }
+
     fn has_anomaly(&self) -> bool {
         self.report.verdict() == Verdict::False || self.report.extended_verdict() == Some(Verdict::False)
     }
@@ -54,14 +63,14 @@ impl TestConfig {
 }
 
 /// Checks `history`. If that has no anomaly but `with_trials` has one, returns the result of the latter, which is the
-/// history followed by the trials of a majority.
+/// history followed by the trials of a majority. With a `layout`, what killed nodes may have lost is discounted.
 pub fn check_with_trials<'a>(
     workload: WorkloadKind,
     history: &'a History,
     with_trials: Option<&'a History>,
     options: &CheckerOptions,
     layout: Option<Layout<'_>>,
-) -> Excused<'a> {
+) -> CheckedHistory<'a> {
     let checked = check_after_kills(workload, history, options, layout);
     let Some(with_trials) = with_trials else { return checked };
     if checked.has_anomaly() {
@@ -77,16 +86,21 @@ fn check_after_kills<'a>(
     history: &'a History,
     options: &CheckerOptions,
     layout: Option<Layout<'_>>,
-) -> Excused<'a> {
-    let loss = if has_kills(history) { workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
-    let (judged, strictly_judged) = match (layout, loss) {
-        (None, _) | (_, LossOnKill::Nothing) => (Cow::Borrowed(history), None),
-        (Some(layout), LossOnKill::Order) => (Cow::Borrowed(history), Some(discounted(history, layout))),
-        (Some(layout), LossOnKill::Values) => (Cow::Owned(discounted(history, layout)), None),
-        (Some(layout), LossOnKill::Everything) => (Cow::Owned(until_total_state_loss(history, layout)), None),
-    };
-    let strict_report = strictly_judged.map(|history| report(workload, &history, options));
-    Excused { report: report(workload, &judged, options), strict_report, history: judged }
+) -> CheckedHistory<'a> {
+    let mut judged = Cow::Borrowed(history);
+    let mut strict_report = None;
+    if let Some(layout) = layout
+        && has_kills(history)
+    {
+        match workload.descriptor().swarm.loss {
+            LossOnKill::Nothing => {}
+            // Only the strict checks infer the order of versions, so Maelstrom's checks keep the whole history.
+            LossOnKill::Order => strict_report = Some(report(workload, &discounted(history, layout), options)),
+            LossOnKill::Values => judged = Cow::Owned(discounted(history, layout)),
+            LossOnKill::Everything => judged = Cow::Owned(until_total_state_loss(history, layout)),
+        }
+    }
+    CheckedHistory { report: report(workload, &judged, options), strict_report, history: judged }
 }
 
 /// The circumstances of a test that can excuse a finding.
@@ -103,6 +117,7 @@ pub(super) struct Excuses<'a> {
 }
 
 impl<'a> Excuses<'a> {
+    /// Collects the circumstances of a test. `progress` is the outcome of its progress check, before any excuse.
     pub(super) fn of(
         outcome: &'a Outcome,
         config: &'a TestConfig,
@@ -112,46 +127,43 @@ impl<'a> Excuses<'a> {
     ) -> Self {
         let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
         let muting = Muting::of(outcome, config, mode);
-        let excuses = Self { outcome, config, results, mode, has_stalled: false, loss, muting };
-        Self { has_stalled: excuses.review(progress.clone()).result == CheckResult::Failed, ..excuses }
+        let mut excuses = Self { outcome, config, results, mode, has_stalled: false, loss, muting };
+
+        // A stall may have an excuse too. That excuse does not depend on `has_stalled`.
+        excuses.has_stalled = excuses.review(progress.clone()).result == CheckResult::Failed;
+        excuses
     }
 
     /// Returns the outcome with its excuse, if it has one.
     pub(super) fn review(&self, mut check: CheckOutcome) -> CheckOutcome {
-        if check.result == CheckResult::Passed || !(self.mode.excuses_faults || self.mode.is_plan) {
+        let allows_excuses = self.mode.excuses_faults || self.mode.is_plan;
+        if check.result == CheckResult::Passed || !allows_excuses {
             return check;
         }
-        let excuse = match &self.muting {
-            Some(muting) if muting.excuses(&mut check) => Some(Excuse::Disturbed(format!(
-                "the faults or the latency, which may have made {} reply late",
-                muting.node
-            ))),
-            Some(_) | None => self.excuse(&check),
-        };
-        CheckOutcome { result: excuse.map_or(check.result, CheckResult::Excused), ..check }
+
+        if let Some(muting) = &self.muting {
+            check = muting.review(check);
+        }
+        let is_excused = matches!(check.result, CheckResult::Excused(_));
+        if !is_excused && let Some(excuse) = self.find_excuse(&check) {
+            check.result = CheckResult::Excused(excuse);
+        }
+        check
     }
 
-    fn excuse(&self, check: &CheckOutcome) -> Option<Excuse> {
-        let Outcome { history, extended, .. } = self.outcome;
-        let has_empty_graph = check.anomaly_names() == [Anomaly::EmptyGraph.name()];
-        let has_only_reads = || {
-            self.config.workload.descriptor().data == Data::Set && history.client_ops().all(|(_, op)| op.f == "read")
-        };
-        let lacks_writes = check.result == CheckResult::Undecided && self.results.check_error().is_none();
-        let has_converged = extended.convergence == Some(Convergence::Equal);
-        match (check.check, &*check.anomaly_names()) {
-            (Check::Workload, _) if self.mode.is_plan && (has_empty_graph || lacks_writes && has_only_reads()) => {
-                Some(Excuse::SmallPlan)
-            }
-            // Discounting may have left the checker no writes to check, but the replica comparison still covered them.
-            (Check::Workload, _) if lacks_writes && self.loss == LossOnKill::Values && has_converged => {
-                self.kills().map(Excuse::LostState)
-            }
-            (Check::Workload, _) if has_empty_graph => Some(Excuse::TooFewSuccesses),
-            (Check::Evidence, [NO_SUCCESS]) if !self.mode.is_plan && !self.outcome.requests.has_success() => {
+    /// Returns the excuse for a check that did not pass, other than a muted node.
+    fn find_excuse(&self, outcome: &CheckOutcome) -> Option<Excuse> {
+        let Outcome { requests, extended, .. } = self.outcome;
+        match (outcome.check, outcome.anomaly_names().as_slice()) {
+            (Check::Workload, _) => self.excuse_workload(outcome),
+
+            // In a whole test, only a lost quorum excuses nodes that served nothing even after the history.
+            (Check::Evidence, [NO_SUCCESS]) if !self.mode.is_plan && !requests.has_success() => {
                 self.lost_quorum().map(Excuse::Disturbed)
             }
-            (Check::Stats, _) | (Check::Evidence, [NO_SUCCESS]) => self.no_success(),
+            (Check::Stats, _) | (Check::Evidence, [NO_SUCCESS]) => self.excuse_lack_of_success(),
+
+            // A cluster that has lost its quorum is right to stop.
             (Check::Facts, _) if extended.facts.as_ref().is_some_and(Facts::fail_only_to_converge) => {
                 self.lost_quorum().map(Excuse::LostState)
             }
@@ -162,28 +174,67 @@ impl<'a> Excuses<'a> {
         }
     }
 
+    /// Returns an excuse if the workload's checker only had too little to check.
+    fn excuse_workload(&self, outcome: &CheckOutcome) -> Option<Excuse> {
+        let has_empty_graph = outcome.anomaly_names() == [Anomaly::EmptyGraph.name()];
+        let lacks_writes = outcome.result == CheckResult::Undecided && self.results.check_error().is_none();
+        if self.mode.is_plan {
+            let never_writes = lacks_writes && self.only_reads_a_set();
+            if has_empty_graph || never_writes {
+                return Some(Excuse::SmallPlan);
+            }
+        }
+
+        // Discounting may have left the checker no writes to check, but the replica comparison still covered them.
+        let has_converged = self.outcome.extended.convergence == Some(Convergence::Equal);
+        if lacks_writes && self.loss == LossOnKill::Values && has_converged {
+            return self.describe_kills().map(Excuse::LostState);
+        }
+
+        if has_empty_graph { Some(Excuse::TooFewSuccesses) } else { None }
+    }
+
+    fn only_reads_a_set(&self) -> bool {
+        self.config.workload.descriptor().data == Data::Set
+            && self.outcome.history.client_ops().all(|(_, op)| op.f == "read")
+    }
+
     /// Returns the weakest excuse among the types of operation that never succeeded, if each type has one.
-    fn no_success(&self) -> Option<Excuse> {
+    fn excuse_lack_of_success(&self) -> Option<Excuse> {
         if self.has_stalled {
             return None;
         }
-        let excuses = self.results.stats.never_succeeded().map(|(f, counts)| self.no_success_of(f, counts.all()));
-        let weakest = excuses.collect::<Option<Vec<_>>>()?.into_iter().max_by_key(|it| it.verdict() != Verdict::True);
+
+        let mut excuses = Vec::new();
+        for (operation, counts) in self.results.stats.never_succeeded() {
+            excuses.push(self.excuse_operation(operation, counts.all())?);
+        }
+        // An excuse that leaves the verdict unknown is weaker than one that lets the test pass.
+        let weakest = excuses.into_iter().max_by_key(|excuse| excuse.verdict() != Verdict::True);
+
         let has_evidence = if self.mode.is_plan { self.has_tested_plan() } else { self.results.stats.total.ok > 0 };
-        Some(match weakest {
-            _ if has_evidence => weakest.unwrap_or(Excuse::SmallPlan),
-            Some(Excuse::Recovered(fault) | Excuse::Disturbed(fault)) => Excuse::Disturbed(fault),
-            Some(_) | None => self.lost_quorum().map_or(Excuse::TooFewSuccesses, Excuse::Disturbed),
-        })
+        if has_evidence {
+            return Some(weakest.unwrap_or(Excuse::SmallPlan));
+        }
+
+        // Nothing shows that the nodes work, so the excuse must leave the verdict unknown.
+        let fault = match weakest {
+            Some(Excuse::Recovered(fault) | Excuse::Disturbed(fault)) => Some(fault),
+            Some(_) | None => self.lost_quorum(),
+        };
+        Some(fault.map_or(Excuse::TooFewSuccesses, Excuse::Disturbed))
     }
 
     /// Returns whether the nodes served an operation of the plan. If every operation met an active fault, or there are
     /// none, failing may be all that the plan asks for. It is then enough that the nodes served operations afterwards.
     fn has_tested_plan(&self) -> bool {
-        let met_fault =
-            |it: &RequestRecord| !self.outcome.requests.fault_free.covers(it.sent..it.ended, Duration::ZERO);
-        self.recorded().any(|request| request.result.is_served())
-            || self.recorded().all(met_fault) && self.has_result(RequestResult::is_served)
+        if self.recorded().any(|request| request.result.is_served()) {
+            return true;
+        }
+        let log = &self.outcome.requests;
+        let all_met_fault = self.recorded().all(|it| !log.fault_free.covers(it.sent..it.ended, Duration::ZERO));
+        let has_served_later = log.requests.iter().any(|it| it.f.is_some() && it.result.is_served());
+        all_met_fault && has_served_later
     }
 
     /// Returns the requests of the history. The log goes on with those of the fault-free period.
@@ -191,70 +242,94 @@ impl<'a> Excuses<'a> {
         self.outcome.requests.requests.iter().take(self.outcome.requests.recorded)
     }
 
-    /// Returns whether any operation had such a result, also after the end of the history.
-    fn has_result(&self, is_wanted: fn(RequestResult) -> bool) -> bool {
-        self.outcome.requests.requests.iter().any(|request| request.f.is_some() && is_wanted(request.result))
-    }
-
-    /// Returns the excuse for a type of operation that failed in all of its `attempts`.
-    fn no_success_of(&self, f: &str, attempts: usize) -> Option<Excuse> {
-        let (log, is_lenient) = (&self.outcome.requests, self.mode.excuses_faults);
-        let limit = if is_lenient { MAX_DECLINED } else { MAX_DECLINED_IN_PLAN };
-        let fallback = if is_lenient { Some(Excuse::TooFewSuccesses) } else { None };
+    /// Returns the excuse for a type of operation that succeeded in none of its `attempts`.
+    fn excuse_operation(&self, operation: &str, attempts: usize) -> Option<Excuse> {
+        let Mode { excuses_faults, is_plan, .. } = self.mode;
+        let fallback = if excuses_faults { Some(Excuse::TooFewSuccesses) } else { None };
         if !self.config.guarantees().obeys_generator {
             // The requests of client programs have no type, and a client decides for itself what a failure means.
-            let is_small_plan = self.mode.is_plan && attempts <= MAX_DECLINED_IN_PLAN;
+            let is_small_plan = is_plan && attempts <= MAX_DECLINED_IN_PLAN;
             return if is_small_plan { Some(Excuse::SmallPlan) } else { fallback };
         }
-        let recorded = || self.recorded().filter(|request| request.f == Some(f));
-        let declined = recorded().filter(|request| request.result == RequestResult::Declined).count();
-        let failed: Vec<_> = recorded().filter(|request| !request.result.is_served()).collect();
-        if declined > limit {
+
+        let requests: Vec<_> = self.recorded().filter(|request| request.f == Some(operation)).collect();
+        let declined = requests.iter().filter(|request| request.result == RequestResult::Declined).count();
+        let max_declined = if excuses_faults { MAX_DECLINED } else { MAX_DECLINED_IN_PLAN };
+        if declined > max_declined {
             return None;
         }
-        if declined > 0 && (is_lenient || failed.is_empty()) {
+
+        // A declined request was served, as is a `cas` that finds another value.
+        let unserved: Vec<_> = requests.into_iter().filter(|request| !request.result.is_served()).collect();
+        let must_explain_unserved = !excuses_faults && !unserved.is_empty();
+        if declined > 0 && !must_explain_unserved {
             return Some(Excuse::Chance);
         }
-        let may_be_electing = |request: &RequestRecord| {
-            request.sent < RECOVERY && request.result.is_healthy(self.config.workload.descriptor().data)
-        };
-        let is_disturbed = |request: &RequestRecord| !log.fault_free.covers(request.sent..request.ended, RECOVERY);
-        let is_explained = |request: &&RequestRecord| is_disturbed(request) || may_be_electing(request);
-        let Some(last) = failed.last() else { return fallback };
-        if !failed.iter().all(is_explained) {
-            return fallback;
+        self.excuse_unserved(&unserved).or(fallback)
+    }
+
+    /// Returns an excuse for the unserved requests of one type of operation, if there are any, and if a fault or the
+    /// first election explains each of them.
+    fn excuse_unserved(&self, unserved: &[&RequestRecord]) -> Option<Excuse> {
+        let first = unserved.first()?;
+        let last = unserved.last()?;
+        if !unserved.iter().all(|request| self.is_disturbed(request) || self.may_precede_election(request)) {
+            return None;
         }
+
+        let cause =
+            if self.is_disturbed(first) { self.describe_fault(first) } else { "the start of the nodes".to_owned() };
+        let log = &self.outcome.requests;
         let has_recovered =
-            log.requests.iter().any(|it| it.f == Some(f) && it.sent >= last.sent && it.result.is_served());
-        let fault =
-            if is_disturbed(failed[0]) { self.fault_of(failed[0]) } else { "the start of the nodes".to_owned() };
-        Some(if self.mode.is_plan && has_recovered { Excuse::Recovered(fault) } else { Excuse::Disturbed(fault) })
+            log.requests.iter().any(|it| it.f == last.f && it.sent >= last.sent && it.result.is_served());
+        if self.mode.is_plan && has_recovered { Some(Excuse::Recovered(cause)) } else { Some(Excuse::Disturbed(cause)) }
+    }
+
+    /// Returns whether a fault was active during a request or shortly before it.
+    fn is_disturbed(&self, request: &RequestRecord) -> bool {
+        !self.outcome.requests.fault_free.covers(request.sent..request.ended, RECOVERY)
+    }
+
+    /// Returns whether a node may have refused a request because the cluster had not yet elected its first leader.
+    fn may_precede_election(&self, request: &RequestRecord) -> bool {
+        request.sent < RECOVERY && request.result.is_healthy(self.config.workload.descriptor().data)
     }
 
     /// Describes the kills if so many nodes lost their state that a strongly consistent cluster is right to stop.
     pub(super) fn lost_quorum(&self) -> Option<String> {
         let is_lost =
             self.loss == LossOnKill::Everything && loses_quorum(&self.outcome.history, Layout::of(self.config));
-        if is_lost { self.kills() } else { None }
+        if is_lost { self.describe_kills() } else { None }
     }
 
     /// Describes the kills, if there were any.
-    fn kills(&self) -> Option<String> {
+    fn describe_kills(&self) -> Option<String> {
         let spans = FaultSpans::of(&self.outcome.history);
         let mut kills = spans.all().iter().filter(|span| span.is_kill);
-        Some(match (kills.next()?, kills.count()) {
-            (only, 0) => only.to_string(),
-            (first, more) => format!("{first} and {more} more"),
-        })
+        let first = kills.next()?;
+        match kills.count() {
+            0 => Some(first.to_string()),
+            more => Some(format!("{first} and {more} more")),
+        }
     }
 
     /// Describes a fault that was active during a request or shortly before it, preferably one of the request's node.
-    fn fault_of(&self, RequestRecord { node, sent, ended, .. }: &RequestRecord) -> String {
+    fn describe_fault(&self, request: &RequestRecord) -> String {
+        let RequestRecord { sent, ended, .. } = *request;
+        let node = request.node.map(|index| self.config.nodes[index].as_str());
+
         let spans = FaultSpans::of(&self.outcome.history);
-        let recent = spans.all().iter().filter(|span| span.overlaps(sent.saturating_sub(RECOVERY), *ended));
-        let is_on_node = |span: &FaultSpan| node.is_some_and(|node| span.hosts().contains(&&*self.config.nodes[node]));
-        let closest = recent.max_by_key(|span| (span.overlaps(*sent, *ended), is_on_node(span)));
-        // Faults of single messages have no span.
-        closest.map_or_else(|| "the injected message faults".to_owned(), ToString::to_string)
+        let recent = spans.all().iter().filter(|span| span.overlaps(sent.saturating_sub(RECOVERY), ended));
+        let closest = recent.max_by_key(|span| {
+            let was_active = span.overlaps(sent, ended);
+            let is_on_node = node.is_some_and(|name| span.hosts().contains(&name));
+            (was_active, is_on_node)
+        });
+
+        match closest {
+            Some(span) => span.to_string(),
+            // Faults of single messages have no span.
+            None => "the injected message faults".to_owned(),
+        }
     }
 }

@@ -11,60 +11,87 @@ use crate::runner::Outcome;
 /// The maximum number of violations that the check's one-line reason names. The explanations cover all of them.
 const MAX_NAMED: usize = 3;
 
+/// The results have times in nanoseconds, like the history.
+const NANOS_PER_MICRO: i64 = 1_000;
+
 /// The report of [`Check::Facts`](super::Check::Facts).
 #[derive(Debug)]
-pub struct FactsReport(Facts);
+pub struct FactsReport {
+    facts: Facts,
+}
 
 impl FactsReport {
     /// Returns the report of a test, or `None` if its programs reported no facts other than roles.
     pub fn of(outcome: &Outcome) -> Option<Self> {
-        outcome.extended.facts.clone().map(Self)
+        outcome.extended.facts.clone().map(|facts| Self { facts })
     }
 
     /// Returns whether a fact could not be read that may have broken a rule.
     pub const fn is_incomplete(&self) -> bool {
-        self.0.malformed.is_some()
+        self.facts.malformed.is_some()
     }
 }
 
 impl CheckReport for FactsReport {
     fn verdict(&self) -> Verdict {
-        match (self.0.violations.is_empty(), self.is_incomplete()) {
-            (false, _) => Verdict::False,
-            (true, true) => Verdict::Unknown,
-            (true, false) => Verdict::True,
+        if !self.facts.violations.is_empty() {
+            Verdict::False
+        } else if self.is_incomplete() {
+            Verdict::Unknown
+        } else {
+            Verdict::True
         }
     }
 
     fn violations(&self) -> Vec<Violation> {
-        if self.0.violations.is_empty() {
-            return self.0.describe_malformed().map(|why| violation("malformed", why)).into_iter().collect();
+        if self.facts.violations.is_empty()
+            && let Some(why) = self.facts.describe_malformed()
+        {
+            return vec![violation("malformed", why)];
         }
-        self.0.violations.iter().take(MAX_NAMED).map(|it| violation(anomaly_name(&it.kind()), it.to_string())).collect()
+        all_violations(&self.facts).take(MAX_NAMED).collect()
     }
 
     fn to_edn(&self) -> Value {
-        let report = |FactReport { host, about, time_us, value, .. }: &_| {
-            let entries = [
-                ("host", Value::str(host.as_str())),
-                ("time", Value::Int(time_us * 1_000)),
-                ("value", Value::str(value.as_str())),
-            ];
-            Value::record(entries.into_iter().chain(about.as_deref().map(|node| ("for", Value::str(node)))))
-        };
-        let violation = |it @ FactViolation { rule, key, silent, .. }: &FactViolation| {
-            let entries = [
-                ("rule", Value::keyword(rule.name())),
-                ("key", Value::str(key.as_str())),
-                ("reports", Value::Vector(it.distinct_reports().iter().map(report).collect())),
-            ];
-            Value::record(entries.into_iter().chain(silent.as_deref().map(|node| ("silent", Value::str(node)))))
-        };
-        let entries = [
+        let mut entries = vec![
             ("valid?", self.verdict().to_value()),
-            ("count", Value::count(self.0.count)),
-            ("violations", Value::Vector(self.0.violations.iter().map(violation).collect())),
+            ("count", Value::count(self.facts.count)),
+            ("violations", Value::Vector(self.facts.violations.iter().map(violation_to_edn).collect())),
         ];
-        Value::record(entries.into_iter().chain(self.0.describe_malformed().map(|why| ("error", Value::str(why)))))
+        if let Some(why) = self.facts.describe_malformed() {
+            entries.push(("error", Value::str(why)));
+        }
+        Value::record(entries)
     }
+}
+
+/// Describes each fact that breaks its rule.
+pub(super) fn all_violations(facts: &Facts) -> impl Iterator<Item = Violation> {
+    facts.violations.iter().map(|it| violation(anomaly_name(&it.kind()), it.to_string()))
+}
+
+/// Returns an element of `:violations` in the results.
+fn violation_to_edn(violation: &FactViolation) -> Value {
+    let mut entries = vec![
+        ("rule", Value::keyword(violation.rule.name())),
+        ("key", Value::str(violation.key.as_str())),
+        ("reports", Value::Vector(violation.distinct_reports().iter().map(report_to_edn).collect())),
+    ];
+    if let Some(node) = violation.silent.as_deref() {
+        entries.push(("silent", Value::str(node)));
+    }
+    Value::record(entries)
+}
+
+/// Returns an element of a violation's `:reports`.
+fn report_to_edn(report: &FactReport) -> Value {
+    let mut entries = vec![
+        ("host", Value::str(report.host.as_str())),
+        ("time", Value::Int(report.time_us * NANOS_PER_MICRO)),
+        ("value", Value::str(report.value.as_str())),
+    ];
+    if let Some(node) = report.about.as_deref() {
+        entries.push(("for", Value::str(node)));
+    }
+    Value::record(entries)
 }

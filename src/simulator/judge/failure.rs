@@ -59,32 +59,41 @@ impl Signature {
 impl Failure {
     /// Returns the failure that a failed check describes.
     pub fn of_check(outcome: &CheckOutcome) -> Self {
-        let prefix = if outcome.check.is_strict() { "" } else { "invalid: " };
         let check = outcome.check;
-        let anomalies = &outcome.anomaly_names();
+        let anomalies = outcome.anomaly_names();
+
+        // An earlier release named the failure after its first anomaly, without the refinement.
         let mut aliases = Aliases::default();
         if outcome.refined.iter().any(|kind| kind.is_of(&[check])) {
-            aliases.former_name = Some(FailureKind::of_check(check, anomalies).swap_remove(0));
+            aliases.former_name = FailureKind::of_check(check, &anomalies).into_iter().next();
         }
+
+        let prefix = if check.is_strict() { "" } else { "invalid: " };
         Self {
             kinds: outcome.kinds(),
             aliases,
-            signature: Signature::new(check.name(), anomalies.iter().copied()),
+            signature: Signature::new(check.name(), anomalies),
             description: format!("{prefix}{}", truncate_chars(&outcome.why, MAX_QUOTE)),
         }
     }
 
-    /// Returns the failure of a test with these crashes, or `None` if there were none.
+    /// Returns the failure of a test with these crashes, or `None` if there were none. Each crash has a kind, but the
+    /// description and the aliases are those of the first.
     pub fn of_crashes(crashes: &[Crash]) -> Option<Self> {
         let Crash { node, status, after, output_tail } = crashes.first()?;
-        let identities = crashes.iter().map(|crash| CrashIdentity::of(&crash.output_tail.stderr, &crash.status));
         let seconds = after.as_secs_f64();
-        let description = format!("{node} crashed after {seconds:.1} s ({status}){}", stderr(output_tail));
-        let former_name = cause(&output_tail.stderr).unwrap_or_default().replace(|it: char| it.is_ascii_digit(), "");
-        let former_name = Some(FailureKind::new(KindSource::Crash, &former_name));
-        let failure = Self::of_identities(&identities.collect::<Vec<_>>(), description);
-        let caller_name = failure.kinds[0].in_own_code(&output_tail.stderr, status);
-        Some(Self { aliases: Aliases { former_name, caller_name }, ..failure })
+        let description = format!("{node} crashed after {seconds:.1} s ({status}){}", stderr_clause(output_tail));
+        let identities: Vec<_> =
+            crashes.iter().map(|crash| CrashIdentity::of(&crash.output_tail.stderr, &crash.status)).collect();
+        let mut failure = Self::of_identities(&identities, description);
+
+        // An earlier release named a crash after its message, without the digits.
+        let message = cause(&output_tail.stderr).unwrap_or_default().replace(|it: char| it.is_ascii_digit(), "");
+        failure.aliases = Aliases {
+            former_name: Some(FailureKind::new(KindSource::Crash, &message)),
+            caller_name: failure.kinds[0].in_own_code(&output_tail.stderr, status),
+        };
+        Some(failure)
     }
 
     /// Returns the failure of at least one crash.
@@ -108,12 +117,14 @@ impl Failure {
 
     /// Returns the failure of a test that ended with `error`.
     pub fn of_error(error: &TestError) -> Self {
-        let (anomaly, description) = describe(error);
+        let (anomaly, description) = describe_error(error);
         let signature = Signature::new(KindSource::Start.name(), [anomaly]);
         let general = FailureKind::new(KindSource::Start, anomaly);
         let Some(crash) = FailureKind::of_unready(KindSource::Start, error) else {
             return Self { kinds: vec![general], aliases: Aliases::default(), signature, description };
         };
+
+        // A stack trace gives a more specific kind, and `--known` still accepts the general one.
         let aliases = Aliases { former_name: Some(general), caller_name: None };
         Self { kinds: vec![crash], aliases, signature, description }.with_caller_name(error)
     }
@@ -134,10 +145,10 @@ impl fmt::Display for Failure {
 }
 
 /// Returns the anomaly name for an error that ended a test, and a description that includes the node's crash output.
-pub(super) fn describe(error: &TestError) -> (&'static str, String) {
+pub(super) fn describe_error(error: &TestError) -> (&'static str, String) {
     match error {
-        TestError::Unready { output_tail, .. } => ("not-ready", format!("{error}{}", stderr(output_tail))),
-        TestError::Client(_, output_tail) => ("client-failed", format!("{error}{}", stderr(output_tail))),
+        TestError::Unready { output_tail, .. } => ("not-ready", format!("{error}{}", stderr_clause(output_tail))),
+        TestError::Client(_, output_tail) => ("client-failed", format!("{error}{}", stderr_clause(output_tail))),
         TestError::Start { .. } => ("not-started", error.to_string()),
         TestError::Deserted | TestError::Settled | TestError::InvalidConfig(_) | TestError::Halt(_) => {
             ("aborted", error.to_string())
@@ -146,7 +157,7 @@ pub(super) fn describe(error: &TestError) -> (&'static str, String) {
 }
 
 /// Returns a clause that quotes the error in a node's stderr, or an empty string if there is none.
-fn stderr(output_tail: &OutputTail) -> String {
+fn stderr_clause(output_tail: &OutputTail) -> String {
     let Some(cause) = cause(&output_tail.stderr) else { return String::new() };
     let words: Vec<_> = cause.split(' ').map(without_registry).collect();
     format!("; it wrote to stderr: {}", truncate_chars(&words.join(" "), MAX_QUOTE))
@@ -154,10 +165,13 @@ fn stderr(output_tail: &OutputTail) -> String {
 
 /// Shortens a path in cargo's registry to the part that starts with the crate, which leaves room for the message.
 fn without_registry(word: &str) -> &str {
-    match word.split_once("/registry/src/").and_then(|(_, rest)| rest.split_once('/')) {
-        Some((_, from_crate)) if word.starts_with('/') => from_crate,
-        Some(_) | None => word,
+    if word.starts_with('/')
+        && let Some((_, in_sources)) = word.split_once("/registry/src/")
+        && let Some((_registry, from_crate)) = in_sources.split_once('/')
+    {
+        return from_crate;
     }
+    word
 }
 
 #[cfg(test)]

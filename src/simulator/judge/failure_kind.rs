@@ -17,7 +17,7 @@ use crate::runner::{TestConfig, TestError};
 /// The maximum number of characters of an anomaly in the name of a kind. A hash stands for the rest.
 const MAX_ANOMALY_CHARS: usize = 60;
 
-/// The anomaly of a set in which no value became stable. It says nothing new if values were lost.
+/// The anomaly of a set in which no value became stable.
 const NONE_STABLE: &str = BasicAnomaly::NoneStable.name();
 const LOST: &str = BasicAnomaly::LostValue.name();
 
@@ -42,9 +42,12 @@ impl KindSource {
         }
     }
 
+    /// Returns the source with this [name](Self::name). An unknown name is unclassified.
     pub(super) fn named(name: &str) -> Self {
-        let other = [Self::Crash, Self::Start].into_iter().find(|source| source.name() == name);
-        Check::named(name).map(Self::Check).or(other).unwrap_or(Self::Unclassified)
+        if let Some(check) = Check::named(name) {
+            return Self::Check(check);
+        }
+        [Self::Crash, Self::Start].into_iter().find(|source| source.name() == name).unwrap_or(Self::Unclassified)
     }
 }
 
@@ -59,20 +62,19 @@ pub struct FailureKind {
 }
 
 impl FailureKind {
+    /// Returns the kind of an anomaly, whose name may be any text, such as the message of an assertion.
     pub fn new(source: KindSource, anomaly: &str) -> Self {
         // A missing value counts as lost only if its node happens to be read last, which the seed decides.
         if source == KindSource::Check(Check::Gloomers) && anomaly == SetAnomaly::Missing.name() {
             return Self::of(Check::Workload, LOST);
         }
-        // Two assertions may differ only in their comparison.
-        let words = anomaly.split(|letter: char| !letter.is_alphanumeric() && !"_<=>!".contains(letter));
-        let mut name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
-        if let Some((end, _)) = name.char_indices().nth(MAX_ANOMALY_CHARS) {
-            let hash = name.bytes().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-            name = format!("{}-{hash:08x}", &name[..end]);
+
+        // All floods are one kind, and a name such as `muted:muted` would only repeat itself.
+        let word = to_word(anomaly);
+        if source == KindSource::Check(Check::Flood) || word == source.name() {
+            return Self { source, anomaly: String::new() };
         }
-        let is_plain = name == source.name() || source == KindSource::Check(Check::Flood);
-        Self { source, anomaly: if is_plain { String::new() } else { name } }
+        Self { source, anomaly: word }
     }
 
     pub fn of(check: Check, anomaly: &str) -> Self {
@@ -87,7 +89,7 @@ impl FailureKind {
     pub(super) fn of_unready(source: KindSource, error: &TestError) -> Option<Self> {
         let TestError::Unready { output_tail, .. } = error else { return None };
         let identity = CrashIdentity::of(&output_tail.stderr, "");
-        identity.place.is_some().then(|| Self { source, anomaly: identity.to_string() })
+        if identity.place.is_some() { Some(Self { source, anomaly: identity.to_string() }) } else { None }
     }
 
     /// Returns a kind for each anomaly that a check has found, and at least one.
@@ -95,10 +97,18 @@ impl FailureKind {
         Self::of_anomalies(KindSource::Check(check), anomalies)
     }
 
+    /// Returns a kind for each distinct anomaly, sorted by name. Without anomalies, the source alone is the kind.
     pub(super) fn of_anomalies(source: KindSource, anomalies: &[&str]) -> Vec<Self> {
-        let names: BTreeSet<_> = anomalies.iter().copied().chain(anomalies.is_empty().then_some("")).collect();
-        let is_lost = names.contains(LOST);
-        names.into_iter().filter(|name| !is_lost || *name != NONE_STABLE).map(|it| Self::new(source, it)).collect()
+        if anomalies.is_empty() {
+            return vec![Self::new(source, "")];
+        }
+
+        let mut names: BTreeSet<_> = anomalies.iter().copied().collect();
+        // That no value became stable says nothing new if values were lost.
+        if names.contains(LOST) {
+            names.remove(NONE_STABLE);
+        }
+        names.into_iter().map(|name| Self::new(source, name)).collect()
     }
 
     /// Returns the name of this kind of crash without the places in installed packages, if that is another name.
@@ -158,8 +168,30 @@ impl FailureKind {
     /// Returns whether `pattern` is this name, or its start followed by `*`.
     pub fn matches(&self, pattern: &str) -> bool {
         let name = self.to_string();
-        pattern.strip_suffix('*').map_or(name == pattern, |start| name.starts_with(start))
+        match pattern.strip_suffix('*') {
+            Some(start) => name.starts_with(start),
+            None => name == pattern,
+        }
     }
+}
+
+/// Joins the words of a text with hyphens. A long result is cut, and ends with a hash that keeps it distinct.
+fn to_word(text: &str) -> String {
+    // Operators are kept, because two assertions may differ only in their comparison.
+    let is_separator = |letter: char| !letter.is_alphanumeric() && !"_<=>!".contains(letter);
+    let words: Vec<_> = text.split(is_separator).filter(|word| !word.is_empty()).collect();
+    let joined = words.join("-");
+
+    match joined.char_indices().nth(MAX_ANOMALY_CHARS) {
+        Some((end, _)) => format!("{}-{:08x}", &joined[..end], stable_hash(&joined)),
+        None => joined,
+    }
+}
+
+/// A polynomial hash. It must never change, because users keep the names of kinds in their files.
+fn stable_hash(text: &str) -> u32 {
+    const BASE: u32 = 31;
+    text.bytes().fold(0, |hash, byte| hash.wrapping_mul(BASE).wrapping_add(byte.into()))
 }
 
 impl fmt::Display for FailureKind {
@@ -196,7 +228,7 @@ pub struct Aliases {
 
 impl Aliases {
     pub fn matches(&self, pattern: &str) -> bool {
-        self.former_name.iter().chain(&self.caller_name).any(|name| name.matches(pattern))
+        [&self.former_name, &self.caller_name].into_iter().flatten().any(|name| name.matches(pattern))
     }
 }
 

@@ -25,29 +25,47 @@ pub(super) fn check(history: &History, config: &TestConfig, results: &Results) -
     Some(CheckOutcome::of(Check::FinalReads, first_violation(history, config, expected).as_slice(), &["history.txt"]))
 }
 
+/// Finds the first final read that failed or differs from the earlier ones. If all agree, and are `expected` to be
+/// complete, looks for a lost write.
 fn first_violation(history: &History, config: &TestConfig, expected: Agreement) -> Option<Violation> {
+    // Each client thread performs one final read.
     let reads: Vec<_> = history.pairs().filter(|(invocation, _)| invocation.f == "read").collect();
-    let final_reads = &reads[reads.len().checked_sub(config.concurrency)?..];
-    let node = |op: &Op| &config.nodes[Layout::of(config).node_of(op).expect("a client performed the operation")];
-    let mut first: Option<(&str, BTreeSet<i64>)> = None;
-    for (invocation, completion) in final_reads {
-        let Some(completion) = completion.filter(|completion| completion.kind == OpKind::Ok) else {
-            return Some(violation("failed", format!("the final read on {} did not succeed", node(invocation))));
+    let final_start = reads.len().checked_sub(config.concurrency)?;
+
+    let mut first_read: Option<(&str, BTreeSet<i64>)> = None;
+    for (invocation, completion) in &reads[final_start..] {
+        let node = node_name(invocation, config);
+        let Some(completion) = completion.filter(|op| op.kind == OpKind::Ok) else {
+            return Some(violation("failed", format!("the final read on {node} did not succeed")));
         };
-        let read = contents(&completion.value);
-        let (other, agreed) = first.get_or_insert_with(|| (node(invocation), read.clone()));
-        if let Some(value) = agreed.symmetric_difference(&read).next() {
-            let sentence = format!("the final reads on {other} and {} disagree about {value}", node(invocation));
+
+        let values = contents(&completion.value);
+        let Some((first_node, first_values)) = &first_read else {
+            first_read = Some((node, values));
+            continue;
+        };
+        if let Some(value) = first_values.symmetric_difference(&values).next() {
+            let sentence = format!("the final reads on {first_node} and {node} disagree about {value}");
             return Some(violation("disagree", sentence));
         }
     }
-    if expected != Agreement::Complete {
-        return None;
-    }
-    let (_, agreed) = first?;
+
+    let (_, agreed_values) = first_read?;
+    if expected == Agreement::Complete { lost_write(history, config, &agreed_values) } else { None }
+}
+
+/// Finds the first acknowledged write whose value is not among the `final_values`.
+fn lost_write(history: &History, config: &TestConfig, final_values: &BTreeSet<i64>) -> Option<Violation> {
     let mut writes = history.client_ops().map(|(_, op)| op).filter(|op| op.f != "read" && op.kind == OpKind::Ok);
-    let lost = writes.find(|op| op.value.as_int().is_some_and(|value| !agreed.contains(&value)))?;
-    Some(violation("lost", format!("{} acknowledged {}, but no final read returned it", node(lost), lost.value)))
+    let lost = writes.find(|op| op.value.as_int().is_some_and(|value| !final_values.contains(&value)))?;
+    let node = node_name(lost, config);
+    Some(violation("lost", format!("{node} acknowledged {}, but no final read returned it", lost.value)))
+}
+
+/// Returns the node that a client's operation was sent to.
+fn node_name<'a>(op: &Op, config: &'a TestConfig) -> &'a str {
+    let index = Layout::of(config).node_of(op).expect("a client performed the operation");
+    &config.nodes[index]
 }
 
 /// Returns the elements of a set, or the single value of a counter.

@@ -38,21 +38,27 @@ pub fn execute_until(
     watch: &mut dyn Watch,
     ends_run: EndsRun<'_>,
 ) -> Result<Outcome, TestError> {
-    let referee = |so_far: &Outcome| {
-        let is_past_main_phase = so_far.recording.main_phase_end.is_some();
-        if !so_far.crashes.is_empty() && is_past_main_phase && !judges_history_after_crash(config) {
-            return Ruling::End;
-        }
-        let failures = failures_by_kind(so_far, &judge(so_far, config, budget(so_far, config)));
-        if failures.is_empty() {
-            Ruling::NoFailure
-        } else if failures.iter().any(|(kind, failure)| ends_run(kind, failure)) {
-            Ruling::End
-        } else {
-            Ruling::Continue
-        }
-    };
+    let referee = |so_far: &Outcome| rule_at_checkpoint(so_far, config, ends_run);
     execute_with_referee(config, host, watch, Some(&referee))
+}
+
+/// Judges the records of a run so far, and decides whether the run goes on.
+fn rule_at_checkpoint(so_far: &Outcome, config: &TestConfig, ends_run: EndsRun<'_>) -> Ruling {
+    // After a crash, the later phases serve only to complete the history.
+    let is_past_main_phase = so_far.recording.main_phase_end.is_some();
+    if !so_far.crashes.is_empty() && is_past_main_phase && !judges_history_after_crash(config) {
+        return Ruling::End;
+    }
+
+    let judgement = judge(so_far, config, budget(so_far, config));
+    let failures = failures_by_kind(so_far, &judgement);
+    if failures.is_empty() {
+        Ruling::NoFailure
+    } else if failures.iter().any(|(kind, failure)| ends_run(kind, failure)) {
+        Ruling::End
+    } else {
+        Ruling::Continue
+    }
 }
 
 /// Returns the budget of the checker at a checkpoint. Only registers need a search that can take exponential time.
@@ -62,7 +68,11 @@ fn budget(so_far: &Outcome, config: &TestConfig) -> SearchBudget {
     }
     let max_polls = so_far.work / WORK_PER_POLL + so_far.history.ops().len() as u64 / ENTRIES_PER_POLL;
     let polls = Cell::new(0);
-    SearchBudget::until(move || polls.replace(polls.get() + 1) > max_polls)
+    SearchBudget::until(move || {
+        let earlier_polls = polls.get();
+        polls.set(earlier_polls + 1);
+        earlier_polls > max_polls
+    })
 }
 
 /// Returns whether a fault, even a later one, could excuse a failure of this check.
@@ -75,15 +85,22 @@ pub(super) fn may_be_excused(check: Check, outcome: &Outcome, config: &TestConfi
         // A node that is muted later cannot have caused a flood.
         return check != Check::Flood || !outcome.extended.muted.is_empty();
     }
+    kill_may_excuse(check, config)
+}
+
+/// Returns whether the test may kill a node whose lost data would excuse a failure of this check.
+fn kill_may_excuse(check: Check, config: &TestConfig) -> bool {
     // A node may exit after a disk error, which counts as a kill.
     let may_kill = config.planned_faults().any(|it| matches!(it.family(), Family::Kill | Family::Disk(_)));
-    let is_of_history = check.row().subject == Subject::History || check == Check::Evidence;
-    if !is_of_history || !config.excuses_kills() || !may_kill {
+    let examines_history = check.row().subject == Subject::History || check == Check::Evidence;
+    if !examines_history || !config.excuses_kills() || !may_kill {
         return false;
     }
+
     match config.workload.descriptor().swarm.loss {
         // The loss of all state excuses only the operations after it.
         LossOnKill::Nothing | LossOnKill::Everything => false,
+        // Only the strict check infers the order of versions.
         LossOnKill::Order => check == Check::Gloomers,
         LossOnKill::Values => true,
     }
@@ -97,6 +114,7 @@ pub(super) fn keep_final(checks: &mut Vec<CheckOutcome>, standard: Standard) {
     checks.retain(|it| it.result == CheckResult::Failed && !it.anomalies.is_empty());
     // A flood must not end a plain test, whose verdict is left to Maelstrom's checks.
     checks.retain(|it| standard.counts(it) || !it.check.is_caveat());
+
     if !checks.iter().any(|it| standard.counts(it)) {
         checks.push(CheckOutcome::undecided(Check::Workload, "skipped", SKIPPED.to_owned()));
     }

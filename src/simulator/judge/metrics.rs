@@ -28,12 +28,12 @@ impl Metrics {
 
     /// Returns the measured value, limit and unit of each metric that has a limit.
     pub fn against(&self, limits: &Self) -> impl Iterator<Item = (Option<f64>, f64, &'static str)> + use<> {
-        let all = [
+        let metrics = [
             (self.msgs_per_op, limits.msgs_per_op, " msgs/op"),
             (self.median_ms, limits.median_ms, " ms median"),
             (self.max_ms, limits.max_ms, " ms max"),
         ];
-        all.into_iter().filter_map(|(measured, limit, unit)| Some((measured, limit?, unit)))
+        metrics.into_iter().filter_map(|(measured, limit, unit)| Some((measured, limit?, unit)))
     }
 
     /// Returns whether every metric that has a limit is below it.

@@ -24,6 +24,7 @@ impl Standard {
         if is_strict { Self::Strict } else { Self::Maelstrom }
     }
 
+    /// Returns whether the outcome affects the verdict under this standard.
     pub(super) fn counts(self, outcome: &CheckOutcome) -> bool {
         match outcome.check.row().counts {
             Counted::Always => true,
@@ -53,6 +54,7 @@ pub(super) struct Mode {
 }
 
 impl Mode {
+    /// Returns the mode of a test. If several standards apply, the strictest one wins.
     pub(super) fn of(config: &TestConfig) -> Self {
         let is_plan = config.scenario.plan().is_some();
         let is_challenge = config.has_challenge_rules;

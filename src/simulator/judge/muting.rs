@@ -6,17 +6,18 @@
 
 use gossip_gloomers_checker::check::Verdict;
 
-use super::{AnomalyRow, Check, CheckOutcome, Disturbance, Mode, Premise, Subject, progress};
-use crate::network::{Endpoint, Journal};
+use super::{AnomalyRow, Check, CheckOutcome, CheckResult, Disturbance, Excuse, Mode, Premise, Subject, progress};
+use crate::network::{Endpoint, Journal, Muted};
 use crate::runner::{Outcome, RequestLog, TestConfig};
 use crate::services::Services;
 
 /// A test in which faults or latency may have got a node muted.
 pub(super) struct Muting<'a> {
-    outcome: &'a Outcome,
+    /// All muted nodes, whatever the reason.
+    muted: &'a [Muted],
     config: &'a TestConfig,
-    /// The first of those nodes.
-    pub(super) node: &'a str,
+    /// The first node that was muted for a late reply.
+    node: &'a str,
     /// The requests to the nodes that are not muted and do not depend on a muted node.
     independent: RequestLog,
 }
@@ -30,55 +31,75 @@ impl<'a> Muting<'a> {
         if !mode.excuses_faults || !may_reply_late || !was_delayed {
             return None;
         }
-        let late = outcome.extended.muted.iter().filter(|muted| muted.late_reply);
-        let muted: Vec<_> =
-            late.filter_map(|muted| config.nodes.iter().position(|node| **node == *muted.node)).collect();
-        let node = &config.nodes[*muted.first()?];
-        let is_affected = connected(muted, &outcome.journal, config.nodes.len() + Services::NAMES.len());
+
+        let muted_nodes: Vec<usize> = outcome
+            .extended
+            .muted
+            .iter()
+            .filter(|muted| muted.late_reply)
+            .filter_map(|muted| config.nodes.iter().position(|name| **name == *muted.node))
+            .collect();
+        let first_muted = *muted_nodes.first()?;
+
+        let receiver_count = config.nodes.len() + Services::NAMES.len();
+        let is_affected = connected(muted_nodes, &outcome.journal, receiver_count);
         let mut independent = outcome.requests.clone();
         independent.requests.retain(|request| request.node.is_some_and(|node| !is_affected[node]));
-        Some(Self { outcome, config, node, independent })
+        Some(Self { muted: &outcome.extended.muted, config, node: &config.nodes[first_muted], independent })
     }
 
-    /// Returns whether the muting explains all findings of a check that did not pass. If it explains only some stalls,
-    /// the check is reduced to the others.
-    pub(super) fn excuses(&self, check: &mut CheckOutcome) -> bool {
-        if check.check.needs(Premise::NoMuting) {
+    /// Excuses a check that did not pass, if the muting explains all its findings. If the muting explains only some
+    /// stalls, the progress check is reduced to the others.
+    pub(super) fn review(&self, outcome: CheckOutcome) -> CheckOutcome {
+        if outcome.check == Check::Progress {
+            let unexplained = progress::check(&self.independent, self.config);
+            if unexplained.verdict() != Verdict::True {
+                return unexplained;
+            }
+        } else if !self.explains(&outcome) {
+            return outcome;
+        }
+
+        let cause = format!("the faults or the latency, which may have made {} reply late", self.node);
+        CheckOutcome { result: CheckResult::Excused(Excuse::Disturbed(cause)), ..outcome }
+    }
+
+    /// Returns whether the muting explains all findings of a check other than that of progress.
+    fn explains(&self, outcome: &CheckOutcome) -> bool {
+        if outcome.check.needs(Premise::NoMuting) {
             return true;
         }
-        match (check.check, check.check.row().subject) {
-            (Check::Muted, _) => self.outcome.extended.muted.iter().all(|muted| muted.late_reply),
-            (Check::Progress, _) => {
-                let unexplained = progress::check(&self.independent, self.config);
-                let is_explained = unexplained.verdict() == Verdict::True;
-                if !is_explained {
-                    *check = unexplained;
-                }
-                is_explained
-            }
-            (_, Subject::History) => {
+        if outcome.check == Check::Muted {
+            return self.muted.iter().all(|muted| muted.late_reply);
+        }
+
+        match outcome.check.row().subject {
+            Subject::History => {
                 self.config.workload.descriptor().data.has_final_state()
-                    && check.anomalies.iter().all(|anomaly| AnomalyRow::of(*anomaly).may_follow(Disturbance::Muting))
+                    && outcome.anomalies.iter().all(|anomaly| AnomalyRow::of(*anomaly).may_follow(Disturbance::Muting))
             }
-            (_, Subject::Successes) => self.independent.requests.iter().all(|it| it.result.is_served()),
-            (_, Subject::Requested | Subject::Cluster | Subject::Run) => false,
+            Subject::Successes => self.independent.requests.iter().all(|it| it.result.is_served()),
+            Subject::Requested | Subject::Cluster | Subject::Run => false,
         }
     }
 }
 
 /// Returns for each node and service whether a path of messages, in either direction, connects it to one of `nodes`.
-fn connected(mut nodes: Vec<usize>, journal: &Journal, receivers: usize) -> Vec<bool> {
-    let mut peers = vec![Vec::new(); receivers];
+fn connected(nodes: Vec<usize>, journal: &Journal, receiver_count: usize) -> Vec<bool> {
+    let mut peers = vec![Vec::new(); receiver_count];
     for (from, to, _) in journal.links() {
         if let (Endpoint::Receiver(from), Endpoint::Receiver(to)) = (from, to) {
             peers[from].push(to);
             peers[to].push(from);
         }
     }
-    let mut is_connected = vec![false; receivers];
-    while let Some(node) = nodes.pop() {
+
+    let mut is_connected = vec![false; receiver_count];
+    let mut to_visit = nodes;
+    while let Some(node) = to_visit.pop() {
         is_connected[node] = true;
-        nodes.append(&mut peers[node]);
+        // This empties the node's list of peers, so no link is followed twice.
+        to_visit.append(&mut peers[node]);
     }
     is_connected
 }

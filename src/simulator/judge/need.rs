@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::evidence_checks::had_fault_while_serving;
 use super::{Check, FailureKind, Mode, Premise, anomaly_name};
+use crate::cluster::assertions::Assertions;
 use crate::config::ChallengeLimits;
-use crate::runner::{NodeSource, Outcome, RequestRecord, RequestResult, TestConfig};
+use crate::runner::{NodeSource, Outcome, RequestLog, RequestRecord, RequestResult, TestConfig};
 
 /// Something that the failure was found with, and that a saved file cannot hold.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,20 +35,20 @@ pub enum Need {
 
 impl Need {
     /// Returns the needs of a test for one `kind` of failure in this run.
-    pub fn of(config: &TestConfig, outcome @ Outcome { extended, .. }: &Outcome, kind: &FailureKind) -> Vec<Self> {
-        let programs = [Self::Program, Self::Client, Self::Checker].into_iter();
-        let mut needs: Vec<_> = programs.filter(|need| need.missing_option(config).is_none()).collect();
-        let is_of_kind = |check: Check, anomaly: &str| FailureKind::of(check, anomaly) == *kind;
-        let mut assertions = extended.assertions.iter().flat_map(|all| &all.violations).map(|it| &it.assertion);
-        let assertion = assertions.find(|it| is_of_kind(Check::Assertions, &it.message) && it.kind.must_be_reached());
-        needs.extend(assertion.map(|it| Self::Assertion(it.message.clone())));
-        let mut facts = extended.facts.iter().flat_map(|all| &all.violations);
-        needs.extend(facts.find(|it| is_of_kind(Check::Facts, &it.kind())).map(|it| Self::Fact(it.name().to_owned())));
+    pub fn of(config: &TestConfig, outcome: &Outcome, kind: &FailureKind) -> Vec<Self> {
+        // The test needs each program that this run had.
+        let mut needs = vec![Self::Program, Self::Client, Self::Checker];
+        needs.retain(|need| need.missing_option(config).is_none());
+
+        needs.extend(Self::violated_assertion(outcome, kind));
+        needs.extend(Self::violated_fact(outcome, kind));
         if writes(outcome).any(|write| write.result.is_served()) {
             needs.push(Self::Write);
         }
-        if kind.is_of(&[Check::Limits]) {
-            needs.extend(config.limits.map(Self::Limits));
+        if kind.is_of(&[Check::Limits])
+            && let Some(limits) = config.limits
+        {
+            needs.push(Self::Limits(limits));
         }
         if config.has_faults() {
             needs.push(Self::Fault);
@@ -58,6 +59,24 @@ impl Need {
         needs
     }
 
+    /// Returns the need for the assertion behind this kind of failure, if a correct program must reach it too.
+    fn violated_assertion(outcome: &Outcome, kind: &FailureKind) -> Option<Self> {
+        let violations = &outcome.extended.assertions.as_ref()?.violations;
+        let assertion = violations
+            .iter()
+            .map(|violation| &violation.assertion)
+            .filter(|assertion| assertion.kind.must_be_reached())
+            .find(|assertion| FailureKind::of(Check::Assertions, &assertion.message) == *kind)?;
+        Some(Self::Assertion(assertion.message.clone()))
+    }
+
+    /// Returns the need for the fact behind this kind of failure, if there is one.
+    fn violated_fact(outcome: &Outcome, kind: &FailureKind) -> Option<Self> {
+        let violations = &outcome.extended.facts.as_ref()?.violations;
+        let violation = violations.iter().find(|it| FailureKind::of(Check::Facts, &it.kind()) == *kind)?;
+        Some(Self::Fact(violation.name().to_owned()))
+    }
+
     /// Returns the need that a test of version 3 could not list. Such a test has only the text of its finding.
     ///
     /// A corpus may mix versions, so the `listed` needs decide. Version 3 listed only programs, assertions and facts,
@@ -65,35 +84,36 @@ impl Need {
     pub(crate) fn of_stored_finding(finding: &str, listed: &[Self]) -> Option<Self> {
         let may_lack_need = listed.iter().all(|need| matches!(need, Self::Program | Self::Client | Self::Checker));
         let is_virtual = ["the nodes flood", "did not converge"].iter().any(|it| finding.contains(it));
-        (may_lack_need && is_virtual).then_some(Self::VirtualTime)
+        if may_lack_need && is_virtual { Some(Self::VirtualTime) } else { None }
     }
 
     /// Returns the option that the test lacks, if this is the need for a program.
     pub(crate) fn missing_option(&self, config: &TestConfig) -> Option<&'static str> {
-        match self {
-            Self::Program => (config.subject == NodeSource::Builtin).then_some("--bin or --server"),
-            Self::Client => config.client.is_none().then_some("--client"),
-            Self::Checker => config.checker.is_none().then_some("--checker"),
+        let (is_missing, option) = match self {
+            Self::Program => (config.subject == NodeSource::Builtin, "--bin or --server"),
+            Self::Client => (config.client.is_none(), "--client"),
+            Self::Checker => (config.checker.is_none(), "--checker"),
             Self::Assertion(_) | Self::Fact(_) | Self::Write | Self::Fault | Self::VirtualTime | Self::Limits(_) => {
-                None
+                return None;
             }
-        }
+        };
+        if is_missing { Some(option) } else { None }
     }
 
-    /// Describes what a run lacks, unless this is the need for a program.
+    /// Describes what a run lacks, or returns `None` if it [meets](Self::is_met) this need.
     pub(super) fn missing(&self, config: &TestConfig, mode: Mode, outcome: &Outcome) -> Option<String> {
         if self.is_met(config, mode, outcome) {
             return None;
         }
         Some(match self {
-            Self::Write => {
-                "the nodes served none of the test's writes, so it could not reach its bug; if another node \
-                            is the leader now, or if the nodes start more slowly, save a new test with a swarm"
-                    .to_owned()
-            }
-            Self::Fault => "no fault was injected while the nodes were serving; if they start more slowly now, raise \
-                            the test's time-limit"
-                .to_owned(),
+            Self::Write => String::from(
+                "the nodes served none of the test's writes, so it could not reach its bug; if another node is the \
+                 leader now, or if the nodes start more slowly, save a new test with a swarm",
+            ),
+            Self::Fault => String::from(
+                "no fault was injected while the nodes were serving; if they start more slowly now, raise the test's \
+                 time-limit",
+            ),
             Self::VirtualTime => "the check that found this bug runs only in virtual time".to_owned(),
             Self::Assertion(message) => {
                 format!("the test is about the assertion `{}`, which was not reached", quote(message))
@@ -103,28 +123,37 @@ impl Need {
         })
     }
 
+    /// Returns whether a run has met this need. Programs and limits concern the configuration, so every run meets them.
     fn is_met(&self, config: &TestConfig, mode: Mode, outcome: &Outcome) -> bool {
         let Outcome { extended, requests: log, .. } = outcome;
         match self {
             Self::Write => {
-                // A fixed program may let a write time out during a fault, or abort it because of a conflict.
-                let is_attempted = |it: &RequestRecord| {
-                    let met_fault = !log.fault_free.covers(it.sent..it.ended, Duration::ZERO);
-                    it.result.is_served()
-                        || it.result == RequestResult::Conflict
-                        || it.result != RequestResult::Refused && met_fault
-                };
-                writes(outcome).next().is_none() || writes(outcome).any(is_attempted)
+                let has_writes = writes(outcome).next().is_some();
+                !has_writes || writes(outcome).any(|write| was_attempted(write, log))
             }
             Self::Fault => mode.is_plan || !config.has_faults() || had_fault_while_serving(outcome, config),
             Self::VirtualTime => mode.is_virtual,
-            Self::Assertion(message) => extended.assertions.as_ref().is_some_and(|all| {
-                all.is_truncated || all.known.iter().any(|(it, usage)| it.message == *message && usage.is_reached)
-            }),
+            Self::Assertion(message) => extended.assertions.as_ref().is_some_and(|it| may_have_reached(it, message)),
             Self::Fact(name) => extended.facts.as_ref().is_some_and(|facts| facts.may_have(name)),
             Self::Program | Self::Client | Self::Checker | Self::Limits(_) => true,
         }
     }
+}
+
+/// Returns whether the nodes tried to execute a write. A fixed program may let a write time out during a fault, or
+/// abort it because of a conflict.
+fn was_attempted(write: &RequestRecord, log: &RequestLog) -> bool {
+    if write.result.is_served() || write.result == RequestResult::Conflict {
+        return true;
+    }
+    let met_fault = !log.fault_free.covers(write.sent..write.ended, Duration::ZERO);
+    met_fault && write.result != RequestResult::Refused
+}
+
+/// Returns whether the assertion with this message was reached, or may be missing from a truncated record.
+fn may_have_reached(assertions: &Assertions, message: &str) -> bool {
+    assertions.is_truncated
+        || assertions.known.iter().any(|(assertion, usage)| assertion.message == message && usage.is_reached)
 }
 
 /// Returns the requests of the main phase that may change data.
@@ -171,8 +200,15 @@ impl TryFrom<String> for Need {
     }
 }
 
+/// Parses the name of a challenge and its three limits, such as `3d 30 400 600`.
 fn parse_limits(text: &str) -> Option<Need> {
-    let [challenge, msgs_per_op, median_ms, max_ms] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
-    let (msgs_per_op, median_ms, max_ms) = (msgs_per_op.parse().ok()?, median_ms.parse().ok()?, max_ms.parse().ok()?);
-    Some(Need::Limits(ChallengeLimits { challenge: anomaly_name(challenge), msgs_per_op, median_ms, max_ms }))
+    let words: Vec<_> = text.split(' ').collect();
+    let [challenge, msgs_per_op, median_ms, max_ms] = words[..] else { return None };
+    Some(Need::Limits(ChallengeLimits {
+        msgs_per_op: msgs_per_op.parse().ok()?,
+        median_ms: median_ms.parse().ok()?,
+        max_ms: max_ms.parse().ok()?,
+        // The name must be static, so it is interned like that of an anomaly.
+        challenge: anomaly_name(challenge),
+    }))
 }

@@ -33,10 +33,14 @@ pub(super) fn report(
     options: &CheckerOptions,
 ) -> Option<Box<dyn CheckReport>> {
     let data = workload.descriptor().data;
-    data.prefix_check_cost()?;
+    let needs_final_operations = data.prefix_check_cost().is_none();
+    if needs_final_operations {
+        return None;
+    }
     if data == Data::Logs {
         return log_report(workload, history, options);
     }
+
     let report = workload.check(history, options).ok()?;
     let has_strict_anomaly = report.extended_verdict() == Some(Verdict::False)
         && report.extended_violations().iter().any(|it| Check::Gloomers.is_final(it.anomaly));
@@ -49,7 +53,7 @@ pub(super) fn is_refuted(report: &dyn CheckReport) -> bool {
 }
 
 /// Checks logs, and removes the provisional anomalies. Unlike the other checkers, this one ignores open operations, so
-/// they are completed as indeterminate first.
+/// they are completed as indeterminate first. Returns `None` unless a final anomaly remains.
 fn log_report(workload: WorkloadKind, history: &History, options: &CheckerOptions) -> Option<Box<dyn CheckReport>> {
     let mut completed = history.clone();
     for (invocation, completion) in history.pairs() {
@@ -57,12 +61,14 @@ fn log_report(workload: WorkloadKind, history: &History, options: &CheckerOption
             completed.push(Op { kind: OpKind::Info, ..invocation.clone() });
         }
     }
+
     let mut report = match workload.check(&completed, options) {
         Ok(report) => report,
-        // If a polled message is sent later, the history has a cycle instead.
+        // This error is final: if a polled message is sent only later, the history has a cycle instead.
         Err(error @ CheckError::Impossible { .. }) => return Some(Box::new(error)),
         Err(_) => return None,
     };
+
     let logs: &mut KafkaReport = (&mut *report as &mut dyn Any).downcast_mut()?;
     logs.errors.retain(|anomaly, _| Check::Workload.is_final(AnomalyKind::Log(*anomaly)));
     logs.wrong_offsets.retain(|wrong| Check::Gloomers.is_final(AnomalyKind::Commit(wrong.anomaly())));

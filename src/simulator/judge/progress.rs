@@ -8,11 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_checker::check::Violation;
+use gossip_gloomers_checker::words::{MAX_LISTED, list};
 use gossip_gloomers_runtime::time::Duration;
 
 use super::check_outcome::violation;
 use super::{Check, CheckOutcome};
 use crate::runner::{RECOVERY, RequestLog, RequestRecord, RequestResult, TestConfig};
+use crate::workload::Data;
 
 /// The number of timeouts after which a node counts as silent. A single timeout may be a dropped reply.
 const MIN_TIMEOUTS: usize = 2;
@@ -30,9 +32,6 @@ const MIN_DURATION: Duration = Duration::from_secs(5);
 
 /// The time within which most clusters elect a leader after a fault heals.
 const SHORT_RECOVERY: Duration = Duration::from_secs(2);
-
-/// The maximum number of nodes that a finding lists before it counts the rest.
-const MAX_NAMED: usize = 5;
 
 /// The anomaly of a stall that involves every node.
 pub(super) const NO_PROGRESS: &str = "no-progress";
@@ -54,8 +53,10 @@ struct Stall {
 
 /// Fails if a node or the whole cluster stalled permanently.
 pub(super) fn check(log: &RequestLog, config: &TestConfig) -> CheckOutcome {
-    let aborted = log.aborted.as_ref().map(|why| violation(ABORTED, format!("after the history ended, {why}")));
-    let mut violations = aborted.map_or_else(|| node_stalls(log, config), |aborted| vec![aborted]);
+    let mut violations = match &log.aborted {
+        Some(why) => vec![violation(ABORTED, format!("after the history ended, {why}"))],
+        None => node_stalls(log, config),
+    };
     if violations.is_empty() {
         violations.extend(cluster_violation(log, config));
     }
@@ -76,97 +77,158 @@ enum Symptom {
 /// Finds stalled nodes. Nodes with the same symptom share one finding.
 fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
     let mut by_node = vec![Vec::new(); config.nodes.len()];
-    // A request without a known node shows nothing about any one node.
-    for (node, request) in log.requests.iter().filter_map(|request| Some((request.node?, request))) {
-        by_node[node].push(request);
+    for request in &log.requests {
+        // A request without a known node shows nothing about any one node.
+        if let Some(node) = request.node {
+            by_node[node].push(request);
+        }
     }
+
+    // On a slow network, series of failures come and go. A stall must be much longer than any that ended.
+    let longest_recovered =
+        by_node.iter().map(|requests| longest_recovered_series(requests, log, config)).max().unwrap_or(0);
     let mut by_symptom: BTreeMap<Symptom, Vec<Stall>> = BTreeMap::new();
-    let recovered = by_node.iter().map(|requests| longest_recovered_series(requests, log, config)).max().unwrap_or(0);
-    let stalls = by_node.iter().filter_map(|requests| node_stall(requests, log, config));
-    for (symptom, stall) in stalls.filter(|(_, stall)| stall.requests > RECOVERED_FACTOR * recovered) {
-        by_symptom.entry(symptom).or_default().push(stall);
+    for requests in &by_node {
+        if let Some((symptom, stall)) = node_stall(requests, log, config)
+            && stall.requests > RECOVERED_FACTOR * longest_recovered
+        {
+            by_symptom.entry(symptom).or_default().push(stall);
+        }
     }
-    let finding = |(symptom, stalls): (Symptom, Vec<Stall>)| {
-        let (anomaly, what, how) = match symptom {
-            Symptom::Silent => ("silent-node", "stopped answering requests".to_owned(), "timed out"),
-            Symptom::Failing => ("failing-node", "stopped working".to_owned(), "failed"),
-            Symptom::FailingOperation(f) => ("failing-operation", format!("stopped serving {f}"), "failed"),
-        };
-        let since = stalls.iter().map(|stall| stall.since).min().expect("a node has the symptom").as_secs_f64();
-        let nodes: Vec<_> =
-            stalls.iter().flat_map(|stall| &stall.nodes).flatten().map(|node| &*config.nodes[*node]).collect();
-        let (nodes, first) = (list(&nodes), if stalls.len() > 1 { ", starting" } else { "" });
-        let requests: usize = stalls.iter().map(|stall| stall.requests).sum();
-        let sentence =
-            format!("{nodes} permanently {what}{first} at {since:.2} s: {}", count_clause(requests, how, log));
-        Violation { count: stalls.len(), ..violation(anomaly, sentence) }
+
+    by_symptom.into_iter().map(|(symptom, stalls)| describe_node_stalls(symptom, &stalls, log, config)).collect()
+}
+
+/// Describes the stalls of one or more nodes that have the same symptom.
+fn describe_node_stalls(symptom: Symptom, stalls: &[Stall], log: &RequestLog, config: &TestConfig) -> Violation {
+    let (anomaly, stopped, result) = match symptom {
+        Symptom::Silent => ("silent-node", "stopped answering requests".to_owned(), "timed out"),
+        Symptom::Failing => ("failing-node", "stopped working".to_owned(), "failed"),
+        Symptom::FailingOperation(name) => ("failing-operation", format!("stopped serving {name}"), "failed"),
     };
-    by_symptom.into_iter().map(finding).collect()
+
+    let node_indices = stalls.iter().flat_map(|stall| &stall.nodes).flatten();
+    let names: Vec<_> = node_indices.map(|index| config.nodes[*index].as_str()).collect();
+    let nodes = list_nodes(&names);
+
+    let since = stalls.iter().map(|stall| stall.since).min().expect("a node has the symptom").as_secs_f64();
+    let starting = if stalls.len() > 1 { ", starting" } else { "" };
+    let request_count = stalls.iter().map(|stall| stall.requests).sum();
+    let failures = count_clause(request_count, result, log);
+
+    let sentence = format!("{nodes} permanently {stopped}{starting} at {since:.2} s: {failures}");
+    Violation { count: stalls.len(), ..violation(anomaly, sentence) }
 }
 
 /// Given the requests of one node or one operation, returns the length of the longest series of failed requests that
 /// had a fair chance and after which such requests worked again.
 fn longest_recovered_series(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig) -> usize {
-    let works = |request: &&RequestRecord| request.result.is_healthy(config.workload.descriptor().data);
-    let is_fair = |request: &&&RequestRecord| log.fault_free.covers(request.sent..request.ended, RECOVERY);
+    let data = config.workload.descriptor().data;
     // A node that fails only one type of operation never recovers from that, although it serves the other types.
-    let last_success: BTreeMap<_, _> = requests.iter().filter(|it| works(it)).map(|it| (it.f, it.sent)).collect();
-    let has_recovered = |request: &&&RequestRecord| last_success.get(&request.f).is_some_and(|at| *at > request.sent);
-    requests.split(works).map(|series| series.iter().filter(is_fair).filter(has_recovered).count()).max().unwrap_or(0)
+    let mut last_healthy_by_operation = BTreeMap::new();
+    for request in requests.iter().filter(|request| request.result.is_healthy(data)) {
+        last_healthy_by_operation.insert(request.f, request.sent);
+    }
+
+    let mut longest = 0;
+    for series in requests.split(|request| request.result.is_healthy(data)) {
+        let recovered = series.iter().filter(|request| {
+            let had_fair_chance = log.fault_free.covers(request.sent..request.ended, RECOVERY);
+            let worked_later = last_healthy_by_operation.get(&request.f).is_some_and(|sent| *sent > request.sent);
+            had_fair_chance && worked_later
+        });
+        longest = longest.max(recovered.count());
+    }
+    longest
 }
 
 /// Given one node's requests, returns when and how that node stalled, or `None` if it did not.
 fn node_stall(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig) -> Option<(Symptom, Stall)> {
-    let works = |result: RequestResult| result.is_healthy(config.workload.descriptor().data);
-    let operation_stalls = by_operation(requests).into_iter().filter_map(|(f, requests)| {
-        let stall = stall(&requests, log, RECOVERY, works).filter(|stall| stall.fair_requests >= MIN_FAILURES)?;
-        Some((Symptom::FailingOperation(f), stall))
-    });
-    let operation_stall = operation_stalls.min_by_key(|(_, stall)| stall.since);
+    let data = config.workload.descriptor().data;
+    let operation_stall = earliest_operation_stall(requests, log, data);
     // A node that fails only writes would look completely stalled if its last requests happened to be writes, so a
     // complete stall must start at about the same time as the earliest stall of a single operation.
-    let is_total =
-        |whole: &Stall| operation_stall.as_ref().is_none_or(|(_, part)| whole.since <= part.since + MIN_DURATION);
-    let silent = stall(requests, log, RECOVERY, |result| result != RequestResult::Timeout).filter(is_total);
-    let failing =
-        stall(requests, log, RECOVERY, works).filter(|stall| stall.requests >= MIN_FAILURES && is_total(stall));
-    silent.map(|stall| (Symptom::Silent, stall)).or(failing.map(|stall| (Symptom::Failing, stall))).or(operation_stall)
+    let latest_start = match &operation_stall {
+        Some((_, stall)) => stall.since + MIN_DURATION,
+        None => Duration::MAX,
+    };
+
+    if let Some(stall) = trailing_stall(requests, log, RECOVERY, |result| result != RequestResult::Timeout)
+        && stall.since <= latest_start
+    {
+        return Some((Symptom::Silent, stall));
+    }
+    if let Some(stall) = trailing_stall(requests, log, RECOVERY, |result| result.is_healthy(data))
+        && stall.requests >= MIN_FAILURES
+        && stall.since <= latest_start
+    {
+        return Some((Symptom::Failing, stall));
+    }
+    operation_stall
+}
+
+/// Given one node's requests, finds the type of operation that stalled first.
+fn earliest_operation_stall(requests: &[&RequestRecord], log: &RequestLog, data: Data) -> Option<(Symptom, Stall)> {
+    let mut stalls = Vec::new();
+    for (operation, attempts) in by_operation(requests) {
+        if let Some(stall) = trailing_stall(&attempts, log, RECOVERY, |result| result.is_healthy(data))
+            && stall.fair_requests >= MIN_FAILURES
+        {
+            stalls.push((Symptom::FailingOperation(operation), stall));
+        }
+    }
+    stalls.into_iter().min_by_key(|(_, stall)| stall.since)
 }
 
 /// Groups requests by operation, skipping the requests that compare the replicas.
 fn by_operation<'a>(requests: &[&'a RequestRecord]) -> BTreeMap<&'static str, Vec<&'a RequestRecord>> {
-    let mut by_f: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (f, request) in requests.iter().filter_map(|request| Some((request.f?, *request))) {
-        by_f.entry(f).or_default().push(request);
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for &request in requests {
+        if let Some(operation) = request.f {
+            groups.entry(operation).or_default().push(request);
+        }
     }
-    by_f
+    groups
 }
 
 /// Detects a cluster in which all nodes have stopped serving every operation, or one kind of operation.
 fn cluster_violation(log: &RequestLog, config: &TestConfig) -> Option<Violation> {
     let operations: Vec<_> = log.requests.iter().filter(|request| request.f.is_some()).collect();
-    let by_f = by_operation(&operations);
-    std::iter::once(("operation", operations)).chain(by_f).find_map(|(what, requests)| {
-        let stall = cluster_stall(&requests, log, config, RECOVERY)?;
-        let serves_others =
-            log.requests.iter().any(|it| it.f.is_some() && it.sent > stall.since && it.result.is_served());
-        if serves_others && stall.requests <= RECOVERED_FACTOR * longest_recovered_series(&requests, log, config) {
-            return None;
-        }
-        let since = requests.iter().rfind(|it| it.result.is_served()).map_or(stall.since, |it| it.ended).as_secs_f64();
-        let sentence =
-            format!("no {what} succeeded after {since:.2} s: {}", count_clause(stall.requests, "failed", log));
-        Some(violation(NO_PROGRESS, sentence))
-    })
+    if let Some(violation) = lack_of_progress("operation", &operations, log, config) {
+        return Some(violation);
+    }
+    by_operation(&operations).into_iter().find_map(|(name, requests)| lack_of_progress(name, &requests, log, config))
+}
+
+/// Returns a violation if all nodes have stopped serving these requests. Its sentence calls them `noun`.
+fn lack_of_progress(
+    noun: &str,
+    requests: &[&RequestRecord],
+    log: &RequestLog,
+    config: &TestConfig,
+) -> Option<Violation> {
+    let stall = cluster_stall(requests, log, config, RECOVERY)?;
+
+    // While the cluster serves other operations, a stall must be much longer than any series of failures that ended.
+    let serves_others = log.requests.iter().any(|it| it.f.is_some() && it.sent > stall.since && it.result.is_served());
+    if serves_others && stall.requests <= RECOVERED_FACTOR * longest_recovered_series(requests, log, config) {
+        return None;
+    }
+
+    let last_served = requests.iter().rfind(|request| request.result.is_served());
+    let since = last_served.map_or(stall.since, |request| request.ended).as_secs_f64();
+    let failures = count_clause(stall.requests, "failed", log);
+    Some(violation(NO_PROGRESS, format!("no {noun} succeeded after {since:.2} s: {failures}")))
 }
 
 /// Returns the time at which the cluster stopped serving requests, if it did not resume after the faults healed. This
 /// does not prove a stall, because the cluster may just need longer to recover.
 pub(super) fn unserved_after_heal(log: &RequestLog, config: &TestConfig) -> Option<Duration> {
+    if !log.fault_free.had_faults() {
+        return None;
+    }
     let requests: Vec<_> = log.requests.iter().collect();
-    cluster_stall(&requests, log, config, SHORT_RECOVERY)
-        .filter(|_| log.fault_free.had_faults())
-        .map(|stall| stall.since)
+    cluster_stall(&requests, log, config, SHORT_RECOVERY).map(|stall| stall.since)
 }
 
 /// Finds a stall that involves every node. Every node must have failed a request, because a node that received none
@@ -177,28 +239,38 @@ fn cluster_stall(
     config: &TestConfig,
     margin: Duration,
 ) -> Option<Stall> {
-    let is_everywhere = |stall: &Stall| stall.nodes.contains(&None) || stall.nodes.len() == config.nodes.len();
-    stall(requests, log, margin, RequestResult::is_served)
-        .filter(|stall| stall.requests >= MIN_FAILURES && is_everywhere(stall))
+    let stall = trailing_stall(requests, log, margin, RequestResult::is_served)?;
+    // `None` stands for a request that the client could send to any node.
+    let is_everywhere = stall.nodes.contains(&None) || stall.nodes.len() == config.nodes.len();
+    if is_everywhere && stall.requests >= MIN_FAILURES { Some(stall) } else { None }
 }
 
 /// Finds the stall at the end of `requests`, if any. `is_good` identifies the results that end a stall. A request had a
 /// fair chance if it was sent at least `margin` after the last fault healed.
-fn stall(
+fn trailing_stall(
     requests: &[&RequestRecord],
     log: &RequestLog,
     margin: Duration,
     is_good: impl Fn(RequestResult) -> bool,
 ) -> Option<Stall> {
-    let last_good = requests.iter().rposition(|request| is_good(request.result));
-    let (after, good_until) = last_good.map_or((0, Duration::ZERO), |last| (last + 1, requests[last].ended));
-    let failed = requests[after..].iter().filter(|request| request.sent >= good_until);
-    let fair = failed.clone().filter(|request| log.fault_free.covers(request.sent..request.ended, margin));
-    let since = failed.clone().map(|request| request.sent).min()?;
-    let until = fair.clone().map(|request| request.ended).max()?;
-    let (requests, fair_requests) = (failed.count(), fair.clone().count());
-    let stall = Stall { since, requests, fair_requests, nodes: fair.map(|request| request.node).collect() };
-    (stall.requests >= MIN_TIMEOUTS && until >= since + MIN_DURATION).then_some(stall)
+    // The series consists of the requests that were sent after the last good one had ended.
+    let failed = match requests.iter().rposition(|request| is_good(request.result)) {
+        Some(last_good) => {
+            let good_until = requests[last_good].ended;
+            requests[last_good + 1..].iter().copied().filter(|request| request.sent >= good_until).collect()
+        }
+        None => requests.to_vec(),
+    };
+    let fair: Vec<_> = failed.iter().filter(|it| log.fault_free.covers(it.sent..it.ended, margin)).collect();
+
+    let since = failed.iter().map(|request| request.sent).min()?;
+    let until = fair.iter().map(|request| request.ended).max()?;
+    if failed.len() < MIN_TIMEOUTS || until < since + MIN_DURATION {
+        return None;
+    }
+
+    let nodes = fair.iter().map(|request| request.node).collect();
+    Some(Stall { since, requests: failed.len(), fair_requests: fair.len(), nodes })
 }
 
 /// Returns a clause that rules out the faults as the cause of a stall, or an empty string if there were no faults.
@@ -210,18 +282,15 @@ fn healed_clause(log: &RequestLog) -> String {
     }
 }
 
-/// Says how many requests a stall has, and `how` they ended.
-fn count_clause(requests: usize, how: &str, log: &RequestLog) -> String {
-    format!("{requests} requests {how}, including any final checks that the history omits{}", healed_clause(log))
+/// Says how many requests a stall has, and with which `result` they ended.
+fn count_clause(requests: usize, result: &str, log: &RequestLog) -> String {
+    format!("{requests} requests {result}, including any final checks that the history omits{}", healed_clause(log))
 }
 
 /// Formats a list such as `n0`, `n0 and n1` or `n0, n1, n2, n3, n4 and 20 more nodes`.
-fn list(names: &[&str]) -> String {
-    match names {
-        [first @ .., last] if (2..=MAX_NAMED + 1).contains(&names.len()) => format!("{} and {last}", first.join(", ")),
-        [] | [_] => names.concat(),
-        _ => format!("{} and {} more nodes", names[..MAX_NAMED].join(", "), names.len() - MAX_NAMED),
-    }
+fn list_nodes(names: &[&str]) -> String {
+    let is_truncated = names.len() > MAX_LISTED;
+    if is_truncated { format!("{} nodes", list(names)) } else { list(names) }
 }
 
 #[cfg(test)]

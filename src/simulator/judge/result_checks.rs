@@ -1,4 +1,5 @@
-//! Derives the outcomes of the checks that depend only on the results of a run.
+//! Turns the results of a run into the outcomes of checks: the checkers' reports, and the problems that the runner has
+//! recorded.
 
 use gossip_gloomers_checker::check::stats::StatsReport;
 use gossip_gloomers_checker::check::{CheckReport, Verdict, Violation};
@@ -8,58 +9,80 @@ use super::check_row::Subject;
 use super::check_table::Check;
 use super::mode::Standard;
 use super::results::Results;
+use crate::cluster::Threads;
 use crate::cluster::crash_output::DataRace;
 use crate::network::{Muted, TrailingText};
-use crate::runner::{Convergence, Divergence, ExtendedResults};
+use crate::runner::{Convergence, Divergence, ExtendedResults, Outcome, TestConfig};
 
 /// Returns the outcome of every check that depends only on the results, including the strict checks.
-pub(super) fn of_results(results: &Results, standard: Standard) -> Vec<CheckOutcome> {
-    let mut outcomes: Vec<_> = results.reports().map(|(check, report)| of_report(check, report, results)).collect();
-    outcomes.extend(results.added.iter().map(|added| of_report(added.check, &*added.report, results)));
-    outcomes.extend(results.assertions.iter().map(|report| of_report(Check::Assertions, report, results)));
-    outcomes.extend(results.facts.iter().map(|report| of_report(Check::Facts, report, results)));
-    outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload), standard));
-    outcomes.extend(results.extended.iter().flat_map(of_run));
+pub(super) fn check_all(results: &Results, standard: Standard) -> Vec<CheckOutcome> {
+    let mut outcomes = Vec::new();
+    for (check, report) in results.reports() {
+        outcomes.push(report_outcome(check, report, results));
+    }
+    for added in &results.added {
+        outcomes.push(report_outcome(added.check, &*added.report, results));
+    }
+    if let Some(report) = &results.assertions {
+        outcomes.push(report_outcome(Check::Assertions, report, results));
+    }
+    if let Some(report) = &results.facts {
+        outcomes.push(report_outcome(Check::Facts, report, results));
+    }
+
+    let strict_report = results.strict_workload.as_deref().unwrap_or(&*results.workload);
+    outcomes.extend(check_workload_strictly(strict_report, standard));
+    if let Some(extended) = &results.extended {
+        outcomes.extend(check_extended(extended));
+    }
     outcomes
 }
 
 /// Returns the outcome of one of Maelstrom's checks, or of an added check.
-fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> CheckOutcome {
+fn report_outcome(check: Check, report: &dyn CheckReport, results: &Results) -> CheckOutcome {
     let look_at = if check.row().subject == Subject::Successes {
         ["history.txt", "report.html", "node-logs"]
     } else {
         ["report.html", "history.txt", "results.edn"]
     };
-    let mut outcome =
-        CheckOutcome { result: report.verdict().into(), ..CheckOutcome::of(check, &report.violations(), &look_at) };
+    let mut outcome = CheckOutcome::of(check, &report.violations(), &look_at);
+    outcome.result = report.verdict().into();
+
     let extended = results.extended.as_ref();
     if check == Check::Stats {
-        outcome.why = with_reasons(&results.stats, extended);
+        outcome.why = describe_never_succeeded(&results.stats, extended);
     }
-    if check == Check::Workload && !outcome.why.is_empty() {
-        // Stale reads can explain an invalid verdict, but they are harmless in a valid run.
-        let outdated = extended.into_iter().flat_map(|extended| &extended.stale_readers);
-        outcome.why.extend(outdated.map(|outdated| format!("; {outdated}")));
+    // Stale reads can explain an invalid verdict, but they are harmless in a valid run.
+    if check == Check::Workload
+        && !outcome.why.is_empty()
+        && let Some(extended) = extended
+    {
+        outcome.why.extend(extended.stale_readers.iter().map(|reader| format!("; {reader}")));
     }
     outcome
 }
 
 /// Describes each kind of operation that never succeeded, with its errors.
-fn with_reasons(stats: &StatsReport, extended: Option<&ExtendedResults>) -> String {
-    let sentences = stats.never_succeeded().zip(stats.violations()).map(|((f, _), violation)| {
-        let errors = extended.into_iter().flat_map(|extended| extended.errors.iter());
-        let reasons: Vec<_> = errors.filter(|error| error.f == f).map(ToString::to_string).collect();
-        let colon = if reasons.is_empty() { "" } else { ": " };
-        format!("{}{colon}{}", violation.sentence, reasons.join("; "))
-    });
-    sentences.collect::<Vec<_>>().join("; ")
+fn describe_never_succeeded(stats: &StatsReport, extended: Option<&ExtendedResults>) -> String {
+    let mut sentences = Vec::new();
+    // The report has one violation for each such operation, in the same order.
+    for ((operation, _), violation) in stats.never_succeeded().zip(stats.violations()) {
+        let errors = match extended {
+            Some(extended) => extended.errors.iter().filter(|it| it.f == operation).map(ToString::to_string).collect(),
+            None => Vec::new(),
+        };
+        if errors.is_empty() {
+            sentences.push(violation.sentence);
+        } else {
+            sentences.push(format!("{}: {}", violation.sentence, errors.join("; ")));
+        }
+    }
+    sentences.join("; ")
 }
 
 /// Returns the workload's strict check, which covers only violations that Maelstrom does not report. If the standard
 /// counts only some of them, the others get their own outcome, which becomes a warning.
-fn of_workload(report: &dyn CheckReport, standard: Standard) -> Vec<CheckOutcome> {
-    let outcome =
-        |violations: &[Violation]| CheckOutcome::of(Check::Gloomers, violations, &["results.edn", "report.html"]);
+fn check_workload_strictly(report: &dyn CheckReport, standard: Standard) -> Vec<CheckOutcome> {
     let violations = match report.extended_verdict() {
         None => return Vec::new(),
         // If the workload's own check is undecided too, that outcome says why.
@@ -70,41 +93,42 @@ fn of_workload(report: &dyn CheckReport, standard: Standard) -> Vec<CheckOutcome
         Some(Verdict::False) => report.extended_violations(),
         Some(Verdict::True | Verdict::Unknown) => Vec::new(),
     };
-    let (counted, others): (Vec<_>, Vec<_>) =
-        violations.iter().cloned().partition(|it| standard.counts(&outcome(std::slice::from_ref(it))));
-    if counted.is_empty() || others.is_empty() {
-        return vec![outcome(&violations)];
+
+    let counts = |violation: &Violation| standard.counts(&strict_outcome(std::slice::from_ref(violation)));
+    let (counted, uncounted): (Vec<_>, Vec<_>) = violations.iter().cloned().partition(counts);
+    if counted.is_empty() || uncounted.is_empty() {
+        return vec![strict_outcome(&violations)];
     }
-    vec![outcome(&counted), outcome(&others)]
+    vec![strict_outcome(&counted), strict_outcome(&uncounted)]
+}
+
+fn strict_outcome(violations: &[Violation]) -> CheckOutcome {
+    CheckOutcome::of(Check::Gloomers, violations, &["results.edn", "report.html"])
 }
 
 /// Returns the strict checks that apply to every workload: convergence, muted nodes, malformed replies, unread output,
 /// data races and floods.
-fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
-    let ExtendedResults { muted, trailing_text: unread, races, convergence, .. } = extended;
-    let converged = convergence.as_ref().map(|convergence| {
-        let violations = match convergence {
-            Convergence::Equal => Vec::new(),
-            Convergence::Different(first) => {
-                let anomaly = if matches!(first, Divergence::Values { .. }) { "different" } else { NOT_COMPARED };
-                vec![violation(anomaly, format!("the replicas did not converge ({first})"))]
-            }
-        };
-        CheckOutcome::of(Check::Converged, &violations, &["results.edn", "node-logs"])
-    });
-    let outcome = |check: Check, sentences: Vec<String>, look_at: &[&str]| {
-        let violations: Vec<_> = sentences.into_iter().map(|sentence| violation(check.name(), sentence)).collect();
-        CheckOutcome::of(check, &violations, look_at)
-    };
-    let look_at = muted.iter().map(|muted| format!("node-logs/{}.log", muted.node)).collect();
-    let muted = CheckOutcome { look_at, ..outcome(Check::Muted, muted.iter().map(Muted::in_words).collect(), &[]) };
-    let unread = outcome(Check::Unread, unread.iter().map(TrailingText::describe).collect(), &[]);
-    let races = outcome(Check::Races, races.iter().map(DataRace::describe).collect(), &["report.html", "node-logs"]);
-    let mut outcomes: Vec<_> = converged.into_iter().chain([muted, unread, races]).collect();
+fn check_extended(extended: &ExtendedResults) -> Vec<CheckOutcome> {
+    let mut outcomes = Vec::new();
+    if let Some(convergence) = &extended.convergence {
+        outcomes.push(check_convergence(convergence));
+    }
+
+    let mut muted = fail_for_each(Check::Muted, extended.muted.iter().map(Muted::in_words), &[]);
+    muted.look_at = extended.muted.iter().map(|it| format!("node-logs/{}.log", it.node)).collect();
+    outcomes.push(muted);
+
+    let unread = extended.trailing_text.iter().map(TrailingText::describe);
+    outcomes.push(fail_for_each(Check::Unread, unread, &[]));
+
+    let races = extended.races.iter().map(DataRace::describe);
+    outcomes.push(fail_for_each(Check::Races, races, &["report.html", "node-logs"]));
+
     if let Some(reply) = &extended.errors.malformed_reply {
         let malformed = violation("malformed-reply", reply.description.clone());
         outcomes.push(CheckOutcome::of(Check::Replies, &[malformed], &["history.txt"]));
     }
+
     if let Some(flood) = &extended.slow_flood {
         outcomes.push(CheckOutcome::of(Check::Flood, &[violation(flood.name(), flood.to_string())], &["report.html"]));
     } else if extended.was_cut_by_flood {
@@ -112,4 +136,33 @@ fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
         outcomes.push(CheckOutcome::undecided(Check::Flood, "shortened", why.into()));
     }
     outcomes
+}
+
+/// Returns an outcome with a violation for each sentence. The anomalies are named after the check.
+fn fail_for_each(check: Check, sentences: impl Iterator<Item = String>, look_at: &[&str]) -> CheckOutcome {
+    let violations: Vec<_> = sentences.map(|sentence| violation(check.name(), sentence)).collect();
+    CheckOutcome::of(check, &violations, look_at)
+}
+
+/// Fails if the replicas differ or could not be compared.
+fn check_convergence(convergence: &Convergence) -> CheckOutcome {
+    let violations = match convergence {
+        Convergence::Equal => Vec::new(),
+        Convergence::Different(divergence) => {
+            let anomaly = if matches!(divergence, Divergence::Values { .. }) { "different" } else { NOT_COMPARED };
+            vec![violation(anomaly, format!("the replicas did not converge ({divergence})"))]
+        }
+    };
+    CheckOutcome::of(Check::Converged, &violations, &["results.edn", "node-logs"])
+}
+
+/// Fails if a node with several threads wrote two messages on one line, in a test with several processors. Such a test
+/// looks for races, and it depends on chance whether the ignored message also causes an anomaly in the history.
+pub(super) fn joined_messages(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
+    if config.processors == 1 || outcome.threads == Threads::Single {
+        return None;
+    }
+    let joined = outcome.extended.trailing_text.iter().find(|text| text.first.starts_with('{'))?;
+    let sentence = format!("{} wrote two messages on one line, so the second one was ignored", joined.node);
+    Some(CheckOutcome::of(Check::Threads, &[violation("joined-messages", sentence)], &["node-logs"]))
 }

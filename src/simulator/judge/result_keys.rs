@@ -17,23 +17,25 @@ pub(super) fn complete(report: &mut Value, workload: WorkloadKind) {
 
 /// Returns a map with the keys that a checker leaves out of its report on an empty history.
 fn further_keys(data: Data) -> Value {
-    let keys = |names: &[&'static str]| Value::record(names.iter().map(|name| (*name, Value::Nil)));
     match data {
         Data::Set => {
             let quantiles = Quantiles::from([0; Quantiles::LEVELS.len()]).to_edn();
             Value::record([("stable-latencies", quantiles.clone()), ("lost-latencies", quantiles)])
         }
-        Data::Logs => Value::record([("worst-realtime-lag", keys(&["process", "key"]))]),
+        Data::Logs => {
+            Value::record([("worst-realtime-lag", Value::record([("process", Value::Nil), ("key", Value::Nil)]))])
+        }
         Data::Nothing | Data::Ids | Data::Counter | Data::Registers | Data::Lists | Data::Versions | Data::Opaque => {
-            keys(&[])
+            Value::record([])
         }
     }
 }
 
 /// Adds each key of `model` that `map` lacks, at any depth.
 fn add_missing(map: &mut Value, model: &Value) {
-    let (Value::Map(entries), Value::Map(model)) = (map, model) else { return };
-    for (key, example) in model.iter().filter(|(key, _)| !is_about_emptiness(key)) {
+    let Value::Map(entries) = map else { return };
+    let Value::Map(model_entries) = model else { return };
+    for (key, example) in model_entries.iter().filter(|(key, _)| !is_about_emptiness(key)) {
         match entries.iter_mut().find(|(present, _)| present == key) {
             Some((_, value)) => add_missing(value, example),
             None => entries.push((key.clone(), without_figures(example))),

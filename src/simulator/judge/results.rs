@@ -12,12 +12,10 @@ use gossip_gloomers_checker::check::stats::{self, StatsReport};
 use gossip_gloomers_checker::check::{CheckError, CheckReport, CheckerOptions, SearchBudget, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
-use gossip_gloomers_runtime::time::Duration;
 
 use super::partial_history::{self, SkippedReport};
-use super::{AddedReport, AssertionsReport, Check, FactsReport, Subject, result_keys};
-use crate::cluster::crash_output::DataRace;
-use crate::runner::{Convergence, EffectiveFault, ExtendedResults, Guarantees, Throughput};
+use super::{AddedReport, AssertionsReport, Check, FactsReport, Subject, result_keys, run_entries};
+use crate::runner::{ExtendedResults, Guarantees};
 use crate::workload::WorkloadKind;
 
 /// The reports of all checkers on one run.
@@ -67,7 +65,8 @@ pub(super) fn checker_report(program: Option<&Path>, history: &History, budget: 
 
 #[cfg(not(feature = "command"))]
 pub(super) fn checker_report(program: Option<&Path>, _: &History, _: &SearchBudget) -> Option<AddedReport> {
-    program.map(|_| unreachable!("only a command line can name a checker program"))
+    assert!(program.is_none(), "only a command line can name a checker program");
+    None
 }
 
 impl Results {
@@ -118,17 +117,27 @@ impl Results {
         false
     }
 
+    /// Returns whether the user's checker gave no usable answer, or an assertion or a fact could not be read.
+    pub(super) fn has_broken_check(&self) -> bool {
+        self.has_broken_checker()
+            || self.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete)
+            || self.facts.as_ref().is_some_and(FactsReport::is_incomplete)
+    }
+
     /// Returns the report of each of Maelstrom's checks.
     pub fn reports(&self) -> impl Iterator<Item = (Check, &dyn CheckReport)> {
-        let plots = [(Check::Perf, &Plots::Perf), (Check::Timeline, &Plots::Timeline)];
-        let plots = plots.map(|(check, plots)| (check, plots as &dyn CheckReport));
-        let before: [(Check, &dyn CheckReport); 3] = [
+        let mut reports: Vec<(Check, &dyn CheckReport)> = vec![
+            (Check::Perf, &Plots::Perf),
+            (Check::Timeline, &Plots::Timeline),
             (Check::Exceptions, &self.exceptions),
             (Check::Stats, &self.stats),
             (Check::Availability, &self.availability),
         ];
-        let net = self.net.as_ref().map(|net| (Check::Net, net as &dyn CheckReport));
-        plots.into_iter().chain(before).chain(net).chain([(Check::Workload, &*self.workload)])
+        if let Some(net) = &self.net {
+            reports.push((Check::Net, net));
+        }
+        reports.push((Check::Workload, &*self.workload));
+        reports.into_iter()
     }
 
     /// Returns the guarantees of the clients that performed the operations.
@@ -138,8 +147,8 @@ impl Results {
 
     /// Returns the verdict that Maelstrom would give, unless its checkers did not get the whole history.
     pub fn maelstrom_verdict(&self) -> Option<Verdict> {
-        let is_open = self.is_partial && !partial_history::is_refuted(&*self.workload);
-        if self.has_other_history || is_open { None } else { Some(self.verdict()) }
+        let could_still_change = self.is_partial && !partial_history::is_refuted(&*self.workload);
+        if self.has_other_history || could_still_change { None } else { Some(self.verdict()) }
     }
 
     /// Returns the worst verdict of Maelstrom's checks.
@@ -148,27 +157,35 @@ impl Results {
     }
 
     /// Returns the entry of each report in the results map.
-    pub(super) fn entries(&self) -> impl Iterator<Item = (&'static str, Value)> {
-        let added = self.added.iter().map(|added| (added.check.name(), added.to_edn()));
-        let assertions = self.assertions.iter().map(|report| (Check::Assertions.name(), report.to_edn()));
-        let facts = self.facts.iter().map(|report| (Check::Facts.name(), report.to_edn()));
-        self.reports()
-            .map(|(check, report)| (check.name(), self.entry(check, report)))
-            .chain(added)
-            .chain(assertions)
-            .chain(facts)
+    pub(super) fn entries(&self) -> Vec<(&'static str, Value)> {
+        let mut entries = Vec::new();
+        for (check, report) in self.reports() {
+            entries.push((check.name(), self.entry(check, report)));
+        }
+        for added in &self.added {
+            entries.push((added.check.name(), added.to_edn()));
+        }
+        if let Some(report) = &self.assertions {
+            entries.push((Check::Assertions.name(), report.to_edn()));
+        }
+        if let Some(report) = &self.facts {
+            entries.push((Check::Facts.name(), report.to_edn()));
+        }
+        entries
     }
 
-    /// Returns the map of one of Maelstrom's checks. The counts of an unfinished test decide nothing.
+    /// Returns the map of one of Maelstrom's checks, adjusted if the test ended early.
     fn entry(&self, check: Check, report: &dyn CheckReport) -> Value {
         let mut map = report.to_edn();
-        let has_ended_early = self.is_partial || self.extended.as_ref().is_some_and(ExtendedResults::has_ended_early);
+        let has_ended_early = self.is_partial || self.extended.as_ref().is_some_and(run_entries::has_ended_early);
         if check == Check::Workload && has_ended_early {
             result_keys::complete(&mut map, self.workload_kind);
         }
         if !self.is_partial || check.row().subject != Subject::Successes {
             return map;
         }
+
+        // The rest of an unfinished test might have changed the share of successes.
         let mut entries = map.entries().expect("a report is a map").to_vec();
         for (key, value) in &mut entries {
             if key.as_keyword() == Some("valid?") {
@@ -180,8 +197,14 @@ impl Results {
 
     /// Returns the full results map, with the `judged` entries under `:gloomers` and `verdict` as `:valid?`.
     pub(super) fn to_edn(&self, judged: Vec<(&'static str, Value)>, verdict: Verdict) -> Value {
-        let extended = self.extended.as_ref().map(|extended| (Check::Gloomers.name(), extended.to_edn(judged)));
-        Value::record(self.entries().chain(extended).chain([("valid?", verdict.to_value())]))
+        let mut entries = self.entries();
+        if let Some(extended) = &self.extended {
+            let mut additions = run_entries::entries(extended);
+            additions.extend(judged);
+            entries.push((Check::Gloomers.name(), Value::record(additions)));
+        }
+        entries.push(("valid?", verdict.to_value()));
+        Value::record(entries)
     }
 }
 
@@ -204,87 +227,6 @@ impl CheckReport for Plots {
             Self::Timeline => plot(),
         }
     }
-}
-
-impl ExtendedResults {
-    fn has_ended_early(&self) -> bool {
-        self.settled_at.is_some() || self.abort_reason.is_some()
-    }
-
-    fn to_edn(&self, judged: Vec<(&'static str, Value)>) -> Value {
-        let muted = self.muted.iter().map(|muted| {
-            Value::record([
-                ("node", Value::str(&*muted.node)),
-                ("line", Value::str(muted.line.as_str())),
-                ("reason", Value::str(muted.reason.to_string())),
-            ])
-        });
-        let unread = self.trailing_text.iter().map(|unread| {
-            Value::record([
-                ("node", Value::str(&*unread.node)),
-                ("lines", Value::count(unread.lines)),
-                ("first", Value::str(unread.first.as_str())),
-            ])
-        });
-        let errors = self.errors.iter().map(|error| {
-            Value::record([
-                ("f", Value::Keyword(error.f.clone())),
-                ("count", Value::count(error.count)),
-                ("example", Value::str(error.example.as_str())),
-            ])
-        });
-        let outdated = self.stale_readers.iter().map(|outdated| Value::str(outdated.to_string()));
-        let clock = if self.virtual_time { "virtual" } else { "real" };
-        let seed = i64::try_from(self.seed).map_or_else(|_| Value::Big(self.seed.to_string().into()), Value::Int);
-        let [mean, p99, max] = self.lateness.in_ms().map(Value::Float);
-        let converged = match &self.convergence {
-            None if self.has_ended_early() => vec![("converged", Value::Nil)],
-            None => Vec::new(),
-            Some(Convergence::Equal) => vec![("converged", true.into())],
-            Some(Convergence::Different(first)) => vec![("converged", false.into()), ("difference", first.to_edn())],
-        };
-        let entries = [
-            ("seed", seed),
-            ("clock", Value::keyword(clock)),
-            ("main-phase", main_phase(&self.throughput)),
-            ("delivery", Value::keyword(self.delivery.name())),
-            ("delivery-error", Value::record([("mean", mean), ("p99", p99), ("max", max)])),
-            ("muted", Value::Vector(muted.collect())),
-            ("unread", Value::Vector(unread.collect())),
-            ("operation-errors", Value::Vector(errors.collect())),
-            ("stale-reads", Value::Vector(outdated.collect())),
-        ];
-        let cut_short = self.abort_reason.as_ref().map(|failure| ("cut-short", Value::str(failure.as_str())));
-        let settled = self.settled_at.map(|at| ("settled-at", Value::Float(at.as_secs_f64())));
-        let remarks = [("remarks", Value::lines(self.remarks.iter().map(ToString::to_string).collect()))];
-        let cause = self.cause.clone().map(|cause| ("cause", cause));
-        let races = self.races.iter().map(|DataRace { race, nodes, .. }| {
-            let nodes = nodes.iter().map(|node| Value::str(&**node));
-            Value::record([("nodes", Value::Vector(nodes.collect())), ("accesses", Value::str(race.to_string()))])
-        });
-        let races = (!self.races.is_empty()).then(|| ("races", Value::Vector(races.collect())));
-        let faults = self.effective_faults.iter().map(|EffectiveFault { name, count, unit }| {
-            let count = Value::Int(i64::try_from(*count).unwrap_or(i64::MAX));
-            Value::record([("fault", Value::str(*name)), ("count", count), ("unit", Value::str(*unit))])
-        });
-        let faults = (!self.effective_faults.is_empty()).then(|| ("faults", Value::Vector(faults.collect())));
-        let entries = entries.into_iter().chain(faults).chain(converged).chain(races).chain(cut_short).chain(cause);
-        Value::record(entries.chain(settled).chain(remarks).chain(judged))
-    }
-}
-
-/// Returns the `:main-phase` entry. Times are in seconds.
-fn main_phase(throughput: &Throughput) -> Value {
-    let Throughput { requested: asked, invoked: begun, duration: lasted, saturated, .. } = throughput;
-    let seconds = |time: &Duration| Value::Float((time.as_secs_f64() * 1e3).round() / 1e3);
-    let shortfall = throughput.shortfall().map(|why| ("shortfall", Value::str(why)));
-    let entries = [
-        ("lasted", seconds(lasted)),
-        ("asked", Value::Float(*asked)),
-        ("begun", Value::Int(i64::try_from(*begun).unwrap_or(i64::MAX))),
-        ("saturated", seconds(saturated)),
-    ];
-    Value::record(entries.into_iter().chain(shortfall))
 }
 
 #[cfg(test)]

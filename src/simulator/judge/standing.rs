@@ -1,6 +1,6 @@
 //! Tells a failure of Maelstrom's checks from a failure of our own rules, as the grade of a challenge does.
 
-use super::{Assessment, CheckOutcome, CheckResult, RequiredBy};
+use super::{Assessment, CheckOutcome, RequiredBy};
 
 /// The result of a run under the rules of a challenge, with the check that decided it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,13 +17,11 @@ pub enum RunStanding<'a> {
 impl Assessment {
     /// Returns the standing of the run, by the same rule whether or not it ended early.
     pub fn standing(&self) -> RunStanding<'_> {
-        let failed = self.checks.iter().filter(|it| it.result == CheckResult::Failed);
-        if let Some(outcome) = failed.clone().find(|it| it.check.row().required_by == RequiredBy::Maelstrom) {
+        if let Some(outcome) = self.failed().find(|it| it.check.row().required_by == RequiredBy::Maelstrom) {
             return RunStanding::Invalid(outcome);
         }
 
-        let caveats = self.strict_findings.iter().filter(|it| it.check.is_caveat());
-        if let Some(outcome) = failed.chain(caveats).min_by_key(|it| it.check.row().rank) {
+        if let Some(outcome) = self.failed().chain(self.caveats()).min_by_key(|it| it.check.row().rank) {
             return RunStanding::Missed(outcome);
         }
 

@@ -21,6 +21,6 @@ pub fn judge_history(
 
 /// Assesses `results` using only the checks that need no other data from the run.
 pub fn assess_results(results: Results, is_strict: bool) -> Assessment {
-    let checks = result_checks::of_results(&results, Standard::of(is_strict));
+    let checks = result_checks::check_all(&results, Standard::of(is_strict));
     Assessment::new(results, checks, Standard::of(is_strict), None)
 }

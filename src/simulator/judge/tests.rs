@@ -34,7 +34,9 @@ impl StateMachine for BreaksDown {
     fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
         let message: Json = serde_json::from_slice(&buffer[..lines]).expect("a message");
         let is_request = message["src"].as_str().is_some_and(|src| src.starts_with('c'));
-        if !is_request || now < Time::from_millis(1_000) || !message["body"]["type"].as_str().is_some_and(self.is_hit) {
+        let is_hit = is_request && message["body"]["type"].as_str().is_some_and(self.is_hit);
+        let has_broken_down = now >= Time::from_millis(1_000);
+        if !is_hit || !has_broken_down {
             return self.engine.on_lines(buffer, lines, now);
         }
         if let Breakdown::Replies { code } = self.how {
@@ -71,6 +73,7 @@ fn config(workload: WorkloadKind, rules: Rules) -> TestConfig {
     }
 }
 
+/// Replaces the test's nodes with built-in ones that [break down](BreaksDown).
 fn breaking(config: TestConfig, how: Breakdown, is_hit: fn(&str) -> bool) -> TestConfig {
     let program = *config.workload.node().expect("a built-in node");
     let subject = NodeSource::engines(move |count, seed, _| {
@@ -88,11 +91,8 @@ fn breaking(config: TestConfig, how: Breakdown, is_hit: fn(&str) -> bool) -> Tes
 }
 
 fn assessed(config: &TestConfig) -> Assessment {
-    assess(
-        &execute(config, &HostResources::default(), &mut Unwatched).expect("the test runs"),
-        config,
-        SearchBudget::Steps,
-    )
+    let outcome = execute(config, &HostResources::default(), &mut Unwatched).expect("the test runs");
+    assess(&outcome, config, SearchBudget::Steps)
 }
 
 fn failed(assessment: &Assessment) -> Vec<Check> {
@@ -133,7 +133,7 @@ fn without_strict_a_stall_adds_a_caveat_to_maelstroms_verdict() {
         (Some(Check::Progress), "stalled")
     );
     assert!(
-        plain.strict_findings.iter().any(|warning| warning.anomaly_names() == ["no-final-read"]),
+        plain.strict_findings.iter().any(|finding| finding.anomaly_names() == ["no-final-read"]),
         "{:?}",
         plain.strict_findings
     );
@@ -144,7 +144,7 @@ fn a_stall_is_found_even_if_the_test_ends_soon_afterwards_during_a_partition() {
     for workload in WorkloadKind::MAELSTROM {
         let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, Rules::default()) };
         let has_stalled =
-            |config| assessed(&config).strict_findings.iter().any(|warning| warning.check == Check::Progress);
+            |config| assessed(&config).strict_findings.iter().any(|finding| finding.check == Check::Progress);
         assert!(has_stalled(breaking(config.clone(), Breakdown::Replies { code: 13 }, |_| true)), "{workload:?}");
         assert!(!has_stalled(config), "{workload:?}");
     }

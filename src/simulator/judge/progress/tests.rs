@@ -118,7 +118,7 @@ fn a_cluster_that_serves_nothing_shortly_after_a_heal_is_inconclusive() {
 #[test]
 fn many_nodes_are_counted_instead_of_named() {
     let names = ["a", "b", "c", "d", "e", "f", "g"];
-    let lists = [1, 2, MAX_NAMED + 1, MAX_NAMED + 2].map(|count| list(&names[..count]));
+    let lists = [1, 2, MAX_LISTED, MAX_LISTED + 1].map(|count| list_nodes(&names[..count]));
     assert_eq!(lists, ["a", "a and b", "a, b, c, d, e and f", "a, b, c, d, e and 2 more nodes"]);
 }
 

@@ -1,0 +1,168 @@
+//! Decides whether one run of a swarm or a regression test counts as a pass.
+
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_runtime::time::Duration;
+
+use super::evidence_checks::first_success;
+use super::{Assessment, Failure, FailureKind, Judgement, KnownKinds, Mode, Need, RequiredBy, failures_by_kind};
+use crate::nemesis::{Fault, FaultSpans, SpanKind};
+use crate::runner::{Outcome, TestConfig};
+
+/// The verdict on one run of a swarm or a regression test. Unlike in a plain test, a [caveat](Assessment::caveat) fails
+/// the run, and a pass needs evidence.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RunVerdict {
+    Passed {
+        /// Whether the run is that of a plan whose partitions dropped nothing.
+        has_idle_partition: bool,
+    },
+    Failed(Failure),
+    Undecided {
+        reason: String,
+        /// Whether the user's checker gave no usable answer, an assertion or a fact could not be read, or a failure in
+        /// real time did not recur. That may hide the very failure that shows a bug, so other runs cannot make up for
+        /// it.
+        is_broken: bool,
+    },
+}
+
+impl RunVerdict {
+    /// Judges a run of a test with these `needs`, and sets the `known` kinds of failure aside.
+    pub fn of(
+        config: &TestConfig,
+        outcome: &Outcome,
+        judgement: &Judgement,
+        needs: &[Need],
+        known: &KnownKinds,
+    ) -> Self {
+        if let Some((reason, is_broken)) = outcome.extended.no_verdict.clone() {
+            return Self::Undecided { reason, is_broken };
+        }
+
+        let (known_failures, new_failures): (Vec<_>, Vec<_>) = failures_by_kind(outcome, judgement)
+            .into_iter()
+            .partition(|(kind, failure)| known.contains(kind, &failure.aliases));
+        let Some((_, first_new)) = new_failures.first() else {
+            return Self::without_new_failure(config, outcome, judgement, needs, &known_failures);
+        };
+
+        // Nodes that refuse the writes of a plan have kept it from its bug, and have not shown another one.
+        let mode = Mode::of(config);
+        let only_lacks_success = new_failures.iter().all(|(kind, _)| kind.is_lack_of_success());
+        if mode.is_plan
+            && only_lacks_success
+            && needs.contains(&Need::Write)
+            && let Some(reason) = Need::Write.missing(config, mode, outcome)
+        {
+            return Self::Undecided { reason, is_broken: false };
+        }
+
+        // Prefer the failure that a plain test would report, unless that may be a known one.
+        if known_failures.is_empty()
+            && let Some(failure) = judgement.failure()
+        {
+            return Self::Failed(failure);
+        }
+        Self::Failed(first_new.clone())
+    }
+
+    /// Judges a run that has only known failures, if any. It passes unless a further failure may have gone unnoticed.
+    fn without_new_failure(
+        config: &TestConfig,
+        outcome: &Outcome,
+        judgement: &Judgement,
+        needs: &[Need],
+        known_failures: &[(FailureKind, Failure)],
+    ) -> Self {
+        let Some(assessment) = judgement.assessment() else {
+            let (kind, _) = known_failures.first().expect("a run without an assessment has a failure");
+            return Self::Undecided { reason: describe_hiding(kind), is_broken: false };
+        };
+
+        let is_broken = assessment.results.has_broken_check();
+        for (kind, _) in known_failures {
+            if outcome.aborted_by.is_some() || kind.row().is_some_and(|row| row.hides_failures) {
+                return Self::Undecided { reason: describe_hiding(kind), is_broken };
+            }
+        }
+        if let Some(reason) = undecided_check(outcome, assessment) {
+            return Self::Undecided { reason, is_broken };
+        }
+
+        let mode = Mode::of(config);
+        if mode.is_plan
+            && let Some(reason) = untested_plan(outcome)
+        {
+            return Self::Undecided { reason: reason.to_owned(), is_broken };
+        }
+        if let Some(reason) = needs.iter().find_map(|need| need.missing(config, mode, outcome)) {
+            return Self::Undecided { reason, is_broken };
+        }
+
+        Self::Passed { has_idle_partition: mode.is_plan && !idle_partition_ends(outcome).is_empty() }
+    }
+
+    pub const fn is_pass(&self) -> bool {
+        matches!(self, Self::Passed { .. })
+    }
+
+    pub const fn failure(&self) -> Option<&Failure> {
+        if let Self::Failed(failure) = self { Some(failure) } else { None }
+    }
+}
+
+fn describe_hiding(known: &FailureKind) -> String {
+    format!("the known failure {known} kept the run from being checked; fix that one first")
+}
+
+/// Describes a check that could not decide, preferably one that the user has written.
+fn undecided_check(outcome: &Outcome, assessment: &Assessment) -> Option<String> {
+    let undecided: Vec<_> = assessment.not_passed().filter(|it| it.verdict() == Verdict::Unknown).collect();
+    let users_check = undecided.iter().find(|it| it.check.row().required_by == RequiredBy::User);
+    if let Some(check) = users_check.or(undecided.first()) {
+        return Some(check.reason());
+    }
+
+    // A known violation makes the check of facts or assertions fail, even if it could not read all of them.
+    if let Some(facts) = &outcome.extended.facts
+        && let Some(reason) = facts.describe_malformed()
+    {
+        return Some(reason);
+    }
+    if assessment.results.has_broken_check() {
+        return Some("an assertion could not be read".to_owned());
+    }
+    None
+}
+
+/// Describes why the run of a plan has tested nothing, if that is so.
+fn untested_plan(outcome: &Outcome) -> Option<&'static str> {
+    // A plan's own operations may all be declined, but the fault-free period then follows.
+    if !outcome.requests.has_success() {
+        return Some("no operation succeeded, not even after the plan");
+    }
+
+    // A partition may drop nothing, because a correct node may send nothing. But then it must have met a working node.
+    let partition_ends = idle_partition_ends(outcome);
+    let serving_since = first_success(outcome)?;
+    let all_healed_earlier = partition_ends.iter().all(|end| end.is_some_and(|healed| healed < serving_since));
+    if partition_ends.is_empty() || !all_healed_earlier {
+        return None;
+    }
+    Some(
+        "the plan's partition was over before the nodes began to serve, and it dropped nothing; if they start \
+         more slowly now, save a new test with a swarm",
+    )
+}
+
+/// Returns the time at which each partition healed, or `None` for one that never did. The list is empty if any
+/// partition dropped a message.
+fn idle_partition_ends(outcome: &Outcome) -> Vec<Option<Duration>> {
+    let has_dropped = outcome.extended.effective_faults.iter().any(|it| Fault::named(it.name).is_some_and(Fault::cuts));
+    if has_dropped {
+        return Vec::new();
+    }
+    let spans = FaultSpans::of(&outcome.history);
+    let cuts = spans.all().iter().filter(|span| matches!(span.kind, SpanKind::Injected(fault) if fault.cuts()));
+    cuts.map(|span| span.over().map(|over| over.at)).collect()
+}
