@@ -35,8 +35,10 @@ struct StartupRequest {
 #[derive(Debug, Default)]
 struct PendingRestart {
     awaited: Vec<StartupRequest>,
-    /// The name and the value of the operation to record in the history when the restart completes.
-    done: (&'static str, Value),
+    /// The name of the nemesis operation that began the restart.
+    name: &'static str,
+    /// The value of that operation's completion, which is recorded when every node is ready.
+    outcome: Value,
 }
 
 /// The changes that faults have made to a node's clock and that are still in effect.
@@ -83,26 +85,37 @@ impl Injector {
     }
 
     /// Records the nodes that have just exited after a disk error, or have left the test.
-    pub(crate) fn record_fail_stops(&mut self, testbed: &mut Testbed<'_>) {
+    pub(crate) fn record_exits(&mut self, testbed: &mut Testbed<'_>) {
         self.disks.record_fail_stops(testbed);
+        self.record_departures(testbed);
+        self.abandon_hopeless_restarts(testbed);
+    }
+
+    /// Records the nodes that have left the test since the last call.
+    fn record_departures(&mut self, testbed: &mut Testbed<'_>) {
         while let Some(&node) = testbed.router.departed.get(self.recorded_departures) {
             self.recorded_departures += 1;
-            let (name, details) = (&testbed.config.nodes[node], vec![CLEAN_EXIT.to_owned()]);
-            self.departures.push(NodeEvent { node: name.clone(), at: testbed.elapsed(), details });
-            testbed.record_nemesis(LEAVE, Value::Nil);
-            testbed.record_nemesis(LEAVE, Value::Map(vec![(Value::str(name.as_str()), Value::keyword("left"))]));
+            let name = testbed.config.nodes[node].clone();
+            self.departures.push(NodeEvent { node: name, at: testbed.elapsed(), details: vec![CLEAN_EXIT.to_owned()] });
+            testbed.record_exit(LEAVE, node, "left");
             // The other nodes may need time to do without this one.
-            testbed.log.fault_free.on_instant(testbed.elapsed());
+            testbed.note_instant_fault();
         }
-        // A restart does not wait for a node that has left, or that has crashed on its damaged files.
-        while let Some(index) = self.restart.awaited.iter().position(|StartupRequest { node, .. }| {
-            let has_crashed = testbed.router.crashed_at[*node].is_some();
-            testbed.router.departed.contains(node) || has_crashed && self.damage.has_damaged(*node)
-        }) {
+    }
+
+    /// Stops waiting for the restarted nodes that will never be ready.
+    fn abandon_hopeless_restarts(&mut self, testbed: &mut Testbed<'_>) {
+        while let Some(index) = self.restart.awaited.iter().position(|it| self.is_hopeless(testbed, it.node)) {
             let StartupRequest { client, node, .. } = self.restart.awaited.swap_remove(index);
             testbed.router.close_client(client);
             self.complete_restart(testbed, node);
         }
+    }
+
+    /// Returns whether a node has left the test, or has crashed on its damaged files.
+    fn is_hopeless(&self, testbed: &Testbed<'_>, node: usize) -> bool {
+        let has_crashed_on_damage = testbed.router.crash_time(node).is_some() && self.damage.has_damaged(node);
+        testbed.router.has_departed(node) || has_crashed_on_damage
     }
 
     /// Returns the remarks on the consequences of the faults.
@@ -118,77 +131,74 @@ impl Injector {
     /// Executes a nemesis operation. A restart completes later, once [`Self::on_restarted`] has seen every reply.
     pub(crate) fn inject(&mut self, testbed: &mut Testbed<'_>, action: NemesisAction) -> Result<(), TestError> {
         testbed.active_faults.apply(&action);
-        let NemesisAction { transition: turn, invocation_value: wanted, effect } = action;
-        let f = turn.name();
-        self.record_fail_stops(testbed);
-        testbed.record_nemesis(f, wanted);
-        let family = turn.fault().family();
-        if matches!(turn, FaultTransition::Begins(_)) || !testbed.active_faults.has(family) {
-            testbed.log.fault_free.on_transition(turn, testbed.elapsed());
+        let NemesisAction { transition, invocation_value, effect } = action;
+        let name = transition.name();
+        let family = transition.fault().family();
+
+        self.record_exits(testbed);
+        testbed.record_nemesis(name, invocation_value);
+        let is_partial_end = matches!(transition, FaultTransition::Ends(_)) && testbed.active_faults.has(family);
+        if !is_partial_end {
+            testbed.log.fault_free.on_transition(transition, testbed.elapsed());
         }
-        let mut extra = Vec::new();
-        let done = match effect {
-            FaultEffect::Partition(mut grudges) => {
-                // A step from the prompt may name a client program that the test does not have.
-                let hosts = testbed.router.nodes() + testbed.router.client_conditions.len();
-                grudges.truncate(hosts);
-                for senders in &mut grudges {
-                    senders.retain(|sender| *sender < hosts);
-                }
-                testbed.router.network.cut_hosts(&grudges);
-                isolated(&grudges, &testbed.config.nodes)
-            }
-            FaultEffect::Pause(victims) => per_node(testbed, victims, |testbed, node| Ok(pause(testbed, node)))?,
-            FaultEffect::Kill(victims) => {
-                let done = per_node(testbed, victims, |testbed, node| Ok(self.kill(testbed, node)))?;
-                extra.extend(self.disks.take_undone());
-                done
-            }
+
+        let mut extra_fields = Vec::new();
+        let outcome = self.apply(testbed, family, effect, &mut extra_fields)?;
+        if self.is_idle() {
+            testbed.record_nemesis_with(name, outcome, extra_fields);
+        } else {
+            self.restart.name = name;
+            self.restart.outcome = outcome;
+        }
+
+        // The operation may have repaired the disk of a node that has exited.
+        self.restart_stopped_nodes(testbed)
+    }
+
+    /// Applies the effect of a fault. Returns the outcome for the history, and describes lost data in `extra_fields`.
+    fn apply(
+        &mut self,
+        testbed: &mut Testbed<'_>,
+        family: Family,
+        effect: FaultEffect,
+        extra_fields: &mut Vec<(Value, Value)>,
+    ) -> Result<Value, TestError> {
+        let names = &testbed.config.nodes;
+        let outcome = match effect {
+            FaultEffect::Partition(grudges) => partition(testbed, grudges),
+            FaultEffect::Hold(links) => hold_links(testbed, &links),
+            FaultEffect::Lag(links, lag) => lag_links(testbed, &links, lag),
+
+            FaultEffect::Pause(victims) => per_host(names, &victims, |host| pause(testbed, host)),
+            FaultEffect::Kill(victims) => self.kill_all(testbed, &victims, extra_fields),
             FaultEffect::Damage(damage, victims) => {
-                let done = per_node(testbed, victims.clone(), |testbed, node| Ok(self.kill(testbed, node)))?;
-                extra.extend(self.disks.take_undone());
-                extra.extend(self.damage.damage(testbed, &damage, &victims)?);
-                done
-            }
-            FaultEffect::Slow(lags) => per_argument(testbed, lags, slow),
-            FaultEffect::Skew(skews) => {
-                per_argument(testbed, skews, |testbed, node, skew| self.skew(testbed, node, skew))
-            }
-            FaultEffect::SkewBack { node, faster_ppm, back } => {
-                per_argument(testbed, [(node, back)], |testbed, node, back| {
-                    self.skew_back(testbed, node, faster_ppm, back)
-                })
-            }
-            FaultEffect::ClockBack(jumps) => {
-                per_argument(testbed, jumps, |testbed, node, back| self.set_clock_back(testbed, node, back))
+                let outcome = self.kill_all(testbed, &victims, extra_fields);
+                extra_fields.extend(self.damage.damage(testbed, &damage, &victims)?);
+                outcome
             }
             FaultEffect::Disk(fault, victims) => {
-                per_node(testbed, victims, |testbed, node| Ok(self.disks.break_disk(testbed, node, fault)))?
+                per_host(names, &victims, |node| self.disks.break_disk(testbed, node, fault))
             }
-            FaultEffect::Hold(links) => {
-                testbed.router.hold(&links);
-                Value::Vector(vec![Value::keyword("held"), senders_by_node(&links, &testbed.config.nodes)])
+
+            FaultEffect::Slow(lags) => per_argument(names, lags, |node, lag| slow(testbed, node, lag)),
+            FaultEffect::Skew(skews) => per_argument(names, skews, |node, skew| self.skew(testbed, node, skew)),
+            FaultEffect::SkewBack { node, faster_ppm, back } => {
+                per_host(names, &[node], |node| self.skew_back(testbed, node, faster_ppm, back))
             }
-            FaultEffect::Lag(links, lag) => {
-                testbed.router.network.lag(&links, lag);
-                let links = senders_by_node(&links, &testbed.config.nodes);
-                Value::Vector(vec![Value::keyword("lagging"), links, lag_value(lag)])
+            FaultEffect::ClockBack(jumps) => {
+                per_argument(names, jumps, |node, back| self.set_clock_back(testbed, node, back))
             }
+
             FaultEffect::End | FaultEffect::EndOn(_) => self.end(testbed, family, &effect)?,
         };
-        if self.is_idle() {
-            testbed.record_nemesis_with(f, done, extra);
-        } else {
-            self.restart.done = (f, done);
-        }
-        self.restart_stopped_nodes(testbed)
+        Ok(outcome)
     }
 
     /// Ends the faults of a family. Returns the outcome for the history.
     fn end(&mut self, testbed: &mut Testbed<'_>, family: Family, end: &FaultEffect) -> Result<Value, TestError> {
-        let is_chosen = |host: &usize| end.ends_on(*host);
-        let nodes = (0..testbed.config.nodes.len()).filter(is_chosen);
-        Ok(match family {
+        let names = &testbed.config.nodes;
+        let hosts = hosts_to_heal(testbed, family, end);
+        let outcome = match family {
             Family::Partition => {
                 testbed.router.network.cut(&[]);
                 Value::keyword("network-healed")
@@ -201,26 +211,15 @@ impl Injector {
                 testbed.router.network.lag(&[], Duration::ZERO);
                 Value::keyword("lag-ended")
             }
-            Family::Pause => {
-                let hosts = nodes_and_clients(testbed, ClientCondition::Paused);
-                per_node(testbed, hosts.into_iter().filter(is_chosen), |testbed, host| Ok(resume(testbed, host)))?
-            }
-            Family::Kill => {
-                let hosts = nodes_and_clients(testbed, ClientCondition::Killed);
-                per_node(testbed, hosts.into_iter().filter(is_chosen), |testbed, host| {
-                    self.restart_node(testbed, host)
-                })?
-            }
-            Family::Slow => per_argument(testbed, nodes.map(|node| (node, Duration::ZERO)), slow),
-            Family::Skew => {
-                let skews = nodes.map(|node| (node, Skew::default()));
-                per_argument(testbed, skews, |testbed, node, skew| self.skew(testbed, node, skew))
-            }
-            Family::ClockBack => per_node(testbed, nodes, |testbed, node| Ok(self.restore_clock(testbed, node)))?,
-            Family::Disk(fault) => {
-                per_node(testbed, nodes, |testbed, node| Ok(self.disks.repair_disk(testbed, node, fault)))?
-            }
-        })
+
+            Family::Pause => per_host(names, &hosts, |host| resume(testbed, host)),
+            Family::Kill => self.restart_all(testbed, &hosts)?,
+            Family::Slow => per_host(names, &hosts, |node| slow(testbed, node, Duration::ZERO)),
+            Family::Skew => per_host(names, &hosts, |node| self.skew(testbed, node, Skew::default())),
+            Family::ClockBack => per_host(names, &hosts, |node| self.restore_clock(testbed, node)),
+            Family::Disk(fault) => per_host(names, &hosts, |node| self.disks.repair_disk(testbed, node, fault)),
+        };
+        Ok(outcome)
     }
 
     /// Restarts the nodes that exited after a disk error and whose disks work again, unless the nemesis is busy.
@@ -228,8 +227,9 @@ impl Injector {
         let nodes = self.disks.restartable();
         if !nodes.is_empty() && self.is_idle() {
             testbed.record_nemesis(RESTART, Value::Nil);
-            testbed.log.fault_free.on_instant(testbed.elapsed());
-            self.restart.done = (RESTART, per_node(testbed, nodes, |testbed, node| self.restart_node(testbed, node))?);
+            testbed.note_instant_fault();
+            self.restart.outcome = self.restart_all(testbed, &nodes)?;
+            self.restart.name = RESTART;
         }
         Ok(())
     }
@@ -244,6 +244,7 @@ impl Injector {
         let index = self.restart.awaited.iter().position(|request| request.client == client);
         let StartupRequest { node, setup, .. } =
             self.restart.awaited.swap_remove(index.expect("a restart awaits this client"));
+
         // The client of a setup request stays open, as at the first start.
         let problem = if let Some(request) = &setup {
             setup_problem(request, reply)
@@ -251,10 +252,12 @@ impl Injector {
             testbed.router.close_client(client);
             testbed.init_problem(node, client, reply)
         };
-        if let Some(what) = problem {
-            let why = if self.restart.done.0 == RESTART { "exited on a disk error and was" } else { "was killed and" };
-            return Err(testbed.startup_error(node, format!("{why} restarted, and then {what}")));
+        if let Some(problem) = problem {
+            let cause = if self.restart.name == RESTART { "exited on a disk error and was" } else { "was killed and" };
+            return Err(testbed.startup_error(node, format!("{cause} restarted, and then {problem}")));
         }
+
+        // The setup request follows `init`, if the test repeats it.
         if setup.is_none()
             && let Some((client, request)) = testbed.repeat_setup(node)
         {
@@ -268,10 +271,10 @@ impl Injector {
 
     /// Lets clients reach a node, and records the completion of the restart unless it still waits for another node.
     fn complete_restart(&mut self, testbed: &mut Testbed<'_>, node: usize) {
-        testbed.router.network.admit_clients(node, testbed.router.cluster.now());
+        testbed.router.admit_clients(node);
         if self.is_idle() {
-            let (f, done) = std::mem::take(&mut self.restart.done);
-            testbed.record_nemesis(f, done);
+            let PendingRestart { name, outcome, .. } = std::mem::take(&mut self.restart);
+            testbed.record_nemesis(name, outcome);
         }
     }
 
@@ -293,77 +296,128 @@ impl Injector {
         back_value(back)
     }
 
-    fn restore_clock(&mut self, testbed: &mut Testbed<'_>, node: usize) -> &'static str {
+    /// Moves a wall clock forward by as much as `clock-back` has set it back, and keeps its rate.
+    fn restore_clock(&mut self, testbed: &mut Testbed<'_>, node: usize) -> Value {
         let ahead = std::mem::take(&mut self.clocks[node].behind);
         if ahead.is_zero() {
-            return "unaffected";
+            return Value::keyword("unaffected");
         }
         testbed.router.cluster.skew(node, Skew { faster_ppm: self.clocks[node].faster_ppm, ahead });
-        "restored"
+        Value::keyword("restored")
     }
 
-    fn kill(&mut self, testbed: &mut Testbed<'_>, node: usize) -> &'static str {
-        if let Some(client) = node.checked_sub(testbed.router.nodes()) {
+    /// Kills hosts. Returns the outcomes for the history, and describes what power failures undid in `extra_fields`.
+    fn kill_all(
+        &mut self,
+        testbed: &mut Testbed<'_>,
+        hosts: &[usize],
+        extra_fields: &mut Vec<(Value, Value)>,
+    ) -> Value {
+        let outcomes = per_host(&testbed.config.nodes, hosts, |host| self.kill(testbed, host));
+        extra_fields.extend(self.disks.take_undone());
+        outcomes
+    }
+
+    /// Kills a node or a client program. Returns the outcome for the history.
+    fn kill(&mut self, testbed: &mut Testbed<'_>, host: usize) -> Value {
+        if let Some(client) = testbed.router.client_on(host) {
             return clients::kill(testbed, client);
         }
-        if !testbed.is_running(node) {
-            return "not-running";
+        if !testbed.is_running(host) {
+            return Value::keyword("not-running");
         }
-        testbed.router.cluster.kill(node);
-        testbed.router.down[node] = true;
+        testbed.router.kill_node(host);
         if testbed.config.power_loss {
-            self.disks.cut_power(testbed, node);
+            self.disks.cut_power(testbed, host);
         }
-        "killed"
+        Value::keyword("killed")
     }
 
-    fn restart_node(&mut self, testbed: &mut Testbed<'_>, node: usize) -> Result<&'static str, TestError> {
-        if let Some(client) = node.checked_sub(testbed.router.nodes()) {
+    /// Restarts hosts, up to the first that cannot be started. Returns a map from each host's name to its outcome.
+    fn restart_all(&mut self, testbed: &mut Testbed<'_>, hosts: &[usize]) -> Result<Value, TestError> {
+        let mut outcomes = Vec::new();
+        for &host in hosts {
+            let outcome = self.restart_host(testbed, host)?;
+            outcomes.push((host_key(&testbed.config.nodes, host), outcome));
+        }
+        Ok(Value::Map(outcomes))
+    }
+
+    /// Restarts a node or a client program. Returns the outcome for the history.
+    fn restart_host(&mut self, testbed: &mut Testbed<'_>, host: usize) -> Result<Value, TestError> {
+        if let Some(client) = testbed.router.client_on(host) {
             return clients::restart(testbed, client);
         }
-        if !testbed.router.down[node] {
-            return Ok(if testbed.router.departed.contains(&node) { "not-running" } else { "already-running" });
+        if !testbed.router.is_down(host) {
+            let outcome = if testbed.router.has_departed(host) { "not-running" } else { "already-running" };
+            return Ok(Value::keyword(outcome));
         }
-        self.disks.reset_disk(testbed, node);
-        testbed.router.network.restart(node, testbed.router.cluster.now());
-        testbed.router.down[node] = false;
-        testbed.router.paused[node] = false;
-        testbed.router.network.expect_init(node);
-        let client = testbed.launch(node)?;
-        self.restart.awaited.push(StartupRequest { client, node, setup: None });
-        Ok("started")
+
+        self.disks.reset_disk(testbed, host);
+        testbed.router.prepare_restart(host);
+        let client = testbed.launch(host)?;
+        self.restart.awaited.push(StartupRequest { client, node: host, setup: None });
+        Ok(Value::keyword("started"))
     }
 }
 
-/// Returns the indices of all nodes, and of the hosts of the client programs that are in this condition.
-fn nodes_and_clients(testbed: &Testbed<'_>, condition: ClientCondition) -> Vec<usize> {
-    let nodes = testbed.router.nodes();
-    (0..nodes).chain(testbed.router.clients_in(condition).into_iter().map(|client| nodes + client)).collect()
+/// Returns the hosts on which `end` ends the faults of a family. A client program counts only if it has such a fault.
+fn hosts_to_heal(testbed: &Testbed<'_>, family: Family, end: &FaultEffect) -> Vec<usize> {
+    let router = &testbed.router;
+    let mut hosts = match family {
+        Family::Pause => router.nodes_and_clients_in(ClientCondition::Paused),
+        Family::Kill => router.nodes_and_clients_in(ClientCondition::Killed),
+        Family::Slow | Family::Skew | Family::ClockBack | Family::Disk(_) => (0..router.nodes()).collect(),
+        // These are faults of links.
+        Family::Partition | Family::Hold | Family::Lag => Vec::new(),
+    };
+    hosts.retain(|host| end.ends_on(*host));
+    hosts
 }
 
-/// Applies an action to each of the hosts. Returns a map from the host's name to the keyword that the action returned.
-fn per_node(
-    testbed: &mut Testbed<'_>,
-    nodes: impl IntoIterator<Item = usize>,
-    mut act: impl FnMut(&mut Testbed<'_>, usize) -> Result<&'static str, TestError>,
-) -> Result<Value, TestError> {
+fn host_key(node_names: &[String], host: usize) -> Value {
+    Value::str(host_name(node_names, host).as_str())
+}
+
+/// Applies an action to each host. Returns a map from the host's name to the outcome of the action.
+fn per_host(node_names: &[String], hosts: &[usize], mut act: impl FnMut(usize) -> Value) -> Value {
     let mut outcomes = Vec::new();
-    for node in nodes {
-        let outcome = Value::keyword(act(testbed, node)?);
-        outcomes.push((Value::str(host_name(&testbed.config.nodes, node).as_str()), outcome));
+    for &host in hosts {
+        outcomes.push((host_key(node_names, host), act(host)));
     }
-    Ok(Value::Map(outcomes))
+    Value::Map(outcomes)
 }
 
-/// Applies an action with a per-node argument. Returns a map from node ID to the value that the action returned.
-fn per_argument<T>(
-    testbed: &mut Testbed<'_>,
-    nodes: impl IntoIterator<Item = (usize, T)>,
-    mut act: impl FnMut(&mut Testbed<'_>, usize, T) -> Value,
-) -> Value {
-    let apply_to_node =
-        |(node, argument): (usize, T)| (Value::str(testbed.config.nodes[node].as_str()), act(testbed, node, argument));
-    Value::Map(nodes.into_iter().map(apply_to_node).collect())
+/// Like [`per_host`], for nodes that each come with an argument for the action.
+fn per_argument<T>(node_names: &[String], nodes: Vec<(usize, T)>, mut act: impl FnMut(usize, T) -> Value) -> Value {
+    let mut outcomes = Vec::new();
+    for (node, argument) in nodes {
+        outcomes.push((host_key(node_names, node), act(node, argument)));
+    }
+    Value::Map(outcomes)
+}
+
+/// Makes each host drop the messages from the senders listed at its index. Returns the outcome for the history.
+fn partition(testbed: &mut Testbed<'_>, mut grudges: Vec<Vec<usize>>) -> Value {
+    // A step from the prompt may name a client program that the test does not have.
+    let hosts = testbed.router.hosts();
+    grudges.truncate(hosts);
+    for senders in &mut grudges {
+        senders.retain(|sender| *sender < hosts);
+    }
+
+    testbed.router.network.cut_hosts(&grudges);
+    isolated(&grudges, &testbed.config.nodes)
+}
+
+fn hold_links(testbed: &mut Testbed<'_>, links: &[Vec<usize>]) -> Value {
+    testbed.router.hold(links);
+    Value::Vector(vec![Value::keyword("held"), senders_by_node(links, &testbed.config.nodes)])
+}
+
+fn lag_links(testbed: &mut Testbed<'_>, links: &[Vec<usize>], lag: Duration) -> Value {
+    testbed.router.network.lag(links, lag);
+    Value::Vector(vec![Value::keyword("lagging"), senders_by_node(links, &testbed.config.nodes), lag_value(lag)])
 }
 
 fn slow(testbed: &mut Testbed<'_>, node: usize, lag: Duration) -> Value {
@@ -371,26 +425,26 @@ fn slow(testbed: &mut Testbed<'_>, node: usize, lag: Duration) -> Value {
     lag_value(lag)
 }
 
-fn pause(testbed: &mut Testbed<'_>, node: usize) -> &'static str {
-    if let Some(client) = node.checked_sub(testbed.router.nodes()) {
+/// Pauses a node or a client program. Returns the outcome for the history.
+fn pause(testbed: &mut Testbed<'_>, host: usize) -> Value {
+    if let Some(client) = testbed.router.client_on(host) {
         return clients::pause(testbed, client);
     }
-    if !testbed.is_running(node) {
-        return "not-running";
+    if !testbed.is_running(host) {
+        return Value::keyword("not-running");
     }
-    testbed.router.cluster.pause(node);
-    testbed.router.paused[node] = true;
-    "paused"
+    testbed.router.pause_node(host);
+    Value::keyword("paused")
 }
 
-fn resume(testbed: &mut Testbed<'_>, node: usize) -> &'static str {
-    if let Some(client) = node.checked_sub(testbed.router.nodes()) {
+/// Resumes a node or a client program. Returns the outcome for the history.
+fn resume(testbed: &mut Testbed<'_>, host: usize) -> Value {
+    if let Some(client) = testbed.router.client_on(host) {
         return clients::resume(testbed, client);
     }
-    if !testbed.is_running(node) {
-        return "not-running";
+    if !testbed.is_running(host) {
+        return Value::keyword("not-running");
     }
-    testbed.router.cluster.resume(node);
-    testbed.router.paused[node] = false;
-    "resumed"
+    testbed.router.resume_node(host);
+    Value::keyword("resumed")
 }

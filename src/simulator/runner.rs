@@ -22,6 +22,7 @@ mod convergence;
 mod facts;
 mod fault_free_period;
 mod final_operations;
+mod main_phase;
 mod majority;
 mod operation_queue;
 mod outcome;
@@ -29,7 +30,7 @@ mod post_checks;
 mod redirects;
 mod scenario_player;
 mod second_cpu;
-mod staleness;
+mod slow_flood;
 mod subject;
 mod teardown;
 mod throughput;
@@ -41,18 +42,19 @@ use client::{Client, Completion};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use redirects::{Redirects, RetryScope};
 use scenario_player::ScenarioPlayer;
+use teardown::HistoryEnd;
 
-use crate::cluster::Cluster;
 use crate::cluster::dead_threads::DeadThreads;
-use crate::cluster::facts::FactChecker;
+use crate::cluster::{Cluster, OwnCluster};
 use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
-use crate::generator::{Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
-use crate::nemesis::{AimedNemesis, Fault, INSTANT, Nemesis, NemesisAction};
+use crate::generator::{Generator, Invocation, RandomGenerator, ReadBack, Threads};
+use crate::nemesis::{AimedNemesis, Fault, Nemesis, NemesisAction};
 use crate::network::jitter::stream;
-use crate::network::{DeliveryMode, Transfer};
 use crate::scenario::ScenarioAction;
 use crate::testbed::Testbed;
+use crate::testbed::error::EarlyError;
+use crate::testbed::router::{CompletedRequest, earlier};
 
 pub use crate::config::{ClientProgram, ConfigProblem, Guarantees, MAX_NODES, NodeSource, Rules, Server, TestConfig};
 pub use crate::testbed::Crash;
@@ -64,27 +66,38 @@ pub use crate::testbed::operation_errors::{MalformedReply, OperationErrors};
 pub use crate::testbed::recording::{PerformedStep, Recording};
 pub use crate::testbed::remark::{OverlapRemedy, Remark};
 pub use crate::testbed::request_log::{RequestLog, RequestRecord, RequestResult};
+pub use crate::testbed::staleness::StaleReader;
 pub(crate) use checkpoints::{Referee, Ruling};
 pub use convergence::{Convergence, Divergence};
 pub use majority::{MajorityResult, MajorityTrial};
 pub use outcome::{ExtendedResults, Outcome};
-pub use staleness::StaleReader;
 pub use subject::{HostResources, virtual_time_obstacle};
 pub use throughput::Throughput;
 
 /// The time that nodes get to recover between the healing of the last fault and the final operations.
 pub const RECOVERY: Duration = Duration::from_secs(10);
-/// The ID of the random stream for the reads of `--read-back`.
+/// The IDs of the random streams of the generator, the nemesis and the reads of `--read-back`.
+const GENERATOR_STREAM: u64 = 1;
+const NEMESIS_STREAM: u64 = 2;
 const READ_BACK_STREAM: u64 = 31;
-/// How long to wait before polling the generator again when it has no operation for any free thread.
-const GENERATOR_POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The optional parts of a test that watch for failures while it runs.
+#[derive(Default)]
+struct Supervision<'a> {
+    referee: Option<Referee<'a>>,
+    /// Present only if dead threads count as crashes.
+    dead_threads: Option<DeadThreads>,
+}
 
 /// Starts the nodes and runs one test to completion.
 ///
 /// After an error, the owner of the cluster must kill any nodes that are still running.
 pub fn run(config: &TestConfig, cluster: &mut dyn Cluster, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
-    let mut outcome = run_until_aborted(config, cluster, watch, None, None)?;
-    outcome.aborted_by.take().map_or(Ok(outcome), Err)
+    let mut outcome = run_until_aborted(config, cluster, watch, Supervision::default()).map_err(|early| early.error)?;
+    match outcome.aborted_by.take() {
+        Some(error) => Err(error),
+        None => Ok(outcome),
+    }
 }
 
 /// Builds the cluster for a test and runs the test on it. A test that is aborted midway returns a partial outcome.
@@ -99,35 +112,56 @@ pub(crate) fn execute_with_referee(
     watch: &mut dyn Watch,
     referee: Option<Referee<'_>>,
 ) -> Result<Outcome, TestError> {
-    let mut result = execute_once(config, host, watch, referee);
-    // A replay with a probe only looks for the source lines of this very run.
-    if host.probe.is_none()
-        && let Err(error) = &mut result
-    {
-        second_cpu::explain(error, config, watch);
+    match execute_once(config, host, watch, referee) {
+        Ok(outcome) => Ok(outcome),
+        Err(EarlyError { mut error, is_node_silent }) => {
+            // A replay with a probe only looks for the source lines of this very run.
+            if is_node_silent && host.probe.is_none() {
+                second_cpu::explain(&mut error, config, watch);
+            }
+            Err(error)
+        }
     }
-    result
 }
 
+/// Builds a cluster, runs the test on it, and adds the records that the cluster hands over only at the end.
 fn execute_once(
     config: &TestConfig,
     host: &HostResources<'_>,
     watch: &mut dyn Watch,
     referee: Option<Referee<'_>>,
-) -> Result<Outcome, TestError> {
+) -> Result<Outcome, EarlyError> {
     let cluster = &mut *config.cluster(host)?;
-    let dead_threads = if config.rules.is_strict || config.counts_dead_threads { cluster.dead_threads() } else { None };
-    let result = assertions::add(run_until_aborted(config, cluster, watch, referee, dead_threads), cluster);
-    let zero = result.as_ref().map_or(0, |outcome| outcome.journal.zero_ns());
-    let incomplete = cluster.finish_call_logs(Time::from_nanos(zero));
-    let mut outcome = result?;
-    facts::add(&mut outcome, cluster);
+    let counts_dead_threads = config.rules.is_strict || config.counts_dead_threads;
+    let dead_threads = if counts_dead_threads { cluster.dead_threads() } else { None };
+
+    match run_until_aborted(config, cluster, watch, Supervision { referee, dead_threads }) {
+        Ok(mut outcome) => {
+            add_cluster_records(&mut outcome, config, cluster);
+            Ok(outcome)
+        }
+        Err(mut early) => {
+            assertions::add_to_error(&mut early.error, cluster);
+            cluster.finish_call_logs(Time::ZERO);
+            Err(early)
+        }
+    }
+}
+
+/// Completes the outcome of a test whose hosts have been killed. Reports show the remarks in this order.
+fn add_cluster_records(outcome: &mut Outcome, config: &TestConfig, cluster: &mut dyn OwnCluster) {
+    assertions::add(outcome, cluster);
+    let incomplete_logs = cluster.finish_call_logs(Time::from_nanos(outcome.journal.zero_ns()));
+    facts::add(outcome, cluster);
+
     if config.scenario.plan().is_some() && config.scenario.steps().is_empty() {
         outcome.extended.remarks.push(Remark::EmptyPlan);
     }
-    outcome.extended.remarks.extend(incomplete.into_iter().map(Remark::Reported));
-    let threads = (0..config.nodes.len()).map(|node| cluster.threads(node)).max().unwrap_or_default();
-    Ok(Outcome { startup_work: cluster.startup_work(), threads, longest_backlog: cluster.longest_backlog(), ..outcome })
+    outcome.extended.remarks.extend(incomplete_logs.into_iter().map(Remark::Reported));
+
+    outcome.threads = (0..config.nodes.len()).map(|node| cluster.threads(node)).max().unwrap_or_default();
+    outcome.startup_work = cluster.startup_work();
+    outcome.longest_backlog = cluster.longest_backlog();
 }
 
 /// Like [`run`], but returns a partial outcome if the test is aborted after its first operation.
@@ -135,17 +169,19 @@ fn run_until_aborted(
     config: &TestConfig,
     cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
-    referee: Option<Referee<'_>>,
-    dead_threads: Option<DeadThreads>,
-) -> Result<Outcome, TestError> {
-    let mix = (config.client_kind().operations)(config, &config.workload_options());
-    let mix = mix.map_err(|error| TestError::InvalidConfig(error.to_string()))?;
-    let mut random = RandomGenerator::new(mix, config.rate, stream(config.seed, 1));
+    supervision: Supervision<'_>,
+) -> Result<Outcome, EarlyError> {
+    let create_mix = config.client_kind().operations;
+    let mix =
+        create_mix(config, &config.workload_options()).map_err(|error| TestError::InvalidConfig(error.to_string()))?;
+    let mut random = RandomGenerator::new(mix, config.rate, stream(config.seed, GENERATOR_STREAM));
+
     if config.reads_back && config.guarantees().obeys_generator {
-        let mut generator = ReadBack::new(random, config.nodes.len(), stream(config.seed, READ_BACK_STREAM));
-        return run_with_generator(config, &mut generator, cluster, watch, referee, dead_threads);
+        let mut read_back = ReadBack::new(random, config.nodes.len(), stream(config.seed, READ_BACK_STREAM));
+        run_with_generator(config, &mut read_back, cluster, watch, supervision)
+    } else {
+        run_with_generator(config, &mut random, cluster, watch, supervision)
     }
-    run_with_generator(config, &mut random, cluster, watch, referee, dead_threads)
 }
 
 /// Runs a test whose operations come from `generator`.
@@ -154,49 +190,15 @@ fn run_with_generator(
     generator: &mut dyn Generator,
     cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
-    referee: Option<Referee<'_>>,
-    dead_threads: Option<DeadThreads>,
-) -> Result<Outcome, TestError> {
+    supervision: Supervision<'_>,
+) -> Result<Outcome, EarlyError> {
     let mut testbed = Testbed::new(config, cluster, watch);
-    testbed.router.dead_threads = dead_threads;
-    let scope = if config.finds_leader { RetryScope::MainPhase } else { RetryScope::Nothing };
-    let mut test = Test {
-        config,
-        breakpoint: Breakpoint::new(testbed.router.watch.first_stop()),
-        checkpoints: Checkpoints::new(referee),
-        ledger: FaultLedger::new(&testbed),
-        testbed,
-        generator,
-        threads: Threads::new(config.concurrency),
-        redirects: Redirects::new(config, scope),
-        client: client::create(config),
-        nemesis: Nemesis::new(&config.nemesis, config.max_drift_ppm()),
-        aimed: aimed_faults::nemesis(config),
-        healed_at: None,
-        majority: None,
-        first_cut_at: None,
-        transfers: Vec::new(),
-        nemesis_rng: stream(config.seed, 2),
-        injector: Injector::new(config.nodes.len()),
-        scenario: ScenarioPlayer::new(config),
-        is_shortened: false,
-        throughput: Throughput::of(config),
-    };
-    if config.delivery == DeliveryMode::Ordered {
-        test.testbed.router.network.keep_order();
-    }
-    if config.scenario.has_delays() {
-        test.testbed.router.network.expect_listed_latencies();
-    }
-    test.prepare_scenario();
-    test.testbed.start()?;
-    test.testbed.set_up()?;
-    test.client.set_up(&mut test.testbed)?;
-    test.select_messages();
+    testbed.router.dead_threads = supervision.dead_threads;
+    let mut test = Test::new(testbed, generator, supervision.referee);
+
+    test.set_up()?;
     let outcome = test.run_operations()?;
-    for host in 0..config.hosts().len() {
-        test.testbed.router.cluster.kill(host);
-    }
+    test.testbed.kill_hosts();
     Ok(outcome)
 }
 
@@ -223,8 +225,6 @@ struct Test<'a> {
     majority: Option<MajorityTrial>,
     /// When the first minority was cut off.
     first_cut_at: Option<Duration>,
-    /// The socket transfers that have been taken from the cluster.
-    transfers: Vec<Transfer>,
     /// Injects the faults of the nemesis and the scenario.
     injector: Injector,
     /// Records what those faults did.
@@ -237,114 +237,92 @@ struct Test<'a> {
     throughput: Throughput,
 }
 
-impl Test<'_> {
-    /// Runs all phases that follow the setup.
+impl<'a> Test<'a> {
+    fn new(testbed: Testbed<'a>, generator: &'a mut dyn Generator, referee: Option<Referee<'a>>) -> Self {
+        let config = testbed.config;
+        let scope = if config.finds_leader { RetryScope::MainPhase } else { RetryScope::Nothing };
+        Self {
+            config,
+            breakpoint: Breakpoint::new(testbed.first_stop()),
+            checkpoints: Checkpoints::new(referee),
+            ledger: FaultLedger::new(&testbed),
+            testbed,
+            generator,
+            threads: Threads::new(config.concurrency),
+            redirects: Redirects::new(config, scope),
+            client: client::create(config),
+            nemesis: Nemesis::new(&config.nemesis, config.max_drift_ppm()),
+            nemesis_rng: stream(config.seed, NEMESIS_STREAM),
+            aimed: aimed_faults::nemesis(config),
+            healed_at: None,
+            majority: None,
+            first_cut_at: None,
+            injector: Injector::new(config.nodes.len()),
+            scenario: ScenarioPlayer::new(config),
+            is_shortened: false,
+            throughput: Throughput::of(config),
+        }
+    }
+
+    /// Starts the nodes, and sets them and the clients up.
+    fn set_up(&mut self) -> Result<(), EarlyError> {
+        self.testbed.prepare_scenario();
+        self.testbed.start()?;
+        self.testbed.set_up()?;
+        self.client.set_up(&mut self.testbed)?;
+        self.testbed.end_setup();
+
+        // The times of the steps count from the start of the history, which is known only now.
+        for step in self.config.scenario.steps() {
+            self.select_message(step);
+        }
+        Ok(())
+    }
+
+    /// Runs all phases that follow the setup. Fails only if the test is aborted before its first operation.
     fn run_operations(&mut self) -> Result<Outcome, TestError> {
-        let config = self.config;
-        self.testbed.set_message_loss(config.loss);
-        self.testbed.router.network.postpone_at_random(config.late);
-        let pause = self.testbed.delays.beginning();
-        let has_final_state = self.has_final_state();
-        let run_main_phase = if config.scenario.plan().is_some() { Self::run_plan } else { Self::run_main_phase };
-        let main_phase = self.idle_for(pause).and_then(|()| run_main_phase(self));
-        self.testbed.recorder.recording.leaders = self.testbed.router.cluster.facts().map_or(0, FactChecker::leaders);
-        let mut ended = main_phase.and_then(|()| self.run_final_phase());
-        if ended.is_ok() && config.rules.checks_progress && !has_final_state {
-            self.testbed.router.watch.on_phase(Phase::Final);
-            ended = self.run_fault_free_period();
+        let end = match self.run_recorded_phases() {
+            Ok(()) | Err(TestError::Deserted) => HistoryEnd::Finished,
+            Err(TestError::Settled) => HistoryEnd::Settled,
+            Err(error) if self.testbed.recorder.history_length() == 0 => return Err(error),
+            Err(error) => HistoryEnd::Aborted(error),
+        };
+
+        let is_finished = matches!(end, HistoryEnd::Finished);
+        let mut outcome = self.close(end);
+        if is_finished && outcome.crashes.is_empty() && !self.config.skips_post_checks {
+            self.run_post_checks(&mut outcome);
         }
-        ended = ended.and_then(|()| self.await_dying_nodes());
-        let is_settled = matches!(ended, Err(TestError::Settled));
-        let mut cut_short = ended.err().filter(|failure| !matches!(failure, TestError::Deserted | TestError::Settled));
-        if let Some(failure) = cut_short.take_if(|_| self.testbed.recorder.history.ops().is_empty()) {
-            return Err(failure);
-        }
-        let mut outcome = self.close(cut_short, is_settled);
-        self.testbed.log.recorded = self.testbed.log.requests.len();
-        if outcome.crashes.is_empty() && outcome.aborted_by.is_none() && !is_settled && !config.skips_post_checks {
-            self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
-        }
+        self.testbed.enter_phase(Phase::Ending);
+
+        // These records also cover the checks after the history.
         outcome.extended.majority = self.majority.take();
         outcome.extended.first_cut_at = self.first_cut_at;
-        self.testbed.router.watch.on_phase(Phase::Ending);
-        Ok(Outcome { requests: std::mem::take(&mut self.testbed.log), work: self.testbed.router.work(), ..outcome })
+        outcome.requests = std::mem::take(&mut self.testbed.log);
+        outcome.work = self.testbed.router.work();
+        Ok(outcome)
+    }
+
+    /// Runs the phases whose operations make up the history.
+    fn run_recorded_phases(&mut self) -> Result<(), TestError> {
+        // The leaders are recorded even if the main phase is cut short.
+        let main_phase = self.run_main_phase();
+        self.testbed.record_leaders();
+        main_phase?;
+
+        self.run_final_phase()?;
+        // New writes could repair a final state, so a workload that has one checks progress only after the history.
+        if self.config.rules.checks_progress && !self.has_final_state() {
+            self.testbed.enter_phase(Phase::Final);
+            self.run_fault_free_period()?;
+        }
+        self.await_dying_nodes()
     }
 
     /// Returns whether the replicas must agree in the end. A client that chooses its own operations also chooses final
     /// ones.
     fn has_final_state(&self) -> bool {
         !self.config.guarantees().obeys_generator || self.config.workload.descriptor().data.has_final_state()
-    }
-
-    /// Invokes client and nemesis operations until the time limit, then waits for them to complete.
-    fn run_main_phase(&mut self) -> Result<(), TestError> {
-        self.testbed.router.watch.on_phase(Phase::Main);
-        let nemesis = (if self.aimed.is_some() { 0 } else { self.nemesis.streams() }, self.config.nemesis_interval);
-        let start = self.testbed.router.cluster.now();
-        let mut phase = MainPhase::new(self.generator.due(), nemesis, self.config.time_limit, start);
-        phase.postpone_nemesis(start + self.config.warm_up);
-        if !self.config.guarantees().times_out {
-            // A fault may block a client until the heal.
-            phase.end_at_time_limit();
-        }
-        loop {
-            self.handle_replies()?;
-            let now = self.testbed.router.cluster.now();
-            self.throughput.duration = phase.began().map_or(Duration::ZERO, |began| now.since(began));
-            if self.testbed.router.has_expensive_flood() {
-                self.is_shortened |= phase.end_early(now);
-            }
-            let aimed_due = if phase.is_in_time(now) { self.inject_aimed_faults(start)? } else { None };
-            let has_unscheduled =
-                self.redirects.has_next(&self.threads) || self.generator.has_unscheduled(&self.threads);
-            if phase.is_in_time(now) && has_unscheduled {
-                self.invoke_unscheduled()?;
-                continue;
-            }
-            let step = phase.next(now, &self.threads, self.injector.is_idle(), &mut self.nemesis_rng);
-            match step {
-                PhaseStep::Client => {
-                    let preferred = self.redirects.preferred(&self.threads);
-                    let threads = preferred.as_ref().unwrap_or(&self.threads);
-                    if let Some((thread, invocation)) = self.generator.next(threads, now) {
-                        self.throughput.on_invoke(phase.client_due(), phase.began(), now);
-                        phase.on_client_operation(now, self.generator.due());
-                        self.invoke_in_main_phase(thread, invocation);
-                    } else {
-                        self.turn(aimed_due.into_iter().chain([now + GENERATOR_POLL_INTERVAL]).min())?;
-                        self.throughput.on_busy(now, self.testbed.router.cluster.now());
-                    }
-                }
-                PhaseStep::Nemesis(stream) => {
-                    phase.on_nemesis_operation(stream, now, &mut self.nemesis_rng);
-                    let action = self.nemesis.next_action(stream, self.config.fault_hosts(), &mut self.nemesis_rng);
-                    self.inject_for_nemesis(action)?;
-                }
-                PhaseStep::Wait(until) => {
-                    let due = phase.client_due().filter(|_| !self.threads.any_free());
-                    self.turn(until.into_iter().chain(aimed_due).min())?;
-                    if let Some(due) = due {
-                        self.throughput.on_busy(due.max(now), self.testbed.router.cluster.now());
-                    }
-                }
-                PhaseStep::Over if aimed_due.is_some_and(|due| phase.is_in_time(due)) => self.turn(aimed_due)?,
-                PhaseStep::Over => match self.scenario.next_timed_step() {
-                    Some(due) => self.turn(Some(self.testbed.recorder.zero + due))?,
-                    None => return Ok(()),
-                },
-            }
-        }
-    }
-
-    /// Invokes the operations that react to a fault or a reply. A plan starts an operation at a time, and only a later
-    /// time orders it after that event.
-    fn invoke_unscheduled(&mut self) -> Result<(), TestError> {
-        self.idle_for(INSTANT)?;
-        self.invoke_redirects();
-        while let Some((thread, invocation)) = self.generator.next_unscheduled(&self.threads) {
-            self.invoke_in_main_phase(thread, invocation);
-        }
-        Ok(())
     }
 
     fn invoke_redirects(&mut self) {
@@ -365,9 +343,15 @@ impl Test<'_> {
         }
     }
 
+    /// Records an action that a nemesis has chosen, and injects it.
     fn inject_for_nemesis(&mut self, action: NemesisAction) -> Result<(), TestError> {
         let recorded = self.testbed.record_step(ScenarioAction::Fault(action.clone()));
         self.ledger.on_nemesis_action(recorded, &action, &mut self.testbed);
+        self.inject(action)
+    }
+
+    /// Injects an action of a nemesis or the scenario, and tells the roles that react to faults.
+    fn inject(&mut self, action: NemesisAction) -> Result<(), TestError> {
         self.generator.on_fault();
         self.redirects.on_fault();
         self.injector.inject(&mut self.testbed, action)
@@ -375,30 +359,30 @@ impl Test<'_> {
 
     /// Heals all faults, lets the nodes recover, and performs the final operations.
     fn run_final_phase(&mut self) -> Result<(), TestError> {
-        self.testbed.router.take_sent(false);
-        self.testbed.log.main_phase = self.testbed.log.requests.len();
-        let end = (self.testbed.elapsed(), self.testbed.recorder.history.ops().len());
-        self.testbed.recorder.recording.main_phase_end = Some(end);
+        self.testbed.end_main_phase();
         self.try_majority_first()?;
         if !self.generator.has_final_phase() {
             return Ok(());
         }
-        self.testbed.router.watch.on_phase(Phase::Recovering);
+
+        self.testbed.enter_phase(Phase::Recovering);
         // Replicas that agree only eventually get their whole time to do so.
-        if self.has_final_state() || !self.recovers_quickly()? {
+        let has_recovered = if self.has_final_state() { false } else { self.try_short_recovery()? };
+        if !has_recovered {
             self.recover()?;
         }
+
         // Without jitter, a message that circulates on a network without latency would stop the clock.
-        let now = self.testbed.router.cluster.now();
-        if self.config.has_programs() && !self.testbed.router.flood.as_ref().is_some_and(|it| it.may_be_looping(now)) {
+        if self.config.has_programs() && !self.testbed.router.may_be_looping() {
             // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
             // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
             // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.
             self.testbed.router.end_jitter();
         }
-        self.testbed.router.watch.on_phase(Phase::Final);
+
+        self.testbed.enter_phase(Phase::Final);
         self.run_final_operations()?;
-        self.testbed.log.final_phase = self.testbed.log.main_phase..self.testbed.log.requests.len();
+        self.testbed.log.end_final_phase();
         Ok(())
     }
 
@@ -410,15 +394,16 @@ impl Test<'_> {
         self.await_restart()
     }
 
+    /// Ends every kind of fault that may be active, and waits for the nodes that this restarts.
     fn heal(&mut self) -> Result<(), TestError> {
-        let happened = |fault: &Fault| self.nemesis.has(*fault) || self.scenario.has_injected(*fault);
-        let faults: Vec<_> = Fault::ALL.into_iter().filter(happened).collect();
+        let may_be_active = |fault: &Fault| self.nemesis.has(*fault) || self.scenario.has_injected(*fault);
+        let faults: Vec<_> = Fault::ALL.into_iter().filter(may_be_active).collect();
         for fault in faults {
             self.injector.inject(&mut self.testbed, fault.end())?;
             self.await_restart()?;
         }
-        self.testbed.router.network.end_random_faults();
-        self.testbed.log.fault_free.on_network(false, self.testbed.elapsed());
+
+        self.testbed.end_random_faults();
         self.healed_at.get_or_insert(self.testbed.elapsed());
         Ok(())
     }
@@ -436,13 +421,13 @@ impl Test<'_> {
     fn invoke(&mut self, thread: usize, invocation: Invocation) {
         self.threads.begin(thread);
         self.redirects.on_invoke(thread, &invocation);
-        let completion = self.client.invoke(&mut self.testbed, thread, invocation);
-        self.complete(completion);
+        if let Some(completion) = self.client.invoke(&mut self.testbed, thread, invocation) {
+            self.complete(completion);
+        }
     }
 
     /// Frees the thread of an invocation that has completed, and records the completion.
-    fn complete(&mut self, completion: Option<Completion>) {
-        let Some(Completion { thread, op, result }) = completion else { return };
+    fn complete(&mut self, Completion { thread, op, result }: Completion) {
         self.threads.end(thread);
         self.redirects.on_completion(thread, result, |refused| self.generator.repeat(refused));
         if let Some(op) = op {
@@ -453,8 +438,8 @@ impl Test<'_> {
 
     /// Runs the nodes and the network for the given time without invoking any operations.
     fn idle_for(&mut self, pause: Duration) -> Result<(), TestError> {
-        let end = self.testbed.router.cluster.now() + pause;
-        while self.testbed.router.cluster.now() < end {
+        let end = self.testbed.now() + pause;
+        while self.testbed.now() < end {
             self.turn(Some(end))?;
             // A request sent by the scenario may still complete or time out during this period.
             self.handle_replies()?;
@@ -502,47 +487,56 @@ impl Test<'_> {
             self.pass_checkpoint()?;
             self.stop_at_late_crash()?;
             self.injector.restart_stopped_nodes(&mut self.testbed)?;
-            if self.run_due_steps()? && self.generator.has_unscheduled(&self.threads) {
+            let has_run_steps = self.run_due_steps()?;
+            if has_run_steps && self.generator.has_unscheduled(&self.threads) {
+                // The caller must invoke the operations that react to those steps before any time passes.
                 return Ok(());
             }
             self.stop_at_breakpoint()?;
             self.client.check_deadlines(&mut self.testbed)?;
-            let break_at = self.next_break();
-            self.client.route(&mut self.testbed, until.into_iter().chain(break_at).min())?;
-            self.injector.record_fail_stops(&mut self.testbed);
-            self.note_selected_faults();
-            if self.testbed.router.have_all_crashed() {
-                return Err(TestError::Deserted);
-            }
-            self.breakpoint.on_event(self.testbed.elapsed());
-            let now = self.testbed.router.cluster.now();
-            let is_break = break_at.is_some_and(|at| at <= now) && until.is_none_or(|until| now < until);
-            if !is_break || self.testbed.router.has_replies() {
+
+            let next_break = self.next_break();
+            self.await_event(earlier(until, next_break))?;
+
+            let now = self.testbed.now();
+            let is_break_due = next_break.is_some_and(|due| due <= now);
+            let caller_has_work = until.is_some_and(|until| until <= now) || self.testbed.router.has_replies();
+            if caller_has_work || !is_break_due {
                 return Ok(());
             }
         }
     }
 
+    /// Runs one turn of the router, and records the exits and the faults that it brought.
+    fn await_event(&mut self, until: Option<Time>) -> Result<(), TestError> {
+        self.client.route(&mut self.testbed, until)?;
+        self.injector.record_exits(&mut self.testbed);
+        self.testbed.note_message_faults();
+        if self.testbed.router.have_all_crashed() {
+            return Err(TestError::Deserted);
+        }
+        self.breakpoint.on_event(self.testbed.elapsed());
+        Ok(())
+    }
+
     /// Returns the time of the next breakpoint, scenario step or check for a hanging client.
     fn next_break(&self) -> Option<Time> {
-        let breaks =
-            self.breakpoint.time().into_iter().chain(self.next_step()).map(|at| self.testbed.recorder.zero + at);
-        breaks.chain(self.client.next_deadline()).min()
+        let stop_or_step = earlier(self.breakpoint.time(), self.next_step()).map(|at| self.testbed.zero() + at);
+        earlier(stop_or_step, self.client.next_deadline())
     }
 
     /// Dispatches each completed request to the scenario, the nemesis or the client thread that sent it.
     fn handle_replies(&mut self) -> Result<(), TestError> {
-        while let Some((thread, client, reply)) = self.testbed.router.next_reply() {
+        while let Some(CompletedRequest { owner, client, reply }) = self.testbed.router.next_reply() {
             if self.scenario.awaits(client) {
-                self.on_scenario_reply(client, thread, reply);
+                self.on_scenario_reply(client, owner, reply);
             } else if self.injector.awaits(client) {
                 self.injector.on_restarted(&mut self.testbed, client, reply)?;
-            } else {
-                let completion = self.client.on_reply(&mut self.testbed, thread, reply);
+            } else if let Some(completion) = self.client.on_reply(&mut self.testbed, owner, reply) {
                 self.complete(completion);
             }
         }
-        while let completion @ Some(_) = self.client.poll(&mut self.testbed)? {
+        while let Some(completion) = self.client.poll(&mut self.testbed)? {
             self.complete(completion);
         }
         Ok(())

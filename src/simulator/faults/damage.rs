@@ -1,9 +1,8 @@
 //! Damages the files of nodes that are down, and keeps a record of the damage.
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 
-use super::disks::{Events, MAX_UNDONE_CHARS};
+use super::disks::{Events, printable};
 use crate::cluster::{Damage, Halt};
 use crate::nemesis::DAMAGED;
 use crate::testbed::Testbed;
@@ -29,21 +28,29 @@ impl DamageLog {
     ) -> Result<Option<(Value, Value)>, TestError> {
         let mut phrases = Vec::new();
         for &node in victims {
-            if !testbed.router.down[node] {
+            if !testbed.router.is_down(node) {
                 continue;
             }
             let name = &testbed.config.nodes[node];
-            let explain = |error| std::io::Error::other(format!("cannot damage the files of {name}: {error}"));
-            let done = testbed.router.cluster.damage_files(node, damage).map_err(|error| Halt::Io(explain(error)))?;
-            let Some(phrase) = done.map(|phrase| truncate_chars(&one_line(&phrase), MAX_UNDONE_CHARS)) else {
-                continue;
+            let phrase = match testbed.router.cluster.damage_files(node, damage) {
+                Ok(Some(phrase)) => printable(&phrase),
+                Ok(None) => continue,
+                Err(cause) => {
+                    let error = std::io::Error::other(format!("cannot damage the files of {name}: {cause}"));
+                    return Err(Halt::Io(error).into());
+                }
             };
+
             phrases.push((Value::str(name.as_str()), Value::str(phrase.as_str())));
             self.events.push(NodeEvent { node: name.clone(), at: testbed.elapsed(), details: vec![phrase] });
             self.nodes.push(node);
             testbed.damage_count += 1;
         }
-        Ok((!phrases.is_empty()).then(|| (Value::keyword(DAMAGED), Value::Map(phrases))))
+
+        if phrases.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some((Value::keyword(DAMAGED), Value::Map(phrases))))
     }
 
     pub(super) fn has_damaged(&self, node: usize) -> bool {

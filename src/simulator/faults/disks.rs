@@ -6,6 +6,7 @@
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::{one_line, truncate_chars};
+use gossip_gloomers_checker::words::counted;
 
 use crate::cluster::DiskFault;
 use crate::nemesis::{FAIL_STOP, UNDONE};
@@ -55,7 +56,7 @@ impl Events {
     }
 
     pub(super) fn remark(&self, remark: fn(Vec<NodeEvent>, usize) -> Remark) -> Option<Remark> {
-        (!self.first.is_empty()).then(|| remark(self.first.clone(), self.more))
+        if self.first.is_empty() { None } else { Some(remark(self.first.clone(), self.more)) }
     }
 }
 
@@ -78,12 +79,17 @@ impl Disks {
 
     /// Returns the field of the history that lists what the current kill undid, if it undid anything.
     pub(super) fn take_undone(&mut self) -> Option<(Value, Value)> {
-        (!self.undone.is_empty()).then(|| (Value::keyword(UNDONE), Value::Map(std::mem::take(&mut self.undone))))
+        if self.undone.is_empty() {
+            return None;
+        }
+        Some((Value::keyword(UNDONE), Value::Map(std::mem::take(&mut self.undone))))
     }
 
     /// Returns one remark about the fail-stop nodes and one about the power failures, if there were any.
     pub(super) fn remarks(&self) -> impl Iterator<Item = Remark> {
-        self.fail_stops.remark(Remark::FailStops).into_iter().chain(self.power_failures.remark(Remark::PowerFailures))
+        [self.fail_stops.remark(Remark::FailStops), self.power_failures.remark(Remark::PowerFailures)]
+            .into_iter()
+            .flatten()
     }
 
     /// Returns the number of power failures that had an effect that a plain kill does not have.
@@ -92,23 +98,26 @@ impl Disks {
     }
 
     /// Starts a disk fault on a node. Returns the outcome for the history.
-    pub(super) fn break_disk(&mut self, testbed: &mut Testbed<'_>, node: usize, fault: DiskFault) -> &'static str {
+    pub(super) fn break_disk(&mut self, testbed: &mut Testbed<'_>, node: usize, fault: DiskFault) -> Value {
         if !testbed.is_running(node) {
-            return "not-running";
+            return Value::keyword("not-running");
         }
         self.faults[node] = Some(fault);
-        testbed.tolerates_late_replies |= fault == DiskFault::Stall;
+        if fault == DiskFault::Stall {
+            testbed.tolerates_late_replies = true;
+        }
         testbed.router.cluster.set_disk_fault(node, Some(fault));
-        "failing"
+        Value::keyword("failing")
     }
 
     /// Ends this disk fault if the node has it. Returns the outcome for the history.
-    pub(super) fn repair_disk(&mut self, testbed: &mut Testbed<'_>, node: usize, fault: DiskFault) -> &'static str {
-        if self.faults[node].take_if(|active| *active == fault).is_none() {
-            return "unaffected";
+    pub(super) fn repair_disk(&mut self, testbed: &mut Testbed<'_>, node: usize, fault: DiskFault) -> Value {
+        if self.faults[node] != Some(fault) {
+            return Value::keyword("unaffected");
         }
+        self.faults[node] = None;
         testbed.router.cluster.set_disk_fault(node, None);
-        "restored"
+        Value::keyword("restored")
     }
 
     /// Ends the disk fault of a node that is about to restart.
@@ -125,8 +134,7 @@ impl Disks {
             let name = &testbed.config.nodes[node];
             self.stopped.push(node);
             self.fail_stops.push(NodeEvent { node: name.clone(), at: testbed.elapsed(), details: vec![status] });
-            testbed.record_nemesis(FAIL_STOP, Value::Nil);
-            testbed.record_nemesis(FAIL_STOP, Value::Map(vec![(Value::str(name.as_str()), Value::keyword("exited"))]));
+            testbed.record_exit(FAIL_STOP, node, "exited");
         }
     }
 
@@ -134,20 +142,26 @@ impl Disks {
     pub(super) fn cut_power(&mut self, testbed: &mut Testbed<'_>, node: usize) {
         let changes = testbed.router.cluster.cut_power(node);
         let has_other_effect = testbed.router.cluster.has_lost_volatile_state(node);
-        self.effective_power_failures += u64::from(has_other_effect || !changes.is_empty());
+        if has_other_effect || !changes.is_empty() {
+            self.effective_power_failures += 1;
+        }
         if changes.is_empty() {
             return;
         }
-        let printable = |change: &String| truncate_chars(&one_line(change), MAX_UNDONE_CHARS);
-        let mut details: Vec<_> = changes.iter().take(MAX_UNDONE).map(printable).collect();
-        match changes.len() - details.len() {
-            0 => {}
-            1 => details.push("1 more change".to_owned()),
-            more => details.push(format!("{more} more changes")),
+
+        let mut details: Vec<_> = changes.iter().take(MAX_UNDONE).map(|change| printable(change)).collect();
+        if changes.len() > MAX_UNDONE {
+            details.push(counted(changes.len() - MAX_UNDONE, "more change"));
         }
+
         let name = &testbed.config.nodes[node];
         let listed = Value::Vector(details.iter().map(|change| Value::str(change.as_str())).collect());
         self.undone.push((Value::str(name.as_str()), listed));
         self.power_failures.push(NodeEvent { node: name.clone(), at: testbed.elapsed(), details });
     }
+}
+
+/// Fits the description of a change on one short line. It may contain any file name that a node chose.
+pub(super) fn printable(change: &str) -> String {
+    truncate_chars(&one_line(change), MAX_UNDONE_CHARS)
 }

@@ -14,7 +14,7 @@ use crate::nemesis::{Family, Fault, FaultEffect, FaultTransition, NemesisAction}
 use crate::network::{MessageFault, MessagePosition};
 use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
 use crate::testbed::Testbed;
-use crate::testbed::fault_summary::{EffectiveFault, IneffectiveFault};
+use crate::testbed::fault_summary::{EffectiveFault, FaultSummary, IneffectiveFault};
 use crate::testbed::recording::Recording;
 
 /// A kind of fault that a user can ask for.
@@ -26,12 +26,32 @@ enum RequestedFault {
     Message(MessagePosition, MessageFault),
     /// A fault for the message that the network's selection with this number chooses.
     Selection(usize, MessageFault),
-    /// A suspension of a thread, with the time from which it can occur, and its node.
-    Switch((Time, usize, Switch)),
+    Switch(RequestedSwitch),
     Loss,
     Duplication,
     Late,
     PowerLoss,
+}
+
+/// The suspension of a thread that a step asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct RequestedSwitch {
+    /// The time from which the suspension can occur.
+    pub(crate) from: Time,
+    pub(crate) node: usize,
+    pub(crate) switch: Switch,
+}
+
+impl RequestedSwitch {
+    /// Removes the first of the `performed` suspensions that fulfills the request. Returns whether there was one.
+    fn claim(self, performed: &mut Vec<(Time, usize, Switch)>) -> bool {
+        let found = performed
+            .iter()
+            .position(|&(at, node, switch)| at >= self.from && node == self.node && switch == self.switch);
+        let Some(index) = found else { return false };
+        performed.remove(index);
+        true
+    }
 }
 
 /// A running total of the effects of one kind of fault.
@@ -53,8 +73,18 @@ struct LedgerEntry {
     /// The index of the step in the run's recording, if it has been performed.
     recorded: Option<usize>,
     was_injected: bool,
-    /// The number of effects, in the [unit](Kind::unit) of the kind.
+    /// The number of effects, in the [unit](RequestedFault::unit) of the kind.
     effects: u64,
+}
+
+impl LedgerEntry {
+    /// Returns whether the fault has killed a node. Damage to files kills even if it finds nothing to damage.
+    fn has_killed_node(&self) -> bool {
+        let RequestedFault::Nemesis(fault) = self.kind else { return false };
+        let kills_nodes = fault.family() == Family::Kill && !fault.is_of_clients();
+        let has_tried_damage = self.was_injected && fault.is_of_files();
+        kills_nodes && (self.effects > 0 || has_tried_damage)
+    }
 }
 
 /// The origin of a request for a fault.
@@ -121,13 +151,33 @@ impl RequestedFault {
 }
 
 impl Counter {
+    /// Returns the counters that a fault increases when it meets a message, a disk access or a file.
+    fn all_of(effect: &FaultEffect) -> Vec<Self> {
+        match effect {
+            FaultEffect::Partition(_) => vec![Self::Partitioned],
+            FaultEffect::Hold(_) => vec![Self::Held],
+            FaultEffect::Lag(..) => vec![Self::Lagged],
+            FaultEffect::Disk(_, nodes) => nodes.iter().copied().map(Self::Disk).collect(),
+            FaultEffect::Damage(..) => vec![Self::Damaged],
+            FaultEffect::Kill(_)
+            | FaultEffect::Pause(_)
+            | FaultEffect::Slow(_)
+            | FaultEffect::Skew(_)
+            | FaultEffect::SkewBack { .. }
+            | FaultEffect::ClockBack(_)
+            | FaultEffect::End
+            | FaultEffect::EndOn(_) => Vec::new(),
+        }
+    }
+
     /// Returns the total, or `None` if the cluster does not keep it.
     fn read(self, testbed: &Testbed<'_>) -> Option<u64> {
+        let network = &testbed.router.network;
         match self {
-            Self::Partitioned => Some(testbed.router.network.fault_counts().partitioned),
-            Self::Lost => Some(testbed.router.network.fault_counts().lost),
-            Self::Held => Some(testbed.router.network.fault_counts().held),
-            Self::Lagged => Some(testbed.router.network.fault_counts().lagged),
+            Self::Partitioned => Some(network.fault_counts().partitioned),
+            Self::Lost => Some(network.fault_counts().lost),
+            Self::Held => Some(network.fault_counts().held),
+            Self::Lagged => Some(network.fault_counts().lagged),
             Self::Disk(node) => testbed.router.cluster.disk_fault_count(node),
             Self::Damaged => Some(testbed.damage_count),
         }
@@ -137,7 +187,8 @@ impl Counter {
 impl FaultLedger {
     /// Creates a ledger with an entry for each fault that the test's options ask for.
     pub(crate) fn new(testbed: &Testbed<'_>) -> Self {
-        let (config, mut ledger) = (testbed.config, Self::default());
+        let config = testbed.config;
+        let mut ledger = Self::default();
         for fault in &config.nemesis {
             ledger.add(RequestedFault::Nemesis(*fault), Source::Option(format!("the {} fault", fault.name())), None);
         }
@@ -192,7 +243,7 @@ impl FaultLedger {
     }
 
     /// Records a step that asks for the suspension of a thread.
-    pub(crate) fn on_switch_step(&mut self, step: &ScenarioStep, recorded: usize, switch: (Time, usize, Switch)) {
+    pub(crate) fn on_switch_step(&mut self, step: &ScenarioStep, recorded: usize, switch: RequestedSwitch) {
         self.add_injected(RequestedFault::Switch(switch), Source::of(step), Some(recorded));
     }
 
@@ -202,6 +253,7 @@ impl FaultLedger {
             let entry = self.add_injected(RequestedFault::Loss, Source::of(step), Some(recorded));
             self.hand_over(Counter::Lost, entry, testbed);
         } else if !self.is_losing {
+            // The step has no loss to end, so it gets an entry that stays without an effect.
             self.add_injected(RequestedFault::Ending, Source::of(step), Some(recorded));
         }
         self.is_losing = share > 0.0;
@@ -218,44 +270,24 @@ impl FaultLedger {
         entry
     }
 
+    /// Credits the effects of an action to `entry`: the immediate one now, and later ones through their counter.
     fn inject(&mut self, entry: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
         self.entries[entry].was_injected = true;
-        let family = action.transition.fault().family();
-        let is_active = testbed.active_faults.has(family);
-        let takes_effect_now = match &action.effect {
-            FaultEffect::Partition(_) => return self.hand_over(Counter::Partitioned, entry, testbed),
-            FaultEffect::Hold(_) | FaultEffect::Lag(..) => {
-                let is_hold = matches!(action.effect, FaultEffect::Hold(_));
-                self.hand_over(if is_hold { Counter::Held } else { Counter::Lagged }, entry, testbed);
-                // The fault may end an earlier one.
-                is_active
-            }
-            FaultEffect::Disk(_, nodes) => {
-                return nodes.iter().for_each(|node| self.hand_over(Counter::Disk(*node), entry, testbed));
-            }
-            FaultEffect::Damage(..) => return self.hand_over(Counter::Damaged, entry, testbed),
-            FaultEffect::Kill(nodes) => nodes.iter().any(|node| testbed.is_running(*node)),
-            FaultEffect::Pause(nodes) => {
-                nodes.iter().any(|node| testbed.is_running(*node) && !testbed.router.is_paused(*node))
-            }
-            // The normal speed may replace an earlier fault.
-            FaultEffect::Slow(lags) => is_active || lags.iter().any(|(_, lag)| !lag.is_zero()),
-            FaultEffect::Skew(skews) => is_active || skews.iter().any(|(_, skew)| *skew != Skew::default()),
-            FaultEffect::SkewBack { faster_ppm, back, .. } => is_active || *faster_ppm != 0 || !back.is_zero(),
-            FaultEffect::ClockBack(jumps) => jumps.iter().any(|(_, back)| !back.is_zero()),
-            FaultEffect::End | FaultEffect::EndOn(_) if family == Family::Kill => {
-                let mut hosts = 0..testbed.router.nodes() + testbed.router.client_conditions.len();
-                hosts.any(|host| testbed.router.is_down(host) && action.effect.ends_on(host))
-            }
-            FaultEffect::End | FaultEffect::EndOn(_) => testbed.active_faults.has_any_ended_by(action),
-        };
-        self.entries[entry].effects += u64::from(takes_effect_now);
+        for counter in Counter::all_of(&action.effect) {
+            self.hand_over(counter, entry, testbed);
+        }
+        if takes_effect_now(action, testbed) {
+            self.entries[entry].effects += 1;
+        }
     }
 
     /// Credits further increases of a counter to `entry`.
     fn hand_over(&mut self, counter: Counter, entry: usize, testbed: &Testbed<'_>) {
-        // A fault whose effects are not counted must not be called ineffective.
-        let Some(total) = counter.read(testbed) else { return self.entries[entry].effects += 1 };
+        let Some(total) = counter.read(testbed) else {
+            // A fault whose effects are not counted must not be called ineffective.
+            self.entries[entry].effects += 1;
+            return;
+        };
         if let Some((previous, start)) = self.owners.insert(counter, (entry, total)) {
             self.entries[previous].effects += total - start;
         }
@@ -268,62 +300,32 @@ impl FaultLedger {
         testbed: &Testbed<'_>,
         ending: &Ending<'_>,
         recording: &mut Recording,
-    ) -> (Vec<EffectiveFault>, Vec<IneffectiveFault>) {
-        self.complete(testbed, ending);
-        for entry in self.entries.iter().filter(|entry| entry.effects == 0) {
-            if let Some(step) = entry.recorded {
-                recording.steps[step].is_idle = true;
-            }
-            if let Source::Step(step) = &entry.source {
-                recording.idle_steps.push(ScenarioStep::clone(step));
-            }
-        }
-        let actions: Vec<_> = self.entries.extract_if(.., |entry| matches!(entry.source, Source::Nemesis)).collect();
-        for action in actions {
-            // The entries of the options come first.
-            let option = self.entries.iter_mut().find(|entry| entry.kind == action.kind);
-            let option = option.expect("the nemesis injects only requested faults");
-            (option.was_injected, option.effects) = (true, option.effects + action.effects);
-        }
-        let mut effective: Vec<EffectiveFault> = Vec::new();
-        for LedgerEntry { kind, effects, .. } in self.entries.iter().filter(|entry| entry.effects > 0) {
-            let Some(name) = kind.name() else { continue };
-            match effective.iter_mut().find(|fault| fault.name == name) {
-                Some(fault) => fault.count += effects,
-                None => effective.push(EffectiveFault { name, count: *effects, unit: kind.unit() }),
-            }
-        }
-        let has_kills = self.entries.iter().any(|entry| {
-            let RequestedFault::Nemesis(fault) = entry.kind else { return false };
-            let kills_nodes = fault.family() == Family::Kill && !fault.is_of_clients();
-            kills_nodes && (entry.effects > 0 || entry.was_injected && fault.is_of_files())
-        });
-        let is_plan = testbed.config.scenario.plan().is_some();
-        let explain = |entry: &LedgerEntry| {
-            let (request, is_required) = match &entry.source {
-                // The end of a fault cannot hide a bug by having no effect.
-                Source::Step(_) if is_plan && entry.kind == RequestedFault::Ending => return None,
-                Source::Step(step) => (step.describe(), is_plan && !step.is_optional),
-                Source::Option(text) => (text.clone(), false),
-                Source::Nemesis => unreachable!("the actions of the nemesis were merged"),
-            };
-            // A power failure also leaves connections open and clears shared memory.
-            let is_only_of_files =
-                entry.kind == RequestedFault::PowerLoss && has_kills && testbed.config.has_programs();
-            let reason = reason(entry, testbed, ending, has_kills);
-            Some(IneffectiveFault { request, is_required, is_only_of_files, reason })
-        };
-        let idle = self.entries.iter().filter(|entry| entry.effects == 0).filter_map(explain);
-        (effective, self.skipped.into_iter().chain(idle).collect())
+    ) -> FaultSummary {
+        self.settle_counters(testbed);
+        self.add_remaining_steps(&ending.remaining_steps);
+        self.credit_planned_faults(testbed);
+        self.add_counted_options(testbed, ending);
+
+        // Merging loses the effects of the single actions, so the steps are marked first.
+        self.mark_idle_steps(recording);
+        self.merge_nemesis_actions();
+
+        let effective = self.effective_faults();
+        FaultSummary { effective, ineffective: self.into_ineffective_faults(testbed, ending) }
     }
 
-    /// Adds the entries and the effects that are known only at the end.
-    fn complete(&mut self, testbed: &Testbed<'_>, ending: &Ending<'_>) {
-        let (config, network) = (testbed.config, &testbed.router.network);
-        for (counter, (entry, start)) in &self.owners {
-            self.entries[*entry].effects += counter.read(testbed).map_or(0, |total| total - start);
+    /// Credits the last increase of each counter to the entry that owns the counter.
+    fn settle_counters(&mut self, testbed: &Testbed<'_>) {
+        for (counter, &(entry, start)) in &self.owners {
+            if let Some(total) = counter.read(testbed) {
+                self.entries[entry].effects += total - start;
+            }
         }
-        for step in &ending.remaining_steps {
+    }
+
+    /// Adds an entry for each step whose time never came.
+    fn add_remaining_steps(&mut self, steps: &[&ScenarioStep]) {
+        for step in steps {
             // A step with a position applies regardless of its time.
             if let ScenarioAction::Message {
                 ends: [from, to],
@@ -336,46 +338,143 @@ impl FaultLedger {
                 self.add(RequestedFault::Ending, Source::of(step), None);
             }
         }
-        // Several steps may ask for the same fault of one message.
-        let mut applied = HashSet::new();
-        let mut switches = testbed.router.cluster.switches().to_vec();
+    }
+
+    /// Credits the faults of single messages and threads. If several steps ask for the same one, the first gets it.
+    fn credit_planned_faults(&mut self, testbed: &Testbed<'_>) {
+        let network = &testbed.router.network;
+        let mut claimed_messages = HashSet::new();
+        let mut unclaimed_switches = testbed.router.cluster.switches().to_vec();
+
         for entry in &mut self.entries {
-            entry.effects += u64::from(match entry.kind {
+            let took_effect = match entry.kind {
                 RequestedFault::Message(position, fault) => {
-                    network.has_applied(position, fault) && applied.insert((position, fault))
+                    let is_first_claim = claimed_messages.insert((position, fault));
+                    is_first_claim && network.has_applied(position, fault)
                 }
                 RequestedFault::Selection(number, _) => network.has_matched(number),
-                RequestedFault::Switch((from, node, switch)) => {
-                    let found = switches.iter().position(|it| it.0 >= from && (it.1, it.2) == (node, switch));
-                    found.map(|index| switches.remove(index)).is_some()
-                }
+                RequestedFault::Switch(requested) => requested.claim(&mut unclaimed_switches),
                 RequestedFault::Nemesis(_)
                 | RequestedFault::Ending
                 | RequestedFault::Loss
                 | RequestedFault::Duplication
                 | RequestedFault::Late
                 | RequestedFault::PowerLoss => false,
-            });
-        }
-        for (is_requested, kind, option, effects) in [
-            (
-                config.duplication > 0.0,
-                RequestedFault::Duplication,
-                "message duplication",
-                network.fault_counts().duplicated,
-            ),
-            (config.late > 0.0, RequestedFault::Late, "late delivery", network.fault_counts().postponed),
-            (config.power_loss, RequestedFault::PowerLoss, "power loss", ending.power_failures),
-        ] {
-            let entry = LedgerEntry {
-                kind,
-                source: Source::Option(option.to_owned()),
-                recorded: None,
-                was_injected: true,
-                effects,
             };
-            self.entries.extend(is_requested.then_some(entry));
+            if took_effect {
+                entry.effects += 1;
+            }
         }
+    }
+
+    /// Adds the options that apply to the whole test, each with the total of its effects.
+    fn add_counted_options(&mut self, testbed: &Testbed<'_>, ending: &Ending<'_>) {
+        let config = testbed.config;
+        let counts = testbed.router.network.fault_counts();
+        if config.duplication > 0.0 {
+            self.add_option(RequestedFault::Duplication, "message duplication", counts.duplicated);
+        }
+        if config.late > 0.0 {
+            self.add_option(RequestedFault::Late, "late delivery", counts.postponed);
+        }
+        if config.power_loss {
+            self.add_option(RequestedFault::PowerLoss, "power loss", ending.power_failures);
+        }
+    }
+
+    fn add_option(&mut self, kind: RequestedFault, description: &str, effects: u64) {
+        let source = Source::Option(description.to_owned());
+        self.entries.push(LedgerEntry { kind, source, recorded: None, was_injected: true, effects });
+    }
+
+    /// Notes in the `recording` which steps had no effect.
+    fn mark_idle_steps(&self, recording: &mut Recording) {
+        for entry in self.entries.iter().filter(|entry| entry.effects == 0) {
+            if let Some(index) = entry.recorded {
+                recording.steps[index].is_idle = true;
+            }
+            if let Source::Step(step) = &entry.source {
+                recording.idle_steps.push(ScenarioStep::clone(step));
+            }
+        }
+    }
+
+    /// Merges the entry of each action of the nemesis into the entry of the option that named its fault.
+    fn merge_nemesis_actions(&mut self) {
+        let actions: Vec<_> = self.entries.extract_if(.., |entry| matches!(entry.source, Source::Nemesis)).collect();
+        for action in actions {
+            // The entries of the options come first.
+            let option = self
+                .entries
+                .iter_mut()
+                .find(|entry| entry.kind == action.kind)
+                .expect("the nemesis injects only requested faults");
+            option.was_injected = true;
+            option.effects += action.effects;
+        }
+    }
+
+    /// Sums the effects by the name of their fault, in order of first appearance.
+    fn effective_faults(&self) -> Vec<EffectiveFault> {
+        let mut faults: Vec<EffectiveFault> = Vec::new();
+        for entry in self.entries.iter().filter(|entry| entry.effects > 0) {
+            let Some(name) = entry.kind.name() else { continue };
+            match faults.iter_mut().find(|fault| fault.name == name) {
+                Some(fault) => fault.count += entry.effects,
+                None => faults.push(EffectiveFault { name, count: entry.effects, unit: entry.kind.unit() }),
+            }
+        }
+        faults
+    }
+
+    /// Returns the skipped steps, followed by the options and steps that had no effect.
+    fn into_ineffective_faults(self, testbed: &Testbed<'_>, ending: &Ending<'_>) -> Vec<IneffectiveFault> {
+        let config = testbed.config;
+        let is_plan = config.scenario.plan().is_some();
+        let has_kills = self.entries.iter().any(LedgerEntry::has_killed_node);
+
+        let mut faults = self.skipped;
+        for entry in self.entries.iter().filter(|entry| entry.effects == 0) {
+            let (request, is_required) = match &entry.source {
+                // The end of a fault cannot hide a bug by having no effect.
+                Source::Step(_) if is_plan && entry.kind == RequestedFault::Ending => continue,
+                Source::Step(step) => (step.describe(), is_plan && !step.is_optional),
+                Source::Option(text) => (text.clone(), false),
+                Source::Nemesis => unreachable!("the actions of the nemesis were merged"),
+            };
+
+            // A power failure also leaves connections open and clears shared memory.
+            let is_only_of_files = entry.kind == RequestedFault::PowerLoss && has_kills && config.has_programs();
+            let reason = reason(entry, testbed, ending, has_kills);
+            faults.push(IneffectiveFault { request, is_required, is_only_of_files, reason });
+        }
+        faults
+    }
+}
+
+/// Returns whether an action that is about to be injected changes something at once.
+fn takes_effect_now(action: &NemesisAction, testbed: &mut Testbed<'_>) -> bool {
+    let family = action.transition.fault().family();
+    // Even a fault that is harmless in itself has an effect if it replaces an earlier one.
+    let replaces_fault = testbed.active_faults.has(family);
+
+    match &action.effect {
+        FaultEffect::Partition(_) | FaultEffect::Disk(..) | FaultEffect::Damage(..) => false,
+        FaultEffect::Hold(_) | FaultEffect::Lag(..) => replaces_fault,
+        FaultEffect::Kill(hosts) => hosts.iter().any(|&host| testbed.is_running(host)),
+        FaultEffect::Pause(hosts) => {
+            hosts.iter().any(|&host| testbed.is_running(host) && !testbed.router.is_paused(host))
+        }
+
+        FaultEffect::Slow(lags) => replaces_fault || lags.iter().any(|(_, lag)| !lag.is_zero()),
+        FaultEffect::Skew(skews) => replaces_fault || skews.iter().any(|(_, skew)| *skew != Skew::default()),
+        FaultEffect::SkewBack { faster_ppm, back, .. } => replaces_fault || *faster_ppm != 0 || !back.is_zero(),
+        FaultEffect::ClockBack(jumps) => jumps.iter().any(|(_, back)| !back.is_zero()),
+
+        FaultEffect::End | FaultEffect::EndOn(_) if family == Family::Kill => {
+            (0..testbed.router.hosts()).any(|host| testbed.router.is_down(host) && action.effect.ends_on(host))
+        }
+        FaultEffect::End | FaultEffect::EndOn(_) => testbed.active_faults.has_any_ended_by(action),
     }
 }
 
@@ -386,45 +485,32 @@ const fn kind_of(action: &NemesisAction) -> RequestedFault {
     }
 }
 
-/// Explains why an entry had no effect.
+/// Explains why an entry had no effect. `has_kills` is whether any fault of the test has killed a node.
 fn reason(entry: &LedgerEntry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: bool) -> String {
+    if !entry.was_injected {
+        return why_not_injected(entry.kind).to_owned();
+    }
+
     let config = testbed.config;
-    let sockets = if ending.has_sockets { ", and it does not apply to traffic on sockets" } else { "" };
+    let if_sockets = |detail| if ending.has_sockets { detail } else { "" };
+    let not_on_sockets = if_sockets(", and it does not apply to traffic on sockets");
+
     let (reason, detail) = match entry.kind {
-        RequestedFault::Nemesis(_) if !entry.was_injected => {
-            ("the nemesis never injected it", "; try a longer test or a shorter --nemesis-interval")
-        }
-        _ if !entry.was_injected => ("the test ended before the step was executed", ""),
-        RequestedFault::Nemesis(fault) => {
-            let has_no_minority = config.damages_minority && config.nodes.len() < 3 && entry.recorded.is_none();
-            let detail = if fault.cuts() && config.hosts().len() == 1 {
-                ", because there is only one node and the built-in clients are never cut off"
-            } else if fault.is_of_files() && has_no_minority {
-                ", because damaging only a minority needs at least three nodes"
-            } else if fault.is_of_files() {
-                "; it applies only to data in $GLOOMERS_NODE_DIR"
-            } else {
-                ""
-            };
-            (fault.spec().why_idle, detail)
-        }
+        RequestedFault::Nemesis(fault) => (fault.spec().why_idle, limits_of(fault, entry, config)),
         RequestedFault::Ending => ("no such fault was active", ""),
         RequestedFault::Message(position, fault) if testbed.router.network.was_refused_by_tcp(position, fault) => {
             ("it met a TCP segment, and TCP discards a second copy", "")
         }
-        RequestedFault::Message(..) => {
-            ("it was applied to no message", if ending.has_sockets { " and to no packet" } else { "" })
+        RequestedFault::Message(..) => ("it was applied to no message", if_sockets(" and to no packet")),
+        RequestedFault::Selection(..) => {
+            ("it was applied to no message", if_sockets(", and packets on sockets have no type"))
         }
-        RequestedFault::Selection(..) => (
-            "it was applied to no message",
-            if ending.has_sockets { ", and packets on sockets have no type" } else { "" },
-        ),
         RequestedFault::Switch(_) => {
             ("no thread was suspended at that instruction", "; the step applies only to the same executable")
         }
         RequestedFault::Loss => ("it dropped no message", ""),
-        RequestedFault::Duplication => ("it duplicated no message", sockets),
-        RequestedFault::Late => ("it postponed no message", sockets),
+        RequestedFault::Duplication => ("it duplicated no message", not_on_sockets),
+        RequestedFault::Late => ("it postponed no message", not_on_sockets),
         RequestedFault::PowerLoss if !config.has_programs() => {
             ("it applies only to programs, given with --bin or --server", "")
         }
@@ -432,4 +518,27 @@ fn reason(entry: &LedgerEntry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_k
         RequestedFault::PowerLoss => ("no node was killed", "; it turns each kill into a power failure"),
     };
     [reason, detail].concat()
+}
+
+const fn why_not_injected(kind: RequestedFault) -> &'static str {
+    if matches!(kind, RequestedFault::Nemesis(_)) {
+        "the nemesis never injected it; try a longer test or a shorter --nemesis-interval"
+    } else {
+        "the test ended before the step was executed"
+    }
+}
+
+/// Returns a clause on the limits that may have kept an injected fault from having an effect, or an empty string.
+fn limits_of(fault: Fault, entry: &LedgerEntry, config: &TestConfig) -> &'static str {
+    let is_from_option = entry.recorded.is_none();
+    let has_no_minority = is_from_option && config.damages_minority && config.nodes.len() < 3;
+    if fault.cuts() && config.hosts().len() == 1 {
+        ", because there is only one node and the built-in clients are never cut off"
+    } else if fault.is_of_files() && has_no_minority {
+        ", because damaging only a minority needs at least three nodes"
+    } else if fault.is_of_files() {
+        "; it applies only to data in $GLOOMERS_NODE_DIR"
+    } else {
+        ""
+    }
 }

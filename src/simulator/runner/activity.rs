@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 /// The minimum interval between updates. The interval grows with the elapsed time, to keep logs short.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
+/// A longer interval is a tenth of the elapsed time.
+const ELAPSED_PER_INTERVAL: u32 = 10;
 
 /// A function that shows a line of progress.
 type Display = Box<dyn Fn(&str) + Send>;
@@ -38,7 +40,8 @@ pub struct Activity(u64);
 impl Activity {
     /// Begins an activity with a name such as "checking the history".
     pub fn begin(name: impl Into<String>) -> Self {
-        let (mut entries, began) = (entries(), Instant::now());
+        let mut entries = entries();
+        let began = Instant::now();
         let id = entries.last().map_or(0, |last| last.id + 1);
         entries.push(ActivityEntry { id, name: name.into(), began, silent_until: began, display: None });
         Self(id)
@@ -78,19 +81,21 @@ pub fn show_if_due(delay: Duration, default_display: &dyn Fn(&str)) {
     update(&mut entries(), Instant::now(), delay, default_display);
 }
 
+/// Shows the names of all `entries` on one line, if the outermost one has lasted for `delay` and an update is due.
 fn update(entries: &mut [ActivityEntry], now: Instant, delay: Duration, default_display: &dyn Fn(&str)) {
-    if entries.first().is_none_or(|outermost| now - outermost.began < delay || now < outermost.silent_until) {
+    let Some(outermost) = entries.first() else { return };
+    let elapsed = now - outermost.began;
+    if elapsed < delay || now < outermost.silent_until {
         return;
     }
-    let names = entries.iter().map(|entry| &*entry.name).collect::<Vec<_>>().join(": ");
-    let outermost = &mut entries[0];
-    let elapsed = now - outermost.began;
-    outermost.silent_until = now + MIN_INTERVAL.max(elapsed / 10);
-    let line = format!("{names} ({} s so far)", elapsed.as_secs());
+
+    let names: Vec<_> = entries.iter().map(|entry| entry.name.as_str()).collect();
+    let line = format!("{} ({} s so far)", names.join(": "), elapsed.as_secs());
     match &outermost.display {
         Some(display) => display(&line),
         None => default_display(&line),
     }
+    entries[0].silent_until = now + MIN_INTERVAL.max(elapsed / ELAPSED_PER_INTERVAL);
 }
 
 #[cfg(test)]

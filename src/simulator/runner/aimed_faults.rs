@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::{RequestResult, Test, TestConfig, TestError};
+use super::{RequestLog, Test, TestConfig, TestError};
 use crate::nemesis::{AimedNemesis, Scale};
 use crate::network::jitter::stream;
 
@@ -17,6 +17,9 @@ const MIN_SUCCESSES: usize = 3;
 
 /// Returns the aimed nemesis of a test, if it has one.
 pub(super) fn nemesis(config: &TestConfig) -> Option<AimedNemesis> {
+    if !config.aims_faults || config.nemesis.is_empty() {
+        return None;
+    }
     let scale = Scale {
         hosts: config.fault_hosts(),
         interval: config.nemesis_interval,
@@ -24,40 +27,54 @@ pub(super) fn nemesis(config: &TestConfig) -> Option<AimedNemesis> {
         max_drift_ppm: config.max_drift_ppm(),
         is_durable: !config.excuses_kills(),
     };
-    let is_aimed = config.aims_faults && !config.nemesis.is_empty();
-    is_aimed.then(|| AimedNemesis::new(&config.nemesis, scale, stream(config.seed, STREAM)))
+    Some(AimedNemesis::new(&config.nemesis, scale, stream(config.seed, STREAM)))
 }
 
 /// Returns the nodes that have each role.
 fn holders(roles: Vec<Option<Rc<str>>>) -> Vec<Vec<usize>> {
     let mut holders = BTreeMap::<_, Vec<_>>::new();
-    for (node, role) in roles.into_iter().enumerate().filter_map(|(node, role)| Some((node, role?))) {
-        holders.entry(role).or_default().push(node);
+    for (node, role) in roles.into_iter().enumerate() {
+        if let Some(role) = role {
+            holders.entry(role).or_default().push(node);
+        }
     }
     holders.into_values().collect()
+}
+
+/// Returns when the aimed faults begin in a main phase that began at `start`, given the requests so far.
+fn first_fault_time(config: &TestConfig, log: &RequestLog, start: Time) -> Time {
+    let end_of_warm_up = start + config.warm_up;
+    if log.has_successes(MIN_SUCCESSES) {
+        return end_of_warm_up;
+    }
+    // A cluster that serves no request gets its faults too, in the second half of the time.
+    end_of_warm_up + config.time_limit.saturating_sub(config.warm_up) / 2
 }
 
 impl Test<'_> {
     /// Injects the aimed faults that are due in a main phase that began at `start`. Returns when the next one is due.
     pub(super) fn inject_aimed_faults(&mut self, start: Time) -> Result<Option<Time>, TestError> {
-        let now = self.testbed.router.cluster.now();
+        let now = self.testbed.now();
         let Some(nemesis) = &mut self.aimed else { return Ok(None) };
-        for sent in self.testbed.router.take_sent(true) {
+        for sent in self.testbed.router.take_sent() {
             nemesis.observe(&sent, now);
         }
+
         if !nemesis.has_started() {
-            // A cluster that serves no request gets its faults too, in the second half of the time.
-            let earliest = start + self.config.warm_up;
-            let latest = earliest + self.config.time_limit.saturating_sub(self.config.warm_up) / 2;
-            let successes = self.testbed.log.requests.iter().filter(|it| it.result == RequestResult::Success);
-            let begin = if successes.take(MIN_SUCCESSES).count() == MIN_SUCCESSES { earliest } else { latest };
-            if now < begin {
-                return Ok(Some(begin));
+            let first_due = first_fault_time(self.config, &self.testbed.log, start);
+            if now < first_due {
+                return Ok(Some(first_due));
             }
-            if !(self.config.chases_leaders && nemesis.start_chase(now)) {
+            let is_chasing = if self.config.chases_leaders { nemesis.start_chase(now) } else { false };
+            if !is_chasing {
                 nemesis.start(now);
             }
         }
+        self.inject_due_actions(now)
+    }
+
+    /// Injects the aimed nemesis's due actions. Returns when the next is due, or `None` while nodes are restarting.
+    fn inject_due_actions(&mut self, now: Time) -> Result<Option<Time>, TestError> {
         while self.injector.is_idle() {
             let nemesis = self.aimed.as_mut().expect("the test has an aimed nemesis");
             let roles = || holders(self.testbed.roles());

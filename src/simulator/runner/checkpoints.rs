@@ -8,7 +8,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::{Outcome, Test, TestError};
 use crate::cluster::assertions::Assertions;
-use crate::cluster::facts::{FactChecker, Facts};
+use crate::cluster::facts::Facts;
 
 /// The history is first checked at this length or at this time, so that an explanation has some context.
 const FIRST_LENGTH: usize = 64;
@@ -61,6 +61,41 @@ impl<'a> Checkpoints<'a> {
     pub(super) fn new(referee: Option<Referee<'a>>) -> Self {
         Self { referee, ..Self::default() }
     }
+
+    /// Notes the number of incidents so far. Returns whether the referee must see them, which is the case if one is
+    /// new, and once more at the end of the main phase.
+    const fn note_incidents(&mut self, incidents: usize, ends_main_phase: bool) -> bool {
+        let has_new_incident = incidents > self.incidents;
+        self.incidents = incidents;
+        has_new_incident || (ends_main_phase && incidents > 0)
+    }
+
+    /// Books a check of the history if the run can afford it. Returns whether it can.
+    const fn book(&mut self, check: &ProposedCheck, ends_main_phase: bool) -> bool {
+        let is_doubling_due = check.length >= 2 * self.checked_length || ends_main_phase;
+        let is_within_budget = self.spent + check.cost <= check.expected_work / WORK_PER_DOUBLING_CHECK;
+        let is_steady_due = !self.has_failed && check.work >= self.checked_work + WORK_PER_STEADY_CHECK * check.cost;
+
+        if is_doubling_due && is_within_budget {
+            self.spent += check.cost;
+        } else if !is_steady_due {
+            return false;
+        }
+        self.checked_length = check.length;
+        self.checked_work = check.work;
+        true
+    }
+}
+
+/// A check of the history that could take place now.
+struct ProposedCheck {
+    /// The length of the history.
+    length: usize,
+    cost: u64,
+    /// The work of the run so far.
+    work: u64,
+    /// The estimated work of the whole run.
+    expected_work: u64,
 }
 
 impl Test<'_> {
@@ -69,95 +104,93 @@ impl Test<'_> {
         let Some(referee) = self.checkpoints.referee else { return Ok(()) };
         let recorder = &self.testbed.recorder;
         // A node that fails while it restarts ends the test with an error of its own.
-        if recorder.closed || recorder.history.ops().is_empty() || !self.injector.is_idle() {
+        if recorder.is_closed() || recorder.history_length() == 0 || !self.injector.is_idle() {
             return Ok(());
         }
-        let ends_main_phase = recorder.recording.main_phase_end.is_some() && !self.checkpoints.has_left_main_phase;
-        self.checkpoints.has_left_main_phase |= ends_main_phase;
-        let incidents = self.count_incidents();
-        let has_incident = incidents > self.checkpoints.incidents || ends_main_phase && incidents > 0;
-        self.checkpoints.incidents = incidents;
+
+        let ends_main_phase = recorder.main_phase_end().is_some() && !self.checkpoints.has_left_main_phase;
+        if ends_main_phase {
+            self.checkpoints.has_left_main_phase = true;
+        }
+        let has_incident = self.checkpoints.note_incidents(self.testbed.count_incidents(), ends_main_phase);
         let checks_history = self.schedule_history_check(ends_main_phase);
         if !has_incident && !checks_history {
             return Ok(());
         }
 
-        let mut so_far = self.outcome_so_far();
-        if checks_history {
-            so_far.history = std::mem::take(&mut self.testbed.recorder.history);
+        let ruling = if checks_history { self.consult_with_history(referee) } else { referee(&self.outcome_so_far()) };
+        match ruling {
+            Ruling::NoFailure => {}
+            Ruling::Continue => self.checkpoints.has_failed = true,
+            Ruling::End => return Err(TestError::Settled),
         }
-        let ruling = referee(&so_far);
-        if checks_history {
-            self.testbed.recorder.history = so_far.history;
-        }
-        self.checkpoints.has_failed |= ruling == Ruling::Continue;
-        if ruling == Ruling::End { Err(TestError::Settled) } else { Ok(()) }
+        Ok(())
     }
 
-    fn count_incidents(&self) -> usize {
-        let router = &self.testbed.router;
-        let crashes = router.crashed_at.iter().flatten().count();
-        let facts = router.cluster.facts().map_or(0, FactChecker::violation_count);
-        let assertions = router.cluster.violated_assertions(self.testbed.recorder.zero).len();
-        let malformed = usize::from(self.testbed.recorder.errors.malformed_reply.is_some());
-        let floods = usize::from(router.confirmed_flood().is_some());
-        crashes + router.network.muted().len() + malformed + facts + assertions + floods
+    /// Shows the referee the run so far, and lends it the history to save a copy.
+    fn consult_with_history(&mut self, referee: Referee<'_>) -> Ruling {
+        let mut so_far = self.outcome_so_far();
+        self.testbed.recorder.swap_history(&mut so_far.history);
+        let ruling = referee(&so_far);
+        self.testbed.recorder.swap_history(&mut so_far.history);
+        ruling
     }
 
     /// Returns whether the history is to be checked now, and if so records the cost of that check.
     fn schedule_history_check(&mut self, ends_main_phase: bool) -> bool {
-        let length = self.testbed.recorder.history.ops().len();
+        let length = self.testbed.recorder.history_length();
         if length == self.checkpoints.seen_length && !ends_main_phase {
             return false;
         }
         self.checkpoints.seen_length = length;
+
         let Some(cost_per_entry) = self.config.workload.descriptor().data.prefix_check_cost() else { return false };
         let cost = FIXED_COST + cost_per_entry * length as u64;
         let elapsed = self.testbed.elapsed();
         let is_too_early = length < FIRST_LENGTH && elapsed < FIRST_TIME && !ends_main_phase;
-        if is_too_early || !self.config.virtual_time && cost > MAX_REAL_TIME_COST {
+        let is_too_slow = !self.config.virtual_time && cost > MAX_REAL_TIME_COST;
+        if is_too_early || is_too_slow {
             return false;
         }
 
         let work = if self.config.virtual_time { self.testbed.router.work() } else { micros(elapsed) };
-        let budget = self.expected_work(work, elapsed) / WORK_PER_DOUBLING_CHECK;
-        let schedule = &mut self.checkpoints;
-        let has_doubled = length >= 2 * schedule.checked_length || ends_main_phase;
-        if has_doubled && schedule.spent + cost <= budget {
-            schedule.spent += cost;
-        } else if schedule.has_failed || work < schedule.checked_work + WORK_PER_STEADY_CHECK * cost {
-            return false;
-        }
-        schedule.checked_length = length;
-        schedule.checked_work = work;
-        true
+        let check = ProposedCheck { length, cost, work, expected_work: self.expected_work(work, elapsed) };
+        self.checkpoints.book(&check, ends_main_phase)
     }
 
     /// Estimates the work of the whole run from the `work` so far.
     fn expected_work(&self, work: u64, elapsed: Duration) -> u64 {
-        let start = if self.config.has_programs() { START_WORK } else { 0 };
+        let start_work = if self.config.has_programs() { START_WORK } else { 0 };
         if self.config.scenario.plan().is_some() {
-            return start + work;
+            // The time limit says nothing about the length of a plan.
+            return start_work + work;
         }
-        let parts = micros(self.config.time_limit) / micros(elapsed).max(1);
-        work.saturating_mul(parts.max(1)).saturating_add(start)
+        let scale = micros(self.config.time_limit) / micros(elapsed).max(1);
+        work.saturating_mul(scale.max(1)).saturating_add(start_work)
     }
 
+    /// Returns an outcome without a history, and with only the records that final findings need.
     fn outcome_so_far(&mut self) -> Outcome {
-        let mut outcome = Outcome { work: self.testbed.router.work(), ..Outcome::default() };
-        if self.testbed.router.crashed_at.iter().any(Option::is_some) {
-            outcome.crashes = self.testbed.crashes();
+        let testbed = &mut self.testbed;
+        let mut outcome = Outcome { work: testbed.router.work(), ..Outcome::default() };
+        if testbed.router.crash_count() > 0 {
+            outcome.crashes = testbed.crashes();
         }
-        outcome.recording.main_phase_end = self.testbed.recorder.recording.main_phase_end;
+        outcome.recording.main_phase_end = testbed.recorder.main_phase_end();
+
         let extended = &mut outcome.extended;
-        extended.settled_at = Some(self.testbed.elapsed());
-        extended.muted = self.testbed.router.network.muted().to_vec();
-        extended.errors.malformed_reply.clone_from(&self.testbed.recorder.errors.malformed_reply);
-        extended.slow_flood = self.testbed.router.confirmed_flood().cloned();
-        extended.sent = self.scenario.sent_bodies().map(str::to_owned).collect();
-        let (cluster, zero) = (&self.testbed.router.cluster, self.testbed.recorder.zero);
-        extended.facts = cluster.facts().map(|it| Facts { violations: it.violations(zero), ..Facts::default() });
-        extended.assertions.insert(Assertions::default()).violations = cluster.violated_assertions(zero);
+        extended.settled_at = Some(testbed.elapsed());
+        extended.muted = testbed.router.muted().to_vec();
+        extended.errors.malformed_reply = testbed.recorder.malformed_reply().cloned();
+        extended.slow_flood = testbed.router.confirmed_flood().cloned();
+        extended.sent = self.scenario.sent_bodies().to_vec();
+
+        if let Some(facts) = testbed.facts() {
+            extended.facts = Some(Facts { violations: facts.violations(testbed.zero()), ..Facts::default() });
+        }
+        let mut assertions = Assertions::default();
+        assertions.violations = testbed.violated_assertions();
+        extended.assertions = Some(assertions);
         outcome
     }
 }

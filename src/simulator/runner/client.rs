@@ -48,10 +48,17 @@ pub(super) trait Client {
 
     /// Runs one turn of the router. If that ends the test, a client's invalid output takes precedence as the reason.
     fn route(&mut self, testbed: &mut Testbed<'_>, until: Option<Time>) -> Result<(), TestError> {
-        testbed.router.turn(until).or_else(|halt| {
-            while self.poll(testbed)?.is_some() {}
-            Err(halt.into())
-        })
+        if let Err(halt) = testbed.router.turn(until) {
+            self.drain_output(testbed)?;
+            return Err(halt.into());
+        }
+        Ok(())
+    }
+
+    /// Handles all output of the client's own processes, and discards the completions.
+    fn drain_output(&mut self, testbed: &mut Testbed<'_>) -> Result<(), TestError> {
+        while self.poll(testbed)?.is_some() {}
+        Ok(())
     }
 
     /// Returns when [`Self::check_deadlines`] has to be called next.

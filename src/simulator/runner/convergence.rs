@@ -14,9 +14,10 @@ use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{RequestRecord, RequestResult, Test, TestError};
-use crate::cluster::Status;
+use crate::testbed::Testbed;
+use crate::testbed::router::CompletedRequest;
 use crate::workload::ConvergenceProbe;
-use crate::workload::client::{ErrorPolicy, Request};
+use crate::workload::client::{ClientReply, ErrorPolicy};
 
 /// The maximum number of differing values that are listed for each of two replicas.
 const MAX_LISTED: usize = 8;
@@ -31,6 +32,9 @@ const MAX_ATTEMPTS: u32 = 5;
 
 /// The maximum number of nodes that are probed concurrently, because their replies can be large.
 const MAX_CONCURRENT_PROBES: usize = 100;
+
+/// The rules by which the reply to a probe is judged.
+const PROBE_POLICY: ErrorPolicy = ErrorPolicy { maps_errors: true, idempotent: &[], reusable: true };
 
 /// The result of comparing all replicas.
 #[derive(Debug, Clone, PartialEq)]
@@ -71,9 +75,11 @@ impl Divergence {
     pub fn to_edn(&self) -> Value {
         match self {
             Self::Values { key, unique_values, .. } => {
-                let unique_values =
-                    unique_values.iter().map(|(node, values)| (node.as_str().into(), Value::Vector(values.clone())));
-                Value::Map(std::iter::once((Value::keyword("key"), key.clone())).chain(unique_values).collect())
+                let mut entries = vec![(Value::keyword("key"), key.clone())];
+                for (node, values) in unique_values {
+                    entries.push((node.as_str().into(), Value::Vector(values.clone())));
+                }
+                Value::Map(entries)
             }
             Self::Unresponsive { key, node, error } => {
                 Value::record([("key", key.clone()), ("node", node.as_str().into()), ("error", error.clone())])
@@ -85,34 +91,123 @@ impl Divergence {
 
 impl Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let of = |key: &Value| if key.is_nil() { String::new() } else { format!("key {}: ", key.to_json()) };
-        let brief = |value: &Value| truncate_chars(&value.to_json(), MAX_CHARS);
         match self {
             Self::Values { key, unique_values, .. } => {
-                // Two single values may be the sums of a counter, which "only" would misdescribe.
-                let only = if unique_values.iter().all(|(_, values)| values.len() == 1) { "" } else { "only " };
-                let lists = unique_values.iter().filter(|(_, values)| !values.is_empty()).map(|(node, values)| {
-                    let mut values: Vec<_> = values.iter().map(brief).collect();
-                    // A full list may have been cut, so a mark stands for its last value and any others.
-                    if let Some(last) = values.get_mut(MAX_LISTED - 1) {
-                        "…".clone_into(last);
-                    }
-                    let values = values.join(", ");
-                    format!("{only}{node} has {}", truncate_chars(&values, MAX_LIST_CHARS))
-                });
-                let lists: Vec<_> = lists.collect();
-                let detail = if lists.is_empty() {
-                    "they have the same values, but in a different order or with duplicates".to_owned()
-                } else {
-                    lists.join("; ")
-                };
-                write!(f, "{}{} and {} differ: {detail}", of(key), unique_values[0].0, unique_values[1].0)
+                let [(first, _), (second, _)] = unique_values;
+                write!(f, "{}{first} and {second} differ: {}", key_prefix(key), describe_unique_values(unique_values))
             }
             Self::Unresponsive { key, node, error } => {
-                let error = error.as_str().or(error.as_keyword()).map_or_else(|| brief(error), str::to_owned);
-                write!(f, "{}{node} did not return its state ({error})", of(key))
+                let reason = match error.as_str().or(error.as_keyword()) {
+                    Some(text) => text.to_owned(),
+                    None => brief(error),
+                };
+                write!(f, "{}{node} did not return its state ({reason})", key_prefix(key))
             }
             Self::Aborted(why) => write!(f, "the nodes could not be queried ({why})"),
+        }
+    }
+}
+
+fn key_prefix(key: &Value) -> String {
+    if key.is_nil() { String::new() } else { format!("key {}: ", key.to_json()) }
+}
+
+fn brief(value: &Value) -> String {
+    truncate_chars(&value.to_json(), MAX_CHARS)
+}
+
+/// Describes the values that each of two nodes has and the other lacks, as in `only n0 has 1, 2; only n1 has 3`.
+fn describe_unique_values(unique_values: &[(String, Vec<Value>); 2]) -> String {
+    // Two single values may be the sums of a counter, which "only" would misdescribe.
+    let only = if unique_values.iter().all(|(_, values)| values.len() == 1) { "" } else { "only " };
+    let mut clauses = Vec::new();
+    for (node, values) in unique_values {
+        if !values.is_empty() {
+            clauses.push(format!("{only}{node} has {}", list_values(values)));
+        }
+    }
+
+    if clauses.is_empty() {
+        return "they have the same values, but in a different order or with duplicates".to_owned();
+    }
+    clauses.join("; ")
+}
+
+/// Formats a sample of at most [`MAX_LISTED`] values.
+fn list_values(values: &[Value]) -> String {
+    let mut texts: Vec<_> = values.iter().map(brief).collect();
+    // A full list may have been cut, so a mark stands for its last value and any others.
+    if let Some(last) = texts.get_mut(MAX_LISTED - 1) {
+        "…".clone_into(last);
+    }
+    truncate_chars(&texts.join(", "), MAX_LIST_CHARS)
+}
+
+impl Test<'_> {
+    /// Probes all running nodes and compares their state. Returns `None` if the workload defines no probes.
+    ///
+    /// # Errors
+    /// Fails only if the user ends the test, which then has no verdict.
+    pub(super) fn compare(&mut self, history: &[Op]) -> Result<Option<Convergence>, TestError> {
+        let probes = self.client.convergence_probes(history);
+        if probes.is_empty() {
+            return Ok(None);
+        }
+
+        // No correct reply has more values than the history has entries.
+        let max_values = history.len();
+        let convergence = match self.await_agreement(&probes, max_values) {
+            Ok(None) => Convergence::Equal,
+            Ok(Some(difference)) => Convergence::Different(difference),
+            Err(error) if super::is_requested(&error) => return Err(error),
+            Err(error) => Convergence::Different(Divergence::Aborted(error.to_string())),
+        };
+        Ok(Some(convergence))
+    }
+
+    /// Lets the nodes recover and compares them. Under `--short-recovery`, replicas that agree at once need no time.
+    fn await_agreement(
+        &mut self,
+        probes: &[Box<dyn ConvergenceProbe>],
+        max_values: usize,
+    ) -> Result<Option<Divergence>, TestError> {
+        let has_final_phase = self.generator.has_final_phase();
+        if self.config.has_short_recovery && has_final_phase {
+            let divergence = self.probe_replicas(probes, max_values)?;
+            if divergence.is_none() {
+                return Ok(None);
+            }
+        }
+
+        // The final phase has had a recovery period, and a flood makes a second one expensive.
+        let skips_recovery = has_final_phase && self.testbed.router.has_expensive_flood();
+        if !skips_recovery {
+            self.recover()?;
+        }
+        self.probe_replicas(probes, max_values)
+    }
+
+    /// Sends every probe to every running node, reading at most about `max_values` values per probe.
+    fn probe_replicas(
+        &mut self,
+        probes: &[Box<dyn ConvergenceProbe>],
+        max_values: usize,
+    ) -> Result<Option<Divergence>, TestError> {
+        let mut survey = ReplicaSurvey::new(&mut self.testbed, probes, max_values);
+        loop {
+            survey.start_readers(&mut self.testbed);
+            if survey.busy == 0 {
+                return Ok(survey.into_divergence());
+            }
+
+            self.testbed.router.turn(None)?;
+            while let Some(CompletedRequest { owner, client, reply }) = self.testbed.router.next_reply() {
+                if self.scenario.awaits(client) {
+                    self.on_scenario_reply(client, owner, reply);
+                } else {
+                    survey.on_reply(&mut self.testbed, owner, reply);
+                }
+            }
         }
     }
 }
@@ -131,150 +226,205 @@ struct ReplicaReader {
     sent: Duration,
 }
 
-impl Test<'_> {
-    /// Probes all running nodes and compares their state. Returns `None` if the workload defines no probes.
-    ///
-    /// # Errors
-    /// Fails only if the user ends the test, which then has no verdict.
-    pub(super) fn compare(&mut self, history: &[Op]) -> Result<Option<Convergence>, TestError> {
-        let probes = self.client.convergence_probes(history);
-        if probes.is_empty() {
-            return Ok(None);
+impl ReplicaReader {
+    /// Sends the next request of a probe.
+    fn send(&mut self, testbed: &mut Testbed<'_>, probe: &dyn ConvergenceProbe) {
+        self.sent = testbed.elapsed();
+        let mut request = probe.request(&self.received);
+        request.timeout = testbed.config.own_request_timeout(request.timeout);
+        testbed.router.send_request(self.client, &request);
+    }
+
+    /// Logs the request that has just completed.
+    fn log(&self, testbed: &mut Testbed<'_>, result: RequestResult) {
+        let ended = testbed.elapsed();
+        let request = RequestRecord { node: Some(self.node), f: None, is_write: false, sent: self.sent, ended, result };
+        testbed.log.requests.push(request);
+    }
+
+    /// Returns the index of the probe that is being read.
+    const fn current_probe(&self) -> usize {
+        self.replies.len()
+    }
+}
+
+/// The values that a node returned for one probe.
+#[derive(Clone, Copy)]
+struct ServedProbe<'a> {
+    node: &'a str,
+    values: &'a Rc<[Value]>,
+}
+
+impl ServedProbe<'_> {
+    /// Returns the node's ID, and a sample of its values that `other` lacks.
+    fn unique_values(self, other: Self) -> (String, Vec<Value>) {
+        let unique = self.values.iter().filter(|value| !other.values.contains(value));
+        (self.node.to_owned(), unique.take(MAX_LISTED).cloned().collect())
+    }
+}
+
+/// One reading of all running nodes. Each node gets the probes one after another.
+struct ReplicaSurvey<'a> {
+    node_names: &'a [String],
+    probes: &'a [Box<dyn ConvergenceProbe>],
+    /// A probe ends once it has returned more values than this.
+    max_values: usize,
+    /// Whether a node may refuse a probe, as a follower does.
+    may_refuse: bool,
+    /// The index of a reader is the owner of its client.
+    readers: Vec<ReplicaReader>,
+    /// The number of readers that have been started.
+    started: usize,
+    /// The number of readers with an outstanding request.
+    busy: usize,
+    /// For each probe, the values of the first node that completed it.
+    first_replies: Vec<Option<Rc<[Value]>>>,
+    /// The first node that has used up its attempts. After that, no further request is sent.
+    unresponsive: Option<Divergence>,
+}
+
+impl<'a> ReplicaSurvey<'a> {
+    /// Opens a client for each running node. No request is sent yet.
+    fn new<'t: 'a>(testbed: &mut Testbed<'t>, probes: &'a [Box<dyn ConvergenceProbe>], max_values: usize) -> Self {
+        let mut readers = Vec::new();
+        for (index, node) in testbed.router.live_nodes().into_iter().enumerate() {
+            let client = testbed.router.open_client(index, node);
+            let sent = testbed.elapsed();
+            readers.push(ReplicaReader { node, client, replies: Vec::new(), received: Vec::new(), failures: 0, sent });
         }
-        let convergence = match self.await_agreement(&probes, history.len()) {
-            Ok(None) => Convergence::Equal,
-            Ok(Some(difference)) => Convergence::Different(difference),
-            Err(error) if super::is_requested(&error) => return Err(error),
-            Err(error) => Convergence::Different(Divergence::Aborted(error.to_string())),
+
+        let config = testbed.config;
+        Self {
+            node_names: &config.nodes,
+            probes,
+            max_values,
+            may_refuse: config.can_find_leader() && config.availability != Some(Availability::Total),
+            readers,
+            started: 0,
+            busy: 0,
+            first_replies: vec![None; probes.len()],
+            unresponsive: None,
+        }
+    }
+
+    /// Sends the first probe to as many further nodes as may be read at once.
+    fn start_readers(&mut self, testbed: &mut Testbed<'_>) {
+        if self.unresponsive.is_some() {
+            return;
+        }
+        while self.busy < MAX_CONCURRENT_PROBES && self.started < self.readers.len() {
+            self.readers[self.started].send(testbed, &*self.probes[0]);
+            self.started += 1;
+            self.busy += 1;
+        }
+    }
+
+    /// Handles the result of the request of the reader with this index, and sends its next request, if it has one.
+    fn on_reply(&mut self, testbed: &mut Testbed<'_>, index: usize, reply: ClientReply) {
+        let reader = &self.readers[index];
+        let schema = self.probes[reader.current_probe()].request(&reader.received).reply;
+        match PROBE_POLICY.judge("compare", reply, &schema) {
+            Ok(body) => {
+                reader.log(testbed, RequestResult::Success);
+                self.on_success(index, body);
+            }
+            Err(failure) => {
+                // No error code is a regular result of a probe.
+                let result = RequestResult::of_failure(&failure.reason, |_| false);
+                reader.log(testbed, result);
+                self.on_failure(index, result, failure.error);
+            }
+        }
+
+        // Once a node has failed, wait for the outstanding requests but send no more.
+        let reader = &mut self.readers[index];
+        match self.probes.get(reader.current_probe()) {
+            Some(probe) if self.unresponsive.is_none() => reader.send(testbed, probe.as_ref()),
+            _ => self.busy -= 1,
+        }
+    }
+
+    /// Adds the values of a reply to a reader's current probe, and completes the probe unless it needs more requests.
+    fn on_success(&mut self, index: usize, body: Vec<(Box<str>, Value)>) {
+        let reader = &mut self.readers[index];
+        let probe = reader.current_probe();
+        reader.failures = 0;
+        let has_more = self.probes[probe].receive(body, &mut reader.received);
+        if has_more && reader.received.len() <= self.max_values {
+            return;
+        }
+
+        // Most nodes return the same values, so share one copy of them.
+        let received = std::mem::take(&mut reader.received);
+        let values = match &self.first_replies[probe] {
+            Some(first) if first[..] == received[..] => Rc::clone(first),
+            _ => Rc::from(received),
         };
-        Ok(Some(convergence))
+        self.first_replies[probe].get_or_insert_with(|| Rc::clone(&values));
+        reader.replies.push(Ok(values));
     }
 
-    /// Lets the nodes recover and compares them. Under `--short-recovery`, replicas that agree at once need no time.
-    fn await_agreement(
-        &mut self,
-        probes: &[Box<dyn ConvergenceProbe>],
-        max_values: usize,
-    ) -> Result<Option<Divergence>, TestError> {
-        let has_final_phase = self.generator.has_final_phase();
-        if self.config.has_short_recovery && has_final_phase && self.probe_replicas(probes, max_values)?.is_none() {
-            return Ok(None);
+    /// Counts a failed attempt. After the last one, the probe counts as refused, or else the node as unresponsive.
+    fn on_failure(&mut self, index: usize, result: RequestResult, error: Value) {
+        let reader = &mut self.readers[index];
+        reader.failures += 1;
+        if reader.failures < MAX_ATTEMPTS {
+            return;
         }
-        // A flood makes a second recovery period expensive.
-        if !(has_final_phase && self.testbed.router.has_expensive_flood()) {
-            self.recover()?;
+
+        if result == RequestResult::Refused && self.may_refuse {
+            reader.failures = 0;
+            reader.received.clear();
+            reader.replies.push(Err(error));
+        } else if self.unresponsive.is_none() {
+            let key = self.probes[reader.current_probe()].key();
+            let node = self.node_names[reader.node].clone();
+            self.unresponsive = Some(Divergence::Unresponsive { key, node, error });
         }
-        self.probe_replicas(probes, max_values)
     }
 
-    /// Sends every probe to every running node, reading at most about `max_values` values per probe.
-    fn probe_replicas(
-        &mut self,
-        probes: &[Box<dyn ConvergenceProbe>],
-        max_values: usize,
-    ) -> Result<Option<Divergence>, TestError> {
-        let running =
-            (0..self.config.nodes.len()).filter(|node| self.testbed.router.cluster.status(*node) == Status::Alive);
-        let running: Vec<usize> = running.collect();
-        let mut replicas: Vec<ReplicaReader> = Vec::new();
-        for node in running {
-            let client = self.testbed.router.open_client(replicas.len(), node);
-            let sent = self.testbed.elapsed();
-            replicas.push(ReplicaReader { node, client, replies: Vec::new(), received: Vec::new(), failures: 0, sent });
+    /// Returns the result of a finished survey, or `None` if the replicas agree.
+    fn into_divergence(self) -> Option<Divergence> {
+        if self.unresponsive.is_some() {
+            return self.unresponsive;
         }
-        let policy = ErrorPolicy { maps_errors: true, idempotent: &[], reusable: true };
-        let mut first_replies: Vec<Option<Rc<[Value]>>> = vec![None; probes.len()];
-        let may_refuse = self.config.can_find_leader() && self.config.availability != Some(Availability::Total);
-        let mut unprobed = 0..replicas.len();
-        let (mut busy, mut silent) = (0, None);
-        loop {
-            for replica in unprobed.by_ref().take(if silent.is_none() { MAX_CONCURRENT_PROBES - busy } else { 0 }) {
-                replicas[replica].sent = self.testbed.elapsed();
-                self.send_probe(replicas[replica].client, probes[0].request(&[]));
-                busy += 1;
-            }
-            if busy == 0 {
-                break;
-            }
-            self.testbed.router.turn(None)?;
-            while let Some((owner, client, reply)) = self.testbed.router.next_reply() {
-                if self.scenario.awaits(client) {
-                    self.on_scenario_reply(client, owner, reply);
-                    continue;
-                }
-                let ReplicaReader { node, client, replies, received, failures, sent } = &mut replicas[owner];
-                let probe = &probes[replies.len()];
-                let judged = policy.judge("compare", reply, &probe.request(received).reply);
-                let failure = judged.as_ref().err();
-                let result =
-                    failure.map_or(RequestResult::Success, |it| RequestResult::of_failure(&it.reason, |_| false));
-                let ended = self.testbed.elapsed();
-                let sent = std::mem::replace(sent, ended);
-                self.testbed.log.requests.push(RequestRecord {
-                    node: Some(*node),
-                    f: None,
-                    is_write: false,
-                    sent,
-                    ended,
-                    result,
-                });
-                match judged {
-                    Ok(reply) => {
-                        *failures = 0;
-                        // A log cannot be longer than the history, so stop reading if a node returns more values than
-                        // that.
-                        if !probe.receive(reply, received) || received.len() > max_values {
-                            // Most nodes return the same values, so share one copy of them.
-                            let reply = std::mem::take(received);
-                            replies.push(Ok(match &mut first_replies[replies.len()] {
-                                Some(first) if **first == *reply => Rc::clone(first),
-                                Some(_) => reply.into(),
-                                first => Rc::clone(first.insert(reply.into())),
-                            }));
-                        }
-                    }
-                    Err(_) if *failures + 1 < MAX_ATTEMPTS => *failures += 1,
-                    Err(failure) if result == RequestResult::Refused && may_refuse => {
-                        (*failures, *received) = (0, Vec::new());
-                        replies.push(Err(failure.error));
-                    }
-                    Err(failure) => {
-                        let (key, node) = (probe.key(), self.config.nodes[*node].clone());
-                        silent.get_or_insert(Divergence::Unresponsive { key, node, error: failure.error });
-                    }
-                }
-                // Once a node has failed, wait for the outstanding requests but send no more.
-                match probes.get(replies.len()).filter(|_| silent.is_none()) {
-                    Some(probe) => self.send_probe(*client, probe.request(received)),
-                    None => busy -= 1,
-                }
-            }
-        }
-        Ok(silent.or_else(|| self.first_difference(probes, &replicas)))
+        self.first_unserved_probe().or_else(|| self.first_difference())
     }
 
-    fn send_probe(&mut self, client: usize, mut request: Request) {
-        request.timeout = self.config.own_request_timeout(request.timeout);
-        self.testbed.router.send_request(client, &request);
+    /// Reports the first probe that every node has refused, with the error of the first node.
+    fn first_unserved_probe(&self) -> Option<Divergence> {
+        let probe = (0..self.probes.len()).find(|&probe| self.served(probe).next().is_none())?;
+        let reader = self.readers.first()?;
+        Some(Divergence::Unresponsive {
+            key: self.probes[probe].key(),
+            node: self.node_names[reader.node].clone(),
+            error: reader.replies[probe].clone().expect_err("no node has served the probe"),
+        })
     }
 
-    fn first_difference(&self, probes: &[Box<dyn ConvergenceProbe>], replicas: &[ReplicaReader]) -> Option<Divergence> {
-        let name = |replica: &ReplicaReader| self.config.nodes[replica.node].clone();
-        let served = |at: usize| replicas.iter().filter_map(move |it| Some((it, it.replies[at].as_ref().ok()?)));
-        if let Some(at) = (0..probes.len()).find(|at| served(*at).next().is_none()) {
-            let first = replicas.first()?;
-            let error = first.replies[at].clone().expect_err("no node has served the probe");
-            return Some(Divergence::Unresponsive { key: probes[at].key(), node: name(first), error });
+    /// Reports the first probe for which two nodes returned different values.
+    fn first_difference(&self) -> Option<Divergence> {
+        for (index, probe) in self.probes.iter().enumerate() {
+            let Some((first, second)) = self.differing_pair(index) else { continue };
+            let unique_values = [first.unique_values(second), second.unique_values(first)];
+            let equal = (0..self.probes.len()).filter(|&other| self.differing_pair(other).is_none()).count();
+            return Some(Divergence::Values { key: probe.key(), unique_values, equal });
         }
-        let differing = |at: usize| {
-            let first = served(at).next()?;
-            Some((at, first, served(at).find(|other| other.1 != first.1)?))
-        };
-        let (at, first, other) = (0..probes.len()).find_map(differing)?;
-        let unique_values = [(first, other), (other, first)].map(|((replica, mine), (_, theirs))| {
-            (name(replica), mine.iter().filter(|value| !theirs.contains(value)).take(MAX_LISTED).cloned().collect())
-        });
-        let equal = at + (at + 1..probes.len()).filter(|at| differing(*at).is_none()).count();
-        Some(Divergence::Values { key: probes[at].key(), unique_values, equal })
+        None
+    }
+
+    /// Returns the first reply to a probe, and the first reply that differs from it.
+    fn differing_pair(&self, probe: usize) -> Option<(ServedProbe<'_>, ServedProbe<'_>)> {
+        let first = self.served(probe).next()?;
+        let differing = self.served(probe).find(|other| other.values != first.values)?;
+        Some((first, differing))
+    }
+
+    /// Returns the replies of the nodes that have not refused a probe.
+    fn served(&self, probe: usize) -> impl Iterator<Item = ServedProbe<'_>> {
+        self.readers.iter().filter_map(move |reader| {
+            let values = reader.replies[probe].as_ref().ok()?;
+            Some(ServedProbe { node: &self.node_names[reader.node], values })
+        })
     }
 }

@@ -6,16 +6,18 @@ use gossip_gloomers_runtime::time::Time;
 
 use super::{Outcome, Remark};
 use crate::cluster::OwnCluster;
-use crate::cluster::facts::Facts;
 use crate::scenario::{AimedFault, ScenarioAction};
 use crate::testbed::Testbed;
 
 impl Testbed<'_> {
     /// Returns the role that each node has now. A node has none while it is down, and until its process reports one.
     pub(super) fn roles(&mut self) -> Vec<Option<Rc<str>>> {
-        (0..self.config.nodes.len())
-            .map(|node| self.router.cluster.role(node).filter(|_| self.is_running(node)))
-            .collect()
+        (0..self.config.nodes.len()).map(|node| self.role(node)).collect()
+    }
+
+    fn role(&mut self, node: usize) -> Option<Rc<str>> {
+        let role = self.router.cluster.role(node)?;
+        if self.is_running(node) { Some(role) } else { None }
     }
 
     /// Chooses the victims of a fault by their current roles. An error is the reason why the step has no effect.
@@ -27,9 +29,12 @@ impl Testbed<'_> {
 
 /// Adds the facts of a test that has ended. They include those that were reported after the history was closed.
 pub(super) fn add(outcome: &mut Outcome, cluster: &mut dyn OwnCluster) {
-    let facts = cluster.take_facts(Time::from_nanos(outcome.journal.zero_ns()));
-    let checked = facts.iter().filter(|facts| facts.count > 0);
-    outcome.extended.remarks.extend(checked.map(|facts| Remark::FactsChecked(facts.count, facts.by_name.clone())));
-    outcome.extended.remarks.extend(facts.iter().flat_map(Facts::notes).map(Remark::Reported));
-    outcome.extended.facts = facts;
+    let Some(facts) = cluster.take_facts(Time::from_nanos(outcome.journal.zero_ns())) else { return };
+
+    let remarks = &mut outcome.extended.remarks;
+    if facts.count > 0 {
+        remarks.push(Remark::FactsChecked(facts.count, facts.by_name.clone()));
+    }
+    remarks.extend(facts.notes().map(Remark::Reported));
+    outcome.extended.facts = Some(facts);
 }

@@ -11,9 +11,8 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::redirects::{Redirects, RetryScope};
-use super::{Outcome, Phase, RECOVERY, Remark, RequestResult, Test, TestError};
+use super::{Outcome, Phase, RECOVERY, Remark, RequestRecord, RequestResult, Test, TestError};
 use crate::cluster::facts::FactChecker;
-use crate::flood::{FloodWatch, SlowFlood, WINDOW, WINDOWS};
 
 /// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen
 /// so that a batch outlasts the default client timeout of 5 s.
@@ -44,38 +43,52 @@ const CATCH_UP_ROUNDS: u32 = 20;
 impl Test<'_> {
     /// Heals all faults, lets the nodes recover, and then runs batches of operations.
     pub(super) fn run_fault_free_period(&mut self) -> Result<(), TestError> {
-        if self.recovers_quickly()? {
+        if self.try_short_recovery()? {
             return Ok(());
         }
-        let (now, is_healed) = (self.testbed.elapsed(), self.healed_at.is_some());
-        let is_planned = !is_healed && self.config.scenario.plan().is_some_and(|plan| plan.recovers);
-        // The span reaches beyond this instant, at which the last step of a plan may have begun a fault.
-        if is_planned || !self.testbed.log.fault_free.covers(now..now + Duration::from_nanos(1), RECOVERY) {
-            self.testbed.recorder.recording.has_recovered_for_check = !is_healed;
-            self.recover()?;
-        }
-        let round = self.round();
+        self.recover_for_check()?;
+
         self.generator.begin_fault_free_period(self.operation_interval());
         let data = self.config.workload.descriptor().data;
         for _ in 0..MAX_BATCHES {
-            let first = self.testbed.log.requests.len();
-            self.run_operations_until(self.testbed.router.cluster.now() + ROUNDS_PER_BATCH * round, |_| false)?;
-            if self.testbed.log.ends_healthy(data) || self.has_hung_in_real_time(first) {
+            let first_request = self.testbed.log.completed();
+            let end_of_batch = self.testbed.now() + ROUNDS_PER_BATCH * self.round();
+            self.run_operations_until(end_of_batch, |_| false)?;
+            if self.testbed.log.ends_healthy(data) || self.has_hung_in_real_time(first_request) {
                 break;
             }
         }
         Ok(())
     }
 
-    /// Returns whether a node has answered none of its requests from this index on, in a plan or a challenge that runs
+    /// Lets the nodes recover if there has been a recent fault, or if the plan asks for a recovery that is still due.
+    fn recover_for_check(&mut self) -> Result<(), TestError> {
+        let is_healed = self.healed_at.is_some();
+        let is_planned = !is_healed && self.config.scenario.plan().is_some_and(|plan| plan.recovers);
+        // The last step of a plan may have begun a fault at this very instant.
+        if !is_planned && self.testbed.is_still_fault_free_after(RECOVERY) {
+            return Ok(());
+        }
+
+        if !is_healed {
+            self.testbed.recorder.note_recovery_for_check();
+        }
+        self.recover()
+    }
+
+    /// Returns whether a node got several requests from this index on and answered none, in a plan or a challenge
     /// in real time. A swarm runs several rounds of such tests, and further batches would add 40 s to each.
-    fn has_hung_in_real_time(&self, first: usize) -> bool {
-        let has_hung = |node| {
-            let mut own = self.testbed.log.requests[first..].iter().filter(|request| request.node == Some(node));
-            own.clone().count() > 1 && own.all(|request| request.result == RequestResult::Timeout)
-        };
-        let is_repeated = self.config.scenario.plan().is_some() || self.config.has_challenge_rules;
-        !self.config.virtual_time && is_repeated && (0..self.config.nodes.len()).any(has_hung)
+    fn has_hung_in_real_time(&self, first_request: usize) -> bool {
+        let is_plan_or_challenge = self.config.scenario.plan().is_some() || self.config.has_challenge_rules;
+        if self.config.virtual_time || !is_plan_or_challenge {
+            return false;
+        }
+
+        let batch = self.testbed.log.since(first_request);
+        (0..self.config.nodes.len()).any(|node| {
+            let requests: Vec<_> = batch.iter().filter(|request| request.node == Some(node)).collect();
+            requests.len() > 1 && requests.iter().all(|request| request.result == RequestResult::Timeout)
+        })
     }
 
     fn round(&self) -> Duration {
@@ -90,7 +103,7 @@ impl Test<'_> {
     /// Under `--short-recovery`, heals all faults and invokes operations until the cluster shows progress, but at most
     /// for the usual time of recovery. Returns whether it has shown progress. If not, the caller must allow it the
     /// whole period, so that a short recovery never leads to a finding of its own.
-    pub(super) fn recovers_quickly(&mut self) -> Result<bool, TestError> {
+    pub(super) fn try_short_recovery(&mut self) -> Result<bool, TestError> {
         if !(self.config.has_short_recovery && self.config.rules.checks_progress) {
             return Ok(false);
         }
@@ -98,22 +111,39 @@ impl Test<'_> {
             self.heal()?;
         }
         self.generator.begin_fault_free_period(self.operation_interval() / SHORT_RECOVERY_PACE);
-        self.run_operations_until(self.testbed.router.cluster.now() + RECOVERY, Self::shows_progress)?;
+        self.run_operations_until(self.testbed.now() + RECOVERY, Self::shows_progress)?;
         Ok(self.shows_progress())
     }
 
-    /// Returns whether every node has answered since the heal, and no type of request still fails on any node.
+    /// Returns whether enough requests have been served since the heal, every node with a client has completed one, and
+    /// no type of request still fails on any node.
     fn shows_progress(&self) -> bool {
-        let (log, data) = (&self.testbed.log, self.config.workload.descriptor().data);
+        let config = self.config;
+        let requests = self.requests_since_heal();
+        let served = requests.iter().filter(|request| request.result.is_served()).count();
+        if served < MIN_SERVED.max(config.nodes.len()) {
+            return false;
+        }
+
+        // A client program chooses its own nodes, so its requests count for every node.
+        let has_request = |node| requests.iter().any(|request| request.node.is_none_or(|asked| asked == node));
+        let nodes_with_clients = config.nodes.len().min(config.concurrency);
+        (0..nodes_with_clients).all(has_request) && self.testbed.log.ends_healthy(config.workload.descriptor().data)
+    }
+
+    /// Returns the requests of operations that were sent since the heal and that can show progress.
+    fn requests_since_heal(&self) -> Vec<&RequestRecord> {
+        let log = &self.testbed.log;
         let healed_at = self.healed_at.expect("the faults have been healed");
-        let since = log.requests[log.main_phase..].iter().filter(|it| it.f.is_some() && it.sent >= healed_at);
-        // The final reads do not show that the cluster still accepts writes.
-        let final_reads = &log.requests[log.final_phase.clone()];
-        let since: Vec<_> = since.filter(|it| !self.has_final_state() || !final_reads.contains(it)).collect();
-        let has_answered = |node| since.iter().any(|it| it.node.is_none_or(|other| other == node));
-        since.iter().filter(|it| it.result.is_served()).count() >= MIN_SERVED.max(self.config.nodes.len())
-            && (0..self.config.nodes.len().min(self.config.concurrency)).all(has_answered)
-            && log.ends_healthy(data)
+        let mut requests: Vec<_> =
+            log.since(log.main_phase).iter().filter(|it| it.f.is_some() && it.sent >= healed_at).collect();
+
+        if self.has_final_state() {
+            // The final reads do not show that the cluster still accepts writes.
+            let final_reads = &log.requests[log.final_phase.clone()];
+            requests.retain(|request| !final_reads.contains(request));
+        }
+        requests
     }
 
     /// Invokes operations until `end` or until the test `is_done`, then waits for them to complete.
@@ -121,58 +151,56 @@ impl Test<'_> {
         self.run_operations_on(|_| true, end, is_done)
     }
 
-    /// Like [`Self::run_operations_until`], with only the clients of some nodes.
+    /// Like [`Self::run_operations_until`], with only the clients of the nodes for which `is_asked` holds.
     pub(super) fn run_operations_on(
         &mut self,
         is_asked: impl Fn(usize) -> bool,
         end: Time,
         is_done: impl Fn(&Self) -> bool,
     ) -> Result<(), TestError> {
-        let nodes = self.config.nodes.len();
         self.redirects = Redirects::new(self.config, RetryScope::ProgressChecks);
-        let mut checked = None;
+        let mut completed_before = None;
         loop {
             self.redirect()?;
-            let (now, completed) = (self.testbed.router.cluster.now(), self.testbed.log.requests.len());
-            if now >= end || checked.replace(completed) != Some(completed) && is_done(self) {
+            let now = self.testbed.now();
+
+            // `is_done` is asked again only after another request has completed.
+            let completed = self.testbed.log.completed();
+            let has_new_results = completed_before != Some(completed);
+            completed_before = Some(completed);
+            if now >= end || (has_new_results && is_done(self)) {
                 return self.drain();
             }
+
             let due = self.generator.due().map_or(end, |due| due.min(end));
             if now < due {
                 self.turn(Some(due))?;
-            } else if let Some((thread, invocation)) =
-                self.generator.next(&self.threads.only(|it| is_asked(it % nodes)), now)
-            {
-                self.invoke(thread, invocation);
-            } else {
-                self.turn(Some(end))?;
+                continue;
+            }
+
+            let threads = self.threads.only(|thread| is_asked(thread % self.config.nodes.len()));
+            match self.generator.next(&threads, now) {
+                Some((thread, invocation)) => self.invoke(thread, invocation),
+                None => self.turn(Some(end))?,
             }
         }
     }
 
-    /// Heals the faults, and gives the values with the rule `converge` time to catch up. The second part of that time
-    /// has operations, because a correct follower may learn of old entries only together with a new one.
+    /// Heals the faults, gives the values with the rule `converge` time to catch up, and judges them.
     pub(super) fn await_converging_facts(&mut self, outcome: &mut Outcome) -> Result<(), TestError> {
-        let Some(facts) = self.testbed.router.cluster.facts().cloned().filter(FactChecker::set_targets) else {
+        let Some(facts) = self.testbed.facts().cloned() else { return Ok(()) };
+        let has_targets = facts.set_targets();
+        if !has_targets {
             return Ok(());
-        };
-        self.testbed.router.watch.on_phase(Phase::Observing);
+        }
+
+        self.testbed.enter_phase(Phase::Observing);
         if self.healed_at.is_none() {
             self.heal()?;
         }
-        let is_done = |test: &Self| {
-            test.testbed.router.has_expensive_flood()
-                || test.testbed.router.cluster.facts().is_none_or(FactChecker::has_converged)
-        };
-        let end_of_rest = self.testbed.router.cluster.now() + RECOVERY;
-        while !is_done(self) && self.testbed.router.cluster.now() < end_of_rest {
-            self.idle_for(CATCH_UP_POLL)?;
-        }
-        if !is_done(self) {
-            self.generator.begin_fault_free_period(self.operation_interval());
-            self.run_operations_until(end_of_rest + CATCH_UP_ROUNDS * self.round(), is_done)?;
-        }
-        if self.testbed.router.network.muted().is_empty() && !self.testbed.router.has_expensive_flood() {
+        self.let_facts_catch_up()?;
+
+        if self.testbed.router.muted().is_empty() && !self.testbed.router.has_expensive_flood() {
             facts.judge_convergence();
         } else {
             let why = "the facts with the rule converge were not checked, because of a muted node or a flood";
@@ -181,49 +209,22 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Leaves the nodes alone while the flood watch measures their traffic and decides. `has_recovered` is whether the
-    /// clients' last writes were followed by a recovery period.
-    pub(super) fn find_slow_flood(&mut self, has_recovered: bool) -> Result<Option<SlowFlood>, TestError> {
-        let (now, work) = (self.testbed.router.cluster.now(), self.testbed.router.work());
-        let zero = self.testbed.recorder.zero;
-        let watch = self.flood_watch();
-        let replies = watch.endless_replies(now, has_recovered);
-        if !has_recovered && (replies.is_some() || watch.polls.has_loop(now)) {
-            self.recover()?;
-            return self.find_slow_flood(true);
+    /// Waits for the converging values. The second part of that time has operations, because a correct follower may
+    /// learn of old entries only together with a new one.
+    fn let_facts_catch_up(&mut self) -> Result<(), TestError> {
+        let end_of_rest = self.testbed.now() + RECOVERY;
+        while !self.is_catch_up_over() && self.testbed.now() < end_of_rest {
+            self.idle_for(CATCH_UP_POLL)?;
         }
-        if let Some(flood) = replies.or_else(|| watch.polls.endless_loop(now, zero).map(SlowFlood::Polls)) {
-            return Ok(Some(flood));
+
+        if !self.is_catch_up_over() {
+            self.generator.begin_fault_free_period(self.operation_interval());
+            self.run_operations_until(end_of_rest + CATCH_UP_ROUNDS * self.round(), Self::is_catch_up_over)?;
         }
-        if let Some(flood) = self.testbed.router.confirmed_flood() {
-            return Ok(Some(flood.clone()));
-        }
-        if !self.flood_watch().has_sign(now) {
-            return Ok(None);
-        }
-        self.flood_watch().begin_last_measurement(now, work);
-        for _ in 0..WINDOWS {
-            self.idle_for(WINDOW)?;
-            self.testbed.router.check_flood()?;
-            if !self.flood_watch().is_heavy() {
-                return Ok(None);
-            }
-        }
-        if !has_recovered {
-            self.recover()?;
-            return self.find_slow_flood(true);
-        }
-        let now = self.testbed.router.cluster.now();
-        self.flood_watch().begin_experiment(now);
-        while let Some(end) = self.testbed.router.experiment_due() {
-            self.turn(Some(end))?;
-            self.handle_replies()?;
-            self.testbed.router.check_flood()?;
-        }
-        Ok(self.flood_watch().found().cloned())
+        Ok(())
     }
 
-    fn flood_watch(&mut self) -> &mut FloodWatch {
-        self.testbed.router.flood.as_mut().expect("a test in virtual time is watched for floods")
+    fn is_catch_up_over(&self) -> bool {
+        self.testbed.router.has_expensive_flood() || self.testbed.facts().is_none_or(FactChecker::has_converged)
     }
 }

@@ -4,7 +4,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::redirects::{Redirects, RetryScope};
 use super::{Test, TestError};
-use crate::generator::FinalStep;
+use crate::generator::{FinalStep, Invocation};
 use crate::workload::Data;
 
 /// All nodes refuse during an election, so the reads that none has served are repeated after this pause.
@@ -14,32 +14,48 @@ const ELECTION_PAUSE: Duration = Duration::from_secs(2);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Test<'_> {
+    /// Invokes the generator's final operations, and logs the reads of acknowledged writes that no node serves.
     pub(super) fn run_final_operations(&mut self) -> Result<(), TestError> {
         // Every client polls all logs, so every node is asked anyway.
         let is_log = self.config.workload.descriptor().data == Data::Logs;
-        self.redirects = Redirects::new(self.config, if is_log { RetryScope::Nothing } else { RetryScope::FinalReads });
-        let began_after = self.testbed.elapsed();
-        let began = self.testbed.router.cluster.now();
+        let scope = if is_log { RetryScope::Nothing } else { RetryScope::FinalReads };
+        self.redirects = Redirects::new(self.config, scope);
+
+        let phase_start = self.testbed.elapsed();
+        self.invoke_final_operations()?;
+        let unread = self.retry_unserved_reads(phase_start)?;
+        self.testbed.log.unserved_reads =
+            unread.iter().map(|read| format!("{} {}", read.f, read.value.to_json())).collect();
+        Ok(())
+    }
+
+    /// Follows the generator until it has no further final operation. Some operations may then still be outstanding.
+    fn invoke_final_operations(&mut self) -> Result<(), TestError> {
+        let began = self.testbed.now();
         loop {
             self.redirect()?;
-            let elapsed = self.testbed.router.cluster.now().since(began);
+            let elapsed = self.testbed.now().since(began);
             match self.generator.next_final(&self.threads, elapsed) {
                 FinalStep::Begin(thread, invocation) => self.invoke(thread, invocation),
                 FinalStep::Wait(until) => self.turn(until.map(|until| began + until))?,
-                FinalStep::Over => break,
+                FinalStep::Over => return Ok(()),
             }
         }
+    }
+
+    /// Repeats the unserved reads of acknowledged writes for as long as the cluster serves any request. Returns those
+    /// that remain.
+    fn retry_unserved_reads(&mut self, phase_start: Duration) -> Result<Vec<Invocation>, TestError> {
         loop {
             self.drain()?;
             let mut unread = self.redirects.take_unserved();
             unread.retain(|read| self.generator.reads_acknowledged_write(read));
-            let last_served = self.testbed.log.requests.iter().rfind(|request| request.result.is_served());
-            let stalled_since = last_served.map_or(began_after, |request| request.ended.max(began_after));
+
+            let stalled_since = self.testbed.log.last_served_at().unwrap_or_default().max(phase_start);
             if unread.is_empty() || self.testbed.elapsed() >= stalled_since + RETRY_TIMEOUT {
-                let texts = unread.iter().map(|read| format!("{} {}", read.f, read.value.to_json()));
-                self.testbed.log.unserved_reads = texts.collect();
-                return Ok(());
+                return Ok(unread);
             }
+
             self.idle_for(ELECTION_PAUSE)?;
             for read in unread {
                 let thread = self.await_free_thread()?;

@@ -68,16 +68,18 @@ pub enum MajorityResult {
 impl Test<'_> {
     /// Runs the trial in place of the first heal, if the test has it there.
     pub(super) fn try_majority_first(&mut self) -> Result<(), TestError> {
-        let heals = self.config.rules.checks_progress || self.generator.has_final_phase();
+        let config = self.config;
+        // Every other seed has the trial after all other checks.
+        if !config.needs_majority || !config.seed.is_multiple_of(2) {
+            return Ok(());
+        }
+
+        let has_heal = config.rules.checks_progress || self.generator.has_final_phase();
         // A node that has lost its state may need all the others in order to recover, and so may a new cluster
         // in order to form.
-        let erases = |fault: Fault| fault.is_of_files() || fault == Fault::Kill && !self.config.durable;
-        if self.config.needs_majority
-            && heals
-            && self.testbed.log.has_success()
-            && !self.config.planned_faults().any(erases)
-            && self.config.seed.is_multiple_of(2)
-        {
+        let erases_state = |fault: Fault| fault.is_of_files() || (fault == Fault::Kill && !config.durable);
+        let may_need_all_nodes = config.planned_faults().any(erases_state) || !self.testbed.log.has_success();
+        if has_heal && !may_need_all_nodes {
             self.try_majority(&self.first_minority())?;
         }
         Ok(())
@@ -87,13 +89,15 @@ impl Test<'_> {
     pub(super) fn try_majority_last(&mut self) -> Result<(), TestError> {
         let config = self.config;
         let is_sampled = !config.has_short_recovery || config.seed.is_multiple_of(SHORT_TESTS_ONE_IN);
-        let is_usual = config.rules.checks_progress && config.virtual_time && is_sampled && config.can_try_majority();
-        if !config.needs_majority && !is_usual {
+        let is_tried_by_default =
+            config.rules.checks_progress && config.virtual_time && is_sampled && config.can_try_majority();
+        if !config.needs_majority && !is_tried_by_default {
             return Ok(());
         }
-        let log = self.testbed.log.clone();
+
+        let log_before_trials = self.testbed.log.clone();
         let result = self.try_remaining_majorities();
-        self.testbed.log = log;
+        self.testbed.log = log_before_trials;
         result
     }
 
@@ -106,6 +110,8 @@ impl Test<'_> {
         if !self.config.needs_majority {
             return Ok(());
         }
+
+        // The primary may have been in the first majority, so every other node is cut off once too.
         let remaining: Vec<_> = (0..self.config.nodes.len()).filter(|node| !first.contains(node)).collect();
         for minority in remaining.chunks(first.len()) {
             if self.majority.as_ref().is_some_and(|trial| trial.result != MajorityResult::Served) {
@@ -116,6 +122,7 @@ impl Test<'_> {
         Ok(())
     }
 
+    /// Returns a minority of the largest size, in ascending order. It depends only on the seed.
     fn first_minority(&self) -> Vec<usize> {
         let count = self.config.nodes.len();
         let mut minority = index::sample(&mut stream(self.config.seed, STREAM), count, (count - 1) / 2).into_vec();
@@ -123,55 +130,119 @@ impl Test<'_> {
         minority
     }
 
+    /// Heals all faults, cuts each node of the `minority` off, and records whether the other nodes serve requests.
     fn try_majority(&mut self, minority: &[usize]) -> Result<(), TestError> {
-        let (config, count) = (self.config, self.config.nodes.len());
-        let is_member = |node: usize| !minority.contains(&node);
-        let others =
-            |node| (0..count).filter(|other| *other != node && !(is_member(node) && is_member(*other))).collect();
-        let effect = FaultEffect::Partition((0..count).map(others).collect());
-        let transition = FaultTransition::Begins(Fault::Partition);
         self.heal()?;
         self.first_cut_at.get_or_insert(self.testbed.elapsed());
-        let first_operation = self.testbed.recorder.count;
-        self.injector.inject(&mut self.testbed, NemesisAction { transition, invocation_value: Value::Nil, effect })?;
+        let first_operation = self.testbed.recorder.next_index();
+        self.injector.inject(&mut self.testbed, isolate(minority, self.config.nodes.len()))?;
 
-        let (first, start) = (self.testbed.log.requests.len(), self.testbed.router.cluster.now());
-        let count_if = |test: &Self, is_counted: fn(&RequestRecord) -> bool| {
-            test.testbed.log.requests[first..]
-                .iter()
-                .filter(|it| it.node.is_some_and(is_member) && is_counted(it))
-                .count()
-        };
-        let has_written =
-            |test: &Self| count_if(test, |it| it.is_write && it.result == RequestResult::Success) >= MIN_WRITES;
-        let has_read = |test: &Self| count_if(test, |it| !it.is_write && it.result.is_served()) > 0;
-        let has_served = |test: &Self| has_written(test) && has_read(test);
+        let result = self.ask_majority(minority)?;
+        self.record_trial(minority, result, first_operation..self.testbed.recorder.next_index());
+
+        self.healed_at = Some(self.testbed.elapsed());
+        self.injector.inject(&mut self.testbed, Fault::Partition.end())
+    }
+
+    /// Invokes operations on the nodes outside the `minority`, until they have served enough or their time is up.
+    fn ask_majority(&mut self, minority: &[usize]) -> Result<MajorityResult, TestError> {
+        let first_request = self.testbed.log.completed();
+        let start = self.testbed.now();
+        let is_member = |node| !minority.contains(&node);
+        let has_served = |test: &Self| MajorityTally::of(test.testbed.log.since(first_request), minority).has_served();
+
         self.generator.begin_fault_free_period(self.operation_interval());
         self.run_operations_on(is_member, start + MIN_PATIENCE, has_served)?;
-        let slowest = self.testbed.log.requests[first..].iter().map(|it| it.ended.saturating_sub(it.sent)).max();
-        let patience = MIN_PATIENCE.max(slowest.unwrap_or_default() * MIN_ATTEMPTS);
+
+        // Slow requests earn the majority more time.
+        let patience = patience_for(self.testbed.log.since(first_request));
         if patience > MIN_PATIENCE && !has_served(self) {
             self.run_operations_on(is_member, start + patience, has_served)?;
         }
 
-        let (requests, reads) = (count_if(self, |_| true), count_if(self, |it| !it.is_write));
-        let is_muted = |node| is_member(node) && self.testbed.router.network.muted_now(node).is_some();
-        let result = match requests {
-            _ if has_served(self) => MajorityResult::Served,
-            _ if (0..count).any(is_muted) => MajorityResult::Muted,
-            0 => MajorityResult::NotAsked,
-            _ if has_written(self) && reads < MIN_READS => MajorityResult::TooFewReads(reads),
-            _ => MajorityResult::Stalled { requests, duration: patience, has_written: has_written(self) },
-        };
-        let minority = minority.iter().map(|node| config.nodes[*node].clone()).collect();
+        let has_muted_member =
+            (0..self.config.nodes.len()).any(|node| is_member(node) && self.testbed.router.is_muted(node));
+        let tally = MajorityTally::of(self.testbed.log.since(first_request), minority);
+        Ok(tally.result(patience, has_muted_member))
+    }
+
+    /// Replaces the record of the previous trial, of which only the minority is kept.
+    fn record_trial(&mut self, minority: &[usize], result: MajorityResult, operations: Range<u64>) {
         let mut earlier = Vec::new();
         if let Some(previous) = self.majority.take() {
             earlier = previous.earlier;
             earlier.push(previous.minority);
         }
-        let operations = first_operation..self.testbed.recorder.count;
-        self.majority = Some(MajorityTrial { minority, result, operations, earlier });
-        self.healed_at = Some(self.testbed.elapsed());
-        self.injector.inject(&mut self.testbed, Fault::Partition.end())
+        let names = minority.iter().map(|node| self.config.nodes[*node].clone()).collect();
+        self.majority = Some(MajorityTrial { minority: names, result, operations, earlier });
+    }
+}
+
+/// Returns the partition that cuts each node of the `minority` off from all other nodes.
+fn isolate(minority: &[usize], node_count: usize) -> NemesisAction {
+    let mut grudges = Vec::new();
+    for node in 0..node_count {
+        let is_cut = |other: &usize| *other != node && (minority.contains(&node) || minority.contains(other));
+        grudges.push((0..node_count).filter(is_cut).collect());
+    }
+    NemesisAction {
+        transition: FaultTransition::Begins(Fault::Partition),
+        invocation_value: Value::Nil,
+        effect: FaultEffect::Partition(grudges),
+    }
+}
+
+/// Returns the time that a majority gets in all, given the requests of its trial so far.
+fn patience_for(requests: &[RequestRecord]) -> Duration {
+    let slowest = requests.iter().map(|it| it.ended.saturating_sub(it.sent)).max().unwrap_or_default();
+    MIN_PATIENCE.max(slowest * MIN_ATTEMPTS)
+}
+
+/// The numbers of requests that the nodes of a majority got in one trial.
+#[derive(Default)]
+struct MajorityTally {
+    requests: usize,
+    successful_writes: usize,
+    reads: usize,
+    served_reads: usize,
+}
+
+impl MajorityTally {
+    /// Counts the requests to the nodes outside the `minority`.
+    fn of(requests: &[RequestRecord], minority: &[usize]) -> Self {
+        let mut tally = Self::default();
+        for request in requests.iter().filter(|it| it.node.is_some_and(|node| !minority.contains(&node))) {
+            tally.requests += 1;
+            if request.is_write {
+                tally.successful_writes += usize::from(request.result == RequestResult::Success);
+            } else {
+                tally.reads += 1;
+                tally.served_reads += usize::from(request.result.is_served());
+            }
+        }
+        tally
+    }
+
+    const fn has_written(&self) -> bool {
+        self.successful_writes >= MIN_WRITES
+    }
+
+    const fn has_served(&self) -> bool {
+        self.has_written() && self.served_reads > 0
+    }
+
+    /// Judges a trial in which the majority was given this much time.
+    const fn result(&self, duration: Duration, has_muted_member: bool) -> MajorityResult {
+        if self.has_served() {
+            MajorityResult::Served
+        } else if has_muted_member {
+            MajorityResult::Muted
+        } else if self.requests == 0 {
+            MajorityResult::NotAsked
+        } else if self.has_written() && self.reads < MIN_READS {
+            MajorityResult::TooFewReads(self.reads)
+        } else {
+            MajorityResult::Stalled { requests: self.requests, duration, has_written: self.has_written() }
+        }
     }
 }

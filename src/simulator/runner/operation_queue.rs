@@ -23,12 +23,15 @@ pub(super) struct PlannedOperation {
 
 /// The remaining operations, in one queue for each set of threads that may perform them.
 #[derive(Debug, Default)]
-pub(super) struct OperationQueue(BTreeMap<Vec<usize>, VecDeque<PlannedOperation>>);
+pub(super) struct OperationQueue {
+    /// No queue is empty.
+    queues: BTreeMap<Vec<usize>, VecDeque<PlannedOperation>>,
+}
 
 impl OperationQueue {
     /// Queues the operations of a valid test's plan.
     pub(super) fn new(config: &TestConfig) -> Self {
-        let mut queues = Self::default();
+        let mut queues: BTreeMap<_, VecDeque<_>> = BTreeMap::new();
         for (position, step) in config.scenario.steps().iter().enumerate() {
             let (threads, invocation) = if let ScenarioAction::Invoke { node, client, request } = &step.action {
                 let request = serde_json::from_str(request).expect("the plan is valid");
@@ -39,27 +42,30 @@ impl OperationQueue {
             } else {
                 continue;
             };
-            queues.0.entry(threads).or_default().push_back(PlannedOperation { at: step.at, position, invocation });
+
+            queues.entry(threads).or_default().push_back(PlannedOperation { at: step.at, position, invocation });
         }
-        queues
+        Self { queues }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.queues.is_empty()
     }
 
     /// Returns the first operation that has a free thread, and that thread.
     pub(super) fn first(&self, threads: &Threads) -> Option<(usize, &PlannedOperation)> {
-        let heads = self.0.iter().filter_map(|(allowed, queue)| {
-            Some((*allowed.iter().find(|thread| threads.is_free(**thread))?, queue.front()?))
+        let heads = self.queues.iter().filter_map(|(allowed, queue)| {
+            let free_thread = allowed.iter().copied().find(|&thread| threads.is_free(thread))?;
+            Some((free_thread, queue.front()?))
         });
         heads.min_by_key(|(_, operation)| operation.position)
     }
 
     /// Removes the operation that [`Self::first`] returned.
     pub(super) fn remove(&mut self, position: usize) -> Invocation {
-        let taken = self.0.values_mut().find_map(|queue| (queue[0].position == position).then(|| queue.pop_front())?);
-        self.0.retain(|_, queue| !queue.is_empty());
-        taken.expect("the operation is the first of its queue").invocation
+        let queue = self.queues.values_mut().find(|queue| queue[0].position == position);
+        let operation = queue.and_then(VecDeque::pop_front).expect("the operation is the first of its queue");
+        self.queues.retain(|_, queue| !queue.is_empty());
+        operation.invocation
     }
 }

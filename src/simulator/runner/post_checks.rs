@@ -5,28 +5,33 @@ use crate::testbed::error::{client_failure, is_requested};
 use crate::workload::Data;
 
 impl Test<'_> {
-    /// Runs the checks, and adds their results to the outcome. `needs_progress` requires the fault-free period.
-    pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, needs_progress: bool) {
-        self.testbed.router.network.continue_journal(&outcome.journal);
-        let checked = self.run_each_post_check(outcome, needs_progress);
-        match checked.and_then(|()| self.await_dying_nodes()) {
+    /// Runs the checks, and adds their results to the outcome.
+    pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome) {
+        self.testbed.continue_journal(&outcome.journal);
+        let checked = self.run_each_post_check(outcome).and_then(|()| self.await_dying_nodes());
+        match checked {
             Ok(()) => {}
             Err(error) if is_requested(&error) => outcome.aborted_by = Some(error),
             Err(error) if client_failure(&error).is_some() => {
                 outcome.extended.abort_reason = Some(error.to_string());
                 outcome.aborted_by = Some(error);
             }
+            // Any other error leaves the verdict on the history intact.
             Err(error) => self.testbed.log.aborted = Some(error.to_string()),
         }
 
+        if let Some(reply) = self.testbed.recorder.malformed_reply() {
+            outcome.extended.errors.note_malformed(reply.clone());
+        }
+        self.add_late_records(outcome);
+    }
+
+    /// Adds the crashes that followed the history, and the records that explain them or the trial of a majority.
+    fn add_late_records(&mut self, outcome: &mut Outcome) {
         let crashes = self.testbed.crashes();
         if let Some(crash) = crashes.first() {
             self.testbed.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
             outcome.extended.remarks.extend(self.testbed.remark_on_stopped_nodes());
-        }
-        let errors = &mut outcome.extended.errors;
-        if errors.malformed_reply.is_none() {
-            errors.malformed_reply = self.testbed.recorder.errors.malformed_reply.take();
         }
         if self.config.needs_majority || !crashes.is_empty() {
             self.keep_post_check_records(outcome, &crashes);
@@ -44,20 +49,23 @@ impl Test<'_> {
 
     /// Fails with [`TestError::Settled`] if a crash has made the remaining checks pointless.
     pub(super) fn stop_at_late_crash(&mut self) -> Result<(), TestError> {
-        if !self.testbed.recorder.closed || !self.counts_late_crashes() {
+        if !self.testbed.recorder.is_closed() || !self.counts_late_crashes() {
             return Ok(());
         }
-        let has_exit = self.testbed.router.crashed_at.iter().any(Option::is_some);
-        if has_exit && !self.testbed.crashes().is_empty() { Err(TestError::Settled) } else { Ok(()) }
+        let has_exit = self.testbed.router.crash_count() > 0;
+        if has_exit && self.testbed.has_crashes() { Err(TestError::Settled) } else { Ok(()) }
     }
 
     /// Compares the replicas, checks for progress, looks for a slow flood, and cuts minorities off.
-    fn run_each_post_check(&mut self, outcome: &mut Outcome, needs_progress: bool) -> Result<(), TestError> {
-        // The comparison adds requests of its own to the log.
+    fn run_each_post_check(&mut self, outcome: &mut Outcome) -> Result<(), TestError> {
+        // Without a final state, the check for progress has been a part of the history.
+        let needs_progress = self.config.rules.checks_progress && self.has_final_state();
+        // This is decided first, because the comparison adds requests of its own to the log.
         let may_have_stalled = self.may_have_stalled();
         if self.compares_replicas() || needs_progress {
-            self.testbed.router.watch.on_phase(Phase::Observing);
+            self.testbed.enter_phase(Phase::Observing);
         }
+
         if self.compares_replicas() {
             outcome.extended.convergence = self.compare(outcome.history.ops())?;
         }
@@ -72,14 +80,16 @@ impl Test<'_> {
         if needs_operations {
             self.run_fault_free_period()?;
         }
-        if self.testbed.crashes().is_empty() {
-            self.await_converging_facts(outcome)?;
+        if self.testbed.has_crashes() {
+            return Ok(());
         }
-        if !self.testbed.crashes().is_empty() {
+        self.await_converging_facts(outcome)?;
+        if self.testbed.has_crashes() {
             return Ok(());
         }
 
         if self.config.virtual_time {
+            // The final reads and the comparison each follow a recovery period, but new operations need another.
             let has_final_reads = self.has_final_state() && self.generator.has_final_phase();
             let has_recovered = (has_final_reads || outcome.extended.convergence.is_some()) && !needs_operations;
             outcome.extended.slow_flood = self.find_slow_flood(has_recovered)?;
@@ -100,6 +110,6 @@ impl Test<'_> {
     fn compares_replicas(&self) -> bool {
         let config = self.config;
         let needs_replicas = config.has_challenge_rules && config.workload.descriptor().data == Data::Versions;
-        config.virtual_time || needs_replicas && config.nodes.len() > 1
+        config.virtual_time || (needs_replicas && config.nodes.len() > 1)
     }
 }

@@ -26,6 +26,18 @@ pub(super) enum RetryScope {
     FinalReads,
 }
 
+impl RetryScope {
+    /// Returns whether an operation with this result goes on to another node.
+    fn retries(self, result: RequestResult) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::MainPhase => result == RequestResult::Refused,
+            Self::ProgressChecks => result.is_rejected(),
+            Self::FinalReads => !result.is_served(),
+        }
+    }
+}
+
 /// An operation on its way from node to node.
 #[derive(Debug, Clone)]
 struct RetriedOperation {
@@ -34,6 +46,13 @@ struct RetriedOperation {
     untried: Vec<usize>,
     /// The number of attempts that were repeated because of a conflict.
     conflicts: u32,
+}
+
+/// An operation that can be tried again now.
+struct ReadyRetry {
+    /// The position of the operation among the waiting ones.
+    position: usize,
+    thread: usize,
 }
 
 /// The redirects of one phase of a test.
@@ -82,9 +101,13 @@ impl Redirects {
 
     /// Returns the threads for the next operation of the main phase, if it is to avoid some nodes.
     pub(super) fn preferred(&self, threads: &Threads) -> Option<Threads> {
-        let mut nodes = 0..self.latest.len();
-        let knows_leader = nodes.clone().any(|node| self.avoids(node)) && nodes.any(|node| self.serves(node));
-        knows_leader.then(|| threads.only(|thread| !self.avoids(thread))).filter(Threads::any_free)
+        let nodes = self.latest.len();
+        let knows_leader = (0..nodes).any(|node| self.avoids(node)) && (0..nodes).any(|node| self.serves(node));
+        if !knows_leader {
+            return None;
+        }
+        let preferred = threads.only(|thread| !self.avoids(thread));
+        if preferred.any_free() { Some(preferred) } else { None }
     }
 
     /// Forgets which nodes serve, because any fault may lead to a new leader.
@@ -92,17 +115,34 @@ impl Redirects {
         self.latest.fill(None);
     }
 
+    /// Starts to track a new operation, which may go on to each following node in turn.
     pub(super) fn on_invoke(&mut self, thread: usize, invocation: &Invocation) {
-        if self.scope == RetryScope::Nothing || self.running[thread].is_some() {
+        if self.scope == RetryScope::Nothing {
             return;
         }
-        // The k-th clients of all nodes have the same task, such as reading or working on one key.
-        let (nodes, count) = (self.latest.len(), self.running.len());
-        let client_of = |node| [thread - thread % nodes + node, node].into_iter().find(|other| *other < count);
-        let others = (1..nodes).filter_map(|step| client_of((thread + step) % nodes));
-        let untried = others.filter(|other| !self.avoids(*other)).collect();
+        if self.running[thread].is_some() {
+            // This is a further attempt, which `next` has registered.
+            return;
+        }
+
+        let nodes = self.latest.len();
+        let other_nodes = (1..nodes).map(|step| (thread + step) % nodes);
+        let untried = other_nodes
+            .filter_map(|node| self.counterpart(thread, node))
+            .filter(|other| !self.avoids(*other))
+            .collect();
         self.running[thread] = Some(RetriedOperation { invocation: invocation.clone(), untried, conflicts: 0 });
         self.operations += 1;
+    }
+
+    /// Returns the thread of `node` that has the same task as `thread`, or else the node's first thread, if it has one.
+    fn counterpart(&self, thread: usize, node: usize) -> Option<usize> {
+        // The k-th clients of all nodes have the same task, such as reading or working on one key.
+        let nodes = self.latest.len();
+        let rank = thread / nodes;
+        let same_rank = rank * nodes + node;
+        let thread_count = self.running.len();
+        [same_rank, node].into_iter().find(|candidate| *candidate < thread_count)
     }
 
     /// Takes note of the result of an operation's last request. `repeat` returns the operation for the next attempt.
@@ -112,33 +152,33 @@ impl Redirects {
         result: Option<RequestResult>,
         repeat: impl FnOnce(Invocation) -> Invocation,
     ) {
-        let (Some(RetriedOperation { invocation, mut untried, mut conflicts }), Some(result)) =
-            (self.running[thread].take(), result)
-        else {
-            return;
-        };
-        let (node, is_final) = (thread % self.latest.len(), self.scope == RetryScope::FinalReads);
+        let Some(mut operation) = self.running[thread].take() else { return };
+        let Some(result) = result else { return };
+        let node = thread % self.latest.len();
         self.latest[node] = Some(result);
-        let is_retried = match self.scope {
-            RetryScope::Nothing | RetryScope::MainPhase => result == RequestResult::Refused,
-            RetryScope::ProgressChecks => result.is_rejected(),
-            RetryScope::FinalReads => !result.is_served(),
-        };
-        if !is_retried {
+        if !self.scope.retries(result) {
             return;
         }
-        if is_final && result == RequestResult::Conflict && conflicts < MAX_CONFLICTS {
-            conflicts += 1;
-            untried.push(thread);
+
+        let is_final_read = self.scope == RetryScope::FinalReads;
+        if is_final_read && result == RequestResult::Conflict && operation.conflicts < MAX_CONFLICTS {
+            // A leader reports conflicts too, so the same node gets another attempt.
+            operation.conflicts += 1;
+            operation.untried.push(thread);
         }
-        if untried.is_empty() {
-            self.unserved.extend(is_final.then_some(invocation));
+        if operation.untried.is_empty() {
+            if is_final_read {
+                self.unserved.push(operation.invocation);
+            }
             return;
         }
+
+        // The main phase does not wait for room, so it gives up the oldest operation.
         if self.scope == RetryScope::MainPhase && self.is_full() {
             self.waiting.pop_front();
         }
-        self.waiting.push_back(RetriedOperation { invocation: repeat(invocation), untried, conflicts });
+        operation.invocation = repeat(operation.invocation);
+        self.waiting.push_back(operation);
     }
 
     /// Returns whether as many operations wait as there are threads. The main phase then gives up the oldest one, and
@@ -149,12 +189,17 @@ impl Redirects {
 
     /// Returns the position of the first operation that can be tried again, and its thread. An operation waits for a
     /// node that serves, if it has not been there yet.
-    fn ready(&self, threads: &Threads) -> Option<(usize, usize)> {
-        self.waiting.iter().enumerate().find_map(|(position, RetriedOperation { untried, .. })| {
-            let knows_leader = untried.iter().any(|thread| self.serves(*thread));
-            let thread = untried.iter().find(|it| threads.is_free(**it) && self.serves(**it) == knows_leader)?;
-            Some((position, *thread))
-        })
+    fn ready(&self, threads: &Threads) -> Option<ReadyRetry> {
+        for (position, operation) in self.waiting.iter().enumerate() {
+            let knows_leader = operation.untried.iter().any(|thread| self.serves(*thread));
+            for &thread in &operation.untried {
+                let is_worth_trying = !knows_leader || self.serves(thread);
+                if is_worth_trying && threads.is_free(thread) {
+                    return Some(ReadyRetry { position, thread });
+                }
+            }
+        }
+        None
     }
 
     pub(super) fn has_next(&self, threads: &Threads) -> bool {
@@ -163,10 +208,12 @@ impl Redirects {
 
     /// Returns the next attempt and its free thread. The caller must invoke it immediately.
     pub(super) fn next(&mut self, threads: &Threads) -> Option<(usize, Invocation)> {
-        let (position, thread) = self.ready(threads)?;
+        let ReadyRetry { position, thread } = self.ready(threads)?;
         let mut retry = self.waiting.remove(position).expect("the operation is waiting");
         retry.untried.retain(|other| *other != thread);
-        Some((thread, self.running[thread].insert(retry).invocation.clone()))
+        let invocation = retry.invocation.clone();
+        self.running[thread] = Some(retry);
+        Some((thread, invocation))
     }
 
     /// Like [`Self::next`], but only if the attempt is this operation of a plan. A recorded plan lists every attempt.
@@ -176,10 +223,13 @@ impl Redirects {
         thread: usize,
         planned: &Invocation,
     ) -> Option<Invocation> {
-        let (position, _) = self.ready(threads).filter(|(_, ready)| *ready == thread)?;
-        let Invocation { f, value, .. } = &self.waiting[position].invocation;
-        let is_planned = *f == planned.f && *value == planned.value;
-        is_planned.then(|| self.next(threads))?.map(|(_, invocation)| invocation)
+        let ready = self.ready(threads)?;
+        let attempt = &self.waiting[ready.position].invocation;
+        let is_planned = ready.thread == thread && attempt.f == planned.f && attempt.value == planned.value;
+        if !is_planned {
+            return None;
+        }
+        self.next(threads).map(|(_, invocation)| invocation)
     }
 
     /// Removes and returns the final reads that every node has failed to serve.

@@ -5,12 +5,14 @@ use std::collections::VecDeque;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::operation_queue::OperationQueue;
-use super::{Phase, Test, TestError};
+use super::{Test, TestError};
 use crate::config::TestConfig;
+use crate::faults::ledger::RequestedSwitch;
 use crate::generator::Invocation;
 use crate::nemesis::{Fault, FaultTransition};
 use crate::network::Selection;
 use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
+use crate::testbed::router::earlier;
 use crate::workload::client::{ClientReply, Request, Schema};
 use crate::workload::key_order;
 
@@ -40,11 +42,15 @@ const fn selects_by_type(step: &ScenarioStep) -> bool {
 
 impl ScenarioPlayer {
     pub(super) fn new(config: &TestConfig) -> Self {
-        let is_queued = |(_, step): &(usize, &ScenarioStep)| !step.action.is_operation() && !selects_by_type(step);
-        let steps = config.scenario.steps().iter().enumerate().filter(is_queued);
+        let mut steps = VecDeque::new();
+        for (position, step) in config.scenario.steps().iter().enumerate() {
+            if !step.action.is_operation() && !selects_by_type(step) {
+                steps.push_back((position, step.clone()));
+            }
+        }
         Self {
             operations: OperationQueue::new(config),
-            steps: steps.map(|(position, step)| (position, step.clone())).collect(),
+            steps,
             injected: config.scenario.plan().map(|plan| plan.heals.clone()).unwrap_or_default(),
             sent: Vec::new(),
             waiting: Vec::new(),
@@ -56,12 +62,14 @@ impl ScenarioPlayer {
     pub(super) fn add(&mut self, step: ScenarioStep) {
         assert!(!step.action.is_operation(), "the prompt refuses operations");
         self.is_unchanged = false;
-        self.steps.insert(self.steps.partition_point(|(_, other)| other.at <= step.at), (usize::MAX, step));
+        let index = self.steps.partition_point(|(_, other)| other.at <= step.at);
+        // The step has no position in the scenario, so it yields to every operation that is due.
+        self.steps.insert(index, (usize::MAX, step));
     }
 
     /// Returns the bodies of the requests that have been sent.
-    pub(super) fn sent_bodies(&self) -> impl Iterator<Item = &str> {
-        self.sent.iter().map(String::as_str)
+    pub(super) fn sent_bodies(&self) -> &[String] {
+        &self.sent
     }
 
     /// Returns whether no steps were added at the interactive prompt.
@@ -91,83 +99,73 @@ impl ScenarioPlayer {
 }
 
 impl Test<'_> {
-    /// Applies the parts of the scenario that hold from the start of the nodes.
-    pub(super) fn prepare_scenario(&mut self) {
-        let (scenario, router) = (&self.config.scenario, &mut self.testbed.router);
-        if let Some(plan) = scenario.plan() {
-            router.network.combine_faults();
-            router.default_staleness = plan.has_fresh_reads.then_some(0);
-        }
-        for step in scenario.steps() {
-            if let ScenarioAction::Message { ends, choice: MessageChoice::Position(number), message_fault } =
-                step.action
-            {
-                router.network.plan(ends, Some(number), message_fault);
-            } else if matches!(step.action, ScenarioAction::Preempt { .. }) {
-                router.cluster.fix_switches();
-            }
-        }
-    }
+    /// Hands a step to the network if it selects a message by its type. Call this once the history has its zero.
+    pub(super) fn select_message(&mut self, step: &ScenarioStep) {
+        let ScenarioAction::Message { ends, choice: MessageChoice::OfType(kind, nth), message_fault } = &step.action
+        else {
+            return;
+        };
 
-    /// Hands the steps that select a message by its type to the network. Call this once the history has its zero.
-    pub(super) fn select_messages(&mut self) {
-        self.testbed.recorder.recording.first_timed_message = self.testbed.router.network.next_id();
-        for step in self.config.scenario.steps() {
-            self.select_message(step);
-        }
-    }
-
-    fn select_message(&mut self, step: &ScenarioStep) {
-        if let ScenarioAction::Message { ends, choice: MessageChoice::OfType(kind, nth), message_fault } = &step.action
-        {
-            let zero = self.testbed.recorder.zero;
-            let (from, until) = (zero + step.at, step.until.map(|until| zero + until));
-            let selection =
-                Selection { ends: *ends, from, until, kind: kind.clone(), nth: *nth, fault: *message_fault };
-            let number = self.testbed.router.network.select(selection);
-            self.ledger.on_selection_step(step, number, *message_fault);
-        }
+        let zero = self.testbed.zero();
+        let number = self.testbed.plan_selection(Selection {
+            ends: *ends,
+            from: zero + step.at,
+            until: step.until.map(|until| zero + until),
+            kind: kind.clone(),
+            nth: *nth,
+            fault: *message_fault,
+        });
+        self.ledger.on_selection_step(step, number, *message_fault);
     }
 
     /// The main phase of a test that has a plan. It ends once every step has been performed and every operation has
     /// completed. A turn of a client program may be blocked by a fault, so it is awaited only until the time limit.
     pub(super) fn run_plan(&mut self) -> Result<(), TestError> {
-        self.testbed.router.watch.on_phase(Phase::Main);
-        let start = self.testbed.router.cluster.now();
-        let deadline = (!self.config.guarantees().times_out).then(|| start + self.config.time_limit);
+        let start = self.testbed.now();
+        let deadline = if self.config.guarantees().times_out { None } else { Some(start + self.config.time_limit) };
         loop {
             self.handle_replies()?;
             if self.run_due_step()? {
                 continue;
             }
-            let now = self.testbed.router.cluster.now();
+
+            let now = self.testbed.now();
             self.throughput.duration = now.since(start);
             let is_played = self.scenario.operations.is_empty() && self.scenario.next_timed_step().is_none();
             let is_late = deadline.is_some_and(|deadline| deadline <= now);
-            if is_played && self.injector.is_idle() && (self.threads.all_free() || is_late) {
+            let awaits_clients = !self.threads.all_free() && !is_late;
+            if is_played && self.injector.is_idle() && !awaits_clients {
                 return Ok(());
             }
-            if is_late && self.next_step().is_none() && self.injector.is_idle() {
+
+            let next_step = self.next_step().map(|at| self.testbed.zero() + at);
+            if !is_late {
+                self.turn(earlier(next_step, deadline))?;
+            } else if next_step.is_some() || !self.injector.is_idle() {
+                self.turn(next_step)?;
+            } else {
                 // The remaining turns belong to clients that a fault has blocked.
                 self.scenario.operations = OperationQueue::default();
-                continue;
             }
-            let next_step = self.next_step().map(|at| self.testbed.recorder.zero + at);
-            self.turn(next_step.into_iter().chain(deadline.filter(|_| !is_late)).min())?;
         }
     }
 
     /// Returns the time of the next step that can be performed. Operations need a free client, and the other steps have
     /// to wait while nodes are restarting.
     pub(super) fn next_step(&self) -> Option<Duration> {
-        let step = self.scenario.steps.front().filter(|_| self.injector.is_idle()).map(|(_, step)| step.at);
-        step.into_iter().chain(self.scenario.operations.first(&self.threads).map(|(_, first)| first.at)).min()
+        let operation_due = self.scenario.operations.first(&self.threads).map(|(_, operation)| operation.at);
+        match self.scenario.steps.front() {
+            Some((_, step)) if self.injector.is_idle() => earlier(Some(step.at), operation_due),
+            _ => operation_due,
+        }
     }
 
     /// Performs the steps that are due. Returns whether there were any.
     pub(super) fn run_due_steps(&mut self) -> Result<bool, TestError> {
-        let had_step = self.run_due_step()?;
-        while had_step && self.run_due_step()? {}
+        let mut had_step = false;
+        while self.run_due_step()? {
+            had_step = true;
+        }
         Ok(had_step)
     }
 
@@ -176,77 +174,88 @@ impl Test<'_> {
         if self.next_step().is_none_or(|due| due > self.testbed.elapsed()) {
             return Ok(false);
         }
-        let (now, ScenarioPlayer { operations, steps, .. }) = (self.testbed.elapsed(), &mut self.scenario);
-        let step = steps.front().filter(|(_, step)| self.injector.is_idle() && step.at <= now);
-        let operation = operations.first(&self.threads).map(|(thread, first)| (thread, first.at, first.position));
-        if let Some((thread, at, position)) = operation
-            && at <= now
-            && step.is_none_or(|(other, _)| position < *other)
-        {
-            let invocation = operations.remove(position);
-            let invocation = self.on_planned(thread, invocation);
+
+        if let Some((thread, planned)) = self.take_due_operation() {
+            let invocation = self.on_planned(thread, planned);
             self.throughput.invoked += 1;
             self.invoke_in_main_phase(thread, invocation);
         } else {
-            let (_, step) = steps.pop_front().expect("a step is due");
+            let (_, step) = self.scenario.steps.pop_front().expect("a step is due");
             self.perform(&step)?;
         }
         Ok(true)
     }
 
-    /// Takes the generator and the redirects through the same states as the run from which a plan was recorded.
-    fn on_planned(&mut self, thread: usize, planned: Invocation) -> Invocation {
-        self.redirects.next_planned(&self.threads, thread, &planned).unwrap_or_else(|| {
-            let is_scheduled = !self.generator.has_unscheduled(&self.threads);
-            let preferred = self.redirects.preferred(&self.threads).filter(|_| is_scheduled);
-            let threads = preferred.as_ref().unwrap_or(&self.threads);
-            self.generator.on_planned(threads, self.testbed.router.cluster.now(), planned)
-        })
+    /// Removes the next operation and returns it with its free thread, if it is due and no due step precedes it.
+    fn take_due_operation(&mut self) -> Option<(usize, Invocation)> {
+        let now = self.testbed.elapsed();
+        let (thread, operation) = self.scenario.operations.first(&self.threads)?;
+        if operation.at > now {
+            return None;
+        }
+
+        let position = operation.position;
+        if let Some((step_position, step)) = self.scenario.steps.front() {
+            let is_step_due = self.injector.is_idle() && step.at <= now;
+            if is_step_due && *step_position < position {
+                return None;
+            }
+        }
+        Some((thread, self.scenario.operations.remove(position)))
     }
 
+    /// Takes the generator and the redirects through the same states as the run from which a plan was recorded.
+    fn on_planned(&mut self, thread: usize, planned: Invocation) -> Invocation {
+        if let Some(retry) = self.redirects.next_planned(&self.threads, thread, &planned) {
+            return retry;
+        }
+
+        // Only scheduled operations avoid the nodes that refuse.
+        let is_scheduled = !self.generator.has_unscheduled(&self.threads);
+        let preferred = if is_scheduled { self.redirects.preferred(&self.threads) } else { None };
+        let threads = preferred.as_ref().unwrap_or(&self.threads);
+        self.generator.on_planned(threads, self.testbed.now(), planned)
+    }
+
+    /// Performs a step that is not an operation. A fault that is aimed at roles is skipped if they give no victims.
     fn perform(&mut self, step: &ScenarioStep) -> Result<(), TestError> {
-        let action = if let ScenarioAction::Aimed(fault) = &step.action {
-            self.testbed.aim(fault)
-        } else {
-            Ok(step.action.clone())
-        };
-        let Ok(action) = action.map_err(|reason| self.ledger.on_skipped_step(step, reason, self.config)) else {
-            return Ok(());
-        };
-        let recorded = self.testbed.record_step(action.clone());
+        let ScenarioAction::Aimed(fault) = &step.action else { return self.perform_action(step, step.action.clone()) };
+        match self.testbed.aim(fault) {
+            Ok(action) => self.perform_action(step, action),
+            Err(reason) => {
+                self.ledger.on_skipped_step(step, reason, self.config);
+                Ok(())
+            }
+        }
+    }
+
+    /// Records and performs the action of a step, whose victims have been chosen.
+    fn perform_action(&mut self, step: &ScenarioStep, action: ScenarioAction) -> Result<(), TestError> {
+        let step_index = self.testbed.record_step(action.clone());
         match action {
-            ScenarioAction::Fault(action) => {
-                if let FaultTransition::Begins(fault) = action.transition {
+            ScenarioAction::Fault(nemesis_action) => {
+                if let FaultTransition::Begins(fault) = nemesis_action.transition {
                     self.scenario.injected.push(fault);
                 }
-                self.ledger.on_fault_step(step, recorded, &action, &mut self.testbed);
-                self.generator.on_fault();
-                self.redirects.on_fault();
-                self.injector.inject(&mut self.testbed, action)?;
+                self.ledger.on_fault_step(step, step_index, &nemesis_action, &mut self.testbed);
+                self.inject(nemesis_action)?;
             }
             ScenarioAction::Message { choice: MessageChoice::OfType(..), .. } => self.select_message(step),
             ScenarioAction::Message { ends, choice, message_fault } => {
-                self.testbed.log.fault_free.on_instant(self.testbed.elapsed());
                 let number = if let MessageChoice::Position(number) = choice { Some(number) } else { None };
-                let position = self.testbed.router.network.plan(ends, number, message_fault);
-                self.ledger.on_message_step(step, Some(recorded), position, message_fault);
+                let position = self.testbed.plan_message_fault(ends, number, message_fault);
+                self.ledger.on_message_step(step, Some(step_index), position, message_fault);
             }
             ScenarioAction::Loss(share) => {
-                self.ledger.on_loss_step(step, recorded, share, &self.testbed);
+                self.ledger.on_loss_step(step, step_index, share, &self.testbed);
                 self.testbed.set_message_loss(share);
             }
-            ScenarioAction::Send { node, body } => {
-                let client = self.testbed.router.open_client(node, node);
-                self.scenario.waiting.push(client);
-                self.scenario.sent.push(body.clone());
-                let body = key_order::as_in_maelstrom(&body);
-                let timeout = self.testbed.client_timeout();
-                self.testbed.router.send_request(client, &Request { body, reply: ANY_REPLY, timeout });
-            }
             ScenarioAction::Preempt { node, switch } => {
-                self.ledger.on_switch_step(step, recorded, (self.testbed.router.cluster.now(), node, switch));
-                self.testbed.router.cluster.plan_switch(node, switch);
+                let requested = RequestedSwitch { from: self.testbed.now(), node, switch };
+                self.ledger.on_switch_step(step, step_index, requested);
+                self.testbed.plan_switch(node, switch);
             }
+            ScenarioAction::Send { node, body } => self.send_scenario_request(node, body),
             ScenarioAction::Wait => {}
             ScenarioAction::Aimed(_) => unreachable!("its victims have been chosen"),
             ScenarioAction::Invoke { .. } | ScenarioAction::Turn { .. } => {
@@ -256,18 +265,23 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Records a fault if a step has just met a message that it selected by its type, or if messages are being kept.
-    pub(super) fn note_selected_faults(&mut self) {
-        self.testbed.note_kept_messages();
-        if self.testbed.router.network.take_selected_fault() {
-            self.testbed.log.fault_free.on_instant(self.testbed.elapsed());
-        }
+    /// Sends a request from a new client. The request is no part of the history.
+    fn send_scenario_request(&mut self, node: usize, body: String) {
+        let request = Request {
+            body: key_order::as_in_maelstrom(&body),
+            reply: ANY_REPLY,
+            timeout: self.testbed.client_timeout(),
+        };
+        let client = self.testbed.router.open_client_of(node);
+        self.testbed.router.send_request(client, &request);
+        self.scenario.waiting.push(client);
+        self.scenario.sent.push(body);
     }
 
     /// Passes the result of one of the scenario's requests to the observer.
     pub(super) fn on_scenario_reply(&mut self, client: usize, node: usize, reply: ClientReply) {
         // The client stays open, because a late reply to a closed client would mute the node.
         self.scenario.waiting.retain(|waiting| *waiting != client);
-        self.testbed.router.watch.on_answer(&self.config.nodes[node], &reply.describe());
+        self.testbed.show_answer(node, reply);
     }
 }

@@ -74,13 +74,16 @@ impl TestConfig {
         if self.virtual_time && !self.has_programs() {
             return Ok(Box::new(self.simulated_cluster()?));
         }
+
         let launch = self.launch(host)?;
         if self.virtual_time {
             can_trace().map_err(|error| TestError::InvalidConfig(error.to_string()))?;
             let cluster = TracedCluster::new(launch, self.hosts(), self.seed).map_err(Halt::Io)?;
             return Ok(Box::new(cluster.probed_by(host.probe.clone())));
         }
+
         let interrupts = host.interrupts.expect("a test in real time has signal handlers");
+        // Without the feature, the type of the handlers has no values, so this point cannot be reached.
         #[cfg(not(feature = "command"))]
         match *interrupts {}
         #[cfg(feature = "command")]
@@ -112,8 +115,11 @@ impl TestConfig {
     /// # Errors
     /// Fails if the file cannot be executed.
     pub fn executable(&self) -> Result<PathBuf, TestError> {
-        let own = |why| TestError::InvalidConfig(format!("the built-in node cannot be executed: {why}"));
-        self.subject.program().map_or_else(|| std::env::current_exe().map_err(own), resolve)
+        match self.subject.program() {
+            Some(program) => resolve(program),
+            None => std::env::current_exe()
+                .map_err(|why| TestError::InvalidConfig(format!("the built-in node cannot be executed: {why}"))),
+        }
     }
 
     /// Returns the same test with absolute paths, so that it can run from any folder.
@@ -127,15 +133,18 @@ impl TestConfig {
             NodeSource::Server(server) => *server = server.anchored(),
             NodeSource::Builtin | NodeSource::Engines(_) => {}
         }
-        for path in config.client.iter_mut().map(|client| &mut client.path).chain(&mut config.checker) {
-            *path = resolve(path)?;
+        if let Some(client) = &mut config.client {
+            client.path = resolve(&client.path)?;
+        }
+        if let Some(checker) = &mut config.checker {
+            *checker = resolve(checker)?;
         }
         Ok(config)
     }
 
-    fn launch(&self, host: &HostResources<'_>) -> Result<Launch, TestError> {
-        let Self { subject, client, .. } = self.resolved()?;
-        let mut arguments = match &subject {
+    /// Returns the arguments of the nodes' executable: our own subcommand, if any, and then those of the user.
+    fn node_arguments(&self) -> Vec<String> {
+        let mut arguments = match &self.subject {
             NodeSource::Builtin => vec!["node".to_owned(), self.workload.name().to_owned()],
             NodeSource::Server(server) => {
                 let options = server.options().map(|(name, value)| format!("--{name}={value}"));
@@ -144,20 +153,30 @@ impl TestConfig {
             NodeSource::Program(_) | NodeSource::Engines(_) => Vec::new(),
         };
         arguments.extend_from_slice(&self.arguments);
-        let client =
-            client.map(|it| ClientLaunch { hosts: self.client_hosts(), program: it.path, arguments: it.arguments });
-        let folders = match host.data.as_ref().filter(|_| self.durable) {
+        arguments
+    }
+
+    /// Describes how to start the processes of the nodes and the client programs.
+    fn launch(&self, host: &HostResources<'_>) -> Result<Launch, TestError> {
+        let resolved = self.resolved()?;
+        let arguments = resolved.node_arguments();
+        let client = resolved.client.map(|client| ClientLaunch {
+            hosts: self.client_hosts(),
+            program: client.path,
+            arguments: client.arguments,
+        });
+        let folders = match &host.data {
             // The path must be absolute, because nodes run in another working directory.
-            Some(data) => Folders::Kept(std::path::absolute(data).unwrap_or_else(|_| data.clone())),
-            None => Folders::temporary(),
+            Some(data) if self.durable => Folders::Kept(std::path::absolute(data).unwrap_or_else(|_| data.clone())),
+            _ => Folders::temporary(),
         };
-        let (logs, files, log_stderr) = (host.logs.clone(), host.files.clone(), host.log_stderr);
-        let is_server = matches!(subject, NodeSource::Server(_));
+
+        let is_server = matches!(self.subject, NodeSource::Server(_));
         let has_virtual_faults = self.power_loss || self.planned_faults().any(Fault::is_virtual);
         Ok(Launch {
-            logs,
-            files,
-            log_stderr,
+            logs: host.logs.clone(),
+            files: host.files.clone(),
+            log_stderr: host.log_stderr,
             call_logs: host.call_logs.clone(),
             folders,
             // A server runs in its folder, and its command takes no further arguments.

@@ -68,6 +68,25 @@ impl Scripted {
             work: Rc::default(),
         }
     }
+
+    /// Moves the clock to the next alarm, to the time at which the first node accepts input again, or to `until`.
+    fn advance_clock(&self, until: Option<Time>) {
+        let next_alarm = self.alarms.iter().filter_map(|alarm| alarm.get()).min();
+        let mut next = earlier(next_alarm, until);
+        if self.full_until > self.now() {
+            next = earlier(next, Some(self.full_until));
+        }
+        self.clock.set(next.expect("there is a next event").max(self.now()));
+    }
+
+    fn fire_alarms(&mut self) {
+        for node in 0..self.nodes.len() {
+            if self.alarms[node].get().is_some_and(|at| at <= self.now()) {
+                self.alarms[node].set(None);
+                self.printed.extend(self.nodes[node](&Json::Null).into_iter().map(|line| (node, line)));
+            }
+        }
+    }
 }
 
 impl Cluster for Scripted {
@@ -101,16 +120,8 @@ impl Cluster for Scripted {
 
     fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt> {
         if self.printed.is_empty() {
-            let alarms = self.alarms.iter().filter_map(|alarm| alarm.get());
-            let emptied = (self.full_until > self.now()).then_some(self.full_until);
-            let next = alarms.chain(until).chain(emptied).min().expect("there is a next event");
-            self.clock.set(next.max(self.now()));
-            for node in 0..self.nodes.len() {
-                if self.alarms[node].get().is_some_and(|at| at <= self.now()) {
-                    self.alarms[node].set(None);
-                    self.printed.extend(self.nodes[node](&Json::Null).into_iter().map(|line| (node, line)));
-                }
-            }
+            self.advance_clock(until);
+            self.fire_alarms();
         }
         for (node, line) in self.printed.drain(..) {
             on_line(node, self.clock.get(), line.as_bytes());
@@ -335,6 +346,18 @@ fn silence_garbage_or_an_error_instead_of_init_ok_ends_the_test() {
         let failure = test(&config(2), WorkloadKind::Echo, &mut cluster).expect_err("not initialized");
         assert!(matches!(failure, TestError::Unready { node, .. } if node == "n0"));
     }
+}
+
+#[test]
+fn only_a_node_that_does_not_answer_init_at_all_counts_as_silent() {
+    let config = TestConfig { workload: WorkloadKind::Echo, ..config(1) };
+    let is_silent = |script: fn(&Json) -> Vec<String>| {
+        let mut cluster = Scripted::new(1, |_| Box::new(script));
+        let result = run_until_aborted(&config, &mut cluster, &mut Unwatched, Supervision::default());
+        result.expect_err("not initialized").is_node_silent
+    };
+    assert!(is_silent(|_| Vec::new()));
+    assert!(!is_silent(|init| vec![reply(init, json!({"type": "error", "code": 13, "text": "flush stdout"}))]));
 }
 
 #[test]

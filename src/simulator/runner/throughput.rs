@@ -43,11 +43,18 @@ pub struct Throughput {
 impl Throughput {
     /// Formats the invoked and expected counts, as in `1969 of about 2000 operations in 20.0 s`.
     pub fn describe(&self) -> String {
-        let Self { requested: asked, invoked: begun, duration: lasted, .. } = self;
-        let decimals = usize::from(*asked < 10.0 && asked.fract() > 0.0);
+        let Self { requested, invoked, .. } = *self;
         let unit = self.unit();
-        let (about, planned) = if self.is_planned { ("", "planned ") } else { ("about ", "") };
-        format!("{begun} of {about}{asked:.decimals$} {planned}{unit} in {:.1} s", lasted.as_secs_f64())
+        let seconds = self.duration.as_secs_f64();
+        // Rounding would distort a small expectation such as 0.2.
+        let is_small_fraction = requested < 10.0 && requested.fract() > 0.0;
+        let decimals = usize::from(is_small_fraction);
+
+        if self.is_planned {
+            format!("{invoked} of {requested:.decimals$} planned {unit} in {seconds:.1} s")
+        } else {
+            format!("{invoked} of about {requested:.decimals$} {unit} in {seconds:.1} s")
+        }
     }
 
     /// Returns what the rate and the counts refer to, in the plural.
@@ -95,38 +102,49 @@ impl Throughput {
     /// Returns an explanation if significantly fewer operations were invoked than requested.
     #[expect(clippy::cast_precision_loss, reason = "counts of operations")]
     pub fn shortfall(&self) -> Option<String> {
-        let begun = self.invoked as f64;
-        if self.is_planned
-            || self.is_settled
-            || begun
-                >= (self.requested * MIN_FRACTION)
-                    .min(self.requested - TOLERATED_DEVIATIONS * GAP_DEVIATION * self.requested.sqrt())
-        {
+        let invoked = self.invoked as f64;
+        if self.is_planned || self.is_settled || invoked >= self.min_invoked() {
             return None;
         }
-        let half_of_missing = self.limit.mul_f64((1.0 - begun / self.requested) / 2.0);
-        let late = self.overdue.saturating_sub(self.saturated);
-        Some(if self.duration < self.limit.mul_f64(MIN_FRACTION) {
-            let (lasted, limit) = (self.duration.as_secs_f64(), self.limit.as_secs_f64());
-            format!("the main phase was stopped after {lasted:.1} s of {limit:.0} s")
-        } else if self.counts_turns {
+        if self.duration < self.limit.mul_f64(MIN_FRACTION) {
+            let lasted = self.duration.as_secs_f64();
+            let limit = self.limit.as_secs_f64();
+            return Some(format!("the main phase was stopped after {lasted:.1} s of {limit:.0} s"));
+        }
+        if self.counts_turns {
             // A turn may be long on purpose, for example while a client holds a lock.
             return None;
-        } else if self.saturated >= half_of_missing {
-            let threads = match self.threads {
-                1 => "the only client thread was".to_owned(),
-                threads => format!("all {threads} client threads were"),
-            };
-            let saturated = self.saturated.as_secs_f64();
-            let reason =
-                if self.has_prompt_replies() { "this rate needs more clients" } else { "replies were late or missing" };
-            format!("{threads} busy for {saturated:.1} s while operations were due, because {reason}")
-        } else if self.late_start >= half_of_missing {
-            format!("the first operation started {:.1} s late", self.late_start.as_secs_f64())
+        }
+
+        // A cause is named if it accounts for half of the time that the missing operations would have filled.
+        let missing_share = 1.0 - invoked / self.requested;
+        let threshold = self.limit.mul_f64(missing_share / 2.0);
+        if self.saturated >= threshold {
+            Some(self.describe_saturation())
+        } else if self.late_start >= threshold {
+            Some(format!("the first operation started {:.1} s late", self.late_start.as_secs_f64()))
         } else {
-            let late = late.as_secs_f64();
-            format!("this machine is too slow or too busy: operations were delayed by {late:.1} s in total")
-        })
+            let delay = self.overdue.saturating_sub(self.saturated).as_secs_f64();
+            Some(format!("this machine is too slow or too busy: operations were delayed by {delay:.1} s in total"))
+        }
+    }
+
+    /// Returns the lowest number of operations that is no shortfall.
+    fn min_invoked(&self) -> f64 {
+        let random_variation = TOLERATED_DEVIATIONS * GAP_DEVIATION * self.requested.sqrt();
+        (self.requested * MIN_FRACTION).min(self.requested - random_variation)
+    }
+
+    /// Says for how long no thread was free for an operation, and why.
+    fn describe_saturation(&self) -> String {
+        let subject = match self.threads {
+            1 => "the only client thread was".to_owned(),
+            threads => format!("all {threads} client threads were"),
+        };
+        let seconds = self.saturated.as_secs_f64();
+        let reason =
+            if self.has_prompt_replies() { "this rate needs more clients" } else { "replies were late or missing" };
+        format!("{subject} busy for {seconds:.1} s while operations were due, because {reason}")
     }
 }
 

@@ -56,6 +56,26 @@ pub enum TestError {
     Halt(#[from] Halt),
 }
 
+/// The error of a test that has no outcome, with a detail for which the public [`TestError`] has no field.
+#[derive(Debug)]
+pub(crate) struct EarlyError {
+    pub(crate) error: TestError,
+    /// Whether the cause is a node that let its first `init` time out without any attempt at a reply.
+    pub(crate) is_node_silent: bool,
+}
+
+impl From<TestError> for EarlyError {
+    fn from(error: TestError) -> Self {
+        Self { error, is_node_silent: false }
+    }
+}
+
+impl From<Halt> for EarlyError {
+    fn from(halt: Halt) -> Self {
+        TestError::Halt(halt).into()
+    }
+}
+
 // `TestError` is part of the test kit's API, so the functions below are not methods.
 
 /// Returns the node or client that caused the error, and the last lines of its output.

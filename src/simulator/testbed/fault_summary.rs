@@ -2,6 +2,22 @@
 
 use std::fmt;
 
+use gossip_gloomers_checker::words::counted;
+
+/// The kinds of fault that took effect in a test, and the options and steps that did not.
+#[derive(Debug)]
+pub(crate) struct FaultSummary {
+    pub(crate) effective: Vec<EffectiveFault>,
+    pub(crate) ineffective: Vec<IneffectiveFault>,
+}
+
+impl FaultSummary {
+    /// Returns the first step that a plan requires and that had no effect.
+    pub(crate) fn missed_step(&self) -> Option<String> {
+        self.ineffective.iter().find(|fault| fault.is_required).map(|fault| fault.request.clone())
+    }
+}
+
 /// A kind of fault that took effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EffectiveFault {
@@ -15,8 +31,7 @@ pub struct EffectiveFault {
 
 impl fmt::Display for EffectiveFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, count, unit } = self;
-        write!(f, "{name} ({count} {unit}{})", if *count == 1 { "" } else { "s" })
+        write!(f, "{} ({})", self.name, counted(self.count, self.unit))
     }
 }
 

@@ -31,14 +31,22 @@ pub struct FaultTimeline {
     active: Vec<FaultSource>,
     /// When the last fault healed; `None` before the first fault.
     healed: Option<Duration>,
-    /// The completed fault-free periods, as start and end times. The first period has no start time.
-    past: Vec<(Option<Duration>, Duration)>,
+    /// The completed fault-free periods, in order.
+    past: Vec<FaultFreeSpan>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct FaultFreeSpan {
+    /// `None` for the period before the first fault.
+    start: Option<Duration>,
+    end: Duration,
 }
 
 impl FaultTimeline {
     /// Records that the nemesis injects or heals a fault.
-    pub fn on_transition(&mut self, turn: FaultTransition, now: Duration) {
-        self.set(FaultSource::of(turn.fault()), matches!(turn, FaultTransition::Begins(_)), now);
+    pub fn on_transition(&mut self, transition: FaultTransition, now: Duration) {
+        let is_active = matches!(transition, FaultTransition::Begins(_));
+        self.set(FaultSource::of(transition.fault()), is_active, now);
     }
 
     /// Records whether the network drops, duplicates or postpones messages at random from now on.
@@ -57,22 +65,32 @@ impl FaultTimeline {
         self.set(FaultSource::Instant, false, now);
     }
 
+    /// Switches a source of faults on or off, which may end or begin a fault-free period.
     fn set(&mut self, source: FaultSource, is_active: bool, now: Duration) {
         let was_free = self.active.is_empty();
         self.active.retain(|other| *other != source);
-        self.active.extend(is_active.then_some(source));
-        match (was_free, self.active.is_empty()) {
-            (true, false) => self.past.push((self.healed, now)),
-            (false, true) => self.healed = Some(now),
-            (true, true) | (false, false) => {}
+        if is_active {
+            self.active.push(source);
+        }
+
+        let is_free = self.active.is_empty();
+        if was_free && !is_free {
+            self.past.push(FaultFreeSpan { start: self.healed, end: now });
+        } else if !was_free && is_free {
+            self.healed = Some(now);
         }
     }
 
     /// Returns whether no fault was active during `span` or within `margin` before it.
     pub fn covers(&self, span: Range<Duration>, margin: Duration) -> bool {
-        let first_to_reach = self.past.get(self.past.partition_point(|(_, end)| *end < span.end));
-        let healed = first_to_reach.map(|(healed, _)| *healed).or(self.active.is_empty().then_some(self.healed));
-        healed.is_some_and(|healed| healed.is_none_or(|healed| healed + margin <= span.start))
+        // Only the first fault-free period that lasts until the end of the span can contain it.
+        let index = self.past.partition_point(|period| period.end < span.end);
+        let period_start = match self.past.get(index) {
+            Some(period) => period.start,
+            None if self.active.is_empty() => self.healed,
+            None => return false,
+        };
+        period_start.is_none_or(|start| start + margin <= span.start)
     }
 
     /// Returns whether any fault has been injected.

@@ -36,8 +36,14 @@ impl Lateness {
     pub fn in_ms(&self) -> [f64; 3] {
         let mean = u32::try_from(self.histogram.len()).ok().and_then(|count| self.total.checked_div(count));
         let p99 = Duration::from_micros(self.histogram.value_at_quantile(0.99)).min(self.max);
-        [mean.unwrap_or_default(), p99, self.max].map(|late| (late.as_secs_f64() * 1e6).round() / 1e3)
+        [mean.unwrap_or_default(), p99, self.max].map(rounded_ms)
     }
+}
+
+/// Converts a duration to milliseconds with three decimals.
+fn rounded_ms(duration: Duration) -> f64 {
+    let micros = (duration.as_secs_f64() * 1e6).round();
+    micros / 1e3
 }
 
 #[cfg(test)]

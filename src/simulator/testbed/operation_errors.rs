@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::{self, Display};
 
+use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{self, Op, OpKind};
 use gossip_gloomers_checker::quote::quote;
 use serde::{Deserialize, Serialize};
@@ -43,10 +44,19 @@ pub struct OperationError {
     kind: String,
 }
 
+/// The first error of a group.
+struct ErrorExample {
+    text: String,
+    is_expected: bool,
+}
+
 impl OperationErrors {
     /// Records a failed operation.
     pub fn note(&mut self, f: &'static str, reason: &FailureReason) {
-        self.add(f.into(), reason.kind(), || (reason.to_string(), reason.is_ordinary()));
+        self.add(f.into(), reason.kind(), || ErrorExample {
+            text: reason.to_string(),
+            is_expected: reason.is_ordinary(),
+        });
     }
 
     /// Records a completion that a client program reported, unless it is a success. Errors that differ only in their
@@ -55,28 +65,43 @@ impl OperationErrors {
         if op.kind == OpKind::Ok {
             return;
         }
-        let error =
-            op.error.as_ref().map(|error| quote(&history::name(error).map_or_else(|| error.to_json(), str::to_owned)));
+
         let outcome = if op.kind == OpKind::Info { "info, outcome unknown" } else { op.kind.name() };
-        let example = error.map_or_else(|| outcome.to_owned(), |error| format!("{outcome} ({error})"));
-        let kind = example.replace(|letter: char| letter.is_ascii_digit(), "");
-        self.add(op.f.clone(), kind, || (example, op.kind == OpKind::Fail));
+        let text = match &op.error {
+            Some(error) => format!("{outcome} ({})", quote_error(error)),
+            None => outcome.to_owned(),
+        };
+        let kind = text.replace(|letter: char| letter.is_ascii_digit(), "");
+        self.add(op.f.clone(), kind, || ErrorExample { text, is_expected: op.kind == OpKind::Fail });
     }
 
-    /// Counts an error. For the first error of a group, `describe` returns the example and whether it is expected.
-    fn add(&mut self, f: Cow<'static, str>, kind: String, describe: impl FnOnce() -> (String, bool)) {
+    /// Keeps a reply that broke its schema, if it is the first.
+    pub(crate) fn note_malformed(&mut self, reply: MalformedReply) {
+        self.malformed_reply.get_or_insert(reply);
+    }
+
+    /// Counts an error. `describe` is called only for the first error of a group.
+    fn add(&mut self, f: Cow<'static, str>, kind: String, describe: impl FnOnce() -> ErrorExample) {
         let kind = if self.groups.len() < MAX_REASONS { kind } else { "other".to_owned() };
-        if let Some(error) = self.groups.iter_mut().find(|error| error.f == f && error.kind == kind) {
-            error.count += 1;
+        if let Some(group) = self.groups.iter_mut().find(|group| group.f == f && group.kind == kind) {
+            group.count += 1;
         } else {
-            let (example, is_expected) = describe();
-            self.groups.push(OperationError { f, count: 1, example, is_expected, kind });
+            let ErrorExample { text, is_expected } = describe();
+            self.groups.push(OperationError { f, count: 1, example: text, is_expected, kind });
         }
     }
 
     /// Returns the groups in order of first occurrence.
     pub fn iter(&self) -> impl Iterator<Item = &OperationError> {
         self.groups.iter()
+    }
+}
+
+/// Quotes an error by its name if it is one, and as JSON otherwise.
+fn quote_error(error: &Value) -> String {
+    match history::name(error) {
+        Some(name) => quote(name),
+        None => quote(&error.to_json()),
     }
 }
 
@@ -88,8 +113,6 @@ impl Display for OperationError {
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_checker::edn::Value;
-
     use super::*;
     use crate::workload::client::TimeoutHints;
 

@@ -5,6 +5,7 @@ use std::fmt;
 
 use gossip_gloomers_checker::check::Caveat;
 use gossip_gloomers_checker::quote::quote;
+use gossip_gloomers_checker::words::singular_or_plural;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::fault_summary::IneffectiveFault;
@@ -68,9 +69,14 @@ pub struct NodeEvent {
 
 /// Formats events as `n0 at 1.20 s (details)`, followed by the number of other events.
 fn list(events: &[NodeEvent], more: usize) -> String {
-    let describe = |it: &NodeEvent| format!("{} at {:.2} s ({})", it.node, it.at.as_secs_f64(), it.details.join(", "));
-    let more = (more > 0).then(|| format!("and {more} more in history.edn"));
-    events.iter().map(describe).chain(more).collect::<Vec<_>>().join("; ")
+    let mut parts = Vec::new();
+    for NodeEvent { node, at, details } in events {
+        parts.push(format!("{node} at {:.2} s ({})", at.as_secs_f64(), details.join(", ")));
+    }
+    if more > 0 {
+        parts.push(format!("and {more} more in history.edn"));
+    }
+    parts.join("; ")
 }
 
 /// The option to change so that operations overlap.
@@ -89,11 +95,14 @@ const MAX_WITHOUT_EFFECT: usize = 20;
 
 impl Remark {
     /// Returns the remarks on the faults that had no effect. Those that a plan requires come first.
-    pub(crate) fn of_ineffective(mut faults: Vec<IneffectiveFault>) -> impl Iterator<Item = Self> {
+    pub(crate) fn of_ineffective(mut faults: Vec<IneffectiveFault>) -> Vec<Self> {
         faults.sort_by_key(|fault| !fault.is_required);
-        let more = faults.len().saturating_sub(MAX_WITHOUT_EFFECT);
-        let named = faults.into_iter().take(MAX_WITHOUT_EFFECT).map(Self::NoEffect);
-        named.chain((more > 0).then_some(Self::MoreWithoutEffect(more)))
+        let omitted = faults.len().saturating_sub(MAX_WITHOUT_EFFECT);
+        let mut remarks: Vec<_> = faults.into_iter().take(MAX_WITHOUT_EFFECT).map(Self::NoEffect).collect();
+        if omitted > 0 {
+            remarks.push(Self::MoreWithoutEffect(omitted));
+        }
+        remarks
     }
 
     /// Returns whether the remark is about a faulty disk, of which a correct program complains on stderr.
@@ -155,20 +164,33 @@ impl fmt::Display for Remark {
             Self::StoppedForDeadThread(nodes) => {
                 write!(f, "the strict rules count the dead thread as a crash, so gloomers stopped {}", nodes.join(", "))
             }
-            Self::Logged(Warning { text, first, nodes, .. }) => {
-                let first = first.as_ref().map_or("a node".to_owned(), ToString::to_string);
-                let others = if nodes.len() > 1 { format!(", and of {} more", nodes.len() - 1) } else { String::new() };
-                write!(f, "on stderr of {first}{others}: {text}")
-            }
-            Self::FactsChecked(count, by_name) => {
-                let others = count - by_name.values().sum::<usize>();
-                let names = by_name.iter().map(|(name, count)| format!("{count} × {}", quote(name)));
-                let names: Vec<_> = names.chain((others > 0).then(|| format!("{others} more"))).collect();
-                let facts = if *count == 1 { "fact was" } else { "facts were" };
-                write!(f, "{count} {facts} checked: {}", names.join(", "))
-            }
+            Self::Logged(warning) => write_warning(f, warning),
+            Self::FactsChecked(total, by_name) => write_fact_counts(f, *total, by_name),
             Self::AssertionsReached(count) => write!(f, "the programs reached {count} of their assertions"),
             Self::Reported(sentence) => f.write_str(sentence),
         }
     }
+}
+
+/// Writes a warning with the first node that logged it, and the number of other nodes that did.
+fn write_warning(f: &mut fmt::Formatter<'_>, warning: &Warning) -> fmt::Result {
+    match &warning.first {
+        Some(first) => write!(f, "on stderr of {first}")?,
+        None => f.write_str("on stderr of a node")?,
+    }
+    if warning.nodes.len() > 1 {
+        write!(f, ", and of {} more", warning.nodes.len() - 1)?;
+    }
+    write!(f, ": {}", warning.text)
+}
+
+/// Writes a sentence such as `5 facts were checked: 3 × leader, 2 more`.
+fn write_fact_counts(f: &mut fmt::Formatter<'_>, total: usize, by_name: &BTreeMap<String, usize>) -> fmt::Result {
+    let mut parts: Vec<_> = by_name.iter().map(|(name, count)| format!("{count} × {}", quote(name))).collect();
+    let unnamed = total - by_name.values().sum::<usize>();
+    if unnamed > 0 {
+        parts.push(format!("{unnamed} more"));
+    }
+    let facts_were = singular_or_plural(total, "fact was", "facts were");
+    write!(f, "{total} {facts_were} checked: {}", parts.join(", "))
 }

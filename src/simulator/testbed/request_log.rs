@@ -33,6 +33,38 @@ pub struct RequestLog {
 }
 
 impl RequestLog {
+    /// Returns the number of requests that have completed.
+    pub(crate) const fn completed(&self) -> usize {
+        self.requests.len()
+    }
+
+    /// Returns the requests from this index on.
+    pub(crate) fn since(&self, first: usize) -> &[RequestRecord] {
+        &self.requests[first..]
+    }
+
+    pub(crate) const fn end_main_phase(&mut self) {
+        self.main_phase = self.completed();
+    }
+
+    pub(crate) const fn end_final_phase(&mut self) {
+        self.final_phase = self.main_phase..self.completed();
+    }
+
+    pub(crate) const fn end_history(&mut self) {
+        self.recorded = self.completed();
+    }
+
+    /// Returns whether at least `count` requests have succeeded.
+    pub(crate) fn has_successes(&self, count: usize) -> bool {
+        self.requests.iter().filter(|it| it.result == RequestResult::Success).take(count).count() == count
+    }
+
+    /// Returns when a node last served a request.
+    pub(crate) fn last_served_at(&self) -> Option<Duration> {
+        self.requests.iter().rfind(|it| it.result.is_served()).map(|it| it.ended)
+    }
+
     /// Returns whether any operation succeeded, also after the end of the history.
     pub fn has_success(&self) -> bool {
         self.requests.iter().any(|it| it.result == RequestResult::Success && it.f.is_some())
@@ -41,10 +73,19 @@ impl RequestLog {
     /// Returns whether no type of request still fails on any node, or is still refused by all of them. A refused
     /// operation goes on to the other nodes, so the last request of its type is a refusal only if none served it.
     pub(crate) fn ends_healthy(&self, data: Data) -> bool {
-        let mut seen = BTreeSet::new();
-        let mut last_of_types = self.requests.iter().rev().filter(|it| it.f.is_some_and(|f| seen.insert(f)));
-        self.last_results().all(|result| result.is_healthy(data))
-            && last_of_types.all(|request| !request.result.is_rejected())
+        if !self.last_results().all(|result| result.is_healthy(data)) {
+            return false;
+        }
+
+        let mut seen_types = BTreeSet::new();
+        for request in self.requests.iter().rev() {
+            let Some(f) = request.f else { continue };
+            let is_last_of_type = seen_types.insert(f);
+            if is_last_of_type && request.result.is_rejected() {
+                return false;
+            }
+        }
+        true
     }
 
     /// Returns the result of each node's last request for each operation type.
@@ -105,7 +146,7 @@ impl RequestResult {
 
     /// Returns whether a healthy node may keep returning this result in a workload with this kind of data.
     pub const fn is_healthy(self, data: Data) -> bool {
-        self.is_served() || self.is_rejected() && data.may_have_leader()
+        self.is_served() || (self.is_rejected() && data.may_have_leader())
     }
 
     /// Returns whether the node has said that it did not execute the request.

@@ -3,17 +3,16 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::Testbed;
-use super::error::TestError;
+use super::error::{EarlyError, TestError};
 use super::observer::Phase;
+use super::router::{CompletedRequest, earlier};
+use crate::cluster::runtime_log;
 use crate::config::NodeSource;
 use crate::network::client_name;
-use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
+use crate::workload::client::{ClientReply, Request, Schema};
 
 /// How often to check whether a node has exited while its reply to `init` is outstanding.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The words that mark the error of a node that is alive and silent. The released [`TestError`] has no field for that.
-pub(crate) const FLUSH_ADVICE: &str = "flush stdout";
 
 /// The expected reply to `init`.
 const INIT_OK: Schema = Schema { kind: "init_ok", fields: &[] };
@@ -64,30 +63,39 @@ impl RequestRound {
 
 impl Testbed<'_> {
     /// Starts all nodes and waits until each has replied to `init`. Time zero of the history is set at that point.
-    pub(crate) fn start(&mut self) -> Result<(), TestError> {
-        self.router.watch.on_phase(Phase::Starting);
-        let start = self.router.cluster.now();
-        let mut round = RequestRound::new(self.config.nodes.len(), start, || self.delays.starting());
+    pub(crate) fn start(&mut self) -> Result<(), EarlyError> {
+        self.enter_phase(Phase::Starting);
+        let mut round = RequestRound::new(self.config.nodes.len(), self.now(), || self.delays.starting());
         while !round.is_over() {
-            while let Some(node) = round.next(self.router.cluster.now()) {
+            while let Some(node) = round.next(self.now()) {
                 self.router.check_interrupt()?;
                 self.launch(node)?;
                 self.router.deliver_due();
             }
-            let next_check = self.router.cluster.now() + STATUS_INTERVAL;
-            self.router.turn(Some(round.next_due().map_or(next_check, |due| due.min(next_check))))?;
-            while let Some((node, client, reply)) = self.router.next_reply() {
-                self.router.close_client(client);
-                if let Some(what) = self.init_problem(node, client, reply) {
-                    return Err(self.startup_error(node, what));
-                }
-                self.on_ready(node);
+
+            let next_status_check = self.now() + STATUS_INTERVAL;
+            self.router.turn(earlier(round.next_due(), Some(next_status_check)))?;
+
+            while let Some(CompletedRequest { owner: node, client, reply }) = self.router.next_reply() {
+                self.on_first_init_reply(node, client, reply)?;
                 round.on_reply(node);
             }
             self.check_can_reply("init", &round)?;
         }
-        self.recorder.zero = self.router.cluster.now();
-        crate::cluster::runtime_log::start_history(self.recorder.zero);
+
+        self.start_history();
+        runtime_log::start_history(self.zero());
+        Ok(())
+    }
+
+    /// Closes the client of a node's first `init`, and fails unless the reply shows that the node is ready.
+    fn on_first_init_reply(&mut self, node: usize, client: usize, reply: ClientReply) -> Result<(), EarlyError> {
+        self.router.close_client(client);
+        let is_node_silent = is_silence(&reply);
+        if let Some(problem) = self.init_problem(node, client, reply) {
+            return Err(EarlyError { error: self.startup_error(node, problem), is_node_silent });
+        }
+        self.on_ready(node);
         Ok(())
     }
 
@@ -97,14 +105,16 @@ impl Testbed<'_> {
         self.router.cluster.start(node).map_err(|source| TestError::Start { node: name.clone(), source })?;
         if let Some(dead_threads) = &self.router.dead_threads {
             if self.has_ready_command() {
+                // The command may die until the server is ready, so the watch begins only then.
                 dead_threads.take(node);
             } else {
                 dead_threads.watch(node);
             }
         }
-        let (id, ids) = (serde_json::Value::from(name.as_str()), &self.node_ids);
-        let body = format!("{{\"type\":\"init\",\"node_id\":{id},\"node_ids\":{ids}}}");
-        let client = self.router.open_client(node, node);
+
+        let id = serde_json::Value::from(name.as_str());
+        let body = format!(r#"{{"type":"init","node_id":{id},"node_ids":{}}}"#, self.node_ids);
+        let client = self.router.open_client_of(node);
         self.router.send_request(client, &Request { body, reply: INIT_OK, timeout: self.config.init_timeout });
         Ok(client)
     }
@@ -125,21 +135,22 @@ impl Testbed<'_> {
 
     /// Opens another client for each node and sends the workload's setup request from it.
     pub(crate) fn set_up(&mut self) -> Result<(), TestError> {
-        self.router.watch.on_phase(Phase::SettingUp);
-        let clients: Vec<usize> =
-            (0..self.config.nodes.len()).map(|node| self.router.open_client(node, node)).collect();
+        self.enter_phase(Phase::SettingUp);
+        let clients: Vec<usize> = (0..self.config.nodes.len()).map(|node| self.router.open_client_of(node)).collect();
         let Some(request) = self.config.set_up_request() else { return Ok(()) };
-        let start = self.router.cluster.now();
-        let mut round = RequestRound::new(clients.len(), start, || self.delays.setting_up());
+
+        let mut round = RequestRound::new(clients.len(), self.now(), || self.delays.setting_up());
         while !round.is_over() {
-            while let Some(node) = round.next(self.router.cluster.now()) {
+            while let Some(node) = round.next(self.now()) {
                 self.router.check_interrupt()?;
                 self.router.send_request(clients[node], &request);
             }
+
             self.router.turn(round.next_due())?;
-            while let Some((node, _, reply)) = self.router.next_reply() {
-                if let Some(what) = setup_problem(&request, reply) {
-                    return Err(self.startup_error(node, what));
+
+            while let Some(CompletedRequest { owner: node, reply, .. }) = self.router.next_reply() {
+                if let Some(problem) = setup_problem(&request, reply) {
+                    return Err(self.startup_error(node, problem));
                 }
                 round.on_reply(node);
             }
@@ -151,8 +162,11 @@ impl Testbed<'_> {
     /// Under `--reliable-setup`, makes the workload's setup request the next message of a restarted node. Returns the
     /// ID of its client and the request.
     pub(crate) fn repeat_setup(&mut self, node: usize) -> Option<(usize, Request)> {
-        let request = self.config.has_reliable_setup.then(|| self.config.set_up_request())??;
-        let client = self.router.open_client(node, node);
+        if !self.config.has_reliable_setup {
+            return None;
+        }
+        let request = self.config.set_up_request()?;
+        let client = self.router.open_client_of(node);
         self.router.network.expect_init(node);
         self.router.send_request(client, &request);
         Some((client, request))
@@ -161,6 +175,7 @@ impl Testbed<'_> {
     /// Fails if a node can no longer send an outstanding reply because it is muted or has exited.
     fn check_can_reply(&mut self, request_type: &str, round: &RequestRound) -> Result<(), TestError> {
         for node in round.awaited() {
+            // The reply may be among the output that the network has yet to read.
             if self.router.network.has_delayed_output(node) {
                 continue;
             }
@@ -168,63 +183,89 @@ impl Testbed<'_> {
                 return Err(self.startup_error(node, format!("cannot reply to {request_type}: {}", muted.in_words())));
             }
             if let Some(ended) = self.router.describe_end(node) {
-                let stray = self.router.stray(node).map(|stray| format!("; {stray}")).unwrap_or_default();
-                let is_server = matches!(self.config.subject, NodeSource::Server(_));
-                let event = if is_server { "it was ready".to_owned() } else { format!("replying to {request_type}") };
-                return Err(self.unready_error(node, format!("{ended} before {event}{stray}")));
+                return Err(self.early_end_error(node, &ended, request_type));
             }
         }
         Ok(())
     }
 
+    /// Builds the error for a node that has `ended` while it owed the reply to a request of this type.
+    fn early_end_error(&self, node: usize, ended: &str, request_type: &str) -> TestError {
+        let mut problem = if self.runs_servers() {
+            format!("{ended} before it was ready")
+        } else {
+            format!("{ended} before replying to {request_type}")
+        };
+        if let Some(stray) = self.router.stray(node) {
+            problem = format!("{problem}; {stray}");
+        }
+        self.unready_error(node, problem)
+    }
+
+    const fn runs_servers(&self) -> bool {
+        matches!(self.config.subject, NodeSource::Server(_))
+    }
+
     /// Checks the reply to `init`, of which only the type matters (protocol §1.6). Returns a description of the
     /// problem, worded to follow the node's name.
     pub(crate) fn init_problem(&self, node: usize, client: usize, reply: ClientReply) -> Option<String> {
-        let has_no_hints = |silence: &TimeoutHints| silence.stray.is_none() && silence.unfinished.is_none();
-        let is_silent = matches!(&reply, ClientReply::TimedOut(silence) if has_no_hints(silence));
-        if is_silent && matches!(self.config.subject, NodeSource::Server(_)) {
+        let is_silent = is_silence(&reply);
+        if is_silent && self.runs_servers() {
             let seconds = self.config.init_timeout.as_secs_f64();
             return Some(format!(
                 "was not ready within {seconds} s; if it needs more time, use --init-timeout SECONDS"
             ));
         }
-        let reason = reply.validate(|members| INIT_OK.wrong_type(members)).err()?;
-        let held_up = self.router.cluster.held_up(node);
-        let advice = is_silent.then(|| self.advice_on_silence(node, client, held_up.is_some()));
-        let parts: Vec<_> = std::iter::once(reason.describe_request("init")).chain(held_up).chain(advice).collect();
+
+        let Err(reason) = reply.validate(|members| INIT_OK.wrong_type(members)) else { return None };
+        let mut parts = vec![reason.describe_request("init")];
+        let obstacle = self.router.cluster.held_up(node);
+        let is_held_up = obstacle.is_some();
+        parts.extend(obstacle);
+        if is_silent {
+            parts.push(self.advice_on_silence(node, client, is_held_up));
+        }
         Some(parts.join("; "))
     }
 
     /// Describes a node that has sent no reply to the `init` from `client`, and shows the reply that it owes.
     fn advice_on_silence(&self, node: usize, client: usize, is_held_up: bool) -> String {
         let is_idle = self.router.cluster.awaits_more_input(node);
-        let state = if is_idle {
+        let opening = if is_idle {
             "it read init and is waiting for more input. It"
         } else if self.router.cluster.output_tail(node).stdout.is_empty() {
             "it wrote nothing to stdout. It"
         } else {
             "it"
         };
-        let (src, dest) = (serde_json::Value::from(self.config.nodes[node].as_str()), client_name(client));
+
+        let src = serde_json::Value::from(self.config.nodes[node].as_str());
+        let dest = client_name(client);
         // `init` is the first request of its client.
         let reply = format!(r#"{{"src":{src},"dest":"{dest}","body":{{"type":"init_ok","in_reply_to":1}}}}"#);
+
         let more_time =
             if is_idle || is_held_up { "" } else { ". If it needs more time to start, use --init-timeout SECONDS" };
-        format!("{state} must print the line {reply} and {FLUSH_ADVICE}{more_time}")
+        format!("{opening} must print the line {reply} and flush stdout{more_time}")
     }
 
     /// Builds the error for a node that failed to initialize, adding its exit status if it has exited.
-    pub(crate) fn startup_error(&mut self, node: usize, mut what: String) -> TestError {
+    pub(crate) fn startup_error(&mut self, node: usize, mut problem: String) -> TestError {
         if let Some(ended) = self.router.describe_end(node) {
-            what = format!("{what}; it has {ended}");
+            problem = format!("{problem}; it has {ended}");
         }
-        self.unready_error(node, what)
+        self.unready_error(node, problem)
     }
 
     fn unready_error(&self, node: usize, what: String) -> TestError {
         let output_tail = self.router.output_tail(node);
         TestError::Unready { node: self.config.nodes[node].clone(), what, output_tail }
     }
+}
+
+/// Returns whether a request timed out without a stray message or an unfinished line that could have been its reply.
+const fn is_silence(reply: &ClientReply) -> bool {
+    matches!(reply, ClientReply::TimedOut(hints) if hints.stray.is_none() && hints.unfinished.is_none())
 }
 
 fn request_type(request: &Request) -> &'static str {

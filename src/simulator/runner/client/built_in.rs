@@ -9,7 +9,7 @@ use crate::generator::{Invocation, is_update};
 use crate::runner::{MalformedReply, RequestRecord, RequestResult};
 use crate::testbed::Testbed;
 use crate::testbed::recorder::op;
-use crate::workload::client::{ClientReply, FailureReason, Schema};
+use crate::workload::client::{ClientReply, FailureReason, OperationFailure, Schema};
 use crate::workload::{ClientAction, ConvergenceProbe, Protocol};
 
 #[derive(Debug, Clone, Default)]
@@ -20,8 +20,17 @@ struct Worker {
     needs_new_client: bool,
     /// The index of the current operation's invocation.
     operation: u64,
-    /// The current operation, the expected reply, and the time at which the request was sent.
-    pending: Option<(Invocation, Schema, Duration)>,
+    pending: Option<AwaitedReply>,
+}
+
+/// An operation whose current request is outstanding.
+#[derive(Debug, Clone)]
+struct AwaitedReply {
+    invocation: Invocation,
+    /// The expected reply.
+    schema: Schema,
+    /// When the request was sent.
+    sent: Duration,
 }
 
 /// One worker for each client thread, and the workload's protocol.
@@ -36,104 +45,131 @@ impl BuiltInClients {
         Self { protocol, workers: (0_u64..).take(threads).map(worker).collect() }
     }
 
-    /// Performs the next action that the protocol chose for a thread.
+    /// Performs the next action that the protocol chose for a thread. Returns the completion, unless the action is
+    /// a request.
     fn perform(
         &mut self,
         testbed: &mut Testbed<'_>,
         thread: usize,
-        mut invocation: Invocation,
+        invocation: Invocation,
         action: ClientAction,
-    ) -> Option<Completion> {
-        let (kind, value) = match action {
+    ) -> Option<Op> {
+        match action {
             ClientAction::Send(mut request) => {
                 request.timeout = testbed.config.client_timeout.unwrap_or(request.timeout);
                 let worker = &mut self.workers[thread];
-                worker.pending = Some((invocation, request.reply, testbed.elapsed()));
+                worker.pending = Some(AwaitedReply { invocation, schema: request.reply, sent: testbed.elapsed() });
+
                 let client = worker.client.expect("a client is opened before an operation is invoked");
-                let message = testbed.router.send_request(client, &request);
-                testbed.router.network.attribute(message, worker.operation);
-                return None;
+                testbed.router.send_operation_request(client, &request, worker.operation);
+                None
             }
-            ClientAction::Complete(value) => (OpKind::Ok, value),
-            ClientAction::Crash => (OpKind::Info, std::mem::take(&mut invocation.value)),
-        };
-        Some(self.complete(thread, invocation, kind, value, None))
+            ClientAction::Complete(value) => {
+                Some(self.complete(thread, Invocation { value, ..invocation }, OpKind::Ok))
+            }
+            ClientAction::Crash => Some(self.complete(thread, invocation, OpKind::Info)),
+        }
     }
 
-    /// Completes a thread's operation.
-    fn complete(
-        &mut self,
-        thread: usize,
-        mut invocation: Invocation,
-        kind: OpKind,
-        value: Value,
-        error: Option<Value>,
-    ) -> Completion {
+    /// Ends a thread's operation, and returns its completion, which has the value and the marks of `invocation`.
+    fn complete(&mut self, thread: usize, mut invocation: Invocation, kind: OpKind) -> Op {
         invocation.marks.extend(self.protocol.completion_marks(thread));
-        let count = self.workers.len() as u64;
+        let thread_count = self.workers.len() as u64;
         let worker = &mut self.workers[thread];
-        let op = op(kind, Process::Client(worker.process), invocation.f, value, invocation.marks);
+        let completion = op(kind, Process::Client(worker.process), invocation.f, invocation.value, invocation.marks);
+
         if kind == OpKind::Info {
-            worker.process += count;
+            // The operation may still take effect, so the thread goes on as a new process.
+            worker.process += thread_count;
             worker.needs_new_client = !self.protocol.error_policy().reusable;
         }
-        Completion { thread, op: Some(Op { error, ..op }), result: None }
+        completion
+    }
+
+    /// Ends a thread's operation because its request has failed. Records the error, and returns the completion.
+    fn fail(
+        &mut self,
+        testbed: &mut Testbed<'_>,
+        thread: usize,
+        awaited: AwaitedReply,
+        failure: OperationFailure,
+    ) -> Op {
+        let AwaitedReply { mut invocation, schema, .. } = awaited;
+        let errors = &mut testbed.recorder.errors;
+        errors.note(invocation.f, &failure.reason);
+        if let FailureReason::Malformed { fault, body } = &*failure.reason {
+            let node = &testbed.config.nodes[thread % testbed.router.nodes()];
+            let description = format!("{}: {body}", fault.in_reply_of(node, schema.kind));
+            errors.note_malformed(MalformedReply { operation: self.workers[thread].operation, description });
+        }
+
+        if let Some(exception) = failure.exception {
+            invocation.marks.push((Value::keyword("exception"), exception));
+        }
+        let completion = self.complete(thread, invocation, failure.kind);
+        Op { error: Some(failure.error), ..completion }
+    }
+
+    /// Opens a client for a thread that has none, or whose client must be replaced.
+    fn ensure_client(&mut self, testbed: &mut Testbed<'_>, thread: usize) {
+        let worker = &mut self.workers[thread];
+        if let Some(old_client) = worker.client {
+            if !worker.needs_new_client {
+                return;
+            }
+            if !testbed.tolerates_late_replies {
+                testbed.router.close_client(old_client);
+            }
+        }
+
+        worker.client = Some(testbed.router.open_thread_client(thread));
+        worker.needs_new_client = false;
+        self.protocol.on_client(thread);
     }
 }
 
 impl Client for BuiltInClients {
     fn invoke(&mut self, testbed: &mut Testbed<'_>, thread: usize, invocation: Invocation) -> Option<Completion> {
+        assert!(self.workers[thread].pending.is_none(), "thread {thread} already has an outstanding request");
+        self.ensure_client(testbed, thread);
+
         let worker = &mut self.workers[thread];
-        assert!(worker.pending.is_none(), "thread {thread} already has an outstanding request");
-        if std::mem::take(&mut worker.needs_new_client)
-            && let Some(client) = worker.client.take()
-            && !testbed.tolerates_late_replies
-        {
-            testbed.router.close_client(client);
-        }
-        if worker.client.is_none() {
-            let client = testbed.router.open_client(thread, thread % testbed.router.nodes());
-            testbed.router.network.assign(client, thread);
-            worker.client = Some(client);
-            self.protocol.on_client(thread);
-        }
+        worker.operation = testbed.recorder.next_index();
         let process = Process::Client(worker.process);
-        worker.operation = testbed.recorder.count;
         testbed.record(op(OpKind::Invoke, process, invocation.f, invocation.value.clone(), invocation.marks.clone()));
+
         let action = self.protocol.begin(thread, &invocation);
-        self.perform(testbed, thread, invocation, action)
+        let completion = self.perform(testbed, thread, invocation, action)?;
+        Some(Completion { thread, op: Some(completion), result: None })
     }
 
+    /// Logs the result of the request. Returns `None` if the operation goes on with another request.
     fn on_reply(&mut self, testbed: &mut Testbed<'_>, thread: usize, reply: ClientReply) -> Option<Completion> {
-        let pending = self.workers[thread].pending.take();
-        let (mut invocation, schema, sent) = pending.expect("only a thread with an outstanding request gets a reply");
-        let f = invocation.f;
-        let judged = self.protocol.error_policy().judge(f, reply, &schema);
-        let result = judged.as_ref().err().map_or(RequestResult::Success, |failure| {
-            RequestResult::of_failure(&failure.reason, |code| self.protocol.is_regular_error(f, code))
-        });
-        let node = thread % testbed.router.nodes();
-        let (is_write, ended) = (is_update(f, &invocation.value), testbed.elapsed());
-        testbed.log.requests.push(RequestRecord { node: Some(node), f: Some(f), is_write, sent, ended, result });
-        let completion = match judged {
-            Ok(reply) => {
-                let action = self.protocol.on_reply(thread, &invocation, reply);
-                self.perform(testbed, thread, invocation, action)
-            }
-            Err(failure) => {
-                testbed.recorder.errors.note(invocation.f, &failure.reason);
-                if let FailureReason::Malformed { fault, body } = &*failure.reason {
-                    let description =
-                        format!("{}: {body}", fault.in_reply_of(&testbed.config.nodes[node], schema.kind));
-                    let operation = self.workers[thread].operation;
-                    testbed.recorder.errors.malformed_reply.get_or_insert(MalformedReply { operation, description });
-                }
-                invocation.marks.extend(failure.exception.map(|value| (Value::keyword("exception"), value)));
-                let value = std::mem::take(&mut invocation.value);
-                Some(self.complete(thread, invocation, failure.kind, value, Some(failure.error)))
-            }
+        let awaited = self.workers[thread].pending.take().expect("only a thread that awaits a reply gets one");
+        let f = awaited.invocation.f;
+        let judged = self.protocol.error_policy().judge(f, reply, &awaited.schema);
+
+        let result = match &judged {
+            Ok(_) => RequestResult::Success,
+            Err(failure) => RequestResult::of_failure(&failure.reason, |code| self.protocol.is_regular_error(f, code)),
         };
-        completion.map(|completion| Completion { result: Some(result), ..completion })
+        testbed.log.requests.push(RequestRecord {
+            node: Some(thread % testbed.router.nodes()),
+            f: Some(f),
+            is_write: is_update(f, &awaited.invocation.value),
+            sent: awaited.sent,
+            ended: testbed.elapsed(),
+            result,
+        });
+
+        let completion = match judged {
+            Ok(body) => {
+                let action = self.protocol.on_reply(thread, &awaited.invocation, body);
+                self.perform(testbed, thread, awaited.invocation, action)?
+            }
+            Err(failure) => self.fail(testbed, thread, awaited, failure),
+        };
+        Some(Completion { thread, op: Some(completion), result: Some(result) })
     }
 
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {

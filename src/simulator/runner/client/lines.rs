@@ -20,7 +20,7 @@ const KEYS: [&str; 4] = ["type", "f", "value", "error"];
 #[derive(Debug, PartialEq)]
 pub(super) enum ClientLine {
     /// An invocation or a completion, and whether it has a `value`.
-    Operation(Op, bool),
+    Operation { op: Op, has_value: bool },
     /// The end of a turn.
     Done,
     /// A message for a node or a service. The network validates it.
@@ -67,22 +67,40 @@ impl ClientLine {
         }
         let value = json::value(line).map_err(|error| BadLine::of_text(line, &error))?;
         let entries = value.entries().ok_or(BadLine::NotAnObject)?;
-        let get = |name| entries.iter().find(|(key, _)| history::name(key) == Some(name)).map(|(_, value)| value);
-        match get("type").and_then(Value::as_str) {
-            None if get("dest").is_some() => return Ok(Self::Message),
-            Some("done") => return Ok(Self::Done),
-            Some("invoke" | "ok" | "fail" | "info") => {}
-            Some(_) | None => return Err(LineError::UnknownType),
+
+        match field(entries, "type").and_then(Value::as_str) {
+            Some("invoke" | "ok" | "fail" | "info") => {
+                check_operation_fields(entries)?;
+                Self::parse_operation(value)
+            }
+            Some("done") => Ok(Self::Done),
+            None if field(entries, "dest").is_some() => Ok(Self::Message),
+            Some(_) | None => Err(LineError::UnknownType),
         }
-        if let Some(key) = entries.iter().filter_map(|(key, _)| history::name(key)).find(|key| !KEYS.contains(key)) {
-            return Err(LineError::UnknownKey(quote(key)));
-        }
-        if !get("f").and_then(Value::as_str).is_some_and(is_name) {
-            return Err(LineError::BadName);
-        }
-        let (op, has_value) = history::parse_op(value).map_err(|why| LineError::BadOperation(why.to_owned()))?;
-        Ok(Self::Operation(Op { error: op.error.filter(|error| !error.is_nil()), ..op }, has_value))
     }
+
+    /// Parses an invocation or a completion. An `error` of null counts as no error.
+    fn parse_operation(object: Value) -> Result<Self, LineError> {
+        let (mut op, has_value) = history::parse_op(object).map_err(|why| LineError::BadOperation(why.to_owned()))?;
+        op.error = op.error.filter(|error| !error.is_nil());
+        Ok(Self::Operation { op, has_value })
+    }
+}
+
+fn field<'a>(entries: &'a [(Value, Value)], name: &str) -> Option<&'a Value> {
+    entries.iter().find(|(key, _)| history::name(key) == Some(name)).map(|(_, value)| value)
+}
+
+/// Checks that an operation has only the allowed keys, and a valid name.
+fn check_operation_fields(entries: &[(Value, Value)]) -> Result<(), LineError> {
+    let mut keys = entries.iter().filter_map(|(key, _)| history::name(key));
+    if let Some(unknown) = keys.find(|key| !KEYS.contains(key)) {
+        return Err(LineError::UnknownKey(quote(unknown)));
+    }
+    if !field(entries, "f").and_then(Value::as_str).is_some_and(is_name) {
+        return Err(LineError::BadName);
+    }
+    Ok(())
 }
 
 /// Returns whether the text is a keyword in EDN and needs no escaping in any report.
@@ -115,7 +133,7 @@ mod tests {
     use super::*;
 
     fn op(line: &str) -> Op {
-        let Ok(ClientLine::Operation(op, _)) = ClientLine::parse(line) else { panic!("{line}") };
+        let Ok(ClientLine::Operation { op, .. }) = ClientLine::parse(line) else { panic!("{line}") };
         op
     }
 

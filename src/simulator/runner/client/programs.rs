@@ -13,14 +13,14 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use serde_json::json;
 
 use super::lines::{ClientLine, LineError, abandoned, admit};
-use super::locks::HeldLocks;
+use super::locks::{HeldLocks, LockEntries};
 use super::{Client, Completion};
 use crate::cluster::Status;
 use crate::generator::Invocation;
 use crate::network::client_name;
 use crate::runner::{ClientFailure, RequestRecord, RequestResult, TestError};
 use crate::testbed::Testbed;
-use crate::testbed::router::{ClientCondition, ClientEvent};
+use crate::testbed::router::{ClientEvent, Router};
 use crate::workload::Turns;
 use crate::workload::client::ClientReply;
 
@@ -68,6 +68,13 @@ struct OpenOperation {
     at: Duration,
 }
 
+/// The way in which a client program has failed, with a description that is worded to follow its name.
+enum ClientProblem {
+    Hung(String),
+    /// The client has exited or has broken its protocol.
+    Broken(String),
+}
+
 impl Client for ClientPrograms {
     /// Starts the client programs and gives them their setup turns, one after another. Time zero of the history is set
     /// at the end.
@@ -75,37 +82,37 @@ impl Client for ClientPrograms {
         let config = testbed.config;
         for index in 0..config.concurrency {
             testbed.router.check_interrupt()?;
-            let started = testbed.router.cluster.start(testbed.router.nodes() + index);
-            started.map_err(|source| TestError::Start { node: client_name(index), source })?;
+            testbed.router.start_client(index)?;
             self.clients.push(ClientState { process: index as u64, ..ClientState::default() });
         }
+
         for index in 0..config.concurrency {
-            let deadline = testbed.router.cluster.now() + config.init_timeout;
+            let deadline = testbed.now() + config.init_timeout;
             self.begin_setup(testbed, index, deadline);
             self.await_setup(testbed, index, deadline)?;
         }
-        testbed.recorder.zero = testbed.router.cluster.now();
+        testbed.start_history();
         Ok(())
     }
 
-    /// Gives an idle client a turn of the main or the final phase.
+    /// Gives an idle client a turn of the main or the final phase. The turn completes later, in [`Self::poll`].
     fn invoke(&mut self, testbed: &mut Testbed<'_>, index: usize, invocation: Invocation) -> Option<Completion> {
-        let is_killed = testbed.router.client_conditions[index] == ClientCondition::Killed;
-        let is_restarted = testbed.router.client_events.contains(&(index, ClientEvent::Restarted));
-        if is_killed || is_restarted || self.clients[index].turn.as_ref().is_some_and(|it| it.phase == Turns::SETUP) {
+        if !self.is_ready(testbed, index) {
             self.clients[index].postponed = Some(invocation);
             return None;
         }
-        let Invocation { f: phase, value, .. } = invocation;
-        let check_at = testbed.router.cluster.now() + hang_limit(testbed);
-        let previous = self.clients[index].turn.replace(Turn { phase, check_at });
-        assert!(previous.is_none(), "client {index} already has a turn");
-        let seed = value.as_int().map(i64::unsigned_abs);
-        if let Some(seed) = seed {
-            testbed.router.cluster.reseed(testbed.router.nodes() + index, seed);
+
+        let phase = invocation.f;
+        let client = &mut self.clients[index];
+        assert!(client.turn.is_none(), "client {index} already has a turn");
+        client.turn = Some(Turn { phase, check_at: testbed.now() + hang_limit(testbed) });
+
+        if let Some(seed) = invocation.value.as_int().map(i64::unsigned_abs) {
+            testbed.router.reseed_client(index, seed);
+            testbed.router.tell_client(index, &format!(r#"{{"type":"{phase}","seed":{seed}}}"#));
+        } else {
+            testbed.router.tell_client(index, &format!(r#"{{"type":"{phase}"}}"#));
         }
-        let seed = seed.map(|seed| format!(r#","seed":{seed}"#)).unwrap_or_default();
-        testbed.router.tell_client(index, &format!(r#"{{"type":"{phase}"{seed}}}"#));
         None
     }
 
@@ -115,28 +122,12 @@ impl Client for ClientPrograms {
 
     /// Handles the lines and the exits of the client programs, until one of them ends its turn.
     fn poll(&mut self, testbed: &mut Testbed<'_>) -> Result<Option<Completion>, TestError> {
-        while let Some((index, event)) = testbed.router.client_events.pop_front() {
-            let what = match event {
-                ClientEvent::Line(line) => match self.on_client_line(testbed, index, &line) {
-                    Ok(None) => continue,
-                    Ok(completion) => return Ok(completion),
-                    Err(error) => format!("printed {error}: {}", quote(&String::from_utf8_lossy(&line))),
-                },
-                ClientEvent::Exit => match testbed.router.cluster.status(testbed.router.nodes() + index) {
-                    Status::Dead(status) => format!("exited ({status}){}", last_output(testbed, index)),
-                    Status::Alive => unreachable!("only a client that was killed is restarted"),
-                },
-                ClientEvent::Killed => match self.on_kill(testbed, index) {
-                    None => continue,
-                    completion => return Ok(completion),
-                },
-                ClientEvent::Restarted => {
-                    self.clients[index].restarts += 1;
-                    self.begin_setup(testbed, index, testbed.router.cluster.now() + hang_limit(testbed));
-                    continue;
-                }
-            };
-            return Err(self.fail_client(testbed, index, what, false));
+        while let Some((index, event)) = testbed.router.next_client_event() {
+            match self.on_event(testbed, index, event) {
+                Ok(None) => {}
+                Ok(Some(completion)) => return Ok(Some(completion)),
+                Err(problem) => return Err(self.fail_client(testbed, index, problem)),
+            }
         }
         Ok(None)
     }
@@ -148,16 +139,21 @@ impl Client for ClientPrograms {
     /// Fails if a client has not ended its turn although no fault has been active for long.
     fn check_deadlines(&mut self, testbed: &mut Testbed<'_>) -> Result<(), TestError> {
         for index in 0..self.clients.len() {
-            let (now, elapsed, limit) = (testbed.router.cluster.now(), testbed.elapsed(), hang_limit(testbed));
-            let Some(turn) = self.clients[index].turn.as_mut().filter(|it| it.check_at <= now) else {
+            let now = testbed.now();
+            let Some(turn) = &mut self.clients[index].turn else { continue };
+            if now < turn.check_at {
                 continue;
-            };
-            if testbed.log.fault_free.covers(elapsed..elapsed, limit) {
-                let (phase, seconds) = (turn.phase, limit.as_secs_f64());
-                let last = last_output(testbed, index);
-                let what = format!("hung: it did not end a {phase} turn in {seconds} s without faults{last}");
-                return Err(self.fail_client(testbed, index, what, true));
             }
+
+            let limit = hang_limit(testbed);
+            if testbed.has_been_fault_free_for(limit) {
+                let phase = turn.phase;
+                let seconds = limit.as_secs_f64();
+                let last_output = testbed.router.describe_last_output(index);
+                let problem = format!("hung: it did not end a {phase} turn in {seconds} s without faults{last_output}");
+                return Err(self.fail_client(testbed, index, ClientProblem::Hung(problem)));
+            }
+            // A fault may have blocked the client, so look again soon.
             turn.check_at = now + limit / HANG_TIMEOUTS;
         }
         Ok(())
@@ -165,9 +161,42 @@ impl Client for ClientPrograms {
 }
 
 impl ClientPrograms {
+    /// Returns whether a client can take a turn, which it cannot from a kill until the end of its next setup turn.
+    fn is_ready(&self, testbed: &Testbed<'_>, index: usize) -> bool {
+        let router = &testbed.router;
+        let is_killed = router.is_down(router.host_of(index));
+        let awaits_setup = router.pending_events(index).any(|event| *event == ClientEvent::Restarted);
+        let is_in_setup = self.clients[index].turn.as_ref().is_some_and(|turn| turn.phase == Turns::SETUP);
+        !is_killed && !awaits_setup && !is_in_setup
+    }
+
+    /// Handles an event of a client. Returns a completion if the client's thread becomes free.
+    fn on_event(
+        &mut self,
+        testbed: &mut Testbed<'_>,
+        index: usize,
+        event: ClientEvent,
+    ) -> Result<Option<Completion>, ClientProblem> {
+        match event {
+            ClientEvent::Line(line) => self.on_client_line(testbed, index, &line).map_err(|error| {
+                ClientProblem::Broken(format!("printed {error}: {}", quote(&String::from_utf8_lossy(&line))))
+            }),
+            ClientEvent::Exit => Err(ClientProblem::Broken(describe_exit(&mut testbed.router, index))),
+            ClientEvent::Killed => Ok(self.on_kill(testbed, index)),
+            ClientEvent::Restarted => {
+                self.clients[index].restarts += 1;
+                self.begin_setup(testbed, index, testbed.now() + hang_limit(testbed));
+                Ok(None)
+            }
+        }
+    }
+
+    /// Gives a client its setup turn, which tells it about the test. The first check for a hang is at `check_at`.
     fn begin_setup(&mut self, testbed: &mut Testbed<'_>, index: usize, check_at: Time) {
-        let (config, client) = (testbed.config, &mut self.clients[index]);
+        let config = testbed.config;
+        let client = &mut self.clients[index];
         client.turn = Some(Turn { phase: Turns::SETUP, check_at });
+
         let mut line = json!({
             "type": Turns::SETUP,
             "name": client_name(index),
@@ -188,33 +217,35 @@ impl ClientPrograms {
     fn on_kill(&mut self, testbed: &mut Testbed<'_>, index: usize) -> Option<Completion> {
         let killed = |op| Op { kind: OpKind::Info, error: Some(Value::keyword("client-killed")), ..op };
         self.complete_open_operation(testbed, index, killed);
-        while let Some([invocation, completion]) = self.clients[index].locks.next_release() {
-            let client = &mut self.clients[index];
-            let recorded = Op { process: Process::Client(client.process), ..invocation };
-            client.open =
-                Some(OpenOperation { reported: recorded.clone(), recorded: recorded.clone(), at: testbed.elapsed() });
-            testbed.record(recorded);
+
+        // The server may free the client's locks at any time. Each completed release removes its lock from `locks`.
+        while let Some(LockEntries { invocation, completion }) = self.clients[index].locks.next_release() {
+            let release = Op { process: Process::Client(self.clients[index].process), ..invocation };
+            self.open_operation(testbed, index, release.clone(), release);
             self.complete_open_operation(testbed, index, |_| killed(completion));
         }
-        let turn = self.clients[index].turn.take();
-        turn.filter(|turn| turn.phase != Turns::SETUP).map(|_| Completion { thread: index, op: None, result: None })
+
+        let turn = self.clients[index].turn.take()?;
+        if turn.phase == Turns::SETUP { None } else { Some(Completion { thread: index, op: None, result: None }) }
     }
 
+    /// Runs the cluster until a client ends its first setup turn. Fails at the `deadline`, or if a node crashes.
     fn await_setup(&mut self, testbed: &mut Testbed<'_>, index: usize, deadline: Time) -> Result<(), TestError> {
         while self.clients[index].turn.is_some() {
-            if testbed.router.cluster.now() >= deadline {
+            if testbed.now() >= deadline {
                 let seconds = testbed.config.init_timeout.as_secs_f64();
-                let what = format!(
+                let problem = format!(
                     "did not end its setup turn with the line {{\"type\":\"done\"}} within {seconds} s (text that is \
                      still in its output buffer does not count). If it needs more time, use --init-timeout SECONDS"
                 );
-                return Err(self.fail_client(testbed, index, what, true));
+                return Err(self.fail_client(testbed, index, ClientProblem::Hung(problem)));
             }
+
             self.route(testbed, Some(deadline))?;
-            if let Some(node) = testbed.router.crashed_at.iter().position(Option::is_some) {
+            if let Some(node) = testbed.router.crashed_node() {
                 return Err(testbed.startup_error(node, "failed while the clients were set up".to_owned()));
             }
-            while self.poll(testbed)?.is_some() {}
+            self.drain_output(testbed)?;
         }
         Ok(())
     }
@@ -227,35 +258,63 @@ impl ClientPrograms {
         line: &[u8],
     ) -> Result<Option<Completion>, LineError> {
         let line = str::from_utf8(line).map_err(|_| LineError::NotUtf8)?;
-        let (parsed, client) = (ClientLine::parse(line)?, &mut self.clients[index]);
-        match (parsed, client.turn.as_ref().map(|turn| turn.phase), &client.open) {
-            (ClientLine::Message, ..) => Ok(testbed.router.send_for_client(index, line).map(|()| None)?),
-            (_, None, _) => Err(LineError::NoTurn),
-            (ClientLine::Done, Some(Turns::SETUP), None) => {
-                client.turn = None;
-                Ok(client.postponed.take().and_then(|invocation| self.invoke(testbed, index, invocation)))
-            }
-            (ClientLine::Done, _, None) => {
-                client.turn = None;
-                Ok(Some(Completion { thread: index, op: None, result: None }))
-            }
-            (ClientLine::Operation(..), Some(Turns::SETUP), _) => Err(LineError::InSetup),
-            (ClientLine::Operation(op, _), Some(phase), None) if op.kind == OpKind::Invoke => {
-                self.on_invocation(testbed, index, op, phase).map(|()| None)
-            }
-            (ClientLine::Operation(..), _, None) => Err(LineError::NoInvocation),
-            (ClientLine::Operation(op, has_value), _, Some(open))
-                if op.kind != OpKind::Invoke && op.f == open.reported.f =>
-            {
-                let value = if has_value { op.value } else { open.reported.value.clone() };
-                let completion = admit(testbed.config.workload, [open.reported.clone(), Op { value, ..op }])?;
-                self.complete_open_operation(testbed, index, |_| completion);
-                Ok(None)
-            }
-            (_, _, Some(open)) => Err(LineError::StillOpen(open.reported.f.to_string())),
+        match ClientLine::parse(line)? {
+            ClientLine::Message => testbed.router.send_for_client(index, line)?,
+            ClientLine::Operation { op, has_value } => self.on_operation(testbed, index, op, has_value)?,
+            ClientLine::Done => return self.end_turn(testbed, index),
+        }
+        Ok(None)
+    }
+
+    /// Ends a client's turn. A setup turn frees no thread, and is followed by the turn that has waited for it, if any.
+    fn end_turn(&mut self, testbed: &mut Testbed<'_>, index: usize) -> Result<Option<Completion>, LineError> {
+        let client = &mut self.clients[index];
+        let phase = client.turn.as_ref().ok_or(LineError::NoTurn)?.phase;
+        if let Some(open) = &client.open {
+            return Err(LineError::StillOpen(open.reported.f.to_string()));
+        }
+
+        client.turn = None;
+        if phase != Turns::SETUP {
+            return Ok(Some(Completion { thread: index, op: None, result: None }));
+        }
+        match client.postponed.take() {
+            Some(invocation) => Ok(self.invoke(testbed, index, invocation)),
+            None => Ok(None),
         }
     }
 
+    /// Handles an invocation or a completion. A completion without a value gets the value of its invocation.
+    fn on_operation(
+        &mut self,
+        testbed: &mut Testbed<'_>,
+        index: usize,
+        op: Op,
+        has_value: bool,
+    ) -> Result<(), LineError> {
+        let client = &self.clients[index];
+        let phase = client.turn.as_ref().ok_or(LineError::NoTurn)?.phase;
+        if phase == Turns::SETUP {
+            return Err(LineError::InSetup);
+        }
+
+        let is_invocation = op.kind == OpKind::Invoke;
+        match &client.open {
+            None if is_invocation => self.on_invocation(testbed, index, op, phase),
+            None => Err(LineError::NoInvocation),
+            Some(open) if is_invocation || op.f != open.reported.f => {
+                Err(LineError::StillOpen(open.reported.f.to_string()))
+            }
+            Some(open) => {
+                let value = if has_value { op.value } else { open.reported.value.clone() };
+                let completion = admit(testbed.config.workload, [open.reported.clone(), Op { value, ..op }])?;
+                self.complete_open_operation(testbed, index, |_| completion);
+                Ok(())
+            }
+        }
+    }
+
+    /// Checks and records an invocation that a client reported in a turn of this `phase`, and acknowledges it.
     fn on_invocation(
         &mut self,
         testbed: &mut Testbed<'_>,
@@ -264,73 +323,91 @@ impl ClientPrograms {
         phase: &str,
     ) -> Result<(), LineError> {
         let admitted = admit(testbed.config.workload, [reported.clone()])?;
-        if self.names.insert(reported.f.clone()) && self.names.len() > MAX_NAMES {
+        let is_new_name = self.names.insert(reported.f.clone());
+        if is_new_name && self.names.len() > MAX_NAMES {
             return Err(LineError::TooManyNames(MAX_NAMES));
         }
-        let (at, client) = (testbed.elapsed(), &mut self.clients[index]);
-        let extra = Vec::from_iter((phase == Turns::FINAL).then(|| (Value::keyword("final?"), true.into())));
-        let recorded = Op { process: Process::Client(client.process), extra, ..admitted };
-        client.open = Some(OpenOperation { reported, recorded: recorded.clone(), at });
-        testbed.record(recorded);
-        if testbed.router.client_events.iter().any(|(other, event)| *other == index && *event != ClientEvent::Exit) {
+
+        let extra = if phase == Turns::FINAL { vec![(Value::keyword("final?"), true.into())] } else { Vec::new() };
+        let recorded = Op { process: Process::Client(self.clients[index].process), extra, ..admitted };
+        self.open_operation(testbed, index, reported, recorded);
+
+        // A client must wait for the acknowledgment. An exit is reported as an error of its own.
+        if testbed.router.pending_events(index).any(|event| *event != ClientEvent::Exit) {
             return Err(LineError::DidNotWait);
         }
         testbed.router.tell_client(index, r#"{"type":"invoked"}"#);
         Ok(())
     }
 
+    /// Adds an invocation to the history, and makes it a client's open operation.
+    fn open_operation(&mut self, testbed: &mut Testbed<'_>, index: usize, reported: Op, recorded: Op) {
+        self.clients[index].open = Some(OpenOperation { reported, recorded: recorded.clone(), at: testbed.elapsed() });
+        testbed.record(recorded);
+    }
+
     /// Completes a client's open operation, if it has one. `completion` derives the entry from the invocation.
     fn complete_open_operation(&mut self, testbed: &mut Testbed<'_>, index: usize, completion: impl FnOnce(Op) -> Op) {
         let client = &mut self.clients[index];
         let Some(OpenOperation { recorded, at, .. }) = client.open.take() else { return };
-        let acquire_or_release = testbed.config.workload.descriptor().has_locks().then(|| recorded.clone());
+        let has_locks = testbed.config.workload.descriptor().has_locks();
+        let lock_invocation = if has_locks { Some(recorded.clone()) } else { None };
         let op = Op { process: recorded.process, extra: recorded.extra.clone(), ..completion(recorded) };
-        if let Some(invocation) = acquire_or_release {
+
+        if let Some(invocation) = lock_invocation {
             client.locks.on_completion(&invocation, &op);
         }
         if op.kind == OpKind::Info {
+            // The operation may still take effect, so the client goes on as a new process.
             client.process += testbed.config.concurrency as u64;
         }
-        let result = match op.kind {
-            OpKind::Ok => RequestResult::Success,
-            OpKind::Fail => RequestResult::Refused,
-            OpKind::Info | OpKind::Invoke => RequestResult::Error,
-        };
-        let ended = testbed.elapsed();
-        testbed.log.requests.push(RequestRecord {
-            node: None,
-            f: Some("operation"),
-            is_write: false,
-            sent: at,
-            ended,
-            result,
-        });
-        testbed.recorder.errors.note_reported(&op);
-        testbed.record(op);
+        record_completion(testbed, op, at);
     }
 
     /// Returns the error that ends the test because of a client. Every open operation becomes indeterminate.
-    fn fail_client(&mut self, testbed: &mut Testbed<'_>, index: usize, what: String, has_hung: bool) -> TestError {
+    fn fail_client(&mut self, testbed: &mut Testbed<'_>, index: usize, problem: ClientProblem) -> TestError {
         for client in 0..self.clients.len() {
             self.complete_open_operation(testbed, client, abandoned);
         }
-        let output_tail = testbed.router.cluster.output_tail(testbed.router.nodes() + index);
-        let hung_at_us = has_hung
-            .then(|| i64::try_from(testbed.elapsed().as_micros()).expect("the clock counts nanoseconds in a u64"));
-        TestError::Client(ClientFailure { name: client_name(index), what, hung_at_us }, output_tail)
+
+        let output_tail = testbed.router.output_tail(testbed.router.host_of(index));
+        let name = client_name(index);
+        let now_us = i64::try_from(testbed.elapsed().as_micros()).expect("the clock counts nanoseconds in a u64");
+        let failure = match problem {
+            ClientProblem::Hung(what) => ClientFailure { name, what, hung_at_us: Some(now_us) },
+            ClientProblem::Broken(what) => ClientFailure { name, what, hung_at_us: None },
+        };
+        TestError::Client(failure, output_tail)
     }
+}
+
+/// Records a completion. The requests of a client program are unknown, so its whole operation is logged as one request.
+fn record_completion(testbed: &mut Testbed<'_>, op: Op, invoked_at: Duration) {
+    let result = match op.kind {
+        OpKind::Ok => RequestResult::Success,
+        OpKind::Fail => RequestResult::Refused,
+        OpKind::Info | OpKind::Invoke => RequestResult::Error,
+    };
+    testbed.log.requests.push(RequestRecord {
+        node: None,
+        f: Some("operation"),
+        is_write: false,
+        sent: invoked_at,
+        ended: testbed.elapsed(),
+        result,
+    });
+    testbed.recorder.errors.note_reported(&op);
+    testbed.record(op);
 }
 
 fn hang_limit(testbed: &Testbed<'_>) -> Duration {
     (testbed.client_timeout() * HANG_TIMEOUTS).max(MIN_HANG)
 }
 
-/// Returns a clause that quotes the end of a client's stdout, or an empty string if it has printed nothing.
-fn last_output(testbed: &Testbed<'_>, index: usize) -> String {
-    let (cluster, host) = (&testbed.router.cluster, testbed.router.nodes() + index);
-    match (cluster.unfinished(host), cluster.output_tail(host).stdout.last()) {
-        ([], None) => String::new(),
-        ([], Some(line)) => format!("; its last line was {}", quote(line)),
-        (text, _) => format!("; its output ends without a newline: {}", quote(&String::from_utf8_lossy(text))),
+/// Describes a client that has exited, in words that follow its name.
+fn describe_exit(router: &mut Router<'_>, index: usize) -> String {
+    match router.status(router.host_of(index)) {
+        Status::Dead(status) => format!("exited ({status}){}", router.describe_last_output(index)),
+        Status::Alive => unreachable!("only a client that was killed is restarted"),
     }
 }

@@ -26,9 +26,9 @@ fn measure(script: impl Fn(&mut Scripted)) -> Metrics {
         script(&mut cluster);
         let outcome = test(&config, WorkloadKind::Broadcast, &mut cluster).expect("the test runs");
         let stable = stable_latencies_ms(outcome.history.ops());
-        let at = |share: usize| stable[stable.len() * share / 100] as f64 / SEEDS as f64;
-        sum.median += at(50);
-        sum.high += at(99);
+        let percentile = |percent: usize| stable[stable.len() * percent / 100] as f64;
+        sum.median += percentile(50) / SEEDS as f64;
+        sum.high += percentile(99) / SEEDS as f64;
         sum.messages += outcome.counts.servers.msg as f64 / count(&outcome, OpKind::Invoke) as f64 / SEEDS as f64;
     }
     sum
@@ -40,12 +40,12 @@ fn stable_latencies_ms(history: &[Op]) -> Vec<i64> {
     let mut begun: BTreeMap<Process, &Op> = BTreeMap::new();
     let mut known: BTreeMap<i64, i64> = BTreeMap::new();
     let mut absent: BTreeMap<i64, i64> = BTreeMap::new();
-    let mut acknowledged = 0;
+    let mut broadcasts = 0;
     for op in history {
         match (op.kind, &*op.f, &op.value) {
             (OpKind::Ok, "broadcast", Value::Int(value)) => drop(known.entry(*value).or_insert(op.time)),
             (OpKind::Ok, "read", Value::Ints(seen)) => {
-                let mut missing = vec![true; acknowledged];
+                let mut missing = vec![true; broadcasts];
                 for value in seen {
                     known.entry(value).or_insert(op.time);
                     missing[usize::try_from(value).expect("counted from 0")] = false;
@@ -57,7 +57,7 @@ fn stable_latencies_ms(history: &[Op]) -> Vec<i64> {
                 }
             }
             (OpKind::Invoke, f, _) => {
-                acknowledged += usize::from(f == "broadcast");
+                broadcasts += usize::from(f == "broadcast");
                 begun.insert(op.process, op);
             }
             _ => {}
@@ -74,49 +74,77 @@ fn stable_latencies_ms(history: &[Op]) -> Vec<i64> {
 /// the first value in the batch arrived.
 fn star(cluster: &mut Scripted) {
     for me in 0..NODES {
-        let alarm: Rc<Cell<Option<Time>>> = Rc::default();
-        cluster.alarms.push(Rc::clone(&alarm));
-        let clock = Rc::clone(&cluster.clock);
-        let mut seen: Vec<Json> = Vec::new();
-        let mut batch: Vec<(usize, Json)> = Vec::new();
-        let message_to = move |peer: usize, values: &[&Json]| {
-            let body = json!({"type": "news", "values": values});
-            json!({"src": format!("n{me}"), "dest": format!("n{peer}"), "body": body}).to_string()
-        };
-        cluster.nodes.push(Box::new(move |message| {
-            if message.is_null() {
-                let batch = std::mem::take(&mut batch);
-                let news = |peer| batch.iter().filter(move |(from, _)| *from != peer).map(|(_, value)| value);
-                let peers = (1..NODES).map(|peer| (peer, news(peer).collect::<Vec<_>>()));
-                return peers
-                    .filter(|(_, news)| !news.is_empty())
-                    .map(|(peer, news)| message_to(peer, &news))
-                    .collect();
-            }
-            let mut lines = Vec::new();
-            let (from, values) = match kind_of(message) {
-                "init" => return vec![reply(message, json!({"type": "init_ok"}))],
-                "topology" => return vec![reply(message, json!({"type": "topology_ok"}))],
-                "read" => return vec![reply(message, json!({"type": "read_ok", "messages": seen}))],
-                "broadcast" => {
-                    lines.push(reply(message, json!({"type": "broadcast_ok"})));
-                    (me, vec![message["body"]["message"].clone()])
+        let mut node = StarNode { me, clock: Rc::clone(&cluster.clock), ..StarNode::default() };
+        cluster.alarms.push(Rc::clone(&node.alarm));
+        cluster.nodes.push(Box::new(
+            move |message| if message.is_null() { node.send_batch() } else { node.on_message(message) },
+        ));
+    }
+}
+
+const HUB: usize = 0;
+
+#[derive(Default)]
+struct StarNode {
+    me: usize,
+    clock: Rc<Cell<Time>>,
+    alarm: Rc<Cell<Option<Time>>>,
+    seen: Vec<Json>,
+    /// The values that the hub has yet to send, each with the node that it came from.
+    batch: Vec<(usize, Json)>,
+}
+
+impl StarNode {
+    fn on_message(&mut self, message: &Json) -> Vec<String> {
+        match kind_of(message) {
+            "init" => vec![reply(message, json!({"type": "init_ok"}))],
+            "topology" => vec![reply(message, json!({"type": "topology_ok"}))],
+            "read" => vec![reply(message, json!({"type": "read_ok", "messages": self.seen}))],
+            "broadcast" => {
+                let value = &message["body"]["message"];
+                self.learn(self.me, value);
+                let mut lines = vec![reply(message, json!({"type": "broadcast_ok"}))];
+                if self.me != HUB {
+                    lines.push(self.news_for(HUB, &[value]));
                 }
-                _ => {
-                    let from = message["src"].as_str().and_then(|name| name[1..].parse().ok()).expect("a node");
-                    (from, message["body"]["values"].as_array().expect("values").clone())
-                }
-            };
-            seen.extend(values.iter().cloned());
-            if me == 0 {
-                batch.extend(values.into_iter().map(|value| (from, value)));
-                let due = clock.get() + Duration::from_millis(350);
-                alarm.set(Some(alarm.get().unwrap_or(due)));
-            } else if from == me {
-                lines.push(message_to(0, &values.iter().collect::<Vec<_>>()));
+                lines
             }
-            lines
-        }));
+            _ => {
+                let from = message["src"].as_str().and_then(|name| name[1..].parse().ok()).expect("a node");
+                for value in message["body"]["values"].as_array().expect("values") {
+                    self.learn(from, value);
+                }
+                Vec::new()
+            }
+        }
+    }
+
+    fn learn(&mut self, from: usize, value: &Json) {
+        self.seen.push(value.clone());
+        if self.me == HUB {
+            self.batch.push((from, value.clone()));
+            if self.alarm.get().is_none() {
+                self.alarm.set(Some(self.clock.get() + Duration::from_millis(350)));
+            }
+        }
+    }
+
+    /// Sends each leaf the values of the batch that came from other nodes.
+    fn send_batch(&mut self) -> Vec<String> {
+        let batch = std::mem::take(&mut self.batch);
+        let mut lines = Vec::new();
+        for leaf in 1..NODES {
+            let values: Vec<_> = batch.iter().filter(|(from, _)| *from != leaf).map(|(_, value)| value).collect();
+            if !values.is_empty() {
+                lines.push(self.news_for(leaf, &values));
+            }
+        }
+        lines
+    }
+
+    fn news_for(&self, peer: usize, values: &[&Json]) -> String {
+        let body = json!({"type": "news", "values": values});
+        json!({"src": format!("n{}", self.me), "dest": format!("n{peer}"), "body": body}).to_string()
     }
 }
 

@@ -14,9 +14,30 @@ struct Node {
     clock: Rc<Cell<Time>>,
     alarm: Rc<Cell<Option<Time>>>,
     work: Rc<Cell<u64>>,
+    /// The number of requests that the whole cluster has received.
+    requests: Rc<Cell<u64>>,
 }
 
 impl Node {
+    /// Replies to a message if it comes from a client, and returns its event.
+    fn receive<'a>(&mut self, message: &'a Json) -> Event<'a> {
+        let body = &message["body"];
+        match body["type"].as_str() {
+            None => Alarm,
+            Some("init") => {
+                self.printed.push(reply(message, json!({"type": "init_ok"})));
+                Start
+            }
+            Some("echo") => {
+                self.printed.push(reply(message, json!({"type": "echo_ok", "echo": body["echo"]})));
+                let number = self.requests.get();
+                self.requests.set(number + 1);
+                Request(number)
+            }
+            Some(_) => Message(body),
+        }
+    }
+
     fn send(&mut self, dest: &str, body: &Json) {
         self.printed.push(format!(r#"{{"src":"n{}","dest":"{dest}","body":{body}}}"#, self.me));
     }
@@ -63,30 +84,28 @@ fn number(body: &Json, name: &str) -> u64 {
 
 /// Returns a test of one second with about 100 requests.
 fn test(nodes: usize, mean_ms: u64) -> TestConfig {
-    let (latency, time_limit) = (Latency { mean_ms, shape: Shape::Constant }, Duration::from_secs(1));
+    let latency = Latency { mean_ms, shape: Shape::Constant };
+    let time_limit = Duration::from_secs(1);
     TestConfig { workload: WorkloadKind::Echo, virtual_time: true, latency, time_limit, ..config(nodes) }
 }
 
 fn run_nodes(config: &TestConfig, behavior: impl Fn(&mut Node, Event) + Copy + 'static) -> Result<Outcome, TestError> {
-    let (count, requests) = (config.nodes.len(), Rc::new(Cell::new(0)));
+    let count = config.nodes.len();
+    let requests = Rc::new(Cell::new(0));
     let mut cluster = Scripted::new(count, |_| Box::new(|_| Vec::new()));
     for me in 0..count {
-        let (clock, alarm, requests) =
-            (Rc::clone(&cluster.clock), Rc::clone(&cluster.alarms[me]), Rc::clone(&requests));
-        let work = Rc::clone(&cluster.work);
-        let mut node = Node { me, count, values: BTreeSet::new(), printed: Vec::new(), clock, alarm, work };
+        let mut node = Node {
+            me,
+            count,
+            values: BTreeSet::new(),
+            printed: Vec::new(),
+            clock: Rc::clone(&cluster.clock),
+            alarm: Rc::clone(&cluster.alarms[me]),
+            work: Rc::clone(&cluster.work),
+            requests: Rc::clone(&requests),
+        };
         cluster.nodes[me] = Box::new(move |message| {
-            let body = &message["body"];
-            let (event, answer) = match body["type"].as_str() {
-                None => (Alarm, None),
-                Some("init") => (Start, Some(json!({"type": "init_ok"}))),
-                Some("echo") => (
-                    Request(requests.replace(requests.get() + 1)),
-                    Some(json!({"type": "echo_ok", "echo": body["echo"]})),
-                ),
-                Some(_) => (Message(body), None),
-            };
-            node.printed.extend(answer.map(|answer| reply(message, answer)));
+            let event = node.receive(message);
             behavior(&mut node, event);
             std::mem::take(&mut node.printed)
         });

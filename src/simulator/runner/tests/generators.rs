@@ -8,7 +8,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use crate::generator::{FinalStep, Generator, Invocation, RandomGenerator, Threads};
 use crate::network::jitter::stream;
 use crate::network::{Latency, Shape};
-use crate::runner::{TestConfig, Unwatched, run_with_generator};
+use crate::runner::{GENERATOR_STREAM, Supervision, TestConfig, Unwatched, run_with_generator};
 use crate::workload::WorkloadKind;
 
 /// A list of invocations. With a `source` it records that generator's, and without one it replays them.
@@ -20,12 +20,18 @@ struct Recording {
 
 impl Generator for Recording {
     fn due(&self) -> Option<Time> {
-        self.source.as_ref().map_or_else(|| self.main_phase.front().map(|(at, ..)| *at), Generator::due)
+        match &self.source {
+            Some(source) => source.due(),
+            None => self.main_phase.front().map(|(at, ..)| *at),
+        }
     }
 
     fn next(&mut self, threads: &Threads, now: Time) -> Option<(usize, Invocation)> {
         let Some(source) = &mut self.source else {
-            self.main_phase.front().filter(|(_, thread, _)| threads.is_free(*thread))?;
+            let (_, next_thread, _) = self.main_phase.front()?;
+            if !threads.is_free(*next_thread) {
+                return None;
+            }
             return self.main_phase.pop_front().map(|(_, thread, invocation)| (thread, invocation));
         };
         let (thread, invocation) = source.next(threads, now)?;
@@ -34,7 +40,9 @@ impl Generator for Recording {
     }
 
     fn on_completion(&mut self, thread: usize, op: &Op) {
-        self.source.iter_mut().for_each(|source| source.on_completion(thread, op));
+        if let Some(source) = &mut self.source {
+            source.on_completion(thread, op);
+        }
     }
 
     fn has_final_phase(&self) -> bool {
@@ -69,14 +77,14 @@ fn replaying_the_invocations_of_a_test_gives_the_same_operations_in_every_worklo
         };
         let run = |generator: &mut Recording| {
             let mut cluster = config.simulated_cluster().expect("a built-in node");
-            let outcome = run_with_generator(&config, generator, &mut cluster, &mut Unwatched, None, None)
+            let outcome = run_with_generator(&config, generator, &mut cluster, &mut Unwatched, Supervision::default())
                 .expect("the test runs");
             // After the end of a list the clients idle until the time limit, so the final phase starts a little later.
             let untimed = |op: &Op| Op { time: 0, ..op.clone() };
             outcome.history.ops().iter().map(untimed).collect::<Vec<_>>()
         };
         let mix = (config.client_kind().operations)(&config, &config.workload_options()).expect("the cluster fits");
-        let source = RandomGenerator::new(mix, config.rate, stream(config.seed, 1));
+        let source = RandomGenerator::new(mix, config.rate, stream(config.seed, GENERATOR_STREAM));
         let final_phase = source.has_final_phase().then(VecDeque::new);
         let mut recording = Recording { source: Some(source), main_phase: VecDeque::new(), final_phase };
         let original = run(&mut recording);

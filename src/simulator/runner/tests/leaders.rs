@@ -12,21 +12,29 @@ use crate::scenario::Scenario;
 
 const NODES: usize = 5;
 
+/// Executes a read, a write or an append of a transaction. A read gets its result as its value.
+fn execute_step(data: &mut BTreeMap<String, Json>, step: &mut Json) {
+    let [f, key, value] = &mut step.as_array_mut().expect("a list")[..] else { panic!("a step has three parts") };
+    let stored = data.entry(key.to_string()).or_default();
+    match (f.as_str(), stored) {
+        (Some("r"), stored) => *value = stored.clone(),
+        (Some("w"), stored) => *stored = value.clone(),
+        (_, Json::Array(list)) => list.push(value.clone()),
+        (_, stored) => *stored = json!([value]),
+    }
+}
+
 /// Executes a request of lin-kv or a transaction.
 pub(super) fn execute_on(data: &mut BTreeMap<String, Json>, body: &Json) -> Json {
     if let Some(mut steps) = body["txn"].as_array().cloned() {
         for step in &mut steps {
-            let stored = data.entry(step[1].to_string()).or_default();
-            match (step[0].as_str(), stored) {
-                (Some("r"), stored) => step[2] = stored.clone(),
-                (Some("w"), stored) => *stored = step[2].clone(),
-                (_, Json::Array(list)) => list.push(step[2].clone()),
-                (_, stored) => *stored = json!([step[2]]),
-            }
+            execute_step(data, step);
         }
         return json!({"type": "txn_ok", "txn": steps});
     }
-    let (kind, value) = (body["type"].as_str().expect("a type"), data.entry(body["key"].to_string()).or_default());
+
+    let kind = body["type"].as_str().expect("a type");
+    let value = data.entry(body["key"].to_string()).or_default();
     *value = match kind {
         "write" => body["value"].clone(),
         _ if value.is_null() => return json!({"type": "error", "code": 20}),
@@ -43,9 +51,11 @@ pub(super) fn run_on_store(
     config: &TestConfig,
     respond: impl Fn(usize, Duration, &mut BTreeMap<String, Json>, &Json) -> Option<Json> + Copy + 'static,
 ) -> Outcome {
-    let (clock, data) = (Rc::new(Cell::new(Time::ZERO)), Rc::new(RefCell::new(BTreeMap::new())));
+    let clock = Rc::new(Cell::new(Time::ZERO));
+    let data = Rc::new(RefCell::new(BTreeMap::new()));
     let cluster = Scripted::new(config.nodes.len(), |node| {
-        let (clock, data) = (Rc::clone(&clock), Rc::clone(&data));
+        let clock = Rc::clone(&clock);
+        let data = Rc::clone(&data);
         Box::new(move |message| {
             let body = if kind_of(message) == "init" {
                 data.borrow_mut().clear();

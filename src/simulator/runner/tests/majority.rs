@@ -33,7 +33,7 @@ fn trial(config: &TestConfig, ignores: fn(&Json, u64) -> bool) -> (MajorityResul
     let time_limit = config.time_limit;
     let outcome = run_on_store(config, move |_, now, data, body| {
         let is_ignored = now + Duration::from_millis(100) > time_limit && ignores(body, now.as_secs());
-        (!is_ignored).then(|| execute_on(data, body))
+        if is_ignored { None } else { Some(execute_on(data, body)) }
     });
     let assessment = assess(&outcome, config, SearchBudget::default());
     let verdict =

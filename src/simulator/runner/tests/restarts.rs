@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use super::{Script, Scripted, config, echo, kind_of, reply};
 use crate::judge::{failures_by_kind, judge};
 use crate::nemesis::FaultSpans;
-use crate::runner::{HostResources, Outcome, TestConfig, Unwatched, execute};
+use crate::runner::{HostResources, Outcome, Supervision, TestConfig, Unwatched, execute};
 use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
 use crate::workload::WorkloadKind;
 
@@ -17,13 +17,13 @@ fn run(steps: &[(u64, &str)]) -> Outcome {
     let step = |(ms, text): &(u64, &str)| {
         ScenarioStep::of(Duration::from_millis(*ms), ScenarioAction::parse(text, &nodes).expect("an action"), &nodes)
     };
-    let (scenario, time_limit) = (Scenario::of(steps.iter().map(step)), Duration::from_secs(1));
+    let scenario = Scenario::of(steps.iter().map(step));
     let config = TestConfig {
         workload: WorkloadKind::Echo,
         virtual_time: true,
         nodes,
         scenario,
-        time_limit,
+        time_limit: Duration::from_secs(1),
         ..TestConfig::default()
     };
     execute(&config, &HostResources::default(), &mut Unwatched).expect("an outcome")
@@ -88,8 +88,13 @@ fn a_value_does_not_count_as_lost_if_a_failed_restart_has_cut_the_test_short() {
     let steps = "step = [{ at = '2s', do = 'kill n0' }, { at = '3s', do = 'start' }]";
     config.scenario = Scenario::parse(steps, &config.nodes).expect("a scenario").0;
     config.rules.is_strict = true;
-    let outcome = crate::runner::run_until_aborted(&config, &mut Scripted::new(2, script), &mut Unwatched, None, None)
-        .expect("an outcome");
+    let outcome = crate::runner::run_until_aborted(
+        &config,
+        &mut Scripted::new(2, script),
+        &mut Unwatched,
+        Supervision::default(),
+    )
+    .expect("an outcome");
     let kinds = failures_by_kind(&outcome, &judge(&outcome, &config, SearchBudget::default()));
     assert_eq!(kinds.iter().map(|(kind, _)| kind.to_string()).collect::<Vec<_>>(), ["completed:not-ready"]);
     assert!(kinds[0].1.description.contains("n0 was killed and restarted"), "{kinds:?}");

@@ -18,6 +18,40 @@ impl Router<'_> {
         }
     }
 
+    /// Returns the nodes whose processes are running or paused.
+    pub(crate) fn live_nodes(&mut self) -> Vec<usize> {
+        (0..self.nodes()).filter(|node| self.cluster.status(*node) == Status::Alive).collect()
+    }
+
+    /// Returns when the crash of a node was detected. Client programs have no such time.
+    pub(crate) fn crash_time(&self, host: usize) -> Option<Time> {
+        *self.crashed_at.get(host)?
+    }
+
+    /// Returns the crashed node with the lowest index.
+    pub(crate) fn crashed_node(&self) -> Option<usize> {
+        self.crashed_at.iter().position(Option::is_some)
+    }
+
+    pub(crate) fn crash_count(&self) -> usize {
+        self.crashed_at.iter().flatten().count()
+    }
+
+    /// Returns whether every node has crashed. Crashed nodes are never restarted.
+    pub(crate) fn have_all_crashed(&self) -> bool {
+        self.crashed_at.iter().all(Option::is_some)
+    }
+
+    /// Returns whether a node has left the test, as `--allow-exit` permits.
+    pub(crate) fn has_departed(&self, node: usize) -> bool {
+        self.departed.contains(&node)
+    }
+
+    /// Returns whether the end of a host is no crash, because it was killed, has left, or was given a disk error.
+    pub(crate) fn is_end_excused(&self, host: usize) -> bool {
+        self.is_down(host) || self.has_departed(host) || self.cluster.has_seen_disk_error(host)
+    }
+
     /// Returns the output that explains the crash of a host.
     pub(crate) fn output_tail(&self, host: usize) -> OutputTail {
         let mut tail = self.cluster.output_tail(host);
@@ -38,8 +72,7 @@ impl Router<'_> {
     pub(crate) fn stop_time(&self, host: usize) -> Option<Time> {
         let died_at = self.dead_threads.as_ref()?.died_at(host)?;
         // A kill can provoke a stack trace, and a node may give up after a disk error.
-        let is_excused = self.down[host] || self.departed.contains(&host) || self.cluster.has_seen_disk_error(host);
-        if is_excused || self.crashed_at[host].is_some() {
+        if self.is_end_excused(host) || self.crashed_at[host].is_some() {
             return None;
         }
         Some(died_at + EXIT_GRACE)
@@ -62,10 +95,12 @@ impl Router<'_> {
             if !self.is_stop_due(node) || self.cluster.status(node) != Status::Alive {
                 continue;
             }
+            // The stack trace may belong to a script that has exited since, which is no reason to stop the node.
             dead_threads.forget_exited_scripts(node);
             if !self.is_stop_due(node) {
                 continue;
             }
+
             let thread = dead_threads.take(node).expect("a node with a stop time has a dead thread");
             let died_at = thread.at;
             self.cluster.kill(node);
@@ -74,33 +109,36 @@ impl Router<'_> {
         }
     }
 
+    /// Handles the hosts that have exited since the last call.
     pub(super) fn handle_exits(&mut self) {
-        while let Some(node) = self.cluster.take_dead() {
-            if let Some(client) = node.checked_sub(self.nodes()) {
-                if !self.is_down(node) {
-                    self.client_events.push_back((client, ClientEvent::Exit));
-                }
+        while let Some(host) = self.cluster.take_dead() {
+            if self.is_down(host) {
+                // The nemesis killed the host at the same moment and will restart it.
                 continue;
             }
-            if self.down[node] {
-                // The nemesis killed the node at the same moment and will restart it.
-                continue;
+            match self.client_on(host) {
+                Some(client) => self.client_events.push_back((client, ClientEvent::Exit)),
+                None => self.on_node_exit(host),
             }
-            if self.cluster.has_seen_disk_error(node)
-                && let Status::Dead(status) = self.cluster.status(node)
-            {
-                // Exiting is a correct reaction to a disk error. The kill ends the processes that the node left behind.
-                self.cluster.kill(node);
-                self.down[node] = true;
-                self.fail_stops.push((node, status));
-                continue;
-            }
-            let may_leave = self.allows_exit && self.stop_time(node).is_none();
-            if may_leave && matches!(self.cluster.status(node), Status::Dead(status) if status == CLEAN_EXIT) {
-                self.cluster.kill(node);
-                self.departed.push(node);
-                continue;
-            }
+        }
+    }
+
+    /// Records the exit of a node as a fail-stop, as a departure or as a crash.
+    fn on_node_exit(&mut self, node: usize) {
+        if self.cluster.has_seen_disk_error(node)
+            && let Status::Dead(status) = self.cluster.status(node)
+        {
+            // Exiting is a correct reaction to a disk error. The kill ends the processes that the node left behind.
+            self.kill_node(node);
+            self.fail_stops.push((node, status));
+            return;
+        }
+
+        let may_leave = self.allows_exit && self.stop_time(node).is_none();
+        if may_leave && matches!(self.cluster.status(node), Status::Dead(status) if status == CLEAN_EXIT) {
+            self.cluster.kill(node);
+            self.departed.push(node);
+        } else {
             self.record_crash(node, self.cluster.now());
         }
     }

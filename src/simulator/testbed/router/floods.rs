@@ -4,8 +4,10 @@ use gossip_gloomers_runtime::time::Time;
 
 use super::Router;
 use crate::cluster::Halt;
-use crate::flood::SlowFlood;
+use crate::flood::{FloodWatch, SlowFlood};
+use crate::network::Message;
 use crate::network::jitter::Delays;
+use crate::testbed::remark::Remark;
 
 impl Router<'_> {
     /// Returns whether a flood was expensive enough to be found before the end of the test.
@@ -30,17 +32,50 @@ impl Router<'_> {
 
     /// Advances the check for floods. Fails if a flood cuts the test short.
     pub(crate) fn check_flood(&mut self) -> Result<(), Halt> {
-        let (now, work) = (self.cluster.now(), self.work());
+        let now = self.cluster.now();
+        let work = self.work();
         let Some(flood) = &mut self.flood else { return Ok(()) };
         let is_any_node_stopped = || self.down.contains(&true) || self.paused.contains(&true);
         flood.check(now, work, &self.network, is_any_node_stopped).map_err(std::io::Error::other)?;
 
+        // The nodes have no jitter for as long as an experiment runs.
         let has_experiment = self.experiment_due().is_some();
         if has_experiment != self.is_jitter_suspended {
             self.is_jitter_suspended = has_experiment;
-            self.cluster.delay(if has_experiment { Delays::default() } else { (self.node_delays)() });
+            let delays = if has_experiment { Delays::default() } else { (self.node_delays)() };
+            self.cluster.delay(delays);
         }
         Ok(())
+    }
+
+    /// Returns the flood watch of a test in virtual time.
+    pub(crate) fn flood_watch(&mut self) -> &mut FloodWatch {
+        self.flood.as_mut().expect("a test in virtual time is watched for floods")
+    }
+
+    /// Returns whether the nodes may be in a loop of messages, even a harmless one.
+    pub(crate) fn may_be_looping(&self) -> bool {
+        self.flood.as_ref().is_some_and(|flood| flood.may_be_looping(self.cluster.now()))
+    }
+
+    pub(super) fn postponed_poll_due(&self) -> Option<Time> {
+        self.flood.as_ref()?.polls.due()
+    }
+
+    pub(super) fn take_postponed_poll(&mut self, now: Time) -> Option<Message> {
+        self.flood.as_mut()?.polls.take(now)
+    }
+
+    /// Returns the remarks on held deliveries, long chains of replies and polling.
+    pub(crate) fn flood_remarks(&self) -> Vec<Remark> {
+        let Some(flood) = &self.flood else { return Vec::new() };
+        let mut remarks = Vec::new();
+        if !flood.held_for().is_zero() {
+            remarks.push(Remark::DeliveriesHeld(flood.held_for()));
+        }
+        remarks.extend(flood.answered_reply().map(Remark::Reported));
+        remarks.extend(flood.polls.remark().map(Remark::Reported));
+        remarks
     }
 
     /// Turns all jitter off for the rest of the test.

@@ -29,7 +29,8 @@ impl StaleReader {
 impl Display for StaleReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, state, read, .. } = self;
-        let (state, read) = (state.as_secs_f64(), read.as_secs_f64());
+        let state = state.as_secs_f64();
+        let read = read.as_secs_f64();
         write!(
             f,
             "{node} got a stale read from seq-kv at {read:.1} s: it saw the state as of {state:.1} s, which had since \
