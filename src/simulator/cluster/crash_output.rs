@@ -11,7 +11,7 @@ mod untangler;
 use std::fmt::{self, Display, Formatter};
 use std::rc::Rc;
 
-use frames::StackFrame;
+use frames::{LocatedFrame, StackFrame, is_frame};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_runtime::time::Time;
 use traces::access;
@@ -34,6 +34,7 @@ pub(super) fn printable(line: &[u8]) -> String {
     if line.iter().all(|byte| (b' '..=b'~').contains(byte)) {
         return text.into_owned();
     }
+
     let mut printable = String::with_capacity(text.len());
     for c in text.chars() {
         if c.is_control() && c != '\t' { printable.extend(c.escape_default()) } else { printable.push(c) }
@@ -46,24 +47,33 @@ pub(super) fn printable(line: &[u8]) -> String {
 #[must_use]
 pub fn excerpt(lines: &[String]) -> Vec<String> {
     let mut shown = own_excerpt(lines);
-    if let Some(trace) = TraceParser::last_in(lines).filter(Trace::is_last) {
-        trace.insert_package_frame(&mut shown, false);
+    if let Some(trace) = TraceParser::last_in(lines).filter(Trace::explains_exit)
+        && let Some(package) = trace.package_frame()
+    {
+        shown.insert(trace.package_frame_index(), package.frame.clone());
     }
     shown
 }
 
 /// Like [`excerpt`], without the frame of an installed package that the user's code has called.
 fn own_excerpt(lines: &[String]) -> Vec<String> {
-    let last = TraceParser::last_in(lines).filter(Trace::is_last);
-    let shown = match &last {
-        Some(trace) => &*trace.lines,
-        None => lines.iter().rposition(|line| !line.trim().is_empty()).map_or(&[][..], |last| &lines[last..=last]),
-    };
-    let cut_cause = |line: &String| match StackFrame::of(line) {
-        Some(_) => line.clone(),
-        None => truncate_chars(line.trim_end(), MAX_CHARS),
-    };
-    shown.iter().map(cut_cause).collect()
+    if let Some(trace) = TraceParser::last_in(lines).filter(Trace::explains_exit) {
+        trace.lines.iter().map(|line| shortened(line)).collect()
+    } else if let Some(last_line) = lines.iter().rfind(|line| !line.trim().is_empty()) {
+        vec![shortened(last_line)]
+    } else {
+        Vec::new()
+    }
+}
+
+/// Truncates a line for display. A frame stays whole, so that it can be parsed again.
+fn shortened(line: &str) -> String {
+    if is_frame(line) { line.to_owned() } else { truncate_chars(line.trim_end(), MAX_CHARS) }
+}
+
+/// Returns the lines of a trace that are not frames, without their indentation.
+fn messages(trace: &[String]) -> Vec<&str> {
+    trace.iter().filter(|line| !is_frame(line)).map(|line| line.trim()).collect()
 }
 
 /// Returns the cause of a crash and its source location, given the program's stderr. Returns `None` if stderr is empty.
@@ -73,23 +83,29 @@ pub fn cause(lines: &[String]) -> Option<String> {
     if let Some(race) = race(&lines) {
         return Some(format!("data race: {race}"));
     }
-    let mut causes = lines.iter().filter(|line| StackFrame::of(line).is_none()).map(|line| line.trim());
-    let location = lines.iter().rev().find_map(|line| StackFrame::of(line)?.location);
-    let (first, last) = (causes.next()?, causes.next_back());
-    let between = if first.ends_with(':') { " " } else { "; " };
-    let cause = last.map_or_else(|| first.to_owned(), |last| format!("{first}{between}{last}"));
-    Some(location.map_or_else(|| cause.clone(), |location| format!("{cause} ({location})")))
+
+    // The first message names the error, and the last one gives the root cause.
+    let cause = match messages(&lines)[..] {
+        [] => return None,
+        [only] => only.to_owned(),
+        [first, .., last] if first.ends_with(':') => format!("{first} {last}"),
+        [first, .., last] => format!("{first}; {last}"),
+    };
+    match LocatedFrame::last_in(&lines) {
+        Some(frame) => Some(format!("{cause} ({})", frame.location)),
+        None => Some(cause),
+    }
 }
 
 /// Returns the file and the line in the user's own code at which the trace in a program's stderr ends.
 #[must_use]
 pub fn own_location(lines: &[String]) -> Option<(String, u32)> {
-    let frame =
-        own_excerpt(lines).iter().rev().filter_map(|line| StackFrame::of(line)).find(|it| it.location.is_some())?;
+    let excerpt = own_excerpt(lines);
+    let frame = LocatedFrame::last_in(&excerpt)?;
     if !frame.is_user_code {
         return None;
     }
-    file_and_line(&frame.location?)
+    file_and_line(&frame.location)
 }
 
 /// Returns the file and the line in an installed package at which the trace in a program's stderr ends.
@@ -99,33 +115,43 @@ pub fn package_location(lines: &[String]) -> Option<(String, u32)> {
     if let Some(location) = identity::in_first_line(&trace) {
         return file_and_line(location);
     }
-    let [_, frame] = trace.package_frame()?;
-    file_and_line(&StackFrame::of(frame)?.location?)
+    let package = trace.package_frame()?;
+    file_and_line(&StackFrame::of(&package.frame)?.location?)
 }
 
+/// Parses `FILE:LINE` or `FILE:LINE:COLUMN`.
 fn file_and_line(location: &str) -> Option<(String, u32)> {
-    let split = |location: &str| {
-        let (before, number) = location.rsplit_once(':')?;
-        Some((before.to_owned(), number.parse().ok()?))
-    };
-    let last = split(location)?;
+    let (rest, last_number) = split_number(location)?;
     // If there are two numbers, the last one is the column.
-    split(&last.0).or(Some(last))
+    let (file, line) = split_number(rest).unwrap_or((rest, last_number));
+    Some((file.to_owned(), line))
+}
+
+/// Splits `TEXT:NUMBER` into its parts.
+fn split_number(text: &str) -> Option<(&str, u32)> {
+    let (before, number) = text.rsplit_once(':')?;
+    Some((before, number.parse().ok()?))
 }
 
 /// Returns for each line of stderr whether it only lists a call stack: a heading, a frame, a function or quoted code.
 #[must_use]
 pub fn call_stack_lines(text: &str) -> Vec<bool> {
-    let (mut lines, mut found) = (text.lines().peekable(), Vec::new());
+    let mut in_stack = Vec::new();
+    let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {
-        let is_heading = line.eq_ignore_ascii_case("stack backtrace:")
-            || line == "Traceback (most recent call last):"
-            || line.starts_with("goroutine ") && line.ends_with("]:");
-        let continues = found.last() == Some(&true) && (line.is_empty() || traces::is_indented(line));
-        let is_go_function = lines.peek().is_some_and(|next| next.contains(".go:") && StackFrame::of(next).is_some());
-        found.push(is_heading || continues || is_go_function || StackFrame::of(line).is_some());
+        let follows_stack = in_stack.last() == Some(&true);
+        let continues_stack = follows_stack && (line.is_empty() || traces::is_indented(line));
+        // Go prints each function on the line above its frame.
+        let is_go_function = lines.peek().is_some_and(|next| next.contains(".go:") && is_frame(next));
+        in_stack.push(is_stack_heading(line) || continues_stack || is_go_function || is_frame(line));
     }
-    found
+    in_stack
+}
+
+/// Returns whether a line introduces a call stack of Go, Rust or Python.
+fn is_stack_heading(line: &str) -> bool {
+    let is_goroutine = line.starts_with("goroutine ") && line.ends_with("]:");
+    is_goroutine || line.eq_ignore_ascii_case("stack backtrace:") || line == tracebacks::HEADING
 }
 
 /// Two unsynchronized accesses to the same memory, as reported by a race detector.
@@ -143,12 +169,16 @@ struct Access {
 pub fn race(lines: &[String]) -> Option<Race> {
     let mut accesses: Vec<Access> = Vec::new();
     for line in lines {
-        match (access(line), accesses.last_mut()) {
-            (Some(kind), _) => accesses.push(Access { location: None, kind }),
-            (None, Some(last)) => last.location = last.location.take().or_else(|| StackFrame::of(line)?.location),
-            (None, None) => {}
+        if let Some(kind) = access(line) {
+            accesses.push(Access { location: None, kind });
+        } else if let Some(current) = accesses.last_mut()
+            && current.location.is_none()
+            && let Some(frame) = StackFrame::of(line)
+        {
+            current.location = frame.location;
         }
     }
+
     let mut race: [Access; 2] = accesses.try_into().ok()?;
     // The order of the two accesses varies from run to run.
     race.sort();
@@ -192,17 +222,19 @@ impl DataRace {
 #[must_use]
 pub fn data_races(stderr: &[(Rc<str>, Stderr)]) -> Vec<DataRace> {
     let mut races: Vec<DataRace> = Vec::new();
-    let traces = stderr.iter().flat_map(|(node, stderr)| stderr.traces.iter().map(move |trace| (node, trace)));
-    for (node, (at, lines)) in traces {
-        let Some(race) = race(lines) else { continue };
-        match races.iter_mut().find(|known| known.race == race) {
-            Some(known) => {
-                known.at = known.at.min(*at);
-                if known.nodes.last() != Some(node) {
-                    known.nodes.push(Rc::clone(node));
-                }
+    for (node, output) in stderr {
+        for (at, lines) in &output.traces {
+            let Some(race) = race(lines) else { continue };
+            let Some(known) = races.iter_mut().find(|known| known.race == race) else {
+                races.push(DataRace { race, nodes: vec![Rc::clone(node)], at: *at });
+                continue;
+            };
+
+            known.at = known.at.min(*at);
+            // The traces are visited node by node, so only the last node can repeat.
+            if known.nodes.last() != Some(node) {
+                known.nodes.push(Rc::clone(node));
             }
-            None => races.push(DataRace { race, nodes: vec![Rc::clone(node)], at: *at }),
         }
     }
     races

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_runtime::time::Time;
 
-use super::frames::StackFrame;
+use super::frames::is_frame;
 use super::tracebacks::{
     ASSERTION_ERROR, MAX_CHARS, MAX_LINES, MAX_OTHER_LINES, MAX_THREADS, Piece, Traceback, class_name, place_of,
 };
@@ -62,7 +62,8 @@ impl DeadThread {
         Some(Self { awaits_frames: true, ..Self::new(at, writer, death, vec![truncate_chars(&heading, MAX_CHARS)]) })
     }
 
-    /// Returns `None` if a Python traceback is no crash.
+    /// Recognizes a Python traceback of a failed assertion that ended a thread, or of an exception that ended the main
+    /// thread.
     fn of_traceback(at: Time, writer: Option<Writer>, traceback: &Traceback) -> Option<Self> {
         let dead = |death| Self::new(at, writer, death, traceback.lines.clone());
         if traceback.ends_thread && traceback.class == ASSERTION_ERROR {
@@ -73,7 +74,9 @@ impl DeadThread {
         let (_, function) = frame.rsplit_once(", in ")?;
         let (file, line) = place_of(frame)?;
         match function {
+            // `python -m` starts here, above all of the program's handlers.
             "_run_module_as_main" => Some(dead(Death::MainException)),
+            // A script may have caught the exception at its top level, which only its source shows.
             "<module>" if python_source::is_uncaught(file.as_ref(), line, &traceback.class) => {
                 let mut main = dead(Death::MainException);
                 if main.origin == TraceOrigin::Unknown {
@@ -95,19 +98,24 @@ impl DeadThread {
         format!("{event}, but the process lived on; Maelstrom does not check this")
     }
 
-    /// Adds a line to a trace of Rust or Java, if it belongs there.
+    /// Adds a line to a trace of Rust or Java if it belongs there, and decides whether more lines may follow.
     fn read_frame(&mut self, line: &str) {
-        let Self { trace, death, .. } = self;
-        let is_panic_message = *death == Death::Panic && trace.len() == 1 && trace[0].ends_with(':');
-        let mut is_over = false;
-        if is_panic_message || StackFrame::of(line).is_some() || line.starts_with("Caused by: ") {
-            trace.push(truncate_chars(line, MAX_CHARS));
+        let is_panic_message =
+            self.death == Death::Panic && matches!(&self.trace[..], [heading] if heading.ends_with(':'));
+        if is_panic_message || is_frame(line) || line.starts_with("Caused by: ") {
+            self.trace.push(truncate_chars(line, MAX_CHARS));
         } else if !is_indented(line) {
             self.other_lines += 1;
-            let has_frames = trace.last().is_some_and(|last| StackFrame::of(last).is_some());
-            is_over = has_frames || rust_heading(line).is_some();
+            // Other output may precede the frames. The trace is over if such output follows them, or at the next panic.
+            let follows_frame = self.trace.last().is_some_and(|last| is_frame(last));
+            if follows_frame || rust_heading(line).is_some() {
+                self.awaits_frames = false;
+            }
         }
-        self.awaits_frames = !is_over && trace.len() < MAX_LINES && self.other_lines < MAX_OTHER_LINES;
+
+        if self.trace.len() >= MAX_LINES || self.other_lines >= MAX_OTHER_LINES {
+            self.awaits_frames = false;
+        }
     }
 }
 
@@ -123,8 +131,8 @@ impl DeadThreadParser {
     pub(in crate::cluster) fn read(&mut self, at: Time, writer: Option<Writer>, piece: &Piece<'_>) {
         let dead = match piece {
             Piece::Line(line) => {
-                if let Some(dead) = self.found.iter_mut().find(|dead| dead.awaits_frames && dead.writer == writer) {
-                    dead.read_frame(line);
+                if let Some(unfinished) = self.found.iter_mut().find(|it| it.awaits_frames && it.writer == writer) {
+                    unfinished.read_frame(line);
                 }
                 DeadThread::of_line(at, writer, line)
             }
@@ -157,22 +165,28 @@ fn rust_heading(line: &str) -> Option<(Death, String)> {
 
 /// Recognizes a line such as `Exception in thread "main" java.lang.IllegalStateException: no leader`.
 fn java_heading(line: &str) -> Option<(Death, String)> {
+    const PREFIX: &str = "Exception in thread \"";
+
+    if !line.starts_with(PREFIX) {
+        return None;
+    }
     let mut rest = line;
     let mut is_main = false;
     // Java prints the thread before it locks stderr for the trace, so threads that die together can share a line.
-    while let Some(named) = rest.strip_prefix("Exception in thread \"") {
+    while let Some(named) = rest.strip_prefix(PREFIX) {
         let (thread, after) = named.split_once("\" ")?;
         is_main |= thread == "main";
         rest = after;
     }
-    if rest.len() == line.len() {
-        return None;
-    }
 
-    match class_name(rest).filter(|class| class.contains(char::is_lowercase))? {
-        _ if is_main => Some((Death::MainException, line.to_owned())),
-        ASSERTION_ERROR => Some((Death::Assertion, line.to_owned())),
-        _ => None,
+    // A word in capitals, such as a log level, is no class.
+    let class = class_name(rest).filter(|class| class.contains(char::is_lowercase))?;
+    if is_main {
+        Some((Death::MainException, line.to_owned()))
+    } else if class == ASSERTION_ERROR {
+        Some((Death::Assertion, line.to_owned()))
+    } else {
+        None
     }
 }
 

@@ -59,15 +59,19 @@ pub(super) struct StackFrame {
 }
 
 impl StackFrame {
+    /// A frame for which the runtime printed no file and line.
+    const UNLOCATED: Self = Self { location: None, is_user_code: false };
+
+    /// Creates a frame, and decides whether it is the user's. `function` is empty if the name is unknown.
     fn at(location: &str, function: &str) -> Self {
-        let is_library = LIBRARY_PATHS.iter().chain(&PACKAGE_PATHS).any(|library| location.contains(library))
-            || is_go_stdlib(location);
-        let function = function.split_once('/').map_or(function, |(_, function)| function);
-        let is_standard = STDLIB_PREFIXES.iter().any(|package| function.starts_with(package));
-        Self {
-            location: Some(location.to_owned()),
-            is_user_code: !is_library && !is_standard && !location.starts_with(".."),
-        }
+        let has_library_path = LIBRARY_PATHS.iter().chain(&PACKAGE_PATHS).any(|path| location.contains(path))
+            || is_go_stdlib(location)
+            || location.starts_with("..");
+
+        // Java puts the module first, as in `java.base/java.lang.Thread.run`.
+        let name = function.split_once('/').map_or(function, |(_module, name)| name);
+        let has_library_name = STDLIB_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        Self { location: Some(location.to_owned()), is_user_code: !has_library_path && !has_library_name }
     }
 
     /// Returns whether a location is in the user's own code, judging by its path.
@@ -77,46 +81,82 @@ impl StackFrame {
 
     /// Returns whether a location is in an installed package. Go downloads its own standard library like a package.
     pub(super) fn is_in_package(location: &str) -> bool {
-        let is_of_debian = location.contains("/dist-packages/") && !Self::is_own(location);
-        is_of_debian || PACKAGE_PATHS.iter().any(|path| location.contains(path)) && !location.contains("/toolchain@v")
+        let is_debian_package = location.contains("/dist-packages/") && !Self::is_own(location);
+        let has_package_path = PACKAGE_PATHS.iter().any(|path| location.contains(path));
+        let is_go_toolchain = location.contains("/toolchain@v");
+        is_debian_package || (has_package_path && !is_go_toolchain)
     }
 
     /// Parses a line as a stack frame.
     pub(super) fn of(line: &str) -> Option<Self> {
-        let text = line.trim_start();
-        if text.len() == line.len() {
+        // Every runtime indents its frames.
+        if !line.starts_with(char::is_whitespace) {
             return None;
         }
-        let text = text.trim_end();
+
+        let text = line.trim();
         if let Some(rest) = text.strip_prefix("File \"") {
-            let (path, rest) = rest.split_once("\", line ")?;
-            return Some(Self::at(&format!("{path}:{}", digits(rest)), ""));
+            return parse_python(rest);
         }
         if let Some(called) = text.strip_prefix("at ") {
             // Node.js appends " {" to the last frame if the error's fields follow.
             return parse_call(called.strip_suffix(" {").unwrap_or(called));
         }
         if let Some(rest) = text.strip_prefix("from ") {
-            return rest
-                .split_once(":in ")
-                .and_then(|(location, _)| with_line_number(location))
-                .map(|location| Self::at(location, ""));
+            return parse_ruby(rest);
         }
-        if text.starts_with('#') {
-            return parse_sanitizer(text);
+        if let Some(rest) = text.strip_prefix('#') {
+            return parse_sanitizer(rest);
         }
         parse_go(text).or_else(|| parse_elixir(text)).or_else(|| parse_erlang(text))
     }
 }
 
+pub(super) fn is_frame(line: &str) -> bool {
+    StackFrame::of(line).is_some()
+}
+
+/// A [`StackFrame`] that has a location, and the line from which it was parsed.
+pub(super) struct LocatedFrame<'a> {
+    pub(super) line: &'a str,
+    pub(super) location: String,
+    pub(super) is_user_code: bool,
+}
+
+impl<'a> LocatedFrame<'a> {
+    /// Returns the last frame among these lines that has a location.
+    pub(super) fn last_in(lines: &'a [String]) -> Option<Self> {
+        lines.iter().rev().find_map(|line| {
+            let frame = StackFrame::of(line)?;
+            Some(Self { line, location: frame.location?, is_user_code: frame.is_user_code })
+        })
+    }
+}
+
+/// Returns the digits at the start of a text.
 fn digits(text: &str) -> &str {
     &text[..text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len())]
 }
 
-/// Returns the text if it ends with a line number, optionally followed by a column number.
-fn with_line_number(text: &str) -> Option<&str> {
-    let (path, number) = text.rsplit_once(':')?;
-    (!path.is_empty() && !number.is_empty() && digits(number) == number).then_some(text)
+/// Returns whether a text is a path and a line number, optionally followed by a column number.
+fn is_location(text: &str) -> bool {
+    text.rsplit_once(':').is_some_and(|(path, number)| !path.is_empty() && is_number(number))
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && digits(text) == text
+}
+
+/// Parses the text after the first quote in `File "/src/node.py", line 8, in handle`.
+fn parse_python(text: &str) -> Option<StackFrame> {
+    let (path, rest) = text.split_once("\", line ")?;
+    Some(StackFrame::at(&format!("{path}:{}", digits(rest)), ""))
+}
+
+/// Parses the text after "from " in `from node.rb:1:in 'handle'`.
+fn parse_ruby(text: &str) -> Option<StackFrame> {
+    let (location, _method) = text.split_once(":in ")?;
+    if is_location(location) { Some(StackFrame::at(location, "")) } else { None }
 }
 
 /// Parses the text after "at ":
@@ -130,77 +170,98 @@ fn parse_call(called: &str) -> Option<StackFrame> {
         let (function, path) = location.split_once(") in ")?;
         return Some(StackFrame::at(&format!("{path}:{}", digits(number)), function));
     }
-    if let Some(location) = with_line_number(called) {
-        return Some(StackFrame::at(location, ""));
+    if is_location(called) {
+        return Some(StackFrame::at(called, ""));
     }
+
     let (function, location) = called.strip_suffix(')')?.rsplit_once('(')?;
-    if function.contains(char::is_whitespace) && with_line_number(location).is_none() {
-        return None;
+    if is_location(location) {
+        Some(StackFrame::at(location, function))
+    } else if function.contains(char::is_whitespace) {
+        // Several words without a location may be ordinary text.
+        None
+    } else {
+        Some(StackFrame::UNLOCATED)
     }
-    Some(
-        with_line_number(location)
-            .map_or(StackFrame { location: None, is_user_code: false }, |location| StackFrame::at(location, function)),
-    )
 }
 
-/// Parses `#0 0x56080d9921ca in main /src/node.c:3:7` or `#1 add /src/node.c:4 (node+0x11e9) (BuildId: 1e83)`.
+/// Parses the text after the `#` in `#0 0x56080d9921ca in main /src/node.c:3:7` or in
+/// `#1 add /src/node.c:4 (node+0x11e9) (BuildId: 1e83)`.
 fn parse_sanitizer(text: &str) -> Option<StackFrame> {
-    let (number, call) = text[1..].split_once(' ')?;
-    if number.is_empty() || digits(number) != number {
+    let (number, mut call) = text.split_once(' ')?;
+    if !is_number(number) {
         return None;
     }
-    let module = call.find("+0x").and_then(|offset| call[..offset].rfind(" ("));
-    let call = &call[..module.unwrap_or(call.len())];
-    let path = call.find(" /").or_else(|| call.rfind(' ')).map_or("", |space| &call[space + 1..]);
-    Some(
-        with_line_number(path)
-            .map_or(StackFrame { location: None, is_user_code: false }, |location| StackFrame::at(location, "")),
-    )
+
+    // Cut off the module, such as `(node+0x11e9)`, and everything after it.
+    if let Some((before_offset, _)) = call.split_once("+0x")
+        && let Some((before_module, _)) = before_offset.rsplit_once(" (")
+    {
+        call = before_module;
+    }
+
+    // An absolute path may contain spaces. A relative path is the last word.
+    let Some(space) = call.find(" /").or_else(|| call.rfind(' ')) else { return Some(StackFrame::UNLOCATED) };
+    let location = &call[space + 1..];
+    Some(if is_location(location) { StackFrame::at(location, "") } else { StackFrame::UNLOCATED })
 }
 
 /// Parses `/src/main.go:33 +0x1d`.
 fn parse_go(text: &str) -> Option<StackFrame> {
     let location = text.split_once(" +0x").map_or(text, |(location, _)| location);
-    with_line_number(location).filter(|location| location.contains(".go:")).map(|location| StackFrame::at(location, ""))
+    if is_location(location) && location.contains(".go:") { Some(StackFrame::at(location, "")) } else { None }
 }
 
 /// Returns whether a path is in Go's standard library: under the `src` folder of a Go installation, in a package whose
 /// import path has no host name. With `-trimpath`, only the import path is printed.
 fn is_go_stdlib(location: &str) -> bool {
+    let is_go_folder = |folder: &str| folder == "go" || folder.starts_with("go1") || folder.starts_with("go-");
     let package = match location.split_once("/src/") {
-        Some((root, package)) if root.split('/').any(|folder| folder == "go" || folder.starts_with("go1")) => package,
-        Some((root, package)) if root.split('/').any(|folder| folder.starts_with("go-")) => package,
+        Some((root, package)) if root.split('/').any(is_go_folder) => package,
         _ if location.starts_with(['/', '.']) => return false,
         _ => location,
     };
-    package.contains(".go:") && package.split_once('/').is_some_and(|(first, _)| !first.contains('.'))
+
+    let Some((first_segment, _)) = package.split_once('/') else { return false };
+    let has_host_name = first_segment.contains('.');
+    package.contains(".go:") && !has_host_name
 }
 
 /// Parses `node.exs:2: Node.handle/1`, optionally preceded by a package such as `(node 0.1.0)` or `(elixir 1.19.4)`.
 fn parse_elixir(text: &str) -> Option<StackFrame> {
     let is_standard = ["(elixir ", "(stdlib ", "(kernel ", "(mix "].iter().any(|package| text.starts_with(package));
-    let text = if text.starts_with('(') { text.split_once(") ")?.1 } else { text };
-    let (location, _) = text.split_once(": ")?;
+    let (_package, call) = if text.starts_with('(') { text.split_once(") ")? } else { ("", text) };
+    let (location, _function) = call.split_once(": ")?;
+
     let is_source = location.contains(".ex:") || location.contains(".exs:");
-    let location = with_line_number(location).filter(|_| is_source)?;
+    if !is_source || !is_location(location) {
+        return None;
+    }
     Some(StackFrame { location: Some(location.to_owned()), is_user_code: !is_standard })
 }
 
-/// Parses a line containing `{node,handle,1,[{file,"node.erl"},{line,4}]}`, or `in call from node:handle/1 (node.erl,
-/// line 4)`.
+/// Parses a line containing `{node,handle,1,[{file,"node.erl"},{line,4}]}`, or else a frame of an escript.
 fn parse_erlang(text: &str) -> Option<StackFrame> {
-    if let Some((before, rest)) = text.split_once("[{file,\"") {
-        let (file, rest) = rest.split_once("\"},{line,")?;
-        let module = before.rsplit_once('{')?.1.split(',').next()?;
-        return Some(StackFrame {
-            location: Some(format!("{file}:{}", digits(rest))),
-            is_user_code: !ERLANG_STDLIB.contains(&module),
-        });
-    }
+    let Some((before_file, from_file)) = text.split_once("[{file,\"") else { return parse_escript(text) };
+    let (file, from_line) = from_file.split_once("\"},{line,")?;
+    let location = format!("{file}:{}", digits(from_line));
+
+    let (_, call) = before_file.rsplit_once('{')?;
+    let module = call.split(',').next()?;
+    Some(StackFrame { location: Some(location), is_user_code: !ERLANG_STDLIB.contains(&module) })
+}
+
+/// Parses `in call from node:handle/1 (node.erl, line 4)` or `in function  map_get/2`.
+fn parse_escript(text: &str) -> Option<StackFrame> {
     let call = text.strip_prefix("in function ").or_else(|| text.strip_prefix("in call from "))?.trim_start();
-    let module = call.split_once(':').map_or("", |(module, _)| module);
-    let location = call.strip_suffix(')').and_then(|call| call.rsplit_once('(')).map(|(_, location)| location);
-    let location = location.map(|location| location.replace(", line ", ":"));
-    let location = location.filter(|location| with_line_number(location).is_some());
-    Some(StackFrame { is_user_code: location.is_some() && !ERLANG_STDLIB.contains(&module), location })
+    let Some((_, in_parentheses)) = call.strip_suffix(')').and_then(|call| call.rsplit_once('(')) else {
+        return Some(StackFrame::UNLOCATED);
+    };
+    let location = in_parentheses.replace(", line ", ":");
+    if !is_location(&location) {
+        return Some(StackFrame::UNLOCATED);
+    }
+
+    let is_standard = call.split_once(':').is_some_and(|(module, _)| ERLANG_STDLIB.contains(&module));
+    Some(StackFrame { location: Some(location), is_user_code: !is_standard })
 }

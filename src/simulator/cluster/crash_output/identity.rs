@@ -3,10 +3,10 @@
 
 use std::fmt;
 
-use super::frames::StackFrame;
+use super::frames::{LocatedFrame, StackFrame, is_frame};
 use super::tracebacks::{HEADING, class_name};
-use super::traces::is_go_assertion;
-use super::{Trace, TraceParser, cause, own_excerpt, race};
+use super::traces::{FrameLines, is_go_assertion};
+use super::{Trace, TraceParser, cause, messages, own_excerpt, race};
 
 /// The starts of the messages with which Go's runtime panics. They are the only types that its errors have.
 const GO_PANICS: [&str; 6] = [
@@ -17,6 +17,9 @@ const GO_PANICS: [&str; 6] = [
     "close of nil channel",
     "sync: negative WaitGroup counter",
 ];
+
+/// The type of a panic of Rust, and of a panic of Go with an unknown message.
+const PANIC: &str = "panic";
 
 /// The type and the place of a crash. Neither depends on the program's folder or on its data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,76 +36,112 @@ impl CrashIdentity {
     /// Identifies the error at the end of a program's `stderr`. `status` describes how the program exited, and may be
     /// empty.
     pub fn of(stderr: &[String], status: &str) -> Self {
-        let own = Self::in_own_code(stderr, status);
+        let identity = Self::in_own_code(stderr, status);
         let stderr = &ungrouped(stderr);
-        let Some(trace) = TraceParser::last_in(stderr) else { return own };
-        let inner = if let Some(location) = in_first_line(&trace) {
+        let Some(trace) = TraceParser::last_in(stderr) else { return identity };
+
+        // If the error arose in an installed package, that place precedes the user's.
+        let package_place = if let Some(location) = in_first_line(&trace) {
             // The backtrace of a Rust panic is optional, so it must not change the identity.
-            if own.error == "panic" {
-                return Self { place: Some(place(location, None)), ..own };
+            if identity.error == PANIC {
+                return Self::of_panic(location);
             }
-            let ruby_method = trace.lines[0].split_once(":in ").and_then(|(_, rest)| rest.split("': ").next());
-            place(location, ruby_method)
-        } else if let Some([above, line]) = trace.package_frame() {
-            let location = StackFrame::of(line).and_then(|frame| frame.location).unwrap_or_default();
-            let function = if location.contains(".go:") { Some(go_function(above)) } else { function(line) };
-            let source = stderr.iter().rposition(|other| other.trim_end() == line).and_then(|at| stderr.get(at + 1));
-            with_assertion(place(&location, function), &own.error, source.map(|source| source.trim()))
+            place(location, ruby_method(&trace.lines[0]))
+        } else if let Some(package) = trace.package_frame() {
+            place_in_package(package, &identity.error, stderr)
         } else {
-            return own;
+            return identity;
         };
-        Self { place: own.place.map(|caller| format!("{inner}@{caller}")), ..own }
+        Self { error: identity.error, place: identity.place.map(|caller| format!("{package_place}@{caller}")) }
     }
 
     /// Like [`Self::of`], but leaves installed packages out, as release `cd84c258` did.
     pub fn in_own_code(stderr: &[String], status: &str) -> Self {
         let stderr = &ungrouped(stderr);
-        let mut trace = own_excerpt(stderr);
-        // An uncaught exception ends a program with code 1, but its message or its clean-up may print further lines.
-        if of_status(status).as_deref() == Some("exit-1") && !trace.iter().any(|line| StackFrame::of(line).is_some()) {
-            trace = last_trace(stderr).filter(|_| !was_caught(stderr)).unwrap_or(trace);
-        }
-        let frame = trace.iter().rev().find_map(|line| Some((line, StackFrame::of(line)?.location?)));
-        let messages: Vec<_> = trace.iter().filter(|line| StackFrame::of(line).is_none()).map(|it| it.trim()).collect();
+        let trace = fatal_trace(stderr, status);
         if let Some(race) = race(&trace) {
             return Self { error: "data-race".to_owned(), place: race.first_location().map(|it| place(it, None)) };
         }
-        // The first line of a Rust panic has its place. The backtrace is optional, so it must not change the identity.
-        let own_panic = messages.first().and_then(|first| rust_location(first)).filter(|it| StackFrame::is_own(it));
-        if let Some(location) = own_panic {
-            return Self { error: "panic".to_owned(), place: Some(place(location, None)) };
+
+        let messages = messages(&trace);
+        let frame = LocatedFrame::last_in(&trace);
+        // Rust and Ruby print the place in the first line. Rust's backtrace is optional, so it must not matter.
+        if let Some(first_line) = messages.first() {
+            if let Some(location) = rust_location(first_line)
+                && StackFrame::is_own(location)
+            {
+                return Self::of_panic(location);
+            }
+            if let Some(identity) = of_ruby(first_line, stderr, frame.as_ref()) {
+                return identity;
+            }
         }
-        if let Some(identity) = messages.first().and_then(|first| of_ruby(first, stderr, frame.as_ref())) {
-            return identity;
+
+        match frame {
+            Some(frame) => Self::of_frame(&frame, &messages, stderr),
+            None => without_frames(&messages).unwrap_or_else(|| Self::of_exit(stderr, status)),
         }
-        let Some((line, location)) = frame else {
-            let of_end = || of_status(status).unwrap_or_else(|| word(uncaught_class(stderr).unwrap_or(status)));
-            let (error, place) = without_frames(&messages).unwrap_or_else(|| (of_end(), None));
-            return Self { error, place };
+    }
+
+    fn of_panic(location: &str) -> Self {
+        Self { error: PANIC.to_owned(), place: Some(place(location, None)) }
+    }
+
+    /// Identifies an error by the `messages` of its trace and by the `frame` in which it arose.
+    fn of_frame(frame: &LocatedFrame<'_>, messages: &[&str], stderr: &[String]) -> Self {
+        let is_python = frame.line.trim_start().starts_with("File \"");
+        let error = match messages.last() {
+            Some(last) if is_python => python_class(last),
+            _ => error_type(messages).unwrap_or("error"),
         };
-        let is_python = line.trim_start().starts_with("File \"");
-        let python_error = messages.last().filter(|_| is_python).and_then(|last| last.split(':').next());
-        let error = python_error.map(last_name).or_else(|| error_type(&messages)).unwrap_or("error");
-        let neighbor = |offset| {
-            let index = stderr.iter().rposition(|other| other.trim_end() == line)?;
-            stderr.get(index.checked_add_signed(offset)?).map(|neighbor| neighbor.trim())
-        };
-        let function = if location.contains(".go:") { neighbor(-1).map(go_function) } else { function(line) };
-        let caller = neighbor(-1).filter(|it| location.contains(".go:") && is_go_assertion(it)).and(neighbor(2));
-        let place = match caller {
-            Some(caller) => place(caller, neighbor(1).map(go_function)),
-            None => place(&location, function),
-        };
-        Self { error: word(error), place: Some(with_assertion(place, error, neighbor(1))) }
+
+        let is_go = frame.location.contains(".go:");
+        let place = if is_go { go_place(frame, stderr) } else { place(&frame.location, function(frame.line)) };
+        let quoted_source = line_near(stderr, frame.line, 1);
+        Self { error: word(error), place: Some(with_assertion(place, error, quoted_source)) }
+    }
+
+    /// Identifies a crash that has no place by its signal or exit code, or else by the exception that ended a thread.
+    fn of_exit(stderr: &[String], status: &str) -> Self {
+        let error = of_status(status).unwrap_or_else(|| word(uncaught_class(stderr).unwrap_or(status)));
+        Self { error, place: None }
     }
 
     /// Returns a text that is equal for the crashes that a report may show as one. If a crash has no place, the reader
     /// needs each different message.
     pub fn report_group(stderr: &[String], status: &str) -> String {
         let identity = Self::of(stderr, status);
-        let message = cause(stderr).filter(|_| identity.place.is_none()).unwrap_or_default();
+        let message = if identity.place.is_none() { cause(stderr).unwrap_or_default() } else { String::new() };
         format!("{identity} {}", message.replace(|letter: char| letter.is_ascii_digit(), ""))
     }
+}
+
+/// Returns the trimmed line that is `offset` lines below the last occurrence of a frame in `stderr`.
+fn line_near<'a>(stderr: &'a [String], frame: &str, offset: isize) -> Option<&'a str> {
+    let index = stderr.iter().rposition(|line| line.trim_end() == frame)?;
+    let line = stderr.get(index.checked_add_signed(offset)?)?;
+    Some(line.trim())
+}
+
+/// Returns the place of a Go frame, or that of its caller if the frame is in an assertion helper.
+fn go_place(frame: &LocatedFrame<'_>, stderr: &[String]) -> String {
+    // Go prints two lines for each call, the function and then its location. The caller follows.
+    let function = line_near(stderr, frame.line, -1);
+    let caller_function = line_near(stderr, frame.line, 1);
+    let caller_location = line_near(stderr, frame.line, 2);
+
+    match caller_location {
+        Some(location) if function.is_some_and(is_go_assertion) => place(location, caller_function.map(go_function)),
+        _ => place(&frame.location, function.map(go_function)),
+    }
+}
+
+/// Returns the place at which an installed package failed with an error of this type.
+fn place_in_package(package: &FrameLines, error: &str, stderr: &[String]) -> String {
+    let location = StackFrame::of(&package.frame).and_then(|frame| frame.location).unwrap_or_default();
+    let function = if location.contains(".go:") { Some(go_function(&package.above)) } else { function(&package.frame) };
+    let quoted_source = line_near(stderr, &package.frame, 1);
+    with_assertion(place(&location, function), error, quoted_source)
 }
 
 /// Removes the bar that Python puts before each line of the exceptions in a group.
@@ -116,11 +155,13 @@ fn ungrouped(stderr: &[String]) -> Vec<String> {
 /// Returns the location in the first line of a trace of Rust or Ruby, if it is in an installed package.
 pub(super) fn in_first_line(trace: &Trace) -> Option<&str> {
     let first = trace.lines.first()?;
-    let location = rust_location(first).or_else(|| Some(first.split_once(":in ")?.0))?;
+    let ruby_location = first.split_once(":in ").map(|(location, _method)| location);
+    let location = rust_location(first).or(ruby_location)?;
     if StackFrame::is_in_package(location) { Some(location) } else { None }
 }
 
-/// A failed assertion has the same type as every other one, so its `source` text tells it from its neighbors.
+/// Appends a 16-bit hash of the `source` line to the place of a failed assertion, because all assertions in a function
+/// would otherwise have the same identity.
 fn with_assertion(place: String, error: &str, source: Option<&str>) -> String {
     match source {
         Some(source) if error == "AssertionError" && source.starts_with("assert") => {
@@ -131,82 +172,129 @@ fn with_assertion(place: String, error: &str, source: Option<&str>) -> String {
 }
 
 /// Identifies an error of Ruby, whose first line has the innermost frame, as in `a.rb:3:in 'add': text (KeyError)`.
-/// `start` is the excerpt of that line, and `caller` is the next frame with its location.
-fn of_ruby(start: &str, stderr: &[String], caller: Option<&(&String, String)>) -> Option<CrashIdentity> {
-    let (frame, _) = start.split_once("': ")?;
+/// `caller` is the next frame.
+fn of_ruby(first_line: &str, stderr: &[String], caller: Option<&LocatedFrame<'_>>) -> Option<CrashIdentity> {
+    let (frame, _message) = first_line.split_once("': ")?;
     let (location, method) = frame.split_once(":in ")?;
-    let (_, error) = stderr.iter().rfind(|line| line.starts_with(frame))?.strip_suffix(')')?.rsplit_once('(')?;
-    // A built-in method has the location of its caller.
-    let caller = caller.filter(|(_, of_caller)| of_caller == location || !StackFrame::is_own(location));
-    let place =
-        caller.map_or_else(|| place(location, Some(method)), |(line, location)| place(location, function(line)));
-    Some(CrashIdentity { error: word(error), place: Some(place) })
+    // `first_line` may be truncated, so the class comes from the original.
+    let whole_line = stderr.iter().rfind(|line| line.starts_with(frame))?;
+    let (_, class) = whole_line.strip_suffix(')')?.rsplit_once('(')?;
+
+    // The caller stands in for a library, and for a built-in method, which has the location of its caller.
+    let place = match caller {
+        Some(caller) if caller.location == location || !StackFrame::is_own(location) => {
+            place(&caller.location, function(caller.line))
+        }
+        _ => place(location, Some(method)),
+    };
+    Some(CrashIdentity { error: word(class), place: Some(place) })
+}
+
+/// Returns the method, with its opening quote, in a line such as `a.rb:3:in 'add': text (KeyError)`.
+fn ruby_method(line: &str) -> Option<&str> {
+    let (_location, rest) = line.split_once(":in ")?;
+    rest.split("': ").next()
 }
 
 /// Returns whether the last traceback is one that a Python program caught and printed. An uncaught one starts at the
 /// top level.
 fn was_caught(stderr: &[String]) -> bool {
-    let start = stderr.windows(2).rfind(|pair| pair[0].starts_with("Traceback (most recent call last):"));
-    start.is_some_and(|pair| !pair[1].ends_with(" in <module>") && !pair[1].contains("runpy"))
+    let Some([_heading, outermost_frame]) = stderr.windows(2).rfind(|pair| pair[0].starts_with(HEADING)) else {
+        return false;
+    };
+    !outermost_frame.ends_with(" in <module>") && !outermost_frame.contains("runpy")
 }
 
-/// Returns the last trace with a frame, even if other lines follow it.
-fn last_trace(stderr: &[String]) -> Option<Vec<String>> {
-    TraceParser::last_in(stderr)
-        .map(|it| it.lines)
-        .filter(|lines| lines.iter().any(|line| StackFrame::of(line).is_some()))
+/// Returns the lines that explain why a program ended with this status.
+fn fatal_trace(stderr: &[String], status: &str) -> Vec<String> {
+    let has_frame = |lines: &[String]| lines.iter().any(|line| is_frame(line));
+    let excerpt = own_excerpt(stderr);
+    if has_frame(&excerpt) {
+        return excerpt;
+    }
+
+    // An uncaught exception ends a program with code 1, but its message or its clean-up may print further lines.
+    let may_be_uncaught = of_status(status).as_deref() == Some("exit-1") && !was_caught(stderr);
+    if may_be_uncaught
+        && let Some(trace) = TraceParser::last_in(stderr)
+        && has_frame(&trace.lines)
+    {
+        return trace.lines;
+    }
+    excerpt
 }
 
 /// Formats the identity as one word, such as `KeyError@node.py:on_add`.
 impl fmt::Display for CrashIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.error)?;
-        self.place.iter().try_for_each(|place| write!(f, "@{place}"))
+        match &self.place {
+            Some(place) => write!(f, "{}@{place}", self.error),
+            None => f.write_str(&self.error),
+        }
     }
 }
 
-/// Returns the type and the place of an error that is printed without frames. Any other line may be a log line.
-fn without_frames(messages: &[&str]) -> Option<(String, Option<String>)> {
+/// Identifies an error that a runtime printed without frames. Returns `None` for other text, which may be a log line.
+fn without_frames(messages: &[&str]) -> Option<CrashIdentity> {
+    const RUNTIME_PREFIXES: [&str; 5] = ["panic: ", "fatal ", "thread '", "terminate called ", "=="];
+
     let first = messages.first()?;
     // glibc prints `node: node.c:3: main: Assertion `c > 1' failed.`
     if let Some((before, _)) = first.split_once(": Assertion `") {
         let location = before.split(": ").nth(1)?;
-        return Some(("assertion".to_owned(), Some(place(location, None))));
+        return Some(CrashIdentity { error: "assertion".to_owned(), place: Some(place(location, None)) });
     }
-    let starts = ["panic: ", "fatal ", "thread '", "terminate called ", "=="];
-    let error = error_type(messages).filter(|_| starts.iter().any(|start| first.starts_with(start)))?;
-    Some((word(error), None))
+
+    if !RUNTIME_PREFIXES.iter().any(|prefix| first.starts_with(prefix)) {
+        return None;
+    }
+    Some(CrashIdentity { error: word(error_type(messages)?), place: None })
 }
 
 /// Returns the type of an error, given the lines of its trace that are no frames.
 fn error_type<'a>(messages: &[&'a str]) -> Option<&'a str> {
     let first = *messages.first()?;
-    let up_to_data = |text: &'a str| text.split([':', '[', '(']).next();
-    if let Some(error) = ["panic: runtime error: ", "fatal error: "].iter().find_map(|it| first.strip_prefix(it)) {
-        return up_to_data(error);
+
+    // Go: the type ends where the data begins, as in `index out of range [3]`.
+    if let Some(error) = first.strip_prefix("panic: runtime error: ").or_else(|| first.strip_prefix("fatal error: ")) {
+        return error.split([':', '[', '(']).next();
     }
     if let Some(message) = first.strip_prefix("panic: ") {
-        return GO_PANICS.into_iter().find(|known| message.starts_with(known)).or(Some("panic"));
+        return Some(GO_PANICS.into_iter().find(|known| message.starts_with(known)).unwrap_or(PANIC));
     }
+    // Rust: `thread 'main' panicked at …`
     if first.starts_with("thread '") {
-        return Some(if first.contains(" has overflowed its stack") { "stack overflow" } else { "panic" });
+        return Some(if first.contains(" has overflowed its stack") { "stack overflow" } else { PANIC });
     }
+    // C++: `terminate called after throwing an instance of 'std::out_of_range'`
     if let Some((_, rest)) = first.split_once("an instance of '") {
         return rest.split('\'').next();
     }
+    // A sanitizer: `AddressSanitizer: heap-use-after-free on address …`
     if let Some((_, rest)) = first.split_once("Sanitizer: ") {
         return rest.split(' ').next();
     }
-    // The last message is the root cause. Java's first one starts with "Exception in thread".
-    let is_type = |name: &&str| name.ends_with("Error") || name.ends_with("Exception") && *name != "Exception";
-    messages.iter().rev().find_map(|line| line.split(|it: char| !it.is_alphanumeric() && it != '_').find(is_type))
+
+    // Other runtimes name a class. The last message is the root cause.
+    messages.iter().rev().find_map(|message| exception_class(message))
+}
+
+/// Returns the first word in a message that is named like the class of an exception.
+fn exception_class(message: &str) -> Option<&str> {
+    let words = message.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    // Java's first message starts with "Exception in thread".
+    words.filter(|word| *word != "Exception").find(|word| word.ends_with("Error") || word.ends_with("Exception"))
 }
 
 /// Returns the signal's name, or the exit code as in `exit-1`.
 fn of_status(status: &str) -> Option<String> {
     let mut words = status.split(|letter: char| !letter.is_alphanumeric());
-    let code = || status.rsplit(' ').next().filter(|code| code.parse::<u8>().is_ok()).map(|it| format!("exit-{it}"));
-    words.find(|word| word.starts_with("SIG")).map(str::to_owned).or_else(code)
+    if let Some(signal) = words.find(|word| word.starts_with("SIG")) {
+        return Some(signal.to_owned());
+    }
+
+    let last_word = status.rsplit(' ').next()?;
+    if last_word.parse::<u8>().is_ok() { Some(format!("exit-{last_word}")) } else { None }
 }
 
 /// Returns the exception's class if `stderr` is a dead thread's trace of Python or Java.
@@ -220,7 +308,8 @@ fn uncaught_class(stderr: &[String]) -> Option<&str> {
 
 /// Returns the location in `thread 'main' panicked at src/main.rs:3:5:`.
 fn rust_location(line: &str) -> Option<&str> {
-    line.strip_prefix("thread '")?.split_once(" panicked at ")?.1.strip_suffix(':')
+    let (_thread, location) = line.strip_prefix("thread '")?.split_once(" panicked at ")?;
+    location.strip_suffix(':')
 }
 
 /// Returns the function in a line such as `main.(*Node).add(0xc000012345, {0x47d0e7, 0x1})`.
@@ -232,26 +321,37 @@ fn go_function(line: &str) -> &str {
 /// Returns the function in a frame of Python, Ruby, Java, JavaScript, .NET, Elixir or a sanitizer.
 fn function(frame: &str) -> Option<&str> {
     let frame = frame.trim();
+    // `File "a.py", line 3, in add` or `from a.rb:3:in 'add'`
     if frame.starts_with("File \"") || frame.starts_with("from ") {
         return frame.rsplit_once(", in ").or_else(|| frame.rsplit_once(":in ")).map(|(_, name)| name);
     }
+    // `at Node.add(Node.java:3)`
     if let Some(call) = frame.strip_prefix("at ") {
         return call.split_once('(').map(|(name, _)| name).filter(|name| !name.contains("<anonymous>"));
     }
+    // `#0 0x5608 in add /src/node.c:3`
     if frame.starts_with('#') {
-        return frame.split_once(" in ")?.1.split([' ', '(']).next();
+        let (_, call) = frame.split_once(" in ")?;
+        return call.split([' ', '(']).next();
     }
+    // `node.exs:3: Node.add/1`
     frame.rsplit_once(": ").map(|(_, name)| name)
 }
 
 /// Returns the file's name without its folder, and the function or else the line.
 fn place(location: &str, function: Option<&str>) -> String {
     let mut parts = location.rsplit('/').next().unwrap_or(location).split(':');
-    let (file, line) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-    format!("{}:{}", word(file), function.map(word).filter(|name| !name.is_empty()).as_deref().unwrap_or(line))
+    let file = word(parts.next().unwrap_or_default());
+    let line = parts.next().unwrap_or_default();
+    match function.map(word) {
+        Some(function) if !function.is_empty() => format!("{file}:{function}"),
+        _ => format!("{file}:{line}"),
+    }
 }
 
-fn last_name(path: &str) -> &str {
+/// Returns `Full` for a message such as `queue.Full: no room`.
+fn python_class(message: &str) -> &str {
+    let path = message.split(':').next().unwrap_or(message);
     path.rsplit('.').next().unwrap_or(path)
 }
 

@@ -36,6 +36,7 @@ pub(super) fn line(script: &Path, number: u32) -> Option<String> {
     read(script)?.lines().nth(number.checked_sub(1)? as usize).map(str::to_owned)
 }
 
+/// Reads a script, unless its path is relative or it is not a regular file of at most [`MAX_SOURCE_BYTES`].
 fn read(script: &Path) -> Option<String> {
     let is_small_file = fs::metadata(script).is_ok_and(|it| it.is_file() && it.len() <= MAX_SOURCE_BYTES);
     if !script.is_absolute() || !is_small_file {
@@ -44,6 +45,7 @@ fn read(script: &Path) -> Option<String> {
     fs::read_to_string(script).ok()
 }
 
+/// Returns whether a block around this line may catch an `error` that is raised there. In doubt, it may.
 fn may_catch(source: &str, line: u32, error: &str) -> bool {
     let statements = statements(source);
     let Some(raised) = statements.iter().rposition(|it| it.line <= line) else { return true };
@@ -57,6 +59,7 @@ fn may_catch(source: &str, line: u32, error: &str) -> bool {
         indent = statement.indent();
         match statement.keyword() {
             "try" if has_handler(&statements[index + 1..], indent, error) => return true,
+            // A context manager that the script defines may swallow the exception.
             "with" if source.contains("def __exit__") => return true,
             _ => {}
         }
@@ -66,16 +69,27 @@ fn may_catch(source: &str, line: u32, error: &str) -> bool {
 
 /// Returns whether a `try` at this `indent` may end the `error`, given the statements that follow its head.
 fn has_handler(following: &[Statement], indent: usize, error: &str) -> bool {
-    let clauses = following.chunk_by(|_, next| next.indent() > indent).skip_while(|it| it[0].indent() > indent);
-    let mut handlers = clauses.take_while(|it| it[0].indent() == indent && it[0].keyword() == "except");
-    handlers.any(|handler| may_match(&handler[0], error) && !always_raises_again(&handler[1..]))
+    let try_body_length = following.iter().take_while(|statement| statement.indent() > indent).count();
+    // A clause is a head and the statements that are indented below it.
+    for clause in following[try_body_length..].chunk_by(|_, next| next.indent() > indent) {
+        let (head, body) = clause.split_first().expect("a chunk is never empty");
+        if head.indent() != indent || head.keyword() != "except" {
+            break;
+        }
+        if may_match(head, error) && !always_raises_again(body) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns whether the head of an `except` clause may apply to the `error`.
 fn may_match(head: &Statement, error: &str) -> bool {
     let clause = head.code.split(':').next().unwrap_or_default();
-    let paths = clause.split([' ', '\t', ',', '(', ')']).filter(|word| !word.is_empty()).skip(1);
-    let classes: Vec<_> = paths.take_while(|word| *word != "as").filter_map(|path| path.rsplit('.').next()).collect();
+    let words = clause.split([' ', '\t', ',', '(', ')']).filter(|word| !word.is_empty());
+    // The classes stand between `except` and `as`. A clause without any catches everything.
+    let paths = words.skip(1).take_while(|word| *word != "as");
+    let classes: Vec<_> = paths.filter_map(|path| path.rsplit('.').next()).collect();
     classes.is_empty() || classes.iter().any(|class| may_be_instance(error, class))
 }
 
@@ -87,10 +101,12 @@ fn may_be_instance(error: &str, class: &str) -> bool {
     if NARROW_CLASSES.contains(&class) {
         return false;
     }
+    // A plain built-in error derives only from broad classes. Any other error may derive from anything.
     let is_specific = class.ends_with("Error") && !BROAD_CLASSES.contains(&class);
     !is_specific || !PLAIN_ERRORS.contains(&error)
 }
 
+/// Returns whether a handler's body ends with an unconditional `raise` that no `continue` or `break` can skip.
 fn always_raises_again(body: &[Statement]) -> bool {
     let may_leave_early = body.iter().flat_map(Statement::words).any(|word| matches!(word, "continue" | "break"));
     let ends_with_raise = body.last().is_some_and(|it| it.code.trim() == "raise" && it.indent() == body[0].indent());
@@ -146,25 +162,32 @@ struct Lexer {
 impl Lexer {
     /// Returns the next line without its comment and the contents of its strings.
     fn code_of(&mut self, line: &str) -> String {
+        // Triple quotes come first, because each starts with a single one.
         const QUOTES: [&str; 4] = ["\"\"\"", "'''", "\"", "'"];
 
         let mut code = String::new();
         let mut rest = line;
         self.ends_with_backslash = false;
+
         while let Some(letter) = rest.chars().next() {
-            let mut length = letter.len_utf8();
-            if letter == '\\' {
-                self.ends_with_backslash = rest.len() == length;
-                length += rest.chars().nth(1).map_or(0, char::len_utf8);
+            let after_letter = &rest[letter.len_utf8()..];
+            rest = if letter == '\\' {
+                // A backslash escapes the next character, or else the end of the line.
+                self.ends_with_backslash = after_letter.is_empty();
+                let escaped_bytes = after_letter.chars().next().map_or(0, char::len_utf8);
+                &after_letter[escaped_bytes..]
             } else if let Some(quote) = self.open_quote {
-                if rest.starts_with(quote) {
+                // Inside a string, only the closing quote matters.
+                if let Some(after_quote) = rest.strip_prefix(quote) {
                     self.open_quote = None;
-                    length = quote.len();
+                    after_quote
+                } else {
+                    after_letter
                 }
             } else if let Some(quote) = QUOTES.into_iter().find(|quote| rest.starts_with(quote)) {
                 self.open_quote = Some(quote);
-                length = quote.len();
                 code.push_str("''");
+                &rest[quote.len()..]
             } else {
                 match letter {
                     '#' => break,
@@ -173,8 +196,8 @@ impl Lexer {
                     _ => {}
                 }
                 code.push(letter);
-            }
-            rest = &rest[length..];
+                after_letter
+            };
         }
         code
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::frames::StackFrame;
+use super::frames::{StackFrame, is_frame};
 use super::{file_and_line, python_source};
 
 /// The maximum number of lines kept of a trace. The outermost frames are dropped.
@@ -24,6 +24,8 @@ pub(super) const MAX_CHARS: usize = 1_000;
 
 pub(super) const HEADING: &str = "Traceback (most recent call last):";
 pub(super) const ASSERTION_ERROR: &str = "AssertionError";
+/// The start of each line of an exception group.
+const GROUP_BAR: &str = "  | ";
 /// The endings of the names of exceptions that no `raise` statement needs to announce.
 const ENDINGS: [&str; 10] =
     ["Error", "error", "Exception", "ExceptionGroup", "Iteration", "Empty", "Interrupt", "Exit", "Warning", "timeout"];
@@ -95,23 +97,10 @@ impl Tracebacks {
             self.targets.insert(truncate_chars(target, MAX_CHARS));
         }
 
-        let is_owner = thread.is_some_and(|thread| self.by_thread.contains_key(&thread));
-        let is_held = (is_owner || self.shared.is_some()) && (is_heading || stack_part(line).is_some());
-        let own = thread.and_then(|thread| self.read_own(at, thread, line));
-        let finished = match self.shared.as_mut() {
-            None => Vec::from_iter(own),
-            Some(shared) if shared.headings > 1 => shared.read_mixed(at, line, own, &self.targets),
-            Some(shared) => {
-                // A bystander has either logged an error of its own, or flushed the traceback's last line.
-                let is_bystander = thread.is_some() && !is_owner;
-                Vec::from_iter(shared.read_single(at, line, is_bystander).or(own))
-            }
-        };
-        if self.shared.as_ref().is_some_and(OpenTraceback::is_over) {
-            self.shared = None;
-            self.targets.clear();
-        }
-
+        // A heading, a frame or quoted source is held back until its traceback is complete.
+        let is_in_traceback = self.shared.is_some() || thread.is_some_and(|it| self.by_thread.contains_key(&it));
+        let is_held = is_in_traceback && (is_heading || stack_part(line).is_some());
+        let finished = self.advance(at, thread, line);
         if finished.is_empty() && !is_held {
             emit(Piece::Line(line));
         }
@@ -120,25 +109,47 @@ impl Tracebacks {
         }
     }
 
+    /// Adds a line to its thread's traceback and to the shared one. Returns the tracebacks that the line completes.
+    fn advance(&mut self, at: Time, thread: Option<usize>, line: &str) -> Vec<Traceback> {
+        // A thread without a traceback has either logged an error of its own, or flushed another thread's last line.
+        let may_be_foreign = thread.is_some_and(|thread| !self.by_thread.contains_key(&thread));
+        let finished_by_thread = thread.and_then(|thread| self.read_own(at, thread, line));
+        let Some(shared) = &mut self.shared else { return Vec::from_iter(finished_by_thread) };
+
+        let finished = if shared.is_mixed() {
+            shared.read_mixed(at, line, finished_by_thread, &self.targets)
+        } else {
+            let finished_shared = shared.read_single(at, line, may_be_foreign);
+            Vec::from_iter(finished_shared.or(finished_by_thread))
+        };
+        if shared.is_over() {
+            self.shared = None;
+            self.targets.clear();
+        }
+        finished
+    }
+
+    /// Opens a traceback, both in the shared text and for its thread, if that is known.
     fn begin(&mut self, at: Time, thread: Option<usize>) {
-        let empty = || OpenTraceback { began: at, grew: at, ..OpenTraceback::default() };
-        self.shared.take_if(|shared| at.since(shared.grew) > MAX_PAUSE);
-        self.shared.get_or_insert_with(empty).headings += 1;
+        match &mut self.shared {
+            Some(shared) if at.since(shared.grew) <= MAX_PAUSE => shared.headings += 1,
+            _ => self.shared = Some(OpenTraceback::new(at)),
+        }
 
         if let Some(thread) = thread {
             if self.by_thread.len() == MAX_THREADS {
                 self.by_thread.pop_first();
             }
-            self.by_thread.insert(thread, OpenTraceback { headings: 1, ..empty() });
+            self.by_thread.insert(thread, OpenTraceback::new(at));
         }
     }
 
     /// Adds a line to the traceback that its thread has begun. Returns the traceback if it is now complete.
     fn read_own(&mut self, at: Time, thread: usize, line: &str) -> Option<Traceback> {
-        let own = self.by_thread.get_mut(&thread)?;
-        let is_mixed = self.shared.as_ref().is_some_and(|shared| shared.headings > 1);
-        let finished = own.read_single(at, line, is_mixed);
-        if own.is_over() {
+        let traceback = self.by_thread.get_mut(&thread)?;
+        let is_mixed = self.shared.as_ref().is_some_and(OpenTraceback::is_mixed);
+        let finished = traceback.read_single(at, line, is_mixed);
+        if traceback.is_over() {
             self.by_thread.remove(&thread);
         }
         finished
@@ -165,21 +176,40 @@ struct OpenTraceback {
     outermost_frame: Option<String>,
 }
 
+/// A frame whose source line is an assertion.
+struct AssertionFrame {
+    frame: String,
+    source: String,
+}
+
 impl OpenTraceback {
+    /// Creates a traceback whose heading has just been printed.
+    fn new(at: Time) -> Self {
+        Self { began: at, grew: at, headings: 1, ..Self::default() }
+    }
+
+    const fn is_mixed(&self) -> bool {
+        self.headings > 1
+    }
+
     fn is_over(&self) -> bool {
         self.errors >= self.headings || self.other_lines >= MAX_OTHER_LINES
     }
 
-    /// Keeps a line if it is a frame or quoted source.
+    /// Keeps a line if it is a frame or quoted source. Any other line, except for a heading, is only counted.
     fn push(&mut self, at: Time, line: &str) {
         let Some(part) = stack_part(line) else {
-            self.other_lines += usize::from(!line.ends_with(HEADING));
+            if !line.ends_with(HEADING) {
+                self.other_lines += 1;
+            }
             return;
         };
         let part = truncate_chars(part, MAX_CHARS);
-        if StackFrame::of(&part).is_some() {
+        if is_frame(&part) {
             self.outermost_frame.get_or_insert_with(|| part.clone());
-            self.thread_tops += usize::from(is_thread_top(&part));
+            if is_thread_top(&part) {
+                self.thread_tops += 1;
+            }
         }
 
         // The heading and the error take two more lines.
@@ -193,17 +223,37 @@ impl OpenTraceback {
 
     /// Parses a line of one traceback. If the line `may_be_foreign`, an error counts only if it fits the last frame.
     fn read_single(&mut self, at: Time, line: &str, may_be_foreign: bool) -> Option<Traceback> {
-        // The next thread that dies may announce itself in the middle of the line.
-        let mut error = without_bar(line).split("Exception in thread ").next().unwrap_or_default();
-        if error.starts_with(ASSERTION_ERROR) && self.error_in(error).is_none() && self.fits(ASSERTION_ERROR) {
-            error = ASSERTION_ERROR;
-        }
-        let Some(class) = self.error_in(error).filter(|class| !may_be_foreign || self.fits(class)) else {
-            self.push(at, line);
-            return None;
+        let error = self.error_part(line);
+        let class = match self.error_in(error) {
+            Some(class) if !may_be_foreign || self.fits(class) => class,
+            _ => {
+                self.push(at, line);
+                return None;
+            }
         };
-        self.errors += 1;
 
+        self.errors += 1;
+        Some(Traceback {
+            began: self.began,
+            lines: self.complete_lines(class, error),
+            class: class.to_owned(),
+            outermost_frame: self.outermost_frame.clone(),
+            ends_thread: self.outermost_frame.as_deref().is_some_and(is_thread_top),
+            is_group: line.starts_with(GROUP_BAR),
+        })
+    }
+
+    /// Returns the part of a line that may be this traceback's error, without the text that other threads have added.
+    fn error_part<'a>(&self, line: &'a str) -> &'a str {
+        // The next thread that dies may announce itself in the middle of the line.
+        let error = without_bar(line).split("Exception in thread ").next().unwrap_or_default();
+        let is_garbled_assertion =
+            error.starts_with(ASSERTION_ERROR) && self.error_in(error).is_none() && self.fits(ASSERTION_ERROR);
+        if is_garbled_assertion { ASSERTION_ERROR } else { error }
+    }
+
+    /// Returns the heading, the kept lines and the `error` line, which reports an exception of this `class`.
+    fn complete_lines(&self, class: &str, error: &str) -> Vec<String> {
         let mut lines = vec![HEADING.to_owned()];
         lines.extend_from_slice(&self.lines);
         // The source of an assertion is part of its identity, and other threads may have garbled the quote.
@@ -215,41 +265,36 @@ impl OpenTraceback {
             lines.push(source);
         }
         lines.push(truncate_chars(error, MAX_CHARS));
-
-        let outermost_frame = self.outermost_frame.clone();
-        let ends_thread = outermost_frame.as_deref().is_some_and(is_thread_top);
-        let is_group = without_bar(line) != line;
-        Some(Traceback { began: self.began, lines, class: class.to_owned(), outermost_frame, ends_thread, is_group })
+        lines
     }
 
-    /// Parses a line of several tracebacks. `own` is the traceback of the line's thread, if the line has completed it.
+    /// Parses a line of several tracebacks, and returns those that it completes. `finished_by_thread` is the traceback
+    /// of the line's thread, if the line has completed it. `targets` are the functions of the dying threads.
     fn read_mixed(
         &mut self,
         at: Time,
         line: &str,
-        own: Option<Traceback>,
+        finished_by_thread: Option<Traceback>,
         targets: &BTreeSet<String>,
     ) -> Vec<Traceback> {
         self.push(at, line);
-        let maybe_caught = self.headings.saturating_sub(self.thread_tops);
-        let may_have_flushed_caught = maybe_caught > 0 && !self.is_unbuffered;
-        let mut finished = match own {
-            Some(own) => vec![Traceback { ends_thread: own.ends_thread && !may_have_flushed_caught, ..own }],
+        let mut finished = match finished_by_thread {
+            Some(mut traceback) => {
+                // Through a shared buffer, the thread may have flushed an error that another thread has caught.
+                if self.max_caught() > 0 && !self.is_unbuffered {
+                    traceback.ends_thread = false;
+                }
+                vec![traceback]
+            }
             None => self.classes_in(line).into_iter().map(|class| Traceback::of_class(self.began, class)).collect(),
         };
         self.errors += finished.len();
-        let strays = finished.iter().filter(|it| it.class == ASSERTION_ERROR && !it.ends_thread).count();
-        self.stray_assertions += strays;
 
-        let is_one_uncaught = self.stray_assertions > maybe_caught;
-        if strays == 0 && !is_one_uncaught {
-            return finished;
-        }
-        let assertions = self.assertions();
-        let place = if let [only] = &assertions[..] { Some(only) } else { None };
-        if is_one_uncaught || place.is_some_and(|[frame, _]| self.escapes(frame, targets)) {
-            let mut fatal = Traceback { ends_thread: true, ..Traceback::of_class(self.began, ASSERTION_ERROR) };
-            fatal.lines.splice(1..1, place.into_iter().flatten().cloned());
+        // A stray is a failed assertion that is not yet known to have ended its thread.
+        let new_strays = finished.iter().filter(|it| it.class == ASSERTION_ERROR && !it.ends_thread).count();
+        self.stray_assertions += new_strays;
+        if let Some(fatal) = self.fatal_assertion(new_strays, targets) {
+            // The fatal assertion replaces those of which only the class is known.
             finished.retain(|it| it.class != ASSERTION_ERROR || it.outermost_frame.is_some());
             finished.push(fatal);
             self.stray_assertions = 0;
@@ -257,13 +302,40 @@ impl OpenTraceback {
         finished
     }
 
+    /// Returns how many of the exceptions may have been caught, because they do not start at the top of a thread.
+    const fn max_caught(&self) -> usize {
+        self.headings.saturating_sub(self.thread_tops)
+    }
+
+    /// Returns a traceback if the mixed text proves that a failed assertion has ended a thread: either more assertions
+    /// have failed than can have been caught, or one has just failed and the source shows that nothing catches it.
+    fn fatal_assertion(&self, new_strays: usize, targets: &BTreeSet<String>) -> Option<Traceback> {
+        let is_proven_by_count = self.stray_assertions > self.max_caught();
+        if !is_proven_by_count && new_strays == 0 {
+            return None;
+        }
+
+        let mut fatal = Traceback { ends_thread: true, ..Traceback::of_class(self.began, ASSERTION_ERROR) };
+        match &self.assertions()[..] {
+            // The place is known only if the frames have exactly one assertion.
+            [AssertionFrame { frame, source }] if is_proven_by_count || self.escapes(frame, targets) => {
+                fatal.lines = vec![HEADING.to_owned(), frame.clone(), source.clone(), ASSERTION_ERROR.to_owned()];
+                Some(fatal)
+            }
+            _ if is_proven_by_count => Some(fatal),
+            _ => None,
+        }
+    }
+
     /// Returns whether calls by name lead from a dying thread's target to an assertion, and no caller can catch it.
     fn escapes(&self, assertion: &str, targets: &BTreeSet<String>) -> bool {
         let frames: BTreeSet<_> = self.lines.iter().map(String::as_str).collect();
-        let mut others: Vec<_> = frames.into_iter().filter_map(|frame| Some((frame, source_at(frame)?))).collect();
-        let mut callees = vec![assertion];
+        let mut unvisited: Vec<_> = frames.into_iter().filter_map(|frame| Some((frame, source_at(frame)?))).collect();
+
+        // Walk outward from the assertion. A caller is any frame whose source line calls the function by name.
+        let mut pending = vec![assertion];
         let mut reaches_target = false;
-        while let Some(frame) = callees.pop() {
+        while let Some(frame) = pending.pop() {
             let Some((_, function)) = frame.rsplit_once(", in ") else { return false };
             let Some((file, line)) = place_of(frame) else { return false };
             if !python_source::is_uncaught(file.as_ref(), line, ASSERTION_ERROR) {
@@ -272,20 +344,25 @@ impl OpenTraceback {
             reaches_target |= targets.contains(function);
 
             let call = format!("{function}(");
-            callees.extend(others.extract_if(.., |(_, source)| source.contains(&call)).map(|(caller, _)| caller));
+            for (caller, _) in unvisited.extract_if(.., |(_, source)| source.contains(&call)) {
+                pending.push(caller);
+            }
         }
         reaches_target
     }
 
     /// Returns the different frames that are assertions, each with its source.
-    fn assertions(&self) -> Vec<[String; 2]> {
+    fn assertions(&self) -> Vec<AssertionFrame> {
         let lines: BTreeSet<_> = self.lines.iter().collect();
-        lines.into_iter().filter_map(|frame| Some([frame.clone(), assertion_at(frame)?])).collect()
+        lines
+            .into_iter()
+            .filter_map(|frame| Some(AssertionFrame { source: assertion_at(frame)?, frame: frame.clone() }))
+            .collect()
     }
 
     /// Returns the last frame and the lines after it.
     fn last_frame(&self) -> &[String] {
-        let start = self.lines.iter().rposition(|line| StackFrame::of(line).is_some());
+        let start = self.lines.iter().rposition(|line| is_frame(line));
         &self.lines[start.unwrap_or(self.lines.len())..]
     }
 
@@ -296,38 +373,52 @@ impl OpenTraceback {
         if let Some(name) = raised_name(&source) {
             return name == class || may_be_alias(name);
         }
-        let only_starts_thread = frame.contains("/threading.py\"");
-        !only_starts_thread && is_assertion(&source) == (class == ASSERTION_ERROR)
+        // A frame in Python's `threading` only starts the thread.
+        if frame.contains("/threading.py\"") {
+            return false;
+        }
+        if class == ASSERTION_ERROR { is_assertion(&source) } else { !is_assertion(&source) }
     }
 
     /// Returns the exception's class if this line ends a traceback. A log line such as `Received: 3` does not.
     fn error_in<'a>(&self, line: &'a str) -> Option<&'a str> {
+        if self.lines.is_empty() {
+            return None;
+        }
         let class = class_name(line)?;
         if self.lines.iter().any(|source| raised_name(source) == Some(class)) {
             return Some(class);
         }
+
+        // No `raise` names the class, so its spelling decides. An unusual name needs more evidence.
         let is_capitalized = class.starts_with(char::is_uppercase) && class.contains(char::is_lowercase);
         let has_module = line.split(':').next() != Some(class);
-        let raises_any = self.last_frame().iter().filter_map(|it| raised_name(it)).any(may_be_alias);
-        let lacks_source = self.last_frame().len() == 1 && self.last_frame()[0].contains("File \"<");
-        let may_have_any_name = self.headings == 1 && (raises_any || lacks_source);
-
         let is_error = if is_usual_class(class) {
             is_capitalized || has_module
         } else {
-            is_capitalized && (has_module || may_have_any_name)
+            is_capitalized && (has_module || self.may_raise_any_class())
         };
-        if is_error && !self.lines.is_empty() { Some(class) } else { None }
+        if is_error { Some(class) } else { None }
+    }
+
+    /// Returns whether a single traceback ends in a frame that hides the class: it raises an alias, or has no source.
+    fn may_raise_any_class(&self) -> bool {
+        let last_frame = self.last_frame();
+        let raises_alias = last_frame.iter().filter_map(|line| raised_name(line)).any(may_be_alias);
+        let lacks_source = matches!(last_frame, [frame] if frame.contains("File \"<"));
+        !self.is_mixed() && (raises_alias || lacks_source)
     }
 
     /// Returns the classes of the errors in a mixed line, such as `  ^^KeyErrorTimeoutError: : 7`.
     fn classes_in<'a>(&self, line: &'a str) -> Vec<&'a str> {
         let mut classes = Vec::new();
+        // Python underlines source with `^` and `~`, and these marks may land between the names.
         let mut rest = line.trim_start_matches([' ', '^', '~', ':']);
         while let Some(start) = rest.find("Error") {
             let (class, after) = rest.split_at(start + "Error".len());
             let is_name = class.starts_with(char::is_uppercase) && class.chars().all(char::is_alphanumeric);
-            if !is_name || after.starts_with('(') {
+            let is_quoted_call = after.starts_with('(');
+            if !is_name || is_quoted_call {
                 break;
             }
             classes.push(class);
@@ -337,7 +428,8 @@ impl OpenTraceback {
             classes.extend(self.error_in(line));
         }
 
-        // After other text, the name may be part of a message or of quoted source.
+        // After other text, the name may be part of a message or of quoted source. It counts only if a frame is an
+        // assertion and no failed assertion is pending.
         let may_hide_assertion = rest.contains(ASSERTION_ERROR) && !rest.contains("raise AssertionError");
         if may_hide_assertion && self.stray_assertions == 0 && !self.assertions().is_empty() {
             classes.push(ASSERTION_ERROR);
@@ -348,7 +440,7 @@ impl OpenTraceback {
 
 /// Removes the bar with which each line of an exception group starts.
 fn without_bar(line: &str) -> &str {
-    line.strip_prefix("  | ").unwrap_or(line)
+    line.strip_prefix(GROUP_BAR).unwrap_or(line)
 }
 
 /// Returns the frame or the quoted source in a line. A frame is written at once, but it may follow another's text.
@@ -386,7 +478,10 @@ fn may_be_alias(name: &str) -> bool {
 pub(super) fn class_name(text: &str) -> Option<&str> {
     let path = text.split(':').next()?;
     let is_path = path.chars().all(|letter| letter.is_alphanumeric() || "._$<>".contains(letter));
-    path.rsplit('.').next().filter(|name| is_path && !name.is_empty())
+    if !is_path {
+        return None;
+    }
+    path.rsplit('.').next().filter(|name| !name.is_empty())
 }
 
 /// Returns `Full` for indented source such as `raise queue.Full("no room")`.
@@ -406,6 +501,7 @@ fn source_at(frame: &str) -> Option<String> {
     Some(truncate_chars(&format!("    {}", super::printable(source.trim().as_bytes())), MAX_CHARS))
 }
 
+/// Returns a frame's source line if that line is an assertion.
 fn assertion_at(frame: &str) -> Option<String> {
     source_at(frame).filter(|source| is_assertion(source))
 }

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_runtime::time::Time;
 
-use super::frames::StackFrame;
+use super::frames::{StackFrame, is_frame};
 use super::tracebacks::{MAX_CHARS, Piece, Tracebacks};
 
 /// The maximum number of traces kept per node. A node rarely has more than one kind of error.
@@ -82,16 +82,25 @@ const CHAINED: [&str; 2] = ["During handling of the above exception", "The above
 
 /// Returns the layout of the trace that this line starts, if it starts one.
 fn starting_layout(line: &str) -> Option<TraceLayout> {
+    // A sanitizer starts its report with `==PID==ERROR: `.
     if line.starts_with("==") && line.contains("==ERROR: ") {
         return Some(TraceLayout::Crash);
     }
     // Ruby prints the first frame on the same line as the cause.
-    if line.ends_with(')') && (line.contains(":in '") || line.contains(":in `")) && !is_indented(line) {
+    if line.ends_with(')') && has_ruby_frame(line) && !is_indented(line) {
         return Some(TraceLayout::CauseFirst);
     }
-    let (_, layout) = START_PREFIXES.iter().find(|(start, _)| line.starts_with(start))?;
-    let is_panic = line.contains(" panicked at ") || line.contains(" has overflowed its stack");
-    (is_panic || !line.starts_with("thread '")).then_some(*layout)
+    // An ordinary log line may start like a panic of Rust.
+    if line.starts_with("thread '") && !line.contains(" panicked at ") && !line.contains(" has overflowed its stack") {
+        return None;
+    }
+
+    let (_, layout) = START_PREFIXES.iter().find(|(prefix, _)| line.starts_with(prefix))?;
+    Some(*layout)
+}
+
+fn has_ruby_frame(line: &str) -> bool {
+    line.contains(":in '") || line.contains(":in `")
 }
 
 /// Returns whether a line such as `main.mustParse(0x1)` names a helper that panics for its caller. Go has no `assert`,
@@ -112,7 +121,10 @@ pub(super) fn access(heading: &str) -> Option<&'static str> {
     let access = heading.strip_prefix("previous ").unwrap_or(&heading);
     let access = access.strip_prefix("atomic ").unwrap_or(access);
     let is_access = access.contains(" at 0x") && access.contains(" by ") && access.ends_with(':');
-    ["read", "write"].into_iter().find(|kind| is_access && access.starts_with(kind))
+    if !is_access {
+        return None;
+    }
+    ["read", "write"].into_iter().find(|kind| access.starts_with(kind))
 }
 
 /// How far a trace has been parsed.
@@ -130,6 +142,19 @@ enum ParseState {
     Restarted,
 }
 
+/// The line of a frame and the line above it, on which Go names the function.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct FrameLines {
+    pub(super) above: String,
+    pub(super) frame: String,
+}
+
+impl FrameLines {
+    fn new(above: &str, frame: &str) -> Self {
+        Self { above: above.to_owned(), frame: truncate_chars(frame, MAX_CHARS) }
+    }
+}
+
 /// One crash, exception or data race.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::cluster) struct Trace {
@@ -140,9 +165,9 @@ pub(in crate::cluster) struct Trace {
     /// The line that Go prints above the last kept frame, which names its function.
     function: Option<String>,
     /// The function and the location of the next frame, if `function` is an [assertion helper](is_go_assertion).
-    caller: Option<[String; 2]>,
-    /// The innermost frame in an installed package that the user's code has called, and the line above it.
-    package: Option<[String; 2]>,
+    caller: Option<FrameLines>,
+    /// The innermost frame in an installed package that the user's code has called.
+    package: Option<FrameLines>,
     layout: TraceLayout,
     state: ParseState,
 }
@@ -160,44 +185,55 @@ impl Trace {
         }
     }
 
-    /// Returns the kept lines, and with them the function of a Go frame and the caller of an assertion helper.
+    /// Returns the kept lines, and with them the function of a Go frame, the caller of an assertion helper and the
+    /// [package's frame](Self::package_frame).
     pub(in crate::cluster) fn lines_with_function(&self) -> Vec<String> {
         let mut lines = self.lines.clone();
-        if let (Some(function), Some(frame)) = (&self.function, lines.iter().rposition(|it| it.contains(".go:"))) {
-            lines.insert(frame, function.clone());
-            lines.extend(self.caller.iter().flatten().cloned());
+        if let Some(function) = &self.function
+            && let Some(frame_index) = lines.iter().rposition(|line| line.contains(".go:"))
+        {
+            lines.insert(frame_index, function.clone());
+            if let Some(caller) = &self.caller {
+                lines.extend([caller.above.clone(), caller.frame.clone()]);
+            }
         }
-        self.insert_package_frame(&mut lines, self.function.is_some());
+
+        if let Some(package) = self.package_frame() {
+            let index = self.package_frame_index();
+            lines.insert(index, package.frame.clone());
+            // In a trace of Go, each frame follows the line that names its function.
+            if self.function.is_some() {
+                lines.insert(index, package.above.clone());
+            }
+        }
         lines
     }
 
-    /// Returns the line above the frame and the frame at which an installed package failed, if the user's code called
-    /// that package.
-    pub(super) fn package_frame(&self) -> Option<&[String; 2]> {
-        let package @ [_, frame] = self.package.as_ref()?;
+    /// Returns the frame at which an installed package failed, if the user's code called that package.
+    pub(super) fn package_frame(&self) -> Option<&FrameLines> {
+        let package = self.package.as_ref()?;
         let kept = self.lines.iter().rev().find_map(|line| StackFrame::of(line))?;
         // The first line of a Rust panic has its place, and a race has two places.
-        let has_own_place = self.layout == TraceLayout::Race || frame.contains(".rs:");
+        let has_own_place = self.layout == TraceLayout::Race || package.frame.contains(".rs:");
         if kept.is_user_code && !has_own_place { Some(package) } else { None }
     }
 
-    /// Adds the [package's frame](Self::package_frame) to a copy of the kept lines, in the order of the original trace.
-    /// If the copy `has_functions`, each frame follows the line that names its function.
-    pub(super) fn insert_package_frame(&self, lines: &mut Vec<String>, has_functions: bool) {
-        let Some([function, frame]) = self.package_frame().cloned() else { return };
-        let own = self.lines.iter().rposition(|line| StackFrame::of(line).is_some()).expect("the user's frame is kept");
-        let position = if self.layout == TraceLayout::CauseLast { own + 1 } else { own };
-        lines.insert(position, frame);
-        if has_functions {
-            lines.insert(position, function);
-        }
+    /// Returns where the [package's frame](Self::package_frame), which must exist, belongs among the kept lines.
+    pub(super) fn package_frame_index(&self) -> usize {
+        let user_frame = self.lines.iter().rposition(|line| is_frame(line)).expect("the user's frame is kept");
+        if self.layout == TraceLayout::CauseLast { user_frame + 1 } else { user_frame }
+    }
+
+    /// Returns whether the next line may belong to this trace.
+    const fn is_open(&self) -> bool {
+        !matches!(self.state, ParseState::Ended | ParseState::Restarted)
     }
 
     /// Returns whether this trace would explain an exit of the process: it is the latest output, or it is always fatal.
-    pub(in crate::cluster) fn is_last(&self) -> bool {
+    pub(in crate::cluster) fn explains_exit(&self) -> bool {
         match self.state {
             ParseState::SeekingLocation | ParseState::ListingCauses | ParseState::Located => {
-                self.lines.iter().any(|line| StackFrame::of(line).is_none())
+                self.lines.iter().any(|line| !is_frame(line))
             }
             ParseState::Ended => self.layout == TraceLayout::Crash,
             ParseState::Restarted => false,
@@ -214,81 +250,115 @@ impl Trace {
         self.lines.iter().map(kind).collect()
     }
 
+    /// Appends a line, and drops an earlier one if the trace is full.
     fn keep(&mut self, line: &str) {
         if self.lines.len() == MAX_LINES {
             // Keep the first line, which names the error, and the last lines, which give the root cause.
-            self.lines.remove(if self.lines[1].trim() == CAUSES_HEADING { 2 } else { 1 });
+            // A heading stays too, because the causes below it could not be parsed again without it.
+            let leading_lines = if self.lines[1].trim() == CAUSES_HEADING { 2 } else { 1 };
+            self.lines.remove(leading_lines);
         }
         self.lines.push(truncate_chars(line.trim_end(), MAX_CHARS));
     }
 
     /// Keeps the innermost frame in the user's own code, or the innermost frame if all are in libraries.
     fn take_frame(&mut self, line: &str, frame: &StackFrame, above: &str) {
-        if self.state != ParseState::SeekingLocation || frame.location.is_none() {
+        if self.state != ParseState::SeekingLocation {
             return;
         }
-        let is_last = self.layout == TraceLayout::CauseLast;
-        let is_in_package = !frame.is_user_code && frame.location.as_deref().is_some_and(StackFrame::is_in_package);
-        if is_in_package && (is_last || self.package.is_none()) {
-            self.package = Some([above.to_owned(), truncate_chars(line.trim_end(), MAX_CHARS)]);
-        } else if frame.is_user_code && is_last {
+        let Some(location) = &frame.location else { return };
+        let runs_inward = self.layout == TraceLayout::CauseLast;
+
+        // Track the innermost package's frame. It does not count if the package has called the user's code.
+        let is_in_package = !frame.is_user_code && StackFrame::is_in_package(location);
+        if is_in_package && (runs_inward || self.package.is_none()) {
+            self.package = Some(FrameLines::new(above, line.trim_end()));
+        } else if frame.is_user_code && runs_inward {
             self.package = None;
         }
+
         if let Some(kept) = self.lines.last().and_then(|last| StackFrame::of(last)) {
-            if !frame.is_user_code && (kept.is_user_code || !is_last) {
+            let replaces_kept = frame.is_user_code || (runs_inward && !kept.is_user_code);
+            if !replaces_kept {
                 return;
             }
             self.lines.pop();
         }
         self.keep(line);
-        if frame.is_user_code && !is_last {
+
+        // If the frames run outward, the first one in the user's code is the innermost.
+        if frame.is_user_code && !runs_inward {
             self.state = ParseState::Located;
         }
     }
 
     /// Parses the next line. `above` is the line that precedes it.
     fn read(&mut self, line: &str, above: &str) {
+        let is_blank = line.trim().is_empty();
         if self.state == ParseState::ListingCauses {
-            if is_indented(line) && !line.trim().is_empty() && StackFrame::of(line).is_none() {
-                return self.keep(line);
+            if is_indented(line) && !is_blank && !is_frame(line) {
+                self.keep(line);
+                return;
             }
             self.state = ParseState::SeekingLocation;
         }
-        if let Some(mut frame) = StackFrame::of(line) {
-            // Go prints the function name on the preceding line.
-            frame.is_user_code |= above.trim_start().starts_with("main.");
-            let was_seeking = self.state == ParseState::SeekingLocation;
-            self.take_frame(line, &frame, above);
-            if was_seeking && line.contains(".go:") && self.lines.last().is_some_and(|kept| kept == line.trim_end()) {
-                self.function = Some(above.to_owned());
-            } else if self.function.as_deref().is_some_and(is_go_assertion) {
-                self.caller.get_or_insert_with(|| [above.to_owned(), truncate_chars(line, MAX_CHARS)]);
+
+        if let Some(frame) = StackFrame::of(line) {
+            self.read_frame(line, frame, above);
+        } else if is_blank {
+            // A blank line ends a list of frames.
+            if self.lines.last().is_some_and(|last| is_frame(last)) {
+                self.state = ParseState::Located;
             }
-            return;
-        }
-        let text = line.trim();
-        let has_frame = self.lines.last().is_some_and(|last| StackFrame::of(last).is_some());
-        let is_cause = || CAUSE_PREFIXES.iter().any(|start| text.starts_with(start));
-        let is_announced = self.lines.len() == 1 && self.lines[0].ends_with(':');
-        let next = match self.layout {
-            _ if text.is_empty() => has_frame.then_some(ParseState::Located),
-            TraceLayout::Race if text.starts_with("=====") => Some(ParseState::Ended),
-            TraceLayout::Race => access(text).map(|_| ParseState::SeekingLocation),
-            TraceLayout::CauseLast if self.state == ParseState::SeekingLocation => {
-                (!is_indented(line)).then_some(ParseState::Located)
-            }
-            _ if text == CAUSES_HEADING => Some(ParseState::ListingCauses),
-            _ if is_cause() || is_announced => Some(ParseState::SeekingLocation),
-            TraceLayout::Crash => None,
-            _ if is_indented(line) || TRAILER_PREFIXES.iter().any(|ending| text.starts_with(ending)) => None,
-            TraceLayout::CauseFirst | TraceLayout::CauseLast => Some(ParseState::Ended),
-        };
-        if let Some(next) = next {
-            if next != ParseState::Ended && !text.is_empty() {
+        } else if let Some(next_state) = self.state_after_message(line) {
+            if next_state != ParseState::Ended {
                 self.keep(line);
             }
-            self.state = next;
+            self.state = next_state;
         }
+    }
+
+    /// Handles a frame. In a trace of Go, also notes its function, which is on the line `above`.
+    fn read_frame(&mut self, line: &str, mut frame: StackFrame, above: &str) {
+        // Go's package `main` is the user's, whatever its path.
+        frame.is_user_code |= above.trim_start().starts_with("main.");
+        let was_seeking = self.state == ParseState::SeekingLocation;
+        self.take_frame(line, &frame, above);
+
+        let was_kept = was_seeking && self.lines.last().is_some_and(|kept| kept == line.trim_end());
+        if was_kept && line.contains(".go:") {
+            self.function = Some(above.to_owned());
+        } else if self.caller.is_none() && self.function.as_deref().is_some_and(is_go_assertion) {
+            self.caller = Some(FrameLines::new(above, line));
+        }
+    }
+
+    /// Returns the state after a line that is neither blank nor a frame, or `None` if the line is to be skipped.
+    fn state_after_message(&self, line: &str) -> Option<ParseState> {
+        let text = line.trim();
+        if self.layout == TraceLayout::Race {
+            // Each access has its own frames, and a row of equals signs closes the report.
+            if text.starts_with("=====") {
+                return Some(ParseState::Ended);
+            }
+            return if access(text).is_some() { Some(ParseState::SeekingLocation) } else { None };
+        }
+        if self.layout == TraceLayout::CauseLast && self.state == ParseState::SeekingLocation {
+            // Python indents the source that it quotes, but not the error.
+            return if is_indented(line) { None } else { Some(ParseState::Located) };
+        }
+
+        if text == CAUSES_HEADING {
+            return Some(ParseState::ListingCauses);
+        }
+        let continues_first_line = matches!(&self.lines[..], [first] if first.ends_with(':'));
+        if continues_first_line || CAUSE_PREFIXES.iter().any(|prefix| text.starts_with(prefix)) {
+            return Some(ParseState::SeekingLocation);
+        }
+
+        // Unrelated output ends a trace, unless the error is fatal.
+        let is_related = is_indented(line) || TRAILER_PREFIXES.iter().any(|prefix| text.starts_with(prefix));
+        if is_related || self.layout == TraceLayout::Crash { None } else { Some(ParseState::Ended) }
     }
 }
 
@@ -320,7 +390,9 @@ impl TraceParser {
         let mut tracebacks = Tracebacks::default();
         for (at, line) in lines {
             tracebacks.read(at, None, line, &mut |piece| parser.read_piece(at, &piece));
-            if parser.found.len() > 1 || parser.last().is_some_and(|last| last.state == ParseState::Ended) {
+            let is_first_complete =
+                parser.found.len() > 1 || parser.last().is_some_and(|last| last.state == ParseState::Ended);
+            if is_first_complete {
                 let complete = parser.found.remove(0);
                 if is_wanted(&complete.lines) {
                     return Some(complete);
@@ -364,28 +436,29 @@ impl TraceParser {
         }
     }
 
-    /// Parses the next line.
+    /// Parses the next line, which may start a trace or continue the latest one.
     pub(in crate::cluster) fn read(&mut self, at: Time, line: &str) {
-        let above = self.above.back().map_or("", String::as_str);
-        let open =
-            self.found.last_mut().filter(|last| !matches!(last.state, ParseState::Ended | ParseState::Restarted));
-        let is_within = open.as_ref().is_some_and(|open| open.layout == TraceLayout::CauseLast && is_indented(line));
-        let is_open = open.is_some();
+        let open_trace = self.found.last_mut().filter(|trace| trace.is_open());
+        let was_in_trace = open_trace.is_some();
+        // A Python frame can start a trace, but not in the middle of a traceback.
+        let continues_traceback =
+            open_trace.as_ref().is_some_and(|trace| trace.layout == TraceLayout::CauseLast) && is_indented(line);
+
         if CHAINED.iter().any(|text| line.starts_with(text)) {
             // Discard the first exception of the chain, which the program caught.
             self.found.pop();
-        } else if let Some(layout) = starting_layout(line).filter(|_| !is_within) {
+        } else if !continues_traceback && let Some(layout) = starting_layout(line) {
             self.begin(Trace::new(at, layout), line);
-        } else if let Some(open) = open {
-            open.read(line, above);
-        } else if let Some(frame) = StackFrame::of(line).filter(|_| self.is_first_frame(line)) {
-            let mut trace = Trace::new(at, TraceLayout::CauseFirst);
-            trace.lines.extend(self.cause_above());
-            trace.take_frame(line, &frame, "");
-            self.found.push(trace);
-            prune(&mut self.found);
+        } else if let Some(trace) = open_trace {
+            trace.read(line, self.above.back().map_or("", String::as_str));
+        } else if let Some(frame) = StackFrame::of(line)
+            && self.is_first_frame(line)
+        {
+            self.begin_at_frame(at, line, &frame);
         }
-        if is_open {
+
+        // Inside a trace only the previous line matters. Outside, any recent line may turn out to be a cause.
+        if was_in_trace {
             self.above.clear();
         } else if self.above.len() == MAX_ABOVE {
             self.above.pop_front();
@@ -395,6 +468,16 @@ impl TraceParser {
         }
     }
 
+    /// Starts a trace that is recognized only by its first frame. Its cause is among the lines above.
+    fn begin_at_frame(&mut self, at: Time, line: &str, frame: &StackFrame) {
+        let mut trace = Trace::new(at, TraceLayout::CauseFirst);
+        trace.lines.extend(self.cause_above());
+        trace.take_frame(line, frame, "");
+        self.found.push(trace);
+        prune(&mut self.found);
+    }
+
+    /// Starts a trace with its first line. The previous trace is now complete, so its duplicate is removed.
     fn begin(&mut self, mut trace: Trace, line: &str) {
         prune(&mut self.found);
         // Skip Python's "Traceback" header, which carries no information. If the trace starts with a frame, keep the
@@ -430,11 +513,12 @@ impl TraceParser {
 fn prune(found: &mut Vec<Trace>) {
     let Some((last, others)) = found.split_last() else { return };
     let kind = last.kind();
-    let same = others.iter().position(|other| other.kind() == kind);
-    let is_race = |trace: &Trace| trace.layout == TraceLayout::Race;
-    let excess = (found.len() > MAX_TRACES).then(|| found.iter().position(|trace| !is_race(trace)).unwrap_or(0));
-    if let Some(index) = same.or(excess) {
-        found.remove(index);
+    if let Some(duplicate) = others.iter().position(|other| other.kind() == kind) {
+        found.remove(duplicate);
+    } else if found.len() > MAX_TRACES {
+        // If all traces are races, the oldest race has to go.
+        let oldest = found.iter().position(|trace| trace.layout != TraceLayout::Race).unwrap_or(0);
+        found.remove(oldest);
     }
 }
 

@@ -19,14 +19,23 @@ pub(in crate::cluster) struct StderrCapture {
     kept: Stderr,
     untangler: Untangler,
     traces: TraceParser,
-    /// The last instant at which the node printed to stdout, and the number of lines that it printed then.
-    printed: (Time, u32),
+    /// The last instant at which the node printed to stdout.
+    last_print: Time,
+    /// The number of lines that the node printed to stdout at `last_print`.
+    lines_at_last_print: u32,
 }
 
 impl StderrCapture {
     pub(super) fn new(node: &str, copied: bool) -> Self {
-        let (kept, untangler, traces) = Default::default();
-        Self { node: node.to_owned(), copied, kept, untangler, traces, printed: (Time::ZERO, 0) }
+        Self {
+            node: node.to_owned(),
+            copied,
+            kept: Stderr::default(),
+            untangler: Untangler::default(),
+            traces: TraceParser::default(),
+            last_print: Time::ZERO,
+            lines_at_last_print: 0,
+        }
     }
 
     /// Counts the lines that the node printed to stdout. Later lines of stderr follow them in a trace.
@@ -36,11 +45,13 @@ impl StderrCapture {
     )]
     pub(in crate::cluster) fn count_stdout(&mut self, now: Time, bytes: &[u8]) {
         let lines = u32::try_from(memchr::memchr_iter(b'\n', bytes).count()).unwrap_or(u32::MAX);
-        self.printed = (now, self.printed_at(now).saturating_add(lines));
+        self.lines_at_last_print = self.printed_at(now).saturating_add(lines);
+        self.last_print = now;
     }
 
+    /// Returns the number of lines that the node has printed to stdout at this instant.
     fn printed_at(&self, now: Time) -> u32 {
-        if self.printed.0 == now { self.printed.1 } else { 0 }
+        if self.last_print == now { self.lines_at_last_print } else { 0 }
     }
 
     /// Notes that the node has restarted, so that the following lines come from a new process.
@@ -64,22 +75,25 @@ impl StderrCapture {
         }
     }
 
-    /// Records a line that the node wrote.
+    /// Records a line that the node wrote. From the first line that exceeds [`MAX_KEPT`], lines are only counted.
     pub(super) fn record_line(&mut self, now: Time, line: &[u8]) {
         if self.copied {
             terminal::print_stderr_line(format_args!("{} stderr: {}", self.node, String::from_utf8_lossy(line)));
         }
+
         let line = printable(line);
-        let printed = self.printed_at(now);
-        let Stderr { text, times, printed_before, left, .. } = &mut self.kept;
-        if *left > 0 || text.len() + line.len() + OVERHEAD * times.len() > MAX_KEPT {
-            *left += 1;
+        let stdout_lines = self.printed_at(now);
+        let Stderr { text, times, printed_before, left: omitted_lines, .. } = &mut self.kept;
+        let used_bytes = text.len() + OVERHEAD * times.len();
+        if *omitted_lines > 0 || used_bytes + line.len() > MAX_KEPT {
+            *omitted_lines += 1;
             return;
         }
+
         text.push_str(&line);
         text.push('\n');
         times.push(now);
-        printed_before.push(printed);
+        printed_before.push(stdout_lines);
     }
 
     /// Returns the last lines of the current process. If the final stack trace is too long for them to show the cause,
@@ -89,10 +103,12 @@ impl StderrCapture {
         if self.untangler.awaits_error() {
             return lines;
         }
-        let Some(last) = self.traces.last().filter(|last| last.is_last()) else { return lines };
-        let kept = last.lines_with_function();
-        let is_complete = cause(&last.lines) == cause(&lines) && package_location(&kept) == package_location(&lines);
-        if is_complete { lines } else { kept }
+        let Some(trace) = self.traces.last().filter(|trace| trace.explains_exit()) else { return lines };
+
+        let summary = trace.lines_with_function();
+        let shows_cause = cause(&lines) == cause(&trace.lines);
+        let shows_package = package_location(&lines) == package_location(&summary);
+        if shows_cause && shows_package { lines } else { summary }
     }
 
     pub(in crate::cluster) fn kept(&self) -> Stderr {
