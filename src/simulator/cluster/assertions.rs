@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::FactChecker;
 pub use super::location::Location;
+use super::skipped_lines::SkippedLines;
+use super::timestamps::micros;
 
 /// The environment variable that tells an SDK where to write.
 pub const OUTPUT_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
@@ -134,8 +136,8 @@ pub struct Assertions {
     has_facts: bool,
     /// Whether there were more than [`MAX_ASSERTIONS`], so that `known` is incomplete.
     pub is_truncated: bool,
-    /// The number of lines that could not be read, and a description of the first.
-    unreadable: Option<(usize, String)>,
+    /// The lines that could not be read.
+    unreadable: Option<SkippedLines>,
     /// Whether one of those lines is an assertion, which may have been violated.
     pub has_unreadable_assertion: bool,
 }
@@ -143,27 +145,33 @@ pub struct Assertions {
 impl Assertions {
     /// Returns notes for the user about assertions that are missing.
     pub fn notes(&self) -> Vec<String> {
-        let unreadable = self.unreadable.as_ref().map(|(count, first)| match count {
-            1 => format!("a line in ${OUTPUT_VARIABLE} was ignored: {first}"),
-            _ => format!("{count} lines in ${OUTPUT_VARIABLE} were ignored; first, {first}"),
-        });
-        let none = (!self.has_evaluations && !self.has_facts && !self.has_unreadable_assertion).then(|| {
-            if self.known.is_empty() {
+        let mut notes = Vec::new();
+        if let Some(SkippedLines { count, first }) = &self.unreadable {
+            notes.push(match count {
+                1 => format!("a line in ${OUTPUT_VARIABLE} was ignored: {first}"),
+                _ => format!("{count} lines in ${OUTPUT_VARIABLE} were ignored; first, {first}"),
+            });
+        }
+
+        let is_used = self.has_evaluations || self.has_facts || self.has_unreadable_assertion;
+        if !is_used {
+            notes.push(if self.known.is_empty() {
                 format!(
                     "--assertions is set, but no assertion was read; check that the program uses an Antithesis SDK, \
                      that its build does not disable the SDK, and that it inherits ${OUTPUT_VARIABLE}"
                 )
             } else {
                 "the programs declared assertions, but evaluated none of them".to_owned()
-            }
-        });
-        let truncated = self.is_truncated.then(|| {
-            format!(
+            });
+        }
+
+        if self.is_truncated {
+            notes.push(format!(
                 "the programs have more than {MAX_ASSERTIONS} different assertions, and the rest were checked but not \
                  counted; put values in an assertion's details, not in its message"
-            )
-        });
-        [unreadable, none, truncated].into_iter().flatten().collect()
+            ));
+        }
+        notes
     }
 }
 
@@ -193,13 +201,15 @@ impl Collector {
     pub(super) fn feed(&mut self, host: usize, writer: usize, now: Time, bytes: &[u8]) {
         let mut line = self.unfinished.remove(&(host, writer)).map(|(_, line)| line).unwrap_or_default();
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let text = piece.strip_suffix(b"\n");
+            let text = piece.strip_suffix(b"\n").unwrap_or(piece);
             // Keep one extra byte, so that an overlong line can be detected.
-            line.extend(text.unwrap_or(piece).iter().take(MAX_LINE_BYTES + 1 - line.len()));
-            if text.is_some() {
+            let room = MAX_LINE_BYTES + 1 - line.len();
+            line.extend(text.iter().take(room));
+            if piece.ends_with(b"\n") {
                 self.read(host, now, &std::mem::take(&mut line));
             }
         }
+
         if !line.is_empty() {
             self.unfinished.insert((host, writer), (now, line));
         }
@@ -216,7 +226,9 @@ impl Collector {
 
     /// Returns the assertions. `zero` is the start of the history.
     pub(super) fn take(&mut self, zero: Time) -> Assertions {
-        (0..self.hosts.len()).for_each(|host| self.end(host));
+        for host in 0..self.hosts.len() {
+            self.end(host);
+        }
         let violations = self.violations(zero);
         Assertions { violations, ..std::mem::take(&mut self.assertions) }
     }
@@ -231,53 +243,59 @@ impl Collector {
         violations
     }
 
+    /// Records a line as an assertion, as a fact or as unreadable. Other lines of an SDK are ignored.
     fn read(&mut self, host: usize, now: Time, line: &[u8]) {
         let text = String::from_utf8_lossy(line);
-        let report = if line.len() > MAX_LINE_BYTES {
+        let parsed = if line.len() > MAX_LINE_BYTES {
             Err(format!("more than {} MiB", MAX_LINE_BYTES >> 20))
         } else {
             line::parse(&text)
         };
-        match report {
-            Ok(Some(report)) => self.record(host, now, report),
-            _ if self.facts.as_ref().is_some_and(|it| it.read_event(host, now, line)) => {
-                self.assertions.has_facts = true;
-            }
-            Ok(None) => {}
-            Err(problem) => {
-                let first = || (0, format!("{} wrote {problem}: {}", self.hosts[host], quote(&text)));
-                self.assertions.unreadable.get_or_insert_with(first).0 += 1;
-                self.assertions.has_unreadable_assertion |=
-                    text.contains(line::KEY) || line::has_assertion_fields(&text);
-            }
+        if let Ok(Some(report)) = parsed {
+            self.record(host, now, report);
+            return;
+        }
+
+        // The fact checker also gets the unreadable lines, because it reports malformed facts itself.
+        if let Some(facts) = &self.facts
+            && facts.read_event(host, now, line)
+        {
+            self.assertions.has_facts = true;
+            return;
+        }
+
+        if let Err(problem) = parsed {
+            let describe = || format!("{} wrote {problem}: {}", self.hosts[host], quote(&text));
+            SkippedLines::add(&mut self.assertions.unreadable, describe);
+            self.assertions.has_unreadable_assertion |= text.contains(line::KEY) || line::has_assertion_fields(&text);
         }
     }
 
-    fn record(
-        &mut self,
-        host: usize,
-        now: Time,
-        AssertionLine { assertion, condition, location, details }: AssertionLine,
-    ) {
-        let Assertions { known, violations, has_evaluations, is_truncated, .. } = &mut self.assertions;
-        *has_evaluations |= condition.is_some();
-        let (is_reached, is_violated) = condition.map_or((false, false), |condition| match assertion.kind {
-            Kind::Sometimes => (condition, false),
-            Kind::Reachable => (true, false),
-            Kind::Always | Kind::AlwaysOrUnreachable => (true, !condition),
-            // The SDKs disagree about the condition that they report for this kind.
-            Kind::Unreachable => (true, true),
-        });
-        if known.len() < MAX_ASSERTIONS || known.contains_key(&assertion) {
-            let new = || Usage { location: location.clone(), is_reached: false };
-            known.entry(assertion.clone()).or_insert_with(new).is_reached |= is_reached;
+    /// Updates the coverage of an assertion. A violation is recorded even if there is no room for the coverage.
+    fn record(&mut self, host: usize, now: Time, report: AssertionLine) {
+        self.assertions.has_evaluations |= report.condition.is_some();
+
+        let known = &mut self.assertions.known;
+        if let Some(usage) = known.get_mut(&report.assertion) {
+            usage.is_reached |= report.is_reached();
+        } else if known.len() < MAX_ASSERTIONS {
+            let usage = Usage { location: report.location.clone(), is_reached: report.is_reached() };
+            known.insert(report.assertion.clone(), usage);
         } else {
-            *is_truncated = true;
+            self.assertions.is_truncated = true;
         }
-        if !is_violated {
-            return;
+
+        if report.is_violated() {
+            self.add_violation(host, now, report);
         }
+    }
+
+    /// Keeps the first violation of an assertion in full, and only the hosts of later ones.
+    fn add_violation(&mut self, host: usize, now: Time, report: AssertionLine) {
+        let AssertionLine { assertion, location, details, .. } = report;
         let host = self.hosts[host].clone();
+        let violations = &mut self.assertions.violations;
+
         if let Some(first) = violations.iter_mut().find(|first| first.assertion == assertion) {
             if first.host != host && !first.other_hosts.contains(&host) {
                 first.other_hosts.push(host);
@@ -287,10 +305,6 @@ impl Collector {
             violations.push(Violation { assertion, host, time_us, details, location, other_hosts: Vec::new() });
         }
     }
-}
-
-fn micros(time: Time) -> i64 {
-    i64::try_from(time.as_nanos() / 1000).expect("u64::MAX / 1000 fits in an i64")
 }
 
 /// Recognizes what the Python SDK prints on stdout in each process that imports it: a notice and an empty line.
@@ -304,9 +318,13 @@ impl NoticeFilter {
     /// Returns whether the next line on a program's stdout comes from the SDK.
     pub(super) fn removes(&mut self, line: &[u8]) -> bool {
         let is_notice = line.starts_with(b"Assertion output will be sent to: \"") && line.ends_with(b"\"");
-        let is_its_end = line.is_empty() && self.open > 0;
-        self.open = self.open + usize::from(is_notice) - usize::from(is_its_end);
-        is_notice || is_its_end
+        let ends_notice = line.is_empty() && self.open > 0;
+        if is_notice {
+            self.open += 1;
+        } else if ends_notice {
+            self.open -= 1;
+        }
+        is_notice || ends_notice
     }
 }
 

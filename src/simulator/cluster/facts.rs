@@ -21,6 +21,8 @@ use line::{Fact, FactClaim};
 use table::{KEPT_KEYS, KeyTable};
 
 use super::location::Location;
+use super::skipped_lines::SkippedLines;
+use super::timestamps::micros;
 
 pub use line::is_role_name;
 pub use violation::{FactReport, FactViolation, Rule};
@@ -46,12 +48,12 @@ pub struct Facts {
     pub count: usize,
     /// The number of those reports for each of the first names.
     pub by_name: BTreeMap<String, usize>,
-    /// The number of facts whose newline was missing when their process ended, and a description of the first.
-    pub unfinished: Option<(usize, String)>,
+    /// The facts whose newline was missing when their process ended.
+    pub unfinished: Option<SkippedLines>,
     /// The first violation for each rule and name, in the order in which they were found.
     pub violations: Vec<FactViolation>,
-    /// The number of malformed facts, and a description of the first.
-    pub malformed: Option<(usize, String)>,
+    /// The facts that could not be parsed or were rejected.
+    pub malformed: Option<SkippedLines>,
     /// Whether old keys were forgotten, so that a violation may have been missed.
     pub has_forgotten: bool,
 }
@@ -69,7 +71,7 @@ impl Facts {
 
     /// Describes the malformed facts, if there are any.
     pub fn describe_malformed(&self) -> Option<String> {
-        self.malformed.as_ref().map(|(count, first)| match count {
+        self.malformed.as_ref().map(|SkippedLines { count, first }| match count {
             1 => format!("a malformed fact was not checked: {first}"),
             _ => format!("{count} malformed facts were not checked; first, {first}"),
         })
@@ -78,14 +80,19 @@ impl Facts {
     /// Returns notes for the user about facts that were not checked. Malformed facts need a note only beside a
     /// violation, because they are otherwise the reason for the verdict.
     pub fn notes(&self) -> impl Iterator<Item = String> {
-        let forgotten = self.has_forgotten.then(|| {
-            format!("the facts had over {KEPT_KEYS} keys, so the oldest reports were not compared with later ones")
-        });
-        let unfinished = self
-            .unfinished
-            .as_ref()
-            .map(|(count, first)| format!("{count} of the facts could not be checked; first, {first}"));
-        self.describe_malformed().filter(|_| !self.violations.is_empty()).into_iter().chain(forgotten).chain(unfinished)
+        let mut notes = Vec::new();
+        if !self.violations.is_empty() {
+            notes.extend(self.describe_malformed());
+        }
+        if self.has_forgotten {
+            notes.push(format!(
+                "the facts had over {KEPT_KEYS} keys, so the oldest reports were not compared with later ones"
+            ));
+        }
+        if let Some(SkippedLines { count, first }) = &self.unfinished {
+            notes.push(format!("{count} of the facts could not be checked; first, {first}"));
+        }
+        notes.into_iter()
     }
 }
 
@@ -124,20 +131,35 @@ struct Host {
     unfinished: Vec<u8>,
 }
 
+/// The indices of the hosts that a report involves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct ReportHosts {
+    reporter: usize,
+    /// The host that the fact is about.
+    subject: usize,
+}
+
 /// Identifies the reports that are compared with each other.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Key {
     rule: Rule,
     /// The reporting host and the host that the fact is about, unless all hosts must agree. Two clients may report
     /// their observations of one node out of order, so each has its own sequence.
-    hosts: Option<[usize; 2]>,
+    hosts: Option<ReportHosts>,
     text: String,
+}
+
+impl Key {
+    fn new(rule: Rule, hosts: ReportHosts, text: String) -> Self {
+        let hosts = if rule == Rule::Agree { None } else { Some(hosts) };
+        Self { rule, hosts, text }
+    }
 }
 
 /// The report with which the next report of its key is compared: the first if all must agree, and otherwise the latest.
 #[derive(Debug, Clone)]
 struct Kept {
-    hosts: [usize; 2],
+    hosts: ReportHosts,
     at: Time,
     /// The number of times that the host that the fact is about had been started.
     starts: u32,
@@ -146,22 +168,39 @@ struct Kept {
     value: String,
     /// The number, or the hash of a value on which all must agree.
     measure: i128,
+    /// The [`fingerprint`] of the line.
     line: u64,
     location: Option<Location>,
+}
+
+impl Kept {
+    fn to_report(&self, hosts: &[Host]) -> FactReport {
+        let ReportHosts { reporter, subject } = self.hosts;
+        FactReport {
+            host: hosts[reporter].name.clone(),
+            about: if subject == reporter { None } else { Some(hosts[subject].name.clone()) },
+            time_us: micros(self.at),
+            value: self.value.clone(),
+            line: self.line,
+            location: self.location.clone(),
+        }
+    }
 }
 
 impl FactChecker {
     /// Creates the checker for hosts with these names, the first `nodes` of which are nodes.
     pub(super) fn new(names: &[String], nodes: usize) -> Self {
         let hosts = names.iter().map(|name| Host { name: name.clone(), ..Host::default() }).collect();
-        let (kept, converging, facts) = Default::default();
-        Self(Rc::new(RefCell::new(State { hosts, nodes, kept, converging, facts })))
+        let state =
+            State { hosts, nodes, kept: KeyTable::default(), converging: BTreeMap::new(), facts: Facts::default() };
+        Self(Rc::new(RefCell::new(state)))
     }
 
     /// Notes that a host starts a new process.
     pub(super) fn start(&self, host: usize) {
         let host = &mut self.0.borrow_mut().hosts[host];
-        (host.starts, host.is_up) = (host.starts + 1, true);
+        host.starts += 1;
+        host.is_up = true;
     }
 
     /// Notes that a host's processes have ended.
@@ -169,32 +208,33 @@ impl FactChecker {
         let state = &mut *self.0.borrow_mut();
         state.drop_unfinished(host);
         let host = &mut state.hosts[host];
-        (host.is_up, host.role) = (false, None);
+        host.is_up = false;
+        host.role = None;
     }
 
     /// Consumes the next bytes from a host's stderr.
     pub(super) fn read_stderr(&self, host: usize, now: Time, bytes: &[u8]) {
         let state = &mut *self.0.borrow_mut();
-        let (mut line, mut start) = (std::mem::take(&mut state.hosts[host].unfinished), 0);
-        // Keep one extra byte, so that an overlong line can be detected.
-        let extend = |line: &mut Vec<u8>, piece: &[u8]| {
-            line.extend_from_slice(&piece[..piece.len().min(MAX_LINE_BYTES + 1 - line.len())]);
-        };
+        let mut line = std::mem::take(&mut state.hosts[host].unfinished);
+        let mut start = 0;
         for end in memchr::memchr_iter(b'\n', bytes) {
-            extend(&mut line, &bytes[start..end]);
+            extend_line(&mut line, &bytes[start..end]);
             if let Some(fact) = logged::of_stderr(&line) {
                 state.read(host, now, &line, fact);
             }
             line.clear();
             start = end + 1;
         }
-        extend(&mut line, &bytes[start..]);
+
+        extend_line(&mut line, &bytes[start..]);
         state.hosts[host].unfinished = line;
     }
 
     /// Consumes a line that a host's SDK wrote. Returns whether the line is a fact.
     pub(super) fn read_event(&self, host: usize, now: Time, line: &[u8]) -> bool {
-        line::of_event(line).map(|fact| self.0.borrow_mut().read(host, now, line, fact)).is_some()
+        let Some(fact) = line::of_event(line) else { return false };
+        self.0.borrow_mut().read(host, now, line, fact);
+        true
     }
 
     /// Returns the role that was last reported for a node since it started.
@@ -224,33 +264,45 @@ impl FactChecker {
     pub(super) fn take(&self, zero: Time) -> Option<Facts> {
         let violations = self.violations(zero);
         let state = &mut *self.0.borrow_mut();
-        (0..state.hosts.len()).for_each(|host| state.drop_unfinished(host));
-        let mut facts =
-            Facts { violations, has_forgotten: state.kept.has_forgotten(), ..std::mem::take(&mut state.facts) };
-        // A kill may cut off a line, but a test in which no fact was complete has checked none.
+        for host in 0..state.hosts.len() {
+            state.drop_unfinished(host);
+        }
+
+        let mut facts = std::mem::take(&mut state.facts);
+        facts.violations = violations;
+        facts.has_forgotten = state.kept.has_forgotten();
+        // A kill may cut off a line. But if no fact was ever complete, the missing newlines count as an error.
         if facts.count == 0 && facts.malformed.is_none() {
             facts.malformed = facts.unfinished.take();
         }
-        (facts != Facts::default()).then_some(facts)
+        if facts == Facts::default() { None } else { Some(facts) }
     }
+}
+
+/// Appends to a line, up to one byte more than [`MAX_LINE_BYTES`], so that an overlong line can be detected.
+fn extend_line(line: &mut Vec<u8>, piece: &[u8]) {
+    let room = MAX_LINE_BYTES + 1 - line.len();
+    line.extend_from_slice(&piece[..piece.len().min(room)]);
 }
 
 impl Host {
     /// Counts a line of this host among `problems`, and describes it if it is the first.
-    fn count_problem(&self, problems: &mut Option<(usize, String)>, line: &[u8], problem: &str) {
-        let first = || (0, format!("{} wrote {}, but {problem}", self.name, quote(&String::from_utf8_lossy(line))));
-        problems.get_or_insert_with(first).0 += 1;
+    fn count_problem(&self, problems: &mut Option<SkippedLines>, line: &[u8], problem: &str) {
+        let describe = || format!("{} wrote {}, but {problem}", self.name, quote(&String::from_utf8_lossy(line)));
+        SkippedLines::add(problems, describe);
     }
 }
 
 impl State {
+    /// Records the fact that was parsed from a line, or counts the line as malformed.
     fn read(&mut self, host: usize, now: Time, line: &[u8], fact: Result<Fact, String>) {
         if let Err(problem) = fact.and_then(|fact| self.record(host, now, fingerprint(line), fact)) {
             self.hosts[host].count_problem(&mut self.facts.malformed, line, &problem);
         }
     }
 
-    /// Drops a host's unfinished line, because its value may be incomplete.
+    /// Drops a host's unfinished line, because its value may be incomplete. The line is counted as unfinished if it
+    /// reports a value, and as malformed if it has several facts.
     fn drop_unfinished(&mut self, host: usize) {
         let line = std::mem::take(&mut self.hosts[host].unfinished);
         let problems = match logged::of_stderr(&line) {
@@ -261,88 +313,122 @@ impl State {
         self.hosts[host].count_problem(problems, &line, "no newline followed");
     }
 
-    fn record(&mut self, host: usize, at: Time, line: u64, Fact { node, location, claim }: Fact) -> Result<(), String> {
-        let find = |name: String| {
-            let index = self.hosts[..self.nodes].iter().position(|node| node.name == name);
-            index.ok_or_else(|| format!("there is no node {}", quote(&name)))
+    /// Records a role, or checks a value. An error is a clause that says why the fact is rejected.
+    fn record(&mut self, reporter: usize, at: Time, line_hash: u64, fact: Fact) -> Result<(), String> {
+        let subject = match &fact.node {
+            Some(name) => self.node_named(name)?,
+            None => reporter,
         };
-        let subject = node.map_or(Ok(host), find)?;
-        let Host { starts, is_up, role, has_led, .. } = &mut self.hosts[subject];
-        match claim {
-            FactClaim::Role(_) if subject >= self.nodes => {
-                return Err(format!("only a node has a role; name one, as in `{MARK} for n0 role leader`"));
-            }
-            FactClaim::Role(name) => {
-                *has_led |= LEADING_ROLES.iter().any(|leading| name.eq_ignore_ascii_case(leading));
-                *role = if *is_up { Some(name.into()) } else { None };
-            }
-            FactClaim::Value { rule: Rule::Converge, .. } if subject >= self.nodes => {
-                return Err(format!("only nodes converge; name one, as in `{MARK} for n0 converge applied = 1`"));
-            }
-            FactClaim::Value { rule: Rule::Converge, key, .. }
-                if self.converging.len() == MAX_CONVERGING_KEYS && !self.converging.contains_key(&key) =>
-            {
-                return Err(format!("at most {MAX_CONVERGING_KEYS} keys can have the rule converge"));
-            }
+
+        match fact.claim {
+            FactClaim::Role(role) => self.set_role(subject, role),
             FactClaim::Value { rule, key, value, number } => {
-                let measure = number.unwrap_or_else(|| fingerprint(value.as_bytes()).into());
-                let (hosts, value) = ([host, subject], truncate_chars(&value, MAX_VALUE_CHARS));
-                let report = Kept { hosts, at, starts: *starts, may_be_stale: false, value, measure, line, location };
-                self.check(Key { rule, hosts: (rule != Rule::Agree).then_some(hosts), text: key }, report);
+                if rule == Rule::Converge {
+                    self.admit_converging(subject, &key)?;
+                }
+
+                let hosts = ReportHosts { reporter, subject };
+                let report = Kept {
+                    hosts,
+                    at,
+                    starts: self.hosts[subject].starts,
+                    may_be_stale: false,
+                    value: truncate_chars(&value, MAX_VALUE_CHARS),
+                    measure: number.unwrap_or_else(|| fingerprint(value.as_bytes()).into()),
+                    line: line_hash,
+                    location: fact.location,
+                };
+                self.count_report(&key);
+                self.check(Key::new(rule, hosts, key), report);
+                Ok(())
             }
+        }
+    }
+
+    fn node_named(&self, name: &str) -> Result<usize, String> {
+        let index = self.hosts[..self.nodes].iter().position(|node| node.name == name);
+        index.ok_or_else(|| format!("there is no node {}", quote(name)))
+    }
+
+    /// Gives a node a role, unless the node is down. Fails for the host of a client.
+    fn set_role(&mut self, subject: usize, role: String) -> Result<(), String> {
+        if subject >= self.nodes {
+            return Err(format!("only a node has a role; name one, as in `{MARK} for n0 role leader`"));
+        }
+
+        let node = &mut self.hosts[subject];
+        node.has_led |= LEADING_ROLES.iter().any(|leading| role.eq_ignore_ascii_case(leading));
+        node.role = if node.is_up { Some(role.into()) } else { None };
+        Ok(())
+    }
+
+    /// Checks that a value with [`Rule::Converge`] is about a node, and that there is room for its key.
+    fn admit_converging(&self, subject: usize, key: &str) -> Result<(), String> {
+        if subject >= self.nodes {
+            return Err(format!("only nodes converge; name one, as in `{MARK} for n0 converge applied = 1`"));
+        }
+        if self.converging.len() == MAX_CONVERGING_KEYS && !self.converging.contains_key(key) {
+            return Err(format!("at most {MAX_CONVERGING_KEYS} keys can have the rule converge"));
         }
         Ok(())
     }
 
-    fn check(&mut self, key: Key, mut new: Kept) {
+    fn count_report(&mut self, key: &str) {
         self.facts.count += 1;
-        let name = violation::name_of(&key.text);
+        let name = violation::name_of(key);
         if let Some(count) = self.facts.by_name.get_mut(name) {
             *count += 1;
         } else if self.facts.by_name.len() < MAX_NAMES {
             self.facts.by_name.insert(name.to_owned(), 1);
         }
+    }
+
+    /// Compares a report with the kept one of its key, and keeps one of the two. A converging value is only stored.
+    fn check(&mut self, key: Key, mut new: Kept) {
         if key.rule == Rule::Converge {
-            self.converging.entry(key.text).or_default().latest.insert(new.hosts[1], new);
+            self.converging.entry(key.text).or_default().latest.insert(new.hosts.subject, new);
             return;
         }
+
         let old = self.kept.remove(&key);
         let is_same_process = old.as_ref().is_some_and(|old| old.starts == new.starts);
+        let is_first_since_restart = new.starts > 1 && !is_same_process;
         // Another host's first report after a restart may rest on a reply of the previous process.
-        new.may_be_stale = new.hosts[0] != new.hosts[1] && new.starts > 1 && !is_same_process;
-        let is_violated = |old: &&Kept| match key.rule {
+        new.may_be_stale = new.hosts.reporter != new.hosts.subject && is_first_since_restart;
+        let Some(old) = old else {
+            self.kept.insert(key, new);
+            return;
+        };
+
+        let is_violated = match key.rule {
             Rule::Agree => new.measure != old.measure,
             Rule::Monotonic => new.measure < old.measure && is_same_process && !old.may_be_stale,
             Rule::Durable => new.measure < old.measure,
             Rule::Converge => unreachable!("such values are judged at the end"),
         };
-        if let Some(old) = old.as_ref().filter(is_violated) {
-            self.add_violation(&key, old, &new, None);
+        if is_violated {
+            self.add_violation(&key, &old, &new, None);
         }
-        let kept = old.filter(|_| key.rule == Rule::Agree).unwrap_or(new);
+
+        // All reports must agree with the first one. The other rules compare with the latest.
+        let kept = if key.rule == Rule::Agree { old } else { new };
         self.kept.insert(key, kept);
     }
 
-    fn add_violation(&mut self, Key { rule, text, .. }: &Key, old: &Kept, new: &Kept, silent: Option<String>) {
+    /// Keeps a violation if it is the first for its rule and name. See [`FactViolation::silent`] for `silent`.
+    fn add_violation(&mut self, key: &Key, old: &Kept, new: &Kept, silent: Option<String>) {
+        let name = violation::name_of(&key.text);
         let violations = &mut self.facts.violations;
-        let is_known = violations.iter().any(|it| it.rule == *rule && it.name() == violation::name_of(text));
+        let is_known = violations.iter().any(|it| it.rule == key.rule && it.name() == name);
         if is_known || violations.len() == MAX_VIOLATIONS {
             return;
         }
-        let report = |Kept { hosts: [host, subject], at, value, line, location, .. }: &Kept| FactReport {
-            host: self.hosts[*host].name.clone(),
-            about: (subject != host).then(|| self.hosts[*subject].name.clone()),
-            time_us: micros(*at),
-            value: value.clone(),
-            line: *line,
-            location: location.clone(),
-        };
-        let spans_restart = old.hosts[1] == new.hosts[1] && old.starts != new.starts;
+
         violations.push(FactViolation {
-            rule: *rule,
-            key: text.clone(),
-            reports: [old, new].map(report),
-            spans_restart,
+            rule: key.rule,
+            key: key.text.clone(),
+            reports: [old.to_report(&self.hosts), new.to_report(&self.hosts)],
+            spans_restart: old.hosts.subject == new.hosts.subject && old.starts != new.starts,
             silent,
         });
     }
@@ -354,10 +440,6 @@ pub fn reported_role(host: &str, line: &str) -> Option<(String, String)> {
         return None;
     };
     Some((node.unwrap_or_else(|| host.to_owned()), role))
-}
-
-fn micros(time: Time) -> i64 {
-    i64::try_from(time.as_nanos() / 1000).expect("u64::MAX / 1000 fits in an i64")
 }
 
 #[cfg(test)]

@@ -38,11 +38,20 @@ pub(in crate::cluster) struct OutputFiles {
 struct HostFiles {
     /// The path that the host's processes open.
     path: PathBuf,
-    /// The number of each renamed file and the offset up to which it has been read. The file to read next comes first.
-    files: VecDeque<(usize, u64)>,
+    /// The file to read next comes first.
+    files: VecDeque<RenamedFile>,
+}
+
+/// A file that a process may still be writing to.
+struct RenamedFile {
+    /// The file's new name.
+    number: usize,
+    /// The number of bytes that have been read.
+    offset: u64,
 }
 
 impl OutputFiles {
+    /// Creates a temporary folder for the files of these hosts.
     pub(in crate::cluster) fn create(hosts: &[String], facts: &FactChecker) -> io::Result<Self> {
         let folder = Folders::temporary();
         fs::create_dir(folder.root())?;
@@ -50,6 +59,7 @@ impl OutputFiles {
             // A program that root has started may switch to another user, who must still be able to create its file.
             fs::set_permissions(folder.root(), Permissions::from_mode(0o733))?;
         }
+
         let path = |host: &String| folder.root().join(format!("{}.jsonl", file_name(host)));
         let files = hosts.iter().map(|host| HostFiles { path: path(host), files: VecDeque::new() }).collect();
         Ok(Self {
@@ -69,7 +79,9 @@ impl OutputFiles {
     /// Reads the files if a poll is due. Returns the time of the next poll.
     pub(in crate::cluster) fn poll(&mut self, now: Time) -> Time {
         if self.next_poll <= now {
-            (0..self.hosts.len()).for_each(|host| self.read(host, FILES_PER_POLL, now));
+            for host in 0..self.hosts.len() {
+                self.read(host, FILES_PER_POLL, now);
+            }
             self.next_poll = now + POLL_INTERVAL;
         }
         self.next_poll
@@ -78,7 +90,7 @@ impl OutputFiles {
     /// Reads and removes all files of a host whose processes have ended.
     pub(in crate::cluster) fn end(&mut self, host: usize, now: Time) {
         self.read(host, usize::MAX, now);
-        for (number, _) in std::mem::take(&mut self.hosts[host].files) {
+        for RenamedFile { number, .. } in std::mem::take(&mut self.hosts[host].files) {
             fs::remove_file(self.renamed_path(number)).ok();
         }
         self.collector.end(host);
@@ -98,31 +110,36 @@ impl OutputFiles {
         self.folder.root().join(number.to_string())
     }
 
+    /// Renames a host's new file, if there is one, and then reads up to `max_files` of its files in rotation.
     fn read(&mut self, host: usize, max_files: usize, now: Time) {
         if fs::rename(&self.hosts[host].path, self.renamed_path(self.renamed)).is_ok() {
-            self.hosts[host].files.push_back((self.renamed, 0));
+            self.hosts[host].files.push_back(RenamedFile { number: self.renamed, offset: 0 });
             self.renamed += 1;
         }
+
         for _ in 0..max_files.min(self.hosts[host].files.len()) {
-            let (number, offset) = self.hosts[host].files.pop_front().expect("the loop is bounded by the length");
-            let offset = self.read_file(host, number, offset, now);
-            self.hosts[host].files.push_back((number, offset));
+            let mut file = self.hosts[host].files.pop_front().expect("the loop is bounded by the length");
+            self.read_file(host, &mut file, now);
+            self.hosts[host].files.push_back(file);
         }
     }
 
-    /// Reads what a file has gained since `offset`, and returns the new offset. The next call retries an error.
-    fn read_file(&mut self, host: usize, number: usize, mut offset: u64, now: Time) -> u64 {
-        let path = self.renamed_path(number);
-        let length = fs::symlink_metadata(&path).ok().filter(fs::Metadata::is_file).map_or(0, |file| file.len());
-        let Some(file) = (offset < length).then(|| File::open(path).ok()).flatten() else { return offset };
-        let mut chunk = vec![0; CHUNK_BYTES];
-        while offset < length
-            && let Ok(count @ 1..) = file.read_at(&mut chunk, offset)
-        {
-            self.collector.feed(host, number, now, &chunk[..count]);
-            offset += count as u64;
+    /// Reads the bytes that a file has gained, and advances its offset. The next call retries an error.
+    fn read_file(&mut self, host: usize, file: &mut RenamedFile, now: Time) {
+        let path = self.renamed_path(file.number);
+        let Ok(metadata) = fs::symlink_metadata(&path) else { return };
+        if !metadata.is_file() || metadata.len() <= file.offset {
+            return;
         }
-        offset
+        let Ok(reader) = File::open(path) else { return };
+
+        let mut chunk = vec![0; CHUNK_BYTES];
+        while file.offset < metadata.len()
+            && let Ok(count @ 1..) = reader.read_at(&mut chunk, file.offset)
+        {
+            self.collector.feed(host, file.number, now, &chunk[..count]);
+            file.offset += count as u64;
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_checker::quote::{quote, truncate_chars};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -25,6 +25,23 @@ pub(super) struct AssertionLine {
     pub(super) condition: Option<bool>,
     pub(super) location: Option<Location>,
     pub(super) details: Option<String>,
+}
+
+impl AssertionLine {
+    /// Returns whether the assertion was evaluated, with a true condition in the case of [`Kind::Sometimes`].
+    pub(super) fn is_reached(&self) -> bool {
+        self.condition.is_some_and(|condition| condition || self.assertion.kind != Kind::Sometimes)
+    }
+
+    pub(super) const fn is_violated(&self) -> bool {
+        let Some(condition) = self.condition else { return false };
+        match self.assertion.kind {
+            Kind::Sometimes | Kind::Reachable => false,
+            Kind::Always | Kind::AlwaysOrUnreachable => !condition,
+            // The SDKs disagree about the condition that they report for this kind.
+            Kind::Unreachable => true,
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -63,22 +80,31 @@ pub(super) fn parse(line: &str) -> Result<Option<AssertionLine>, String> {
         return Ok(None);
     }
     let line = with_quoted_floats(line);
-    let members: BTreeMap<String, &RawValue> = serde_json::from_str(&line).map_err(|error| {
-        if error.is_eof() { "an unfinished line" } else { "text that is not a JSON object" }.to_owned()
-    })?;
-    let Some(fields) = members.get(KEY) else {
-        return if has_assertion_fields(&line) {
-            Err(format!("an assertion without the outer key {KEY}"))
-        } else {
-            Ok(None)
-        };
+    let members: BTreeMap<String, &RawValue> = match serde_json::from_str(&line) {
+        Ok(members) => members,
+        Err(error) if error.is_eof() => return Err("an unfinished line".to_owned()),
+        Err(_) => return Err("text that is not a JSON object".to_owned()),
     };
+
+    match members.get(KEY) {
+        Some(assertion) => parse_assertion(assertion).map(Some),
+        None if has_assertion_fields(&line) => Err(format!("an assertion without the outer key {KEY}")),
+        None => Ok(None),
+    }
+}
+
+/// Describes an assertion with invalid fields. The error's position is left out, because it is not that in the line.
+fn describe_invalid(error: &serde_json::Error) -> String {
+    let message = error.to_string();
+    let problem = message.rsplit_once(" at line ").map_or(&*message, |(problem, _)| problem);
+    format!("an invalid assertion ({})", quote(problem))
+}
+
+/// Parses the value of [`KEY`], and truncates its texts.
+fn parse_assertion(json: &RawValue) -> Result<AssertionLine, String> {
     let Fields { assert_type, must_hit, hit, condition, message, location, details } =
-        serde_json::from_str(fields.get()).map_err(|error| {
-            let error = error.to_string();
-            let problem = error.rsplit_once(" at line ").map_or(&*error, |(problem, _)| problem);
-            format!("an invalid assertion ({})", gossip_gloomers_checker::quote::quote(problem))
-        })?;
+        serde_json::from_str(json.get()).map_err(|error| describe_invalid(&error))?;
+
     let kind = match (assert_type, must_hit) {
         (AssertType::Always, true) => Kind::Always,
         (AssertType::Always, false) => Kind::AlwaysOrUnreachable,
@@ -87,12 +113,13 @@ pub(super) fn parse(line: &str) -> Result<Option<AssertionLine>, String> {
         (AssertType::Reachability, false) => Kind::Unreachable,
     };
     let details = details.map(RawValue::get).filter(|details| *details != "{}");
-    Ok(Some(AssertionLine {
+
+    Ok(AssertionLine {
         assertion: Assertion { kind, message: truncate_chars(&message, MAX_NAME_CHARS) },
-        condition: hit.then(|| is_truthy(condition)),
+        condition: if hit { Some(is_truthy(condition)) } else { None },
         location: location.and_then(LocationFields::known),
         details: details.map(|details| truncate_chars(details, MAX_DETAILS_CHARS)),
-    }))
+    })
 }
 
 /// Returns whether a line has the fields that only an assertion has, at any depth.
@@ -102,20 +129,27 @@ pub(super) fn has_assertion_fields(line: &str) -> bool {
 
 /// Applies Python's rules of truth. Its SDK accepts any value as a condition, and writes that value unchanged.
 fn is_truthy(condition: &RawValue) -> bool {
-    let text = condition.get();
-    let is_empty = || text[1..text.len() - 1].trim().is_empty();
-    match text.as_bytes()[0] {
-        b'"' => text != r#""""#,
-        b'[' | b'{' => !is_empty(),
-        _ => !matches!(text, "false" | "null") && text.parse() != Ok(0.0_f64),
+    match condition.get() {
+        "false" | "null" | r#""""# => false,
+        collection if collection.starts_with(['[', '{']) => {
+            let contents = &collection[1..collection.len() - 1];
+            !contents.trim().is_empty()
+        }
+        scalar => scalar.parse() != Ok(0.0_f64),
     }
 }
 
 impl LocationFields {
+    /// Returns the location, if the SDK knew both the file and the line.
     fn known(self) -> Option<Location> {
-        let name = |name: Option<String>| Some(truncate_chars(&name.filter(|name| !name.is_empty())?, MAX_NAME_CHARS));
         let line = u32::try_from(self.begin_line?).ok().filter(|line| *line > 0)?;
-        Some(Location { file: name(self.file)?, line, function: name(self.function) })
+        let file = self.file.filter(|file| !file.is_empty())?;
+        let function = self.function.filter(|name| !name.is_empty());
+        Some(Location {
+            file: truncate_chars(&file, MAX_NAME_CHARS),
+            line,
+            function: function.map(|name| truncate_chars(&name, MAX_NAME_CHARS)),
+        })
     }
 }
 
@@ -125,16 +159,24 @@ fn with_quoted_floats(line: &str) -> Cow<'_, str> {
     if !WORDS.iter().any(|word| line.contains(word)) {
         return line.into();
     }
-    let (mut quoted, mut rest) = (String::with_capacity(line.len()), line);
-    let (mut is_in_string, mut is_escaped) = (false, false);
+
+    let mut quoted = String::with_capacity(line.len());
+    let mut rest = line;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     while let Some(next) = rest.chars().next() {
         if !is_in_string && let Some(word) = WORDS.into_iter().find(|word| rest.starts_with(word)) {
             quoted.extend(["\"", word, "\""]);
             rest = &rest[word.len()..];
             continue;
         }
-        is_in_string ^= next == '"' && !is_escaped;
-        is_escaped = next == '\\' && !is_escaped;
+
+        match next {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '"' => is_in_string = !is_in_string,
+            _ => {}
+        }
         quoted.push(next);
         rest = &rest[next.len_utf8()..];
     }

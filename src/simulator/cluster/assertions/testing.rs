@@ -33,7 +33,9 @@ pub(super) fn collector() -> Collector {
 /// Returns the assertions of a test in which n0 wrote these lines.
 pub fn read(lines: impl IntoIterator<Item = String>) -> Assertions {
     let mut collector = collector();
-    lines.into_iter().for_each(|line| collector.feed(0, 0, Time::ZERO, (line + "\n").as_bytes()));
+    for line in lines {
+        collector.feed(0, 0, Time::ZERO, (line + "\n").as_bytes());
+    }
     collector.take(Time::ZERO)
 }
 

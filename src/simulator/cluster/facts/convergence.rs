@@ -24,11 +24,18 @@ impl ConvergingKey {
 
     /// Returns the first running node that is behind, and the report that it should have reached.
     fn laggard(&self, nodes: &[Host]) -> Option<(usize, &Kept)> {
+        let mut target = self.target.as_ref()?;
         // The highest value may rightly fall, as the length of a deposed leader's log does.
         let highest = (0..nodes.len()).filter_map(|node| self.current(node, nodes)).max_by_key(|it| it.measure);
-        let target = [self.target.as_ref()?].into_iter().chain(highest).min_by_key(|it| it.measure)?;
-        let is_behind = |node: &usize| self.current(*node, nodes).is_none_or(|it| it.measure < target.measure);
-        Some(((0..nodes.len()).filter(|node| nodes[*node].is_up).find(is_behind)?, target))
+        if let Some(highest) = highest
+            && highest.measure < target.measure
+        {
+            target = highest;
+        }
+
+        let is_behind = |node| self.current(node, nodes).is_none_or(|report| report.measure < target.measure);
+        let laggard = (0..nodes.len()).find(|&node| nodes[node].is_up && is_behind(node))?;
+        Some((laggard, target))
     }
 }
 
@@ -50,17 +57,18 @@ impl FactChecker {
     /// Records a violation for each value that has not reached its target.
     pub(crate) fn judge_convergence(&self) {
         let state = &mut *self.0.borrow_mut();
-        for (text, key) in std::mem::take(&mut state.converging) {
+        for (text, reports) in std::mem::take(&mut state.converging) {
             let nodes = &state.hosts[..state.nodes];
-            let Some((node, target)) = key.laggard(nodes) else { continue };
-            let latest = key.current(node, nodes);
-            let silent = latest.is_none().then(|| nodes[node].name.clone());
-            state.add_violation(
-                &Key { rule: Rule::Converge, hosts: None, text },
-                target,
-                latest.unwrap_or(target),
-                silent,
-            );
+            let Some((node, target)) = reports.laggard(nodes) else { continue };
+
+            let key = Key { rule: Rule::Converge, hosts: None, text };
+            if let Some(latest) = reports.current(node, nodes) {
+                state.add_violation(&key, target, latest, None);
+            } else {
+                // The node has no report to show, so the target takes its place.
+                let silent_node = nodes[node].name.clone();
+                state.add_violation(&key, target, target, Some(silent_node));
+            }
         }
     }
 }

@@ -56,8 +56,11 @@ pub(super) fn first_word(text: &str) -> (&str, &str) {
 
 /// Returns whether the words after a mark name a rule.
 pub(super) fn has_rule(words: &str) -> bool {
-    let word = first_word(clause(FOR, clause(AT, words).1).1).0.to_ascii_lowercase();
-    word == ROLE || Rule::named(&word).is_some()
+    let (_, rest) = clause(AT, words);
+    let (_, rest) = clause(FOR, rest);
+    let (rule, _) = first_word(rest);
+    let rule = rule.to_ascii_lowercase();
+    rule == ROLE || Rule::named(&rule).is_some()
 }
 
 /// Parses the words after the mark.
@@ -69,16 +72,24 @@ pub(super) fn of_words(words: &str) -> Result<Fact, String> {
     fact(location, node, claim(rule, key, value)?)
 }
 
+/// Splits `KEY = VALUE` at the first `=`. Fails if another `=` may be meant, or if the value seems to be incomplete.
 fn key_and_value(text: &str) -> Result<(&str, &str), String> {
     const BRACKETS: [char; 3] = ['{', '[', '('];
-    let (key, value) = text.split_once('=').map_or((text, ""), |(key, value)| (key, value.trim()));
-    let is_enclosed = (value.starts_with(BRACKETS) || value.starts_with('"')) && !value.contains(" = ");
-    // Base64 ends with equals signs.
-    if !key.ends_with(char::is_whitespace) && !is_enclosed && value.trim_end_matches('=').contains('=') {
+
+    let Some((key, value)) = text.split_once('=') else { return Ok((text, "")) };
+    let value = value.trim();
+
+    let is_enclosed = value.starts_with(BRACKETS) || value.starts_with('"');
+    let key_clearly_ends = key.ends_with(char::is_whitespace) || (is_enclosed && !value.contains(" = "));
+    // Trailing equals signs do not count, because Base64 ends with them.
+    if !key_clearly_ends && value.trim_end_matches('=').contains('=') {
         return Err("it is ambiguous which `=` ends the key; write `KEY = VALUE`, with no `=` in the key".to_owned());
     }
+
     // A pretty-printer breaks the line after the first bracket or after an element.
-    if value.find(BRACKETS).is_some_and(|at| at + 1 == value.len() || at == 0 && value.ends_with(',')) {
+    let ends_at_first_bracket = value.find(BRACKETS).is_some_and(|index| index + 1 == value.len());
+    let ends_after_element = value.starts_with(BRACKETS) && value.ends_with(',');
+    if ends_at_first_bracket || ends_after_element {
         return Err("the value seems to continue on the next line; print it on one line".to_owned());
     }
     Ok((key, value))
@@ -91,35 +102,60 @@ fn clause<'a>(preposition: &str, text: &'a str) -> (Option<&'a str>, &'a str) {
     if word == preposition { (Some(object), rest) } else { (None, text) }
 }
 
+/// Assembles a fact. Fails if its location is malformed.
 fn fact(location: Option<&str>, node: Option<&str>, claim: FactClaim) -> Result<Fact, String> {
-    let parse = |text: &str| {
-        let (file, line) = text.rsplit_once(':')?;
-        Some(Location { file: truncate_chars(file, MAX_PATH_CHARS), line: line.parse().ok()?, function: None })
-    };
-    let problem = || format!("`{AT}` needs a file and a line, such as main.go:12");
-    let location = location.map(|text| parse(text).ok_or_else(problem)).transpose()?;
+    let location = location.map(parse_location).transpose()?;
     Ok(Fact { node: node.map(str::to_owned), location, claim })
+}
+
+fn parse_location(text: &str) -> Result<Location, String> {
+    if let Some((file, line)) = text.rsplit_once(':')
+        && let Ok(line) = line.parse()
+    {
+        Ok(Location { file: truncate_chars(file, MAX_PATH_CHARS), line, function: None })
+    } else {
+        Err(format!("`{AT}` needs a file and a line, such as main.go:12"))
+    }
 }
 
 /// Parses a line of an SDK. Returns `None` unless the line is an event whose name starts with the word [`MARK`].
 pub(super) fn of_event(line: &[u8]) -> Option<Result<Fact, String>> {
-    let name = line.trim_ascii_start().strip_prefix(b"{")?.trim_ascii_start().strip_prefix(b"\"")?;
-    let is_meant = name.split_at_checked(MARK.len()).is_some_and(|(word, rest)| {
-        word.eq_ignore_ascii_case(MARK.as_bytes()) && !rest.first().is_some_and(u8::is_ascii_alphabetic)
-    });
-    let details = match serde_json::from_slice::<Map<String, Value>>(line).map(|mut event| event.remove(MARK)) {
-        Ok(Some(details)) => details,
-        Ok(None) => return is_meant.then(|| Err(format!("the name of the event must be `{MARK}`"))),
-        Err(_) => return is_meant.then(|| Err("the event is not valid JSON".to_owned())),
-    };
-    let Value::Object(mut fields) = details else { return Some(Err("the details must be an object".to_owned())) };
-    let mut take = |name| fields.remove(name).map(text_of);
-    let (location, node, [rule, key, value]) =
-        (take(AT), take(FOR), ["rule", "key", "value"].map(|name| take(name).unwrap_or_default()));
-    if let Some(unknown) = fields.keys().next() {
-        return Some(Err(format!("the field {} is not one of rule, key, value, for and at", quote(unknown))));
+    // The name is found without a parser, so that a fact is recognized even in invalid JSON.
+    let members = line.trim_ascii_start().strip_prefix(b"{")?;
+    let name_and_rest = members.trim_ascii_start().strip_prefix(b"\"")?;
+    let is_meant_as_fact = starts_with_mark(name_and_rest);
+
+    let details = serde_json::from_slice::<Map<String, Value>>(line).map(|mut event| event.remove(MARK));
+    match details {
+        Ok(Some(details)) => Some(of_details(details)),
+        _ if !is_meant_as_fact => None,
+        Ok(None) => Some(Err(format!("the name of the event must be `{MARK}`"))),
+        Err(_) => Some(Err("the event is not valid JSON".to_owned())),
     }
-    Some(claim(&rule, &key, value.trim()).and_then(|claim| fact(location.as_deref(), node.as_deref(), claim)))
+}
+
+/// Returns whether a text starts with [`MARK`] as a whole word, in upper or lower case.
+fn starts_with_mark(text: &[u8]) -> bool {
+    let Some((word, rest)) = text.split_at_checked(MARK.len()) else { return false };
+    word.eq_ignore_ascii_case(MARK.as_bytes()) && !rest.first().is_some_and(u8::is_ascii_alphabetic)
+}
+
+/// Parses the details of an event, such as `{"rule": "agree", "key": "leader 3", "value": "n1"}`.
+fn of_details(details: Value) -> Result<Fact, String> {
+    let Value::Object(mut fields) = details else { return Err("the details must be an object".to_owned()) };
+
+    let mut take_field = |name| fields.remove(name).map(text_of);
+    let location = take_field(AT);
+    let node = take_field(FOR);
+    let rule = take_field("rule").unwrap_or_default();
+    let key = take_field("key").unwrap_or_default();
+    let value = take_field("value").unwrap_or_default();
+    if let Some(unknown) = fields.keys().next() {
+        return Err(format!("the field {} is not one of rule, key, value, for and at", quote(unknown)));
+    }
+
+    let claim = claim(&rule, &key, value.trim())?;
+    fact(location.as_deref(), node.as_deref(), claim)
 }
 
 /// Returns the text that a line on stderr would have for a JSON value.
@@ -128,21 +164,34 @@ fn text_of(mut value: Value) -> String {
     if let Value::String(text) = value { text } else { value.to_string() }
 }
 
-fn claim(word: &str, key: &str, value: &str) -> Result<FactClaim, String> {
-    if word == ROLE {
-        let problem = || format!("a role must be one word of up to {MAX_ROLE_BYTES} letters, digits, `-` or `_`");
-        return is_role_name(value).then(|| FactClaim::Role(value.to_owned())).ok_or_else(problem);
+/// Validates the parts of a claim, and normalizes the spaces in its key. A role has no key.
+fn claim(rule_name: &str, key: &str, value: &str) -> Result<FactClaim, String> {
+    if rule_name == ROLE {
+        if !is_role_name(value) {
+            return Err(format!("a role must be one word of up to {MAX_ROLE_BYTES} letters, digits, `-` or `_`"));
+        }
+        return Ok(FactClaim::Role(value.to_owned()));
     }
-    let unknown = || format!("the rule must be agree, monotonic, durable, converge or role, and not {}", quote(word));
-    let rule = Rule::named(word).ok_or_else(unknown)?;
+    let Some(rule) = Rule::named(rule_name) else {
+        let unknown = quote(rule_name);
+        return Err(format!("the rule must be agree, monotonic, durable, converge or role, and not {unknown}"));
+    };
+
     let key = key.split_whitespace().collect::<Vec<_>>().join(" ");
     if key.is_empty() || value.is_empty() {
-        return Err(format!("a fact needs a key and a value, as in `{MARK} {word} KEY = VALUE`"));
+        return Err(format!("a fact needs a key and a value, as in `{MARK} {rule_name} KEY = VALUE`"));
     }
     if key.len() > MAX_KEY_BYTES {
         return Err(format!("the key is longer than {MAX_KEY_BYTES} bytes"));
     }
-    let number = (rule != Rule::Agree).then(|| value.parse()).transpose();
-    let number = number.map_err(|_| format!("a {word} value must be an integer of at most 38 digits"))?;
+
+    // Every rule except `agree` orders its values.
+    let number = if rule == Rule::Agree {
+        None
+    } else if let Ok(number) = value.parse::<i128>() {
+        Some(number)
+    } else {
+        return Err(format!("a {rule_name} value must be an integer of at most 38 digits"));
+    };
     Ok(FactClaim::Value { rule, key, value: value.to_owned(), number })
 }

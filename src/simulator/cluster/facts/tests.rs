@@ -6,12 +6,18 @@ use super::*;
 /// Runs a script. Each line is a host's index and its next line on stderr, an event, `kill` or `restart`.
 fn run(script: &[(usize, &str)]) -> FactChecker {
     let checker = FactChecker::new(&["n0", "n1", "c0", "c1"].map(str::to_owned), 2);
-    (0..4).for_each(|host| checker.start(host));
+    for host in 0..4 {
+        checker.start(host);
+    }
+
     for (millis, &(host, line)) in (0..).zip(script) {
         let now = Time::from_millis(millis);
         match line {
             "kill" => checker.end(host),
-            "restart" => [FactChecker::end, FactChecker::start].iter().for_each(|step| step(&checker, host)),
+            "restart" => {
+                checker.end(host);
+                checker.start(host);
+            }
             _ if line.starts_with("{\"@") => drop(checker.read_event(host, now, line.as_bytes())),
             _ => checker.read_stderr(host, now, format!("{line}\n").as_bytes()),
         }
@@ -233,6 +239,6 @@ fn every_running_node_must_reach_the_highest_value_from_before_the_wait() {
 fn only_nodes_have_converging_values_and_their_keys_are_bounded() {
     let lines: Vec<_> = (0..=MAX_CONVERGING_KEYS).map(|key| format!("@fact converge a {key} = 1")).collect();
     let script: Vec<_> = lines.iter().chain(&lines[..1]).map(|line| (0, &**line)).collect();
-    assert_eq!(facts(&script).malformed.map(|(count, _)| count), Some(1));
+    assert_eq!(facts(&script).malformed.map(|lines| lines.count), Some(1));
     assert!(facts(&[(2, &lines[0])]).malformed.is_some());
 }

@@ -96,7 +96,7 @@ impl FactViolation {
 
     /// Returns the reports without a repetition.
     pub fn distinct_reports(&self) -> &[FactReport] {
-        &self.reports[..if self.silent.is_some() { 1 } else { 2 }]
+        if self.silent.is_some() { &self.reports[..1] } else { &self.reports }
     }
 
     /// Returns the rule and the fact's name, as in `agree leader`. They identify the violation across tests.
@@ -108,22 +108,26 @@ impl FactViolation {
 /// Formats a clause such as ``n0 and n2 disagree about `leader 3` ``.
 impl fmt::Display for FactViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ([old, new], key) = (&self.reports, one_line(&self.key));
-        let (first, second) = (old.subject(), new.subject());
+        let [old, new] = &self.reports;
+        let old_host = old.subject();
+        let new_host = new.subject();
+        let key = one_line(&self.key);
+        let restart = if self.spans_restart { " across a restart" } else { "" };
+
         match self.rule {
-            Rule::Agree if first == second => write!(f, "`{key}` changed on {first}")?,
-            Rule::Agree => write!(f, "{first} and {second} disagree about `{key}`")?,
-            Rule::Converge => {
-                let (node, state) = match &self.silent {
-                    Some(node) => (&**node, format!("{node} has not reported it since it last started")),
-                    None => (second, format!("it is {}", new.value)),
-                };
-                return write!(f, "`{key}` did not catch up on {node}: {state}, but {first} had reached {}", old.value);
-            }
+            Rule::Agree if old_host == new_host => write!(f, "`{key}` changed on {old_host}{restart}"),
+            Rule::Agree => write!(f, "{old_host} and {new_host} disagree about `{key}`{restart}"),
             Rule::Monotonic | Rule::Durable => {
-                write!(f, "`{key}` decreased from {} to {} on {first}", old.value, new.value)?;
+                write!(f, "`{key}` decreased from {} to {} on {old_host}{restart}", old.value, new.value)
+            }
+            Rule::Converge => {
+                write!(f, "`{key}` did not catch up on ")?;
+                match &self.silent {
+                    Some(node) => write!(f, "{node}: {node} has not reported it since it last started")?,
+                    None => write!(f, "{new_host}: it is {}", new.value)?,
+                }
+                write!(f, ", but {old_host} had reached {}", old.value)
             }
         }
-        f.write_str(if self.spans_restart { " across a restart" } else { "" })
     }
 }

@@ -11,6 +11,7 @@ use gossip_gloomers_runtime::time::Time;
 
 use super::file_name;
 use super::log::MAX_LOG_BYTES;
+use crate::cluster::timestamps::micros;
 
 /// The logs of all hosts.
 pub(in crate::cluster) struct CallLogs(Vec<CallLog>);
@@ -23,49 +24,57 @@ struct CallLog {
     capacity: Option<u64>,
 }
 
-/// Formats a time as seconds, with six decimal places.
+/// Formats a time as seconds, with six decimal places, right-aligned in a column.
 fn seconds(micros: i64) -> String {
     let sign = if micros < 0 { "-" } else { "" };
-    format!("{:>11}", format!("{sign}{}.{:06}", micros.abs() / 1_000_000, micros.abs() % 1_000_000))
-}
-
-fn micros(time: Time) -> i64 {
-    i64::try_from(time.since(Time::ZERO).as_micros()).expect("a test is shorter than 292,000 years")
+    let number = format!("{sign}{}.{:06}", micros.abs() / 1_000_000, micros.abs() % 1_000_000);
+    format!("{number:>11}")
 }
 
 impl CallLogs {
     /// Creates `folder`, and an empty log in it for each host.
     pub(in crate::cluster) fn create(folder: &Path, hosts: &[String]) -> Self {
-        let create = |host: &String| {
-            let path = folder.join(format!("{}.log", file_name(host)));
-            let file = fs::create_dir_all(folder).and_then(|()| File::create(&path)).map(BufWriter::new);
-            CallLog { host: host.clone(), path, file, capacity: Some(MAX_LOG_BYTES) }
-        };
-        Self(hosts.iter().map(create).collect())
+        Self(hosts.iter().map(|host| CallLog::create(folder, host)).collect())
     }
 
+    /// Appends a call to a host's log, unless that log is full or a write to it has failed.
     pub(in crate::cluster) fn write(&mut self, host: usize, at: Time, thread: i32, text: &str) {
-        let CallLog { file: file @ Ok(_), capacity: capacity @ Some(_), .. } = &mut self.0[host] else { return };
+        let log = &mut self.0[host];
+        let Ok(writer) = &mut log.file else { return };
+        let Some(capacity) = log.capacity else { return };
+
         let line = format!("{} {thread} {text}\n", seconds(micros(at)));
-        *capacity = capacity.and_then(|left| left.checked_sub(line.len() as u64));
-        if let (Ok(writer), Some(_)) = (&mut *file, capacity)
-            && let Err(error) = writer.write_all(line.as_bytes())
-        {
-            *file = Err(error);
+        log.capacity = capacity.checked_sub(line.len() as u64);
+        if log.capacity.is_none() {
+            return;
+        }
+        if let Err(error) = writer.write_all(line.as_bytes()) {
+            log.file = Err(error);
         }
     }
 
     /// Makes all times count from `zero`. Returns a remark for each log that is incomplete.
     pub(in crate::cluster) fn finish(&mut self, zero: Time) -> Vec<String> {
-        let finish = |CallLog { host, path, file, capacity }| {
-            let problem = match file.and_then(|mut file| file.flush()).and_then(|()| shift(&path, micros(zero))) {
+        let mut remarks = Vec::new();
+        for CallLog { host, path, file, capacity } in self.0.drain(..) {
+            let flushed = file.and_then(|mut file| file.flush());
+            let shifted = flushed.and_then(|()| shift(&path, micros(zero)));
+            let problem = match shifted {
                 Err(error) => format!("could not be written ({error})"),
                 Ok(()) if capacity.is_none() => format!("was truncated at {} MiB", MAX_LOG_BYTES >> 20),
-                Ok(()) => return None,
+                Ok(()) => continue,
             };
-            Some(format!("the log of {host}'s system calls {problem}"))
-        };
-        self.0.drain(..).filter_map(finish).collect()
+            remarks.push(format!("the log of {host}'s system calls {problem}"));
+        }
+        remarks
+    }
+}
+
+impl CallLog {
+    fn create(folder: &Path, host: &str) -> Self {
+        let path = folder.join(format!("{}.log", file_name(host)));
+        let file = fs::create_dir_all(folder).and_then(|()| File::create(&path)).map(BufWriter::new);
+        Self { host: host.to_owned(), path, file, capacity: Some(MAX_LOG_BYTES) }
     }
 }
 
@@ -76,8 +85,9 @@ fn shift(path: &Path, zero: i64) -> io::Result<()> {
     for line in BufReader::new(File::open(path)?).lines() {
         let line = line?;
         let (time, rest) = line.trim_start().split_once(' ').ok_or(io::ErrorKind::InvalidData)?;
-        let time: i64 = time.replace('.', "").parse().map_err(io::Error::other)?;
-        writeln!(writer, "{} {rest}", seconds(time - zero))?;
+        // A time has six decimal places, so its digits are its microseconds.
+        let time_us: i64 = time.replace('.', "").parse().map_err(io::Error::other)?;
+        writeln!(writer, "{} {rest}", seconds(time_us - zero))?;
     }
     writer.flush()?;
     fs::rename(shifted, path)
