@@ -28,7 +28,11 @@ impl Backlog {
             self.finished = self.finished.max(now) + cpu_time.saturating_sub(before);
             self.longest = self.longest.max(self.finished.since(now));
         }
-        self.cpu_time = (has_printed || self.cpu_time.is_some()).then_some(cpu_time);
+
+        let has_started = has_printed || self.cpu_time.is_some();
+        if has_started {
+            self.cpu_time = Some(cpu_time);
+        }
     }
 
     /// Returns the longest backlog so far.

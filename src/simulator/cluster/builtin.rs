@@ -18,10 +18,12 @@ pub fn engines(
     durable: bool,
 ) -> Result<SimulatedCluster, String> {
     program.check(arguments)?;
-    let (arguments, shown) = (arguments.to_vec(), SharedInvariants::default());
+
+    let arguments = arguments.to_vec();
+    let invariants = SharedInvariants::default();
     let engine = move |StartParams { incarnation, seed, stored, .. }| {
         let config = EngineConfig { incarnation, seed, options: () };
-        program.engine(&arguments, config, stored, &shown).expect("the arguments were checked")
+        program.engine(&arguments, config, stored, &invariants).expect("the arguments were checked")
     };
     Ok(if durable && program.stores() {
         cluster_with_disks(count, seed, engine)

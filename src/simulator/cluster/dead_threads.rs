@@ -68,16 +68,23 @@ impl DeadThreads {
 /// Returns whether a process or one of its descendants has a script's name among its arguments. Returns `None` if the
 /// system does not tell.
 fn runs(pid: u32, script: &Path) -> Option<bool> {
-    let arguments = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    if String::from_utf8_lossy(&arguments).split('\0').any(|it| Path::new(it).file_name() == script.file_name()) {
+    let command_line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    let names_script = |argument: &str| Path::new(argument).file_name() == script.file_name();
+    if String::from_utf8_lossy(&command_line).split('\0').any(names_script) {
         return Some(true);
     }
 
+    let children = child_processes(pid)?;
+    Some(children.into_iter().any(|child| runs(child, script) == Some(true)))
+}
+
+/// Returns the IDs of a process's children, or `None` if the system does not list them.
+fn child_processes(pid: u32) -> Option<Vec<u32>> {
+    // Linux lists the children of each thread separately.
     let threads = fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten();
     let lists: Vec<_> = threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok()).collect();
     if lists.is_empty() {
         return None;
     }
-    let mut children = lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|child| child.parse().ok());
-    Some(children.any(|child| runs(child, script) == Some(true)))
+    Some(lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|child| child.parse().ok()).collect())
 }

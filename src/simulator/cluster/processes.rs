@@ -17,7 +17,7 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::sync::Mutex;
 use std::time::Instant;
 
-use child::Child;
+use child::{Child, Pipe};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
@@ -54,6 +54,7 @@ const WANTED_DESCRIPTORS: u64 = 10_240;
 /// keep it open.
 static SPAWNING: Mutex<()> = Mutex::new(());
 
+/// Runs `spawn` while no other thread starts a process through this function.
 fn spawning<T>(spawn: impl FnOnce() -> T) -> T {
     let _held = SPAWNING.lock();
     spawn()
@@ -62,22 +63,17 @@ fn spawning<T>(spawn: impl FnOnce() -> T) -> T {
 /// Raises the limit on open descriptors as far as many tests at once need, and returns the new limit.
 pub fn raise_descriptor_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let (old, new) = (current.unwrap_or(u64::MAX), maximum.unwrap_or(u64::MAX).min(WANTED_DESCRIPTORS));
-    if old < new && setrlimit(Resource::Nofile, Rlimit { current: Some(new), maximum }).is_ok() { new } else { old }
-}
+    // `None` means unlimited.
+    let old_limit = current.unwrap_or(u64::MAX);
+    let new_limit = maximum.unwrap_or(u64::MAX).min(WANTED_DESCRIPTORS);
+    if old_limit >= new_limit {
+        return old_limit;
+    }
 
-/// The pipes of a node.
-#[derive(Debug, Clone, Copy)]
-enum Pipe {
-    Stdin,
-    Stdout,
-    Stderr,
-}
-
-const PIPES: [Pipe; 3] = [Pipe::Stdin, Pipe::Stdout, Pipe::Stderr];
-
-fn tokens(node: usize) -> [Token; 3] {
-    [Token(node * 3), Token(node * 3 + 1), Token(node * 3 + 2)]
+    match setrlimit(Resource::Nofile, Rlimit { current: Some(new_limit), maximum }) {
+        Ok(()) => new_limit,
+        Err(_) => old_limit,
+    }
 }
 
 /// A [`Cluster`] of processes. They are killed when the cluster is dropped, or by the reaper if this process is killed.
@@ -109,9 +105,10 @@ impl<'a> Processes<'a> {
         for (pipe, token) in [(interrupts.pipe(), INTERRUPTED), (interrupts.children(), CHILD_ENDED)] {
             poll.registry().register(&mut SourceFd(&pipe.as_raw_fd()), token, Interest::READABLE)?;
         }
+
         let children = names.iter().map(|_| None).collect();
         let facts = launch.fact_checker(&names);
-        let assertions = launch.assertions.then(|| OutputFiles::create(&names, &facts)).transpose()?;
+        let assertions = if launch.assertions { Some(OutputFiles::create(&names, &facts)?) } else { None };
         Ok(Self {
             launch,
             names,
@@ -133,60 +130,79 @@ impl<'a> Processes<'a> {
     /// Waits up to `timeout` for events, and stores them in `self.events`.
     fn fetch_events(&mut self, mut timeout: Option<Duration>) -> io::Result<()> {
         if cfg!(target_os = "linux") && timeout != Some(Duration::ZERO) {
-            let precise = timeout.replace(Duration::ZERO).and_then(|timeout| Timespec::try_from(timeout).ok());
+            // epoll rounds its timeout up to whole milliseconds, so sleep in `ppoll` and then only fetch the events.
+            let precise_timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
             let mut epoll = [PollFd::from_borrowed_fd(self.poll.registry().as_fd(), PollFlags::IN)];
-            match rustix::event::poll(&mut epoll, precise.as_ref()) {
+            match rustix::event::poll(&mut epoll, precise_timeout.as_ref()) {
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
+            timeout = Some(Duration::ZERO);
         }
+
         match self.poll.poll(&mut self.events, timeout) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
             polled => polled,
         }
     }
 
-    /// Handles the fetched events, reading a bounded amount from each pipe. Returns whether the test has anything to
-    /// react to.
-    fn handle_events(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<bool, Halt> {
-        let Self { events, children, dead, chunk, started, interrupts, .. } = self;
+    /// Handles the fetched events, but only marks the outputs that are readable. Returns whether a node has exited or
+    /// accepts input again.
+    fn handle_events(&mut self) -> Result<bool, Halt> {
         let mut has_activity = false;
-        for event in events.iter() {
-            if event.token() == INTERRUPTED {
-                if interrupts.take() {
-                    return Err(Halt::Interrupted);
-                }
-                continue;
-            }
-            if event.token() == CHILD_ENDED {
-                interrupts.take_children();
-                for (node, child) in children.iter_mut().enumerate() {
-                    if child.as_mut().is_some_and(|child| child.has_just_exited(chunk, since(*started))) {
-                        dead.push_back(node);
+        for event in &self.events {
+            match event.token() {
+                INTERRUPTED => {
+                    if self.interrupts.take() {
+                        return Err(Halt::Interrupted);
                     }
                 }
-                has_activity |= !dead.is_empty();
-                continue;
-            }
-            let (node, pipe) = (event.token().0 / 3, PIPES[event.token().0 % 3]);
-            let Some(child) = children.get_mut(node).and_then(Option::as_mut) else { continue };
-            match pipe {
-                Pipe::Stdin => has_activity |= child.on_writable(),
-                Pipe::Stdout => child.stdout.ready = true,
-                Pipe::Stderr => child.stderr.ready = true,
-            }
-        }
-        for (node, child) in children.iter_mut().enumerate() {
-            let Some(child) = child else { continue };
-            if child.stdout.ready {
-                has_activity = true;
-                child.read_stdout(chunk, &mut |line| on_line(node, since(*started), line));
-            }
-            if child.stderr.ready {
-                child.read_stderr(chunk, since(*started));
+                CHILD_ENDED => {
+                    self.interrupts.take_children();
+                    // The signal does not tell which process has exited.
+                    for (node, child) in self.children.iter_mut().enumerate() {
+                        let Some(child) = child else { continue };
+                        if child.poll_exit(&mut self.chunk, since(self.started)) {
+                            self.dead.push_back(node);
+                        }
+                    }
+                    has_activity |= !self.dead.is_empty();
+                }
+                token => {
+                    let (node, pipe) = Pipe::of_token(token);
+                    let Some(Some(child)) = self.children.get_mut(node) else { continue };
+                    match pipe {
+                        Pipe::Stdin => has_activity |= child.on_writable(),
+                        Pipe::Stdout => child.stdout.ready = true,
+                        Pipe::Stderr => child.stderr.ready = true,
+                    }
+                }
             }
         }
         Ok(has_activity)
+    }
+
+    /// Reads a bounded amount from each output that is readable. Returns whether any node's stdout was.
+    fn read_outputs(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> bool {
+        let mut has_read_stdout = false;
+        for (node, child) in self.children.iter_mut().enumerate() {
+            let Some(child) = child else { continue };
+            if child.stdout.ready {
+                has_read_stdout = true;
+                child.read_stdout(&mut self.chunk, &mut |line| on_line(node, since(self.started), line));
+            }
+            if child.stderr.ready {
+                child.read_stderr(&mut self.chunk, since(self.started));
+            }
+        }
+        has_read_stdout
+    }
+
+    /// Returns whether the unwritten deliveries should wait, to be written together with those of the next event.
+    fn should_coalesce(&self, next_event: Time) -> bool {
+        let Some(oldest) = self.unwritten else { return false };
+        let now = self.now();
+        next_event < now + COALESCING_WINDOW && now < oldest + MAX_COALESCING
     }
 }
 
@@ -202,16 +218,21 @@ impl Cluster for Processes<'_> {
     fn start(&mut self, node: usize) -> io::Result<()> {
         self.kill(node);
         self.facts.start(node);
+
         let name = &self.names[node];
-        let log =
-            self.children[node].take().map_or_else(|| self.launch.log(name, node, &self.facts), |child| child.log);
+        // A restarted node continues its log.
+        let log = match self.children[node].take() {
+            Some(previous) => previous.log,
+            None => self.launch.log(name, node, &self.facts),
+        };
         let assertions = self.assertions.as_ref().map(|files| files.path(node));
         let child = spawning(|| Child::spawn(&self.launch, name, assertions.as_deref(), log))?;
+
         let child = self.children[node].insert(child);
         if let Some(reaper) = &mut self.reaper {
             reaper.watch(child.group());
         }
-        child.register(self.poll.registry(), tokens(node))
+        child.register(self.poll.registry(), node)
     }
 
     fn accepts(&self, node: usize) -> bool {
@@ -226,31 +247,34 @@ impl Cluster for Processes<'_> {
     }
 
     fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt> {
-        if let (Some(oldest), Some(until)) = (self.unwritten, until) {
-            let now = self.now();
-            if until < now + COALESCING_WINDOW && now < oldest + MAX_COALESCING {
-                return Ok(());
-            }
+        if until.is_some_and(|until| self.should_coalesce(until)) {
+            return Ok(());
         }
         if self.unwritten.take().is_some() {
-            self.children.iter_mut().flatten().for_each(Child::flush);
+            for child in self.children.iter_mut().flatten() {
+                child.flush();
+            }
         }
+
+        // Output that is left from an earlier read causes no new event, so the first round must not sleep.
         let mut timeout = Some(Duration::ZERO);
         loop {
             self.fetch_events(timeout)?;
-            let next_poll = self.assertions.as_mut().map(|files| files.poll(since(self.started)));
-            if self.handle_events(on_line)? {
+            let next_file_poll = self.assertions.as_mut().map(|files| files.poll(since(self.started)));
+            let has_activity = self.handle_events()?;
+            let has_output = self.read_outputs(on_line);
+            if has_activity || has_output {
                 return Ok(());
             }
-            let left = until.map(|until| until.since(self.now()));
-            if left == Some(Duration::ZERO) {
+
+            let now = self.now();
+            if until.is_some_and(|until| until <= now) {
                 return Ok(());
             }
-            timeout = if self.children.iter().flatten().any(|child| child.stderr.ready) {
-                Some(Duration::ZERO)
-            } else {
-                left.into_iter().chain(next_poll.map(|next| next.since(self.now()))).min()
-            };
+            let has_unread_stderr = self.children.iter().flatten().any(|child| child.stderr.ready);
+            let wake_up =
+                if has_unread_stderr { Some(now) } else { [until, next_file_poll].into_iter().flatten().min() };
+            timeout = wake_up.map(|time| time.since(now));
         }
     }
 
@@ -279,7 +303,7 @@ impl Cluster for Processes<'_> {
 
     fn status(&mut self, node: usize) -> Status {
         let Some(child) = &mut self.children[node] else { return Status::Dead("never started".into()) };
-        if child.has_just_exited(&mut self.chunk, since(self.started)) {
+        if child.poll_exit(&mut self.chunk, since(self.started)) {
             self.dead.push_back(node);
         }
         child.status()
@@ -318,7 +342,9 @@ impl Cluster for Processes<'_> {
 impl OwnCluster for Processes<'_> {
     fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
         let files = self.assertions.as_mut()?;
-        (0..self.names.len()).for_each(|node| files.end(node, since(self.started)));
+        for node in 0..self.names.len() {
+            files.end(node, since(self.started));
+        }
         Some(files.take(zero))
     }
 

@@ -97,8 +97,11 @@ impl Launch {
         // Ignore errors: most nodes never use the folder, and those that do will report the problem themselves.
         std::fs::create_dir_all(&folder).ok();
         spawn(self.program_of(name), |command| {
-            command.envs(assertions.map(|file| (OUTPUT_VARIABLE, file)));
-            self.prepare(name, &folder, command.current_dir(std::env::temp_dir()));
+            if let Some(file) = assertions {
+                command.env(OUTPUT_VARIABLE, file);
+            }
+            command.current_dir(std::env::temp_dir());
+            self.prepare(name, &folder, command);
         })
     }
 
@@ -125,12 +128,17 @@ impl Launch {
         self.client_on(name).map_or(&self.program, |client| &client.program)
     }
 
+    /// Gives a host's command its arguments, its data `folder`, piped standard streams and its own process group.
     fn prepare(&self, name: &str, folder: &Path, command: &mut Command) {
-        let client = self.client_on(name);
-        command.args(client.map_or(&self.arguments, |client| &client.arguments));
-        if self.durable && client.is_none() {
-            command.arg("--data-dir").arg(folder);
+        if let Some(client) = self.client_on(name) {
+            command.args(&client.arguments);
+        } else {
+            command.args(&self.arguments);
+            if self.durable {
+                command.arg("--data-dir").arg(folder);
+            }
         }
+
         command
             .env(DATA_DIR_VARIABLE, folder)
             .stdin(Stdio::piped())
@@ -146,8 +154,10 @@ impl Launch {
 
     /// Opens the log of the host with this name and index.
     pub(in crate::cluster) fn log(&self, name: &str, host: usize, facts: &FactChecker) -> Log {
-        let open = |logs: &PathBuf| LogFile::open(&logs.join(format!("{}.log", file_name(name))));
-        let file = self.logs.as_ref().map_or_else(LogFile::discard, open);
+        let file = match &self.logs {
+            Some(folder) => LogFile::open(&folder.join(format!("{}.log", file_name(name)))),
+            None => LogFile::discard(),
+        };
         let capture = StderrCapture::new(name, self.log_stderr);
         let dead_threads = self.dead_threads.clone();
         Log { file, capture, host, facts: facts.clone(), dead_threads, next_writers: Vec::new(), last_writer: None }

@@ -32,6 +32,7 @@ struct Capture {
 }
 
 impl Capture {
+    /// Returns the node whose code is running, and the time since the start of the history.
     fn running(&self) -> Option<Occurrence> {
         let (node, now) = RUNNING.get()?;
         Some(Occurrence { node: self.nodes.get(node)?.clone(), at: now.since(self.zero.unwrap_or(now)) })
@@ -55,10 +56,14 @@ pub fn requested_level() -> Option<Level> {
 /// Runs a test of these nodes and collects the runtime's warnings. Records up to the level `printed` also go to stderr.
 pub fn capture<T>(nodes: &[String], printed: Option<Level>, test: impl FnOnce() -> T) -> Captured<T> {
     // An observer may run one test inside another, so the outer test's state is restored afterwards.
-    let outer = CAPTURE.replace(Capture { nodes: nodes.to_vec(), printed, ..Capture::default() });
-    let (outer_running, outer_listener) = (RUNNING.take(), listener::replace(Some(on_record)));
+    let outer_capture = CAPTURE.replace(Capture { nodes: nodes.to_vec(), printed, ..Capture::default() });
+    let outer_running = RUNNING.take();
+    let outer_listener = listener::replace(Some(on_record));
+
     let result = catch_unwind(AssertUnwindSafe(test));
-    let capture = CAPTURE.replace(outer);
+
+    let capture = CAPTURE.replace(outer_capture);
+    // Only a panic leaves a node in `RUNNING`.
     let panicked = capture.running();
     RUNNING.set(outer_running);
     _ = listener::replace(outer_listener);
@@ -78,10 +83,11 @@ pub(super) fn as_node<T>(node: usize, now: Time, work: impl FnOnce() -> T) -> T 
     result
 }
 
+/// Prints a log record if its level was asked for, and collects it if it is a warning or an error.
 fn on_record(level: Level, text: Arguments<'_>) {
     CAPTURE.with_borrow_mut(|capture| {
         if capture.printed.is_some_and(|printed| level <= printed) {
-            let place = capture.running().map_or_else(String::new, |it| format!("{it}: "));
+            let place = capture.running().map(|it| format!("{it}: ")).unwrap_or_default();
             print_test_output(&one_line(&format!("{level} {place}{text}")));
         }
         if level <= Level::Warn {

@@ -80,10 +80,19 @@ pub(super) fn warn(line: &str) {
 
 /// Removes a file or a folder as far as possible, including subfolders whose permissions would prevent that.
 pub fn remove_tree(path: &Path) {
-    let is_gone = fs::remove_file(path).or_else(|_| fs::remove_dir_all(path)).is_ok();
-    if !is_gone && fs::symlink_metadata(path).is_ok_and(|found| found.is_dir()) {
-        fs::set_permissions(path, fs::Permissions::from_mode(0o700)).ok();
-        fs::read_dir(path).into_iter().flatten().flatten().for_each(|entry| remove_tree(&entry.path()));
-        fs::remove_dir(path).ok();
+    if fs::remove_file(path).is_ok() || fs::remove_dir_all(path).is_ok() {
+        return;
     }
+    if !fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir()) {
+        return;
+    }
+
+    // Give the owner full access, and try again entry by entry.
+    fs::set_permissions(path, fs::Permissions::from_mode(0o700)).ok();
+    if let Ok(entries) = fs::read_dir(path) {
+        for entry in entries.flatten() {
+            remove_tree(&entry.path());
+        }
+    }
+    fs::remove_dir(path).ok();
 }

@@ -6,22 +6,25 @@
 
 mod disks;
 mod ending;
+mod pipes;
+mod sinks;
 mod sockets;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command};
 use std::rc::Rc;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_tracer::{self as tracer, Tracer, folders};
-use mio::unix::pipe::{Receiver, Sender};
+use pipes::{PIPE_CAPACITY, Pipes};
+use sinks::{collect_assertions, log_calls};
 
 use crate::cluster::assertions::{Collector, OUTPUT_VARIABLE};
 use crate::cluster::backlog::Backlog;
-use crate::cluster::crash_output::{MAX_STDERR_LINE, TraceOrigin, Writer};
+use crate::cluster::crash_output::{TraceOrigin, Writer};
 use crate::cluster::facts::FactChecker;
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
@@ -29,21 +32,15 @@ use crate::cluster::program::call_logs::CallLogs;
 use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
-use crate::cluster::program::output::{OutputPipe, flush};
 use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status, Switch};
 use crate::network::jitter::{Delays, ProgramDelays};
-use crate::network::{LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
+use crate::network::{MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
 
 #[cfg(feature = "command")]
 pub use gossip_gloomers_tracer::{block_sigchld, unblock_sigchld_on_spawn, withhold_descriptors};
 
 /// Whether programs can be traced on this platform.
 pub const IS_POSSIBLE: bool = true;
-/// The pipe capacity in bytes: the most that Linux grants unprivileged users, because we cannot read while a program
-/// runs.
-const PIPE_CAPACITY: usize = 1 << 20;
-/// The number of unread bytes at which a node stops accepting input, like a real-time process whose stdin pipe is full.
-const MAX_UNREAD: usize = 64 << 10;
 /// The maximum number of bytes that a program may write to stdout without a newline. Endless output could otherwise
 /// keep virtual time from advancing. A shorter line that exceeds the limit for lines only mutes its node.
 const MAX_UNENDED_BYTES: usize = 2 * MAX_LINE_BYTES;
@@ -78,10 +75,11 @@ pub struct TracedCluster {
 }
 
 /// The I/O state of one node.
+#[derive(Default)]
 struct NodeIo {
     pipes: Option<Pipes>,
     log: Option<Log>,
-    by: ExecMode,
+    exec_mode: ExecMode,
     /// The lag with which a slow node reads its input.
     lag: Duration,
     /// The simulated delay of the node's next wake-up.
@@ -89,16 +87,11 @@ struct NodeIo {
     backlog: Backlog,
 }
 
-struct Pipes {
-    stdin: Option<Sender>,
-    /// The queued input lines, each with the time at which it is due.
-    lines: VecDeque<(Time, Vec<u8>)>,
-    /// The bytes that are due but have not been written to stdin yet.
-    outgoing: Vec<u8>,
-    /// Whether anything has been written to stdin.
-    was_fed: bool,
-    stdout: OutputPipe,
-    stderr: OutputPipe,
+/// The outputs that a node may have written to or closed since they were last read.
+#[derive(Clone, Copy)]
+struct UnreadOutputs {
+    stdout: bool,
+    stderr: bool,
 }
 
 /// The result of reading the nodes' output.
@@ -125,44 +118,32 @@ impl TracedCluster {
     ///
     /// Fails if the operating system cannot create a thread or a temporary folder.
     pub fn new(launch: Launch, names: Vec<String>, seed: u64) -> io::Result<Self> {
-        let zero = Duration::ZERO;
-        let host = || NodeIo {
-            pipes: None,
-            log: None,
-            by: ExecMode::System,
-            lag: zero,
-            waking: zero,
-            backlog: Backlog::default(),
-        };
         let files = RunFiles::of(&launch);
-        let explain =
+        let setup_error =
             |error| io::Error::other(format!("cannot set up virtual time in {}: {error}", files.path().display()));
-        let mut tracer = Tracer::new(names.clone(), seed, files.path(), &launch.program).map_err(explain)?;
+        let mut tracer = Tracer::new(names.clone(), seed, files.path(), &launch.program).map_err(setup_error)?;
         if launch.is_server {
             tracer.isolate_loopbacks();
         }
         if launch.needs_virtual_time {
             tracer.require_virtual_time();
         }
+
         let facts = launch.fact_checker(&names);
-        let assertions =
-            launch.assertions.then(|| Rc::new(RefCell::new(Collector::new(names.clone()).with_facts(&facts))));
-        if let Some(collector) = assertions.clone() {
-            tracer
-                .capture(move |it| collector.borrow_mut().feed(it.node, it.thread, it.at, it.bytes))
-                .map_err(explain)?;
-        }
-        let call_logs = launch.call_logs.as_ref().map(|folder| Rc::new(RefCell::new(CallLogs::create(folder, &names))));
-        if let Some(logs) = call_logs.clone() {
-            tracer.log_calls(move |it| logs.borrow_mut().write(it.node, it.at, it.thread, it.text));
-        }
+        let assertions = if launch.assertions {
+            Some(collect_assertions(&mut tracer, &names, &facts).map_err(setup_error)?)
+        } else {
+            None
+        };
+        let call_logs = launch.call_logs.as_ref().map(|folder| log_calls(&mut tracer, &names, folder));
+
         Ok(Self {
             call_logs,
             tracer,
             _files: files,
             delays: Delays::default(),
             launch,
-            hosts: names.iter().map(|_| host()).collect(),
+            hosts: names.iter().map(|_| NodeIo::default()).collect(),
             names,
             dead: VecDeque::new(),
             piped_bytes: 0,
@@ -194,58 +175,91 @@ impl TracedCluster {
 
     /// Runs threads until all of them are blocked, or until one is preempted.
     fn run(&mut self) -> io::Result<()> {
-        self.tracer.run().inspect_err(|_| {
-            if let Some((probe, (node, thread))) = self.probe.as_ref().zip(self.tracer.busy_thread()) {
-                probe.borrow_mut().on_busy(node, &thread);
+        let result = self.tracer.run();
+        if result.is_err()
+            && let Some((node, thread)) = self.tracer.busy_thread()
+            && let Some(probe) = &self.probe
+        {
+            probe.borrow_mut().on_busy(node, &thread);
+        }
+        result
+    }
+
+    /// Spawns a node's program with the hooks and the environment for tracing it.
+    fn spawn(&self, node: usize) -> io::Result<(Child, ExecMode)> {
+        let name = &self.names[node];
+        let data_folder = Path::new(folders::TMP).join(folders::NODES).join(folders::file_name(name));
+        let enable_tracing = self.tracer.prepare(node)?;
+
+        let mut environment = self.probe.as_ref().map(|probe| probe.borrow().environment()).unwrap_or_default();
+        if self.launch.assertions {
+            environment.push((OUTPUT_VARIABLE, self.tracer.captured_file(node).into()));
+        }
+
+        let spawned = self.launch.spawn_prepared(name, &data_folder, |command: &mut Command| {
+            for variable in VOLATILE_VARIABLES {
+                command.env_remove(variable);
             }
-        })
+            command.envs(environment.iter().cloned());
+            enable_tracing(command);
+        });
+        spawned.map_err(|error| self.tracer.explain_refusal(error))
     }
 
     /// Writes the lines that are due to the nodes' stdin. Returns whether anything was written.
     fn feed(&mut self) -> bool {
-        let mut any = false;
+        let mut has_written = false;
         for (node, host) in self.hosts.iter_mut().enumerate() {
             let Some(pipes) = &mut host.pipes else { continue };
-            let before = pipes.outgoing.len();
-            while pipes.lines.front().is_some_and(|(due, _)| *due <= self.tracer.now())
-                && let Some((_, line)) = pipes.lines.pop_front()
-            {
-                pipes.outgoing.extend_from_slice(&line);
-            }
-            if pipes.outgoing.len() > before {
+            if pipes.release_due_lines(self.tracer.now()) {
                 host.waking = self.delays.waking();
                 self.tracer.set_wake_latency(node, host.waking);
             }
-            if flush(&mut pipes.stdin, &mut pipes.outgoing).bytes > 0 {
+            if pipes.flush_input() {
                 self.tracer.notify_input(node);
-                pipes.was_fed = true;
-                any = true;
+                has_written = true;
             }
         }
-        any
+        has_written
+    }
+
+    /// Handles the events that are due. Deliveries precede the timeouts that are due at the same instant.
+    fn deliver_or_wake(&mut self) -> io::Result<()> {
+        let has_delivered = self.feed();
+        if !has_delivered {
+            self.tracer.wake_due()?;
+        }
+        Ok(())
     }
 
     /// Reads the output of every node that has run.
     fn drain(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Drained {
-        let (mut drained, now) = (Drained::default(), self.tracer.now());
+        let now = self.tracer.now();
+        let mut drained = Drained::default();
         for node in 0..self.hosts.len() {
-            let Some(unread) = self.tracer.take_unread(node) else { continue };
-            let (lines, mut bytes) = (&mut drained.lines, 0);
-            drained.bytes += self.read(node, unread, &mut |line| {
-                *lines += 1;
-                bytes += line.len() as u64;
+            let Some([stdout, stderr]) = self.tracer.take_unread(node) else { continue };
+            let mut line_bytes = 0;
+            drained.bytes += self.read(node, UnreadOutputs { stdout, stderr }, &mut |line| {
+                drained.lines += 1;
+                line_bytes += line.len() as u64;
                 on_line(node, now, line);
             });
-            self.piped_bytes += bytes;
+            self.piped_bytes += line_bytes;
             self.forget_exited_children(node);
-            if self.hosts[node].pipes.as_ref().is_some_and(|pipes| pipes.stdout.lines.unended() > MAX_UNENDED_BYTES) {
+
+            let host = &mut self.hosts[node];
+            if host.pipes.as_ref().is_some_and(|pipes| pipes.stdout.lines.unended() > MAX_UNENDED_BYTES) {
                 drained.endless = Some(node);
             }
-            self.hosts[node].backlog.on_run(now, self.tracer.user_time(node), bytes > 0);
-            if bytes > 0 {
+
+            // A node's first line ends its startup.
+            let has_printed = line_bytes > 0;
+            host.backlog.on_run(now, self.tracer.user_time(node), has_printed);
+            if has_printed {
                 self.tracer.end_startup(node);
             }
         }
+
         self.dead.extend(self.tracer.take_exited());
         drained.has_ended = !self.dead.is_empty();
         drained
@@ -261,30 +275,36 @@ impl TracedCluster {
     }
 
     /// Reads one node's stdout and stderr, as `unread` selects them. Returns the number of bytes read.
-    fn read(&mut self, node: usize, unread: [bool; 2], on_line: &mut dyn FnMut(&[u8])) -> usize {
+    fn read(&mut self, node: usize, unread: UnreadOutputs, on_line: &mut dyn FnMut(&[u8])) -> usize {
         let NodeIo { pipes: Some(pipes), log: Some(log), .. } = &mut self.hosts[node] else { return 0 };
         // One read empties a pipe. If the node has exited, a second read detects the end of the stream.
         let reads = if self.tracer.status(node) == tracer::Status::Alive { 1 } else { 2 };
-        let [stdout_reads, stderr_reads] = unread.map(|is_unread| if is_unread { reads } else { 0 });
+        let stdout_reads = if unread.stdout { reads } else { 0 };
+        let stderr_reads = if unread.stderr { reads } else { 0 };
+        let now = self.tracer.now();
+
         log.next_writers.clear();
         for tracer::StderrSpan { start, thread, process } in self.tracer.take_stderr_spans(node) {
             log.next_writers.push((start, Writer { thread, process }));
         }
-        let mut bytes = pipes.stderr.read_stderr(stderr_reads, &mut self.chunk, log, self.tracer.now());
-        let on_bytes = |read: &[u8]| {
-            bytes += read.len();
-            log.capture.count_stdout(self.tracer.now(), read);
+        let stderr_bytes = pipes.stderr.read_stderr(stderr_reads, &mut self.chunk, log, now);
+
+        let mut stdout_bytes = 0;
+        let on_bytes = |bytes: &[u8]| {
+            stdout_bytes += bytes.len();
+            log.capture.count_stdout(now, bytes);
             if let Some(probe) = &self.probe {
-                probe.borrow_mut().on_output(node, self.tracer.now(), read);
+                probe.borrow_mut().on_output(node, now, bytes);
             }
         };
         pipes.stdout.read(stdout_reads, &mut self.chunk, on_bytes, on_line);
-        bytes
+        stderr_bytes + stdout_bytes
     }
 
-    /// Returns when the next queued line is due at any node.
-    fn next_line(&self) -> Option<Time> {
-        self.hosts.iter().filter_map(|host| Some(host.pipes.as_ref()?.lines.front()?.0)).min()
+    /// Returns when the next event of the tracer, or the next queued line of any node, is due.
+    fn next_event(&self) -> Option<Time> {
+        let next_line = self.hosts.iter().filter_map(|host| host.pipes.as_ref()?.next_line_due()).min();
+        [self.tracer.next_due(), next_line].into_iter().flatten().min()
     }
 }
 
@@ -296,59 +316,32 @@ impl Cluster for TracedCluster {
     fn start(&mut self, node: usize) -> io::Result<()> {
         self.kill(node);
         self.facts.start(node);
-        let folder = Path::new(folders::TMP).join(folders::NODES).join(folders::file_name(&self.names[node]));
-        let trace = self.tracer.prepare(node)?;
-        let environment = self.probe.as_ref().map(|probe| probe.borrow().environment()).unwrap_or_default();
-        let assertions = self.launch.assertions.then(|| (OUTPUT_VARIABLE, self.tracer.captured_file(node)));
-        let prepare = |command: &mut Command| {
-            for variable in VOLATILE_VARIABLES {
-                command.env_remove(variable);
-            }
-            trace(command.envs(environment.iter().cloned()).envs(assertions.clone()));
-        };
-        let spawned = self.launch.spawn_prepared(&self.names[node], &folder, prepare);
-        let (mut process, by) = spawned.map_err(|error| self.tracer.explain_refusal(error))?;
-        let started = self.tracer.start(node, &process);
+        let (mut process, exec_mode) = self.spawn(node)?;
+        let start_result = self.tracer.start(node, &process);
+
+        // Even if the start has failed, the host gets its log and its pipes, so that its output can be read.
         let host = &mut self.hosts[node];
-        host.by = by;
+        host.exec_mode = exec_mode;
         host.backlog.restart();
-        host.log.get_or_insert_with(|| self.launch.log(&self.names[node], node, &self.facts)).capture.restart();
-        let stdin = process.stdin.take().map(Sender::from);
-        let stdout = process.stdout.take().map(Receiver::from);
-        let stderr = process.stderr.take().map(Receiver::from);
-        if let Some(pipe) = &stdin {
-            pipe.set_nonblocking(true)?;
-            rustix::pipe::fcntl_setpipe_size(pipe, PIPE_CAPACITY).ok();
-        }
-        for pipe in stdout.iter().chain(&stderr) {
-            pipe.set_nonblocking(true)?;
-            rustix::pipe::fcntl_setpipe_size(pipe, PIPE_CAPACITY).ok();
-        }
-        host.pipes = Some(Pipes {
-            stdin,
-            lines: VecDeque::new(),
-            outgoing: Vec::new(),
-            was_fed: false,
-            stdout: OutputPipe::stdout(stdout, self.launch.assertions),
-            stderr: OutputPipe::new(stderr, LineSplitter::up_to(MAX_STDERR_LINE)),
-        });
-        started
+        let log = host.log.get_or_insert_with(|| self.launch.log(&self.names[node], node, &self.facts));
+        log.capture.restart();
+        host.pipes = Some(Pipes::take_from(&mut process, self.launch.assertions)?);
+        start_result
     }
 
     fn accepts(&self, node: usize) -> bool {
-        self.hosts[node].pipes.as_ref().is_none_or(|pipes| {
-            let waiting: usize = pipes.lines.iter().map(|(_, line)| line.len()).sum();
-            waiting == 0 && pipes.outgoing.is_empty() || waiting + pipes.outgoing.len() < MAX_UNREAD
-        })
+        self.hosts[node].pipes.as_ref().is_none_or(Pipes::accepts_input)
     }
 
     fn deliver(&mut self, node: usize, line: &[u8]) {
         let now = self.tracer.now();
         let host = &mut self.hosts[node];
         let Some(pipes) = &mut host.pipes else { return };
+
+        // Only the first line has to wake the node up. Later lines queue behind it.
         let due = match pipes.lines.back() {
             None => self.delays.node(node, now + host.lag + host.waking),
-            Some((last, _)) => (*last).max(now + host.lag),
+            Some((last_due, _)) => (*last_due).max(now + host.lag),
         };
         self.piped_bytes += line.len() as u64;
         pipes.lines.push_back((due, line.to_vec()));
@@ -360,62 +353,60 @@ impl Cluster for TracedCluster {
             self.run()?;
             let drained = self.drain(on_line);
             if let Some(node) = drained.endless {
-                let (name, limit) = (&self.names[node], MAX_UNENDED_BYTES >> 20);
-                return Err(
-                    io::Error::other(format!("{name} wrote over {limit} MiB to stdout without a newline")).into()
-                );
+                let limit_mib = MAX_UNENDED_BYTES >> 20;
+                let message = format!("{} wrote over {limit_mib} MiB to stdout without a newline", self.names[node]);
+                return Err(io::Error::other(message).into());
             }
             if drained.lines > 0 || drained.has_ended {
                 return Ok(());
             }
-            // Threads that were blocked on a full pipe must run before time advances.
-            if drained.bytes > 0 && self.tracer.has_untracked_threads() || self.feed() {
+
+            // Threads that were blocked on a full pipe, or that get more input, must run before time advances.
+            if drained.bytes > 0 && self.tracer.has_untracked_threads() {
                 continue;
             }
-            if until.is_some_and(|until| until <= self.tracer.now()) {
+            if self.feed() {
+                continue;
+            }
+
+            let now = self.tracer.now();
+            if until.is_some_and(|until| until <= now) {
                 return Ok(());
             }
-            let next = self.tracer.next_due().into_iter().chain(self.next_line()).min();
-            let is_anyone_ready = self.tracer.has_ready_threads();
-            match next.filter(|next| is_anyone_ready || until.is_none_or(|until| *next < until)) {
-                // A thread that is computing is always runnable.
-                _ if is_anyone_ready => {
-                    if next.is_some_and(|next| next <= self.tracer.now()) && !self.feed() {
-                        self.tracer.wake_due()?;
-                    }
-                    // Computation takes real time, so let the caller check whether the test was interrupted.
-                    return Ok(());
+            let next_event = self.next_event();
+            // A thread that is computing is always runnable.
+            if self.tracer.has_ready_threads() {
+                if next_event.is_some_and(|due| due <= now) {
+                    self.deliver_or_wake()?;
                 }
-                Some(next) => {
-                    self.advance_to(next);
-                    if !self.feed() {
-                        self.tracer.wake_due()?;
-                    }
-                }
-                None => {
-                    let Some(until) = until else {
-                        return Err(Halt::Io(io::Error::other(super::ALL_IDLE)));
-                    };
-                    self.advance_to(until);
-                    return Ok(());
-                }
+                // Computation takes real time, so let the caller check whether the test was interrupted.
+                return Ok(());
+            }
+
+            // Every thread is blocked, so time jumps to the next event or to the deadline.
+            if let Some(due) = next_event
+                && until.is_none_or(|until| due < until)
+            {
+                self.advance_to(due);
+                self.deliver_or_wake()?;
+            } else {
+                let deadline = until.ok_or_else(|| io::Error::other(super::ALL_IDLE))?;
+                self.advance_to(deadline);
+                return Ok(());
             }
         }
     }
 
     fn kill(&mut self, node: usize) {
         self.tracer.kill(node);
-        self.read(node, [true; 2], &mut |_| {});
+        // The last output is kept for the log and for crash reports, but its messages are not sent.
+        self.read(node, UnreadOutputs { stdout: true, stderr: true }, &mut |_| {});
         if let Some(collector) = &self.assertions {
             collector.borrow_mut().end(node);
         }
         self.facts.end(node);
         if let Some(pipes) = &mut self.hosts[node].pipes {
-            pipes.stdin = None;
-            pipes.lines.clear();
-            pipes.outgoing.clear();
-            pipes.stdout.close();
-            pipes.stderr.close();
+            pipes.close();
         }
     }
 
@@ -428,11 +419,13 @@ impl Cluster for TracedCluster {
     }
 
     fn slow(&mut self, node: usize, lag: Duration) {
-        let (now, host) = (self.tracer.now(), &mut self.hosts[node]);
+        let host = &mut self.hosts[node];
         host.lag = lag;
-        // Lines must stay in order when the lag shrinks.
-        for (due, _) in host.pipes.iter_mut().flat_map(|pipes| &mut pipes.lines) {
-            *due = (*due).min(now + lag);
+        if let Some(pipes) = &mut host.pipes {
+            // Lines must stay in order when the lag shrinks.
+            for (due, _) in &mut pipes.lines {
+                *due = (*due).min(self.tracer.now() + lag);
+            }
         }
         self.tracer.set_lag(node, lag);
     }
@@ -470,10 +463,14 @@ impl Cluster for TracedCluster {
     }
 
     fn cut_power(&mut self, node: usize) -> Vec<String> {
-        let (changes, name) = (self.tracer.cut_power(node), &self.names[node]);
-        let describe = |error| format!("a power failure of {name} could not be simulated in full: {error}");
-        self.power_error = self.power_error.take().or_else(|| changes.as_ref().err().map(describe));
-        changes.unwrap_or_default()
+        match self.tracer.cut_power(node) {
+            Ok(undone_changes) => undone_changes,
+            Err(error) => {
+                let remark = format!("a power failure of {} could not be simulated in full: {error}", self.names[node]);
+                self.power_error.get_or_insert(remark);
+                Vec::new()
+            }
+        }
     }
 
     fn has_lost_volatile_state(&self, node: usize) -> bool {
@@ -524,9 +521,10 @@ impl Cluster for TracedCluster {
             tracer::Status::NeverStarted => Status::Dead("never started".into()),
             tracer::Status::Alive => Status::Alive,
             tracer::Status::Exited(status) => {
-                match (self.hosts[node].by.dead(status), self.tracer.describe_unsupported_feature(node)) {
-                    (Status::Dead(how), Some(missed)) if !status.success() => Status::Dead(format!("{how}; {missed}")),
-                    (dead, _) => dead,
+                let exit = self.hosts[node].exec_mode.describe_exit(status);
+                match self.tracer.describe_unsupported_feature(node) {
+                    Some(feature) if !status.success() => Status::Dead(format!("{exit}; {feature}")),
+                    Some(_) | None => Status::Dead(exit),
                 }
             }
         }
@@ -537,8 +535,7 @@ impl Cluster for TracedCluster {
     }
 
     fn awaits_more_input(&self, node: usize) -> bool {
-        let Some(Pipes { stdin: Some(stdin), was_fed: true, .. }) = &self.hosts[node].pipes else { return false };
-        rustix::io::ioctl_fionread(stdin) == Ok(0) && self.tracer.waits_only_for_input(node)
+        self.hosts[node].pipes.as_ref().is_some_and(Pipes::has_consumed_input) && self.tracer.waits_only_for_input(node)
     }
 
     fn held_up(&self, node: usize) -> Option<String> {
@@ -577,7 +574,8 @@ impl Cluster for TracedCluster {
     fn remarks(&self) -> Vec<String> {
         let logs = self.names.iter().zip(&self.hosts);
         let mut remarks = incomplete_logs(logs.filter_map(|(name, host)| Some((name.as_str(), host.log.as_ref()?))));
-        remarks.extend(self.tracer.warnings().into_iter().chain(self.power_error.clone()));
+        remarks.extend(self.tracer.warnings());
+        remarks.extend(self.power_error.clone());
         remarks
     }
 }

@@ -68,6 +68,7 @@ pub struct Warnings {
 }
 
 impl Warnings {
+    /// Counts a warning, together with an earlier one if their texts differ only in their digits.
     pub(super) fn add(&mut self, text: &str, occurrence: Option<Occurrence>) {
         let text = quote(text);
         let node = occurrence.as_ref().map(|it| it.node.clone());
@@ -87,10 +88,11 @@ impl Warnings {
         self.unread_lines += journal.stderr().iter().map(|(_, stderr)| stderr.left).sum::<usize>();
     }
 
-    fn add_found<'a>(&mut self, journal: &Journal, found: impl Iterator<Item = Found<'a>>) {
-        let mut found: Vec<_> = found.collect();
-        found.sort_by_key(|(at, ..)| *at);
-        for (at, node, text) in found {
+    /// Adds warnings from stderr in time order.
+    fn add_found<'a>(&mut self, journal: &Journal, found: impl IntoIterator<Item = StderrWarning<'a>>) {
+        let mut found: Vec<_> = found.into_iter().collect();
+        found.sort_by_key(|warning| warning.at);
+        for StderrWarning { at, node, text } in found {
             self.add(&text, Some(Occurrence { node: node.to_owned(), at: at.since(journal.zero()) }));
         }
     }
@@ -98,35 +100,38 @@ impl Warnings {
 
 /// Returns the stack traces and the first warning that a summary quotes. Data races have their own check.
 pub fn noteworthy(journal: &Journal) -> impl Iterator<Item = Warning> + use<> {
-    let (mut traces, mut lines) = (Warnings::default(), Warnings::default());
+    let mut traces = Warnings::default();
     traces.add_found(journal, trace_causes(journal, is_stack));
-    lines.add_found(journal, warning_lines(journal).filter(|(.., text)| !is_routine(text)));
-    traces.kept.into_iter().take(MAX_QUOTED_TRACES).chain(lines.kept.into_iter().next())
+    let mut lines = Warnings::default();
+    lines.add_found(journal, warning_lines(journal).filter(|warning| !is_routine(&warning.text)));
+    traces.kept.into_iter().take(MAX_QUOTED_TRACES).chain(lines.kept.into_iter().take(1))
 }
 
 /// Returns the earliest stack trace that a program printed.
 pub fn first_trace(journal: &Journal) -> Option<Warning> {
-    // The journal's traces reach beyond its text, but they have only the last occurrence of each error.
-    let mut found: Vec<_> = trace_causes(journal, is_stack).collect();
+    // The recorded traces cover the whole run, but have only the last occurrence of each error. The recorded text has
+    // every occurrence, but may be cut off. So both are searched.
+    let mut found = trace_causes(journal, is_stack);
     for (node, stderr) in journal.stderr().iter().filter(|(_, stderr)| !stderr.traces.is_empty()) {
         let lines = stderr.times.iter().copied().zip(stderr.text.lines());
         if let Some(trace) = TraceParser::first_in(lines, is_stack)
             && let Some(cause) = cause(as_recorded(&trace.lines, stderr))
         {
-            found.push((trace.at, node, cause));
+            found.push(StderrWarning { at: trace.at, node, text: cause });
         }
     }
 
     let mut traces = Warnings::default();
-    traces.add_found(journal, found.into_iter());
+    traces.add_found(journal, found);
     traces.kept.into_iter().next()
 }
 
-/// Completes a trace of which mixed text shows only the class, if the node's recorded traces of that class agree.
+/// Completes a trace that consists only of an exception's class, as it does if several threads printed at once.
+/// Returns the node's recorded trace of that class if there is exactly one, and otherwise `lines`.
 fn as_recorded<'a>(lines: &'a [String], stderr: &'a Stderr) -> &'a [String] {
     let [class] = lines else { return lines };
-    let has_class = |trace: &&Vec<String>| matches!(&trace[..], [_, error] if error.split(':').next() == Some(class));
-    let recorded: Vec<_> = stderr.traces.iter().map(|(_, trace)| trace).filter(has_class).collect();
+    let has_class = |trace: &[String]| matches!(trace, [_frame, error] if error.split(':').next() == Some(class));
+    let recorded: Vec<_> = stderr.traces.iter().map(|(_, trace)| trace).filter(|trace| has_class(trace)).collect();
     if let [only] = recorded[..] { only } else { lines }
 }
 
@@ -136,27 +141,42 @@ fn is_stack(lines: &[String]) -> bool {
     !is_log_line && race(lines).is_none()
 }
 
+/// Returns whether faults cause this warning in a correct node.
 fn is_routine(warning: &str) -> bool {
     !LASTING.iter().any(|part| warning.contains(part)) && ROUTINE.iter().any(|part| warning.contains(part))
 }
 
-/// The time, the node and the text of a warning on stderr.
-type Found<'a> = (Time, &'a str, String);
+/// A warning that a node wrote to stderr.
+struct StderrWarning<'a> {
+    at: Time,
+    node: &'a str,
+    text: String,
+}
 
-fn warning_lines(journal: &Journal) -> impl Iterator<Item = Found<'_>> {
+/// Returns the lines on stderr that have the format of the runtime's warnings and errors.
+fn warning_lines(journal: &Journal) -> impl Iterator<Item = StderrWarning<'_>> {
     journal.stderr().iter().flat_map(|(node, stderr)| {
         let lines = stderr.times.iter().zip(stderr.text.lines());
-        lines.filter_map(move |(at, line)| Some((*at, &**node, warning_in(line)?.to_owned())))
+        lines.filter_map(move |(&at, line)| {
+            let text = warning_in(line)?.to_owned();
+            Some(StderrWarning { at, node, text })
+        })
     })
 }
 
-fn trace_causes(journal: &Journal, is_wanted: fn(&[String]) -> bool) -> impl Iterator<Item = Found<'_>> {
-    let causes = journal.stderr().iter().flat_map(move |(node, stderr)| {
-        let traces = stderr.traces.iter().filter(move |(_, lines)| is_wanted(lines));
-        traces.filter_map(move |(at, lines)| Some((*at, &**node, cause(lines)?)))
-    });
-    // An error line also counts as a trace, but it is among the warning lines.
-    causes.filter(|(.., cause)| warning_in(cause).is_none())
+/// Returns the cause of each recorded trace that `is_wanted`.
+fn trace_causes(journal: &Journal, is_wanted: fn(&[String]) -> bool) -> Vec<StderrWarning<'_>> {
+    let mut causes = Vec::new();
+    for (node, stderr) in journal.stderr() {
+        for (at, lines) in stderr.traces.iter().filter(|(_, lines)| is_wanted(lines)) {
+            let Some(text) = cause(lines) else { continue };
+            // An error line also counts as a trace, but `warning_lines` already returns it.
+            if warning_in(&text).is_none() {
+                causes.push(StderrWarning { at: *at, node, text });
+            }
+        }
+    }
+    causes
 }
 
 /// Returns the text of a line that the runtime's logger would print for a warning or an error.

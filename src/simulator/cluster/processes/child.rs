@@ -11,13 +11,11 @@ use mio::{Interest, Registry, Token};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, kill_process_group, waitid};
 
 use super::reaper::Reaper;
-use crate::cluster::crash_output::MAX_STDERR_LINE;
 use crate::cluster::program::Launch;
 use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::log::Log;
 use crate::cluster::program::output::{OutputPipe, READS_TO_DRAIN, flush};
 use crate::cluster::{OutputTail, Status};
-use crate::network::LineSplitter;
 
 /// The number of queued bytes that triggers an immediate write: the default capacity of a Linux pipe.
 const FLUSH_THRESHOLD: usize = 64 << 10;
@@ -25,6 +23,28 @@ const FLUSH_THRESHOLD: usize = 64 << 10;
 const STDOUT_READS: usize = 16;
 /// The maximum number of consecutive reads from one node's stderr, which is not urgent.
 const STDERR_READS: usize = 1;
+
+/// The pipes of a node.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Pipe {
+    Stdin,
+    Stdout,
+    Stderr,
+}
+
+impl Pipe {
+    const ALL: [Self; 3] = [Self::Stdin, Self::Stdout, Self::Stderr];
+
+    /// Returns the token under which this pipe of a node is polled.
+    const fn token(self, node: usize) -> Token {
+        Token(node * Self::ALL.len() + self as usize)
+    }
+
+    /// Returns the node and the pipe that a [token](Self::token) stands for.
+    pub(super) const fn of_token(Token(number): Token) -> (usize, Self) {
+        (number / Self::ALL.len(), Self::ALL[number % Self::ALL.len()])
+    }
+}
 
 /// The life cycle of a process.
 #[derive(Clone, Copy)]
@@ -48,13 +68,13 @@ pub(super) struct Child {
     pub(super) stdout: OutputPipe,
     pub(super) stderr: OutputPipe,
     pub(super) log: Log,
-    by: ExecMode,
+    exec_mode: ExecMode,
 }
 
 impl Child {
     /// Starts a node that appends to the given log.
     pub(super) fn spawn(launch: &Launch, name: &str, assertions: Option<&Path>, mut log: Log) -> io::Result<Self> {
-        let (mut process, by) = launch.spawn(name, assertions)?;
+        let (mut process, exec_mode) = launch.spawn(name, assertions)?;
         log.restart_as(process.id());
         Ok(Self {
             state: ChildState::Running,
@@ -62,27 +82,23 @@ impl Child {
             outgoing: Vec::new(),
             stdin_full: false,
             stdout: OutputPipe::stdout(process.stdout.take().map(Receiver::from), launch.assertions),
-            stderr: OutputPipe::new(process.stderr.take().map(Receiver::from), LineSplitter::up_to(MAX_STDERR_LINE)),
+            stderr: OutputPipe::stderr(process.stderr.take().map(Receiver::from)),
             log,
-            by,
+            exec_mode,
             process,
         })
     }
 
     /// Registers the pipes for polling.
-    pub(super) fn register(
-        &mut self,
-        registry: &Registry,
-        [on_stdin, on_stdout, on_stderr]: [Token; 3],
-    ) -> io::Result<()> {
+    pub(super) fn register(&mut self, registry: &Registry, node: usize) -> io::Result<()> {
         if let Some(pipe) = &mut self.stdin {
             pipe.set_nonblocking(true)?;
-            registry.register(pipe, on_stdin, Interest::WRITABLE)?;
+            registry.register(pipe, Pipe::Stdin.token(node), Interest::WRITABLE)?;
         }
-        for (pipe, token) in [(&mut self.stdout.pipe, on_stdout), (&mut self.stderr.pipe, on_stderr)] {
-            if let Some(pipe) = pipe {
+        for (output, kind) in [(&mut self.stdout, Pipe::Stdout), (&mut self.stderr, Pipe::Stderr)] {
+            if let Some(pipe) = &mut output.pipe {
                 pipe.set_nonblocking(true)?;
-                registry.register(pipe, token, Interest::READABLE)?;
+                registry.register(pipe, kind.token(node), Interest::READABLE)?;
             }
         }
         Ok(())
@@ -128,7 +144,7 @@ impl Child {
     }
 
     /// Returns whether the process has exited since the last call. If so, also reads the rest of its stderr.
-    pub(super) fn has_just_exited(&mut self, chunk: &mut [u8], now: Time) -> bool {
+    pub(super) fn poll_exit(&mut self, chunk: &mut [u8], now: Time) -> bool {
         let ChildState::Running = self.state else { return false };
         let Ok(Some(status)) = peek_exit(self.group()) else { return false };
         self.state = ChildState::Exited(status);
@@ -141,24 +157,30 @@ impl Child {
     pub(super) fn status(&self) -> Status {
         match self.state {
             ChildState::Running => Status::Alive,
-            ChildState::Exited(status) | ChildState::Reaped(status) => self.by.dead(status),
+            ChildState::Exited(status) | ChildState::Reaped(status) => {
+                Status::Dead(self.exec_mode.describe_exit(status))
+            }
         }
     }
 
     /// Kills the process group, even if the process itself has already exited.
     pub(super) fn kill(&mut self, reaper: Option<&mut Reaper>, chunk: &mut [u8], now: Time) {
-        let own = match self.state {
+        let earlier_status = match self.state {
             ChildState::Running => None,
             ChildState::Exited(status) => Some(status),
             ChildState::Reaped(_) => return,
         };
+
         kill_process_group(self.group(), Signal::KILL).ok();
         self.process.kill().ok();
+        // The reaper must forget the group before `wait` frees its ID for reuse.
         if let Some(reaper) = reaper {
             reaper.forget(self.group());
         }
         let status = self.process.wait().unwrap_or_default();
-        self.state = ChildState::Reaped(own.unwrap_or(status));
+        self.state = ChildState::Reaped(earlier_status.unwrap_or(status));
+
+        // The last output is kept for the log and for crash reports, but its messages are not sent.
         self.stderr.read_stderr(READS_TO_DRAIN, chunk, &mut self.log, now);
         self.stdout.read(READS_TO_DRAIN, chunk, |_| {}, |_| {});
         self.stdin = None;
@@ -186,15 +208,22 @@ impl Child {
 /// Returns the status of a child process if it has exited. It is not reaped, so that its group can still be killed.
 pub(super) fn peek_exit(child: Pid) -> io::Result<Option<ExitStatus>> {
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-    // macOS also reports a child that is only paused.
-    Ok(waitid(WaitId::Pid(child), options)?.filter(|status| !status.stopped()).as_ref().map(exit_status))
+    match waitid(WaitId::Pid(child), options)? {
+        // macOS also reports a child that is only paused.
+        Some(status) if !status.stopped() => Ok(Some(exit_status(&status))),
+        Some(_) | None => Ok(None),
+    }
 }
 
+/// Converts the result of `waitid`, by encoding it as the status word of `wait(2)`.
 fn exit_status(status: &WaitIdStatus) -> ExitStatus {
-    let dumped = if status.dumped() { 0x80 } else { 0 };
+    const EXIT_CODE_SHIFT: u32 = 8;
+    const CORE_DUMP_FLAG: i32 = 0x80;
+
     ExitStatus::from_raw(match (status.exit_status(), status.terminating_signal()) {
-        (Some(code), _) => code << 8,
-        (None, Some(signal)) => signal | dumped,
+        (Some(code), _) => code << EXIT_CODE_SHIFT,
+        (None, Some(signal)) if status.dumped() => signal | CORE_DUMP_FLAG,
+        (None, Some(signal)) => signal,
         (None, None) => 0,
     })
 }

@@ -5,7 +5,6 @@
 //! open.
 
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, ExitStatus, Stdio};
@@ -57,7 +56,10 @@ pub struct Filtered {
 /// Runs `program` on the lines of `input` for at most `limit` of real time. No member of its process group survives.
 pub fn run(program: &Path, input: impl Iterator<Item = String>, limit: Duration) -> Filtered {
     match FilterProcess::start(program) {
-        Ok(mut filter) => Filtered { stdout: filter.finish(input, limit), stderr: std::mem::take(&mut filter.stderr) },
+        Ok(mut filter) => {
+            let stdout = filter.finish(input, limit);
+            Filtered { stdout, stderr: std::mem::take(&mut filter.stderr) }
+        }
         Err(error) => Filtered { stdout: Err(error.into()), stderr: Vec::new() },
     }
 }
@@ -73,6 +75,7 @@ struct FilterProcess {
 }
 
 impl FilterProcess {
+    /// Starts the program in its own process group, with a reaper if one can be started.
     fn start(program: &Path) -> io::Result<Self> {
         let mut reaper = Reaper::start().ok();
         // A bare file name would be looked up on the PATH.
@@ -89,19 +92,20 @@ impl FilterProcess {
     /// Serves the pipes until the program exits, and returns its stdout.
     fn finish(&mut self, mut input: impl Iterator<Item = String>, limit: Duration) -> Result<Vec<u8>, FilterError> {
         let started = Instant::now();
-        let mut stdin = self.process.stdin.take().map(Sender::from);
-        let mut outputs =
-            [self.process.stdout.take().map(Receiver::from), self.process.stderr.take().map(Receiver::from)];
-        stdin.iter().try_for_each(|pipe| pipe.set_nonblocking(true))?;
-        outputs.iter().flatten().try_for_each(|pipe| pipe.set_nonblocking(true))?;
-        let (mut unwritten, mut stdout) = (Vec::new(), Vec::new());
+        let mut pipes = FilterPipes::take_from(&mut self.process)?;
+        let mut unwritten = Vec::new();
+        let mut stdout = Vec::new();
         loop {
+            // Check for the exit before reading, so that no output from before the exit is missed.
             let has_exited = self.has_exited()?;
-            for _ in 0..if has_exited { READS_TO_DRAIN } else { 1 } {
-                read(&mut outputs[0], &mut stdout)?;
-                read(&mut outputs[1], &mut self.stderr)?;
-                self.stderr.drain(..self.stderr.len().saturating_sub(MAX_STDERR));
+            let reads = if has_exited { READS_TO_DRAIN } else { 1 };
+            for _ in 0..reads {
+                read(&mut pipes.stdout, &mut stdout)?;
+                read(&mut pipes.stderr, &mut self.stderr)?;
+                let excess = self.stderr.len().saturating_sub(MAX_STDERR);
+                self.stderr.drain(..excess);
             }
+
             if stdout.len() > MAX_STDOUT {
                 return Err(FilterError::TooMuchOutput);
             }
@@ -116,13 +120,9 @@ impl FilterProcess {
             if started.elapsed() >= limit {
                 return Err(FilterError::TimedOut(limit));
             }
-            write(&mut stdin, &mut unwritten, &mut input)?;
-            let writable = stdin.iter().map(|pipe| PollFd::from_borrowed_fd(pipe.as_fd(), PollFlags::OUT));
-            let readable = outputs.iter().flatten().map(|pipe| PollFd::new(pipe, PollFlags::IN));
-            match poll(&mut writable.chain(readable).collect::<Vec<_>>(), Some(&POLL_INTERVAL)) {
-                Ok(_) | Err(Errno::INTR) => {}
-                Err(error) => return Err(FilterError::Io(error.into())),
-            }
+
+            write(&mut pipes.stdin, &mut unwritten, &mut input)?;
+            pipes.wait()?;
         }
     }
 
@@ -132,7 +132,8 @@ impl FilterProcess {
 
     /// Kills the process group, and returns the exit status of the process.
     fn kill(&mut self) -> io::Result<ExitStatus> {
-        if !std::mem::replace(&mut self.is_reaped, true) {
+        if !self.is_reaped {
+            self.is_reaped = true;
             kill_process_group(Pid::from_child(&self.process), Signal::KILL).ok();
             self.process.kill().ok();
             self.reaper = None;
@@ -147,10 +148,51 @@ impl Drop for FilterProcess {
     }
 }
 
+/// The standard streams of a filter. Each is `None` once it is closed.
+struct FilterPipes {
+    stdin: Option<Sender>,
+    stdout: Option<Receiver>,
+    stderr: Option<Receiver>,
+}
+
+impl FilterPipes {
+    /// Takes the pipes of a new process, and makes them non-blocking.
+    fn take_from(process: &mut Child) -> io::Result<Self> {
+        let stdin = process.stdin.take().map(Sender::from);
+        let stdout = process.stdout.take().map(Receiver::from);
+        let stderr = process.stderr.take().map(Receiver::from);
+
+        if let Some(pipe) = &stdin {
+            pipe.set_nonblocking(true)?;
+        }
+        for pipe in [&stdout, &stderr].into_iter().flatten() {
+            pipe.set_nonblocking(true)?;
+        }
+        Ok(Self { stdin, stdout, stderr })
+    }
+
+    /// Waits until a pipe is ready or a signal arrives, but at most for [`POLL_INTERVAL`].
+    fn wait(&self) -> io::Result<()> {
+        let mut descriptors = Vec::new();
+        if let Some(pipe) = &self.stdin {
+            descriptors.push(PollFd::new(pipe, PollFlags::OUT));
+        }
+        for pipe in [&self.stdout, &self.stderr].into_iter().flatten() {
+            descriptors.push(PollFd::new(pipe, PollFlags::IN));
+        }
+
+        match poll(&mut descriptors, Some(&POLL_INTERVAL)) {
+            Ok(_) | Err(Errno::INTR) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
 /// Appends the bytes that are waiting in a pipe, at most [`READ_SIZE`]. Closes the pipe at its end.
 fn read(pipe: &mut Option<Receiver>, bytes: &mut Vec<u8>) -> io::Result<()> {
     let Some(open) = pipe else { return Ok(()) };
     match open.take(READ_SIZE as u64).read_to_end(bytes) {
+        // An open pipe with fewer bytes would have returned `WouldBlock`.
         Ok(count) if count < READ_SIZE => *pipe = None,
         Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
         Ok(_) | Err(_) => {}
@@ -176,8 +218,11 @@ fn write(
         *pipe = None;
         return Ok(());
     }
+
     match open.write(unwritten) {
-        Ok(count) => drop(unwritten.drain(..count)),
+        Ok(count) => {
+            unwritten.drain(..count);
+        }
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => *pipe = None,
         Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
         Err(error) => return Err(error),

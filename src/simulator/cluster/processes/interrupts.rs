@@ -22,13 +22,17 @@ static IS_SUPERVISED: AtomicBool = AtomicBool::new(false);
 /// The number of [`SignalGuard`]s that exist or that were dropped after a termination signal.
 static GUARDS: AtomicUsize = AtomicUsize::new(0);
 
+/// Makes a signal set [`RAISED`] and [`UNSEEN`].
 fn record(signal: i32) -> io::Result<()> {
-    [&RAISED, &UNSEEN].into_iter().try_for_each(|flag| signal_hook::flag::register(signal, Arc::clone(flag)).map(drop))
+    signal_hook::flag::register(signal, Arc::clone(&RAISED))?;
+    signal_hook::flag::register(signal, Arc::clone(&UNSEEN))?;
+    Ok(())
 }
 
 /// Keeps termination signals from killing the process. The caller must watch [`is_raised`] and end the process itself.
 pub fn supervise() -> io::Result<()> {
-    [SIGINT, SIGTERM].into_iter().try_for_each(record)?;
+    record(SIGINT)?;
+    record(SIGTERM)?;
     IS_SUPERVISED.store(true, Ordering::SeqCst);
     Ok(())
 }
@@ -79,15 +83,24 @@ impl SignalHandlers {
     /// Returns further pipes for one of several tests that run at once, because reading a pipe empties it. The caller
     /// must already [catch](Self::catch) the signals.
     pub fn of_one_test() -> io::Result<Self> {
-        let (pipe, signalled) = UnixStream::pair()?;
-        let (children, ended) = UnixStream::pair()?;
+        let (pipe, termination_writer) = UnixStream::pair()?;
+        let (children, child_exit_writer) = UnixStream::pair()?;
         pipe.set_nonblocking(true)?;
         children.set_nonblocking(true)?;
+
         let mut handlers = Self { pipe, children, uncaught: Arc::new(AtomicBool::new(true)), writers: Vec::new() };
-        for (signal, writer) in TERMINATING.map(|signal| (signal, &signalled)).into_iter().chain([(SIGCHLD, &ended)]) {
-            handlers.writers.push(signal_hook::low_level::pipe::register(signal, writer.try_clone()?)?);
+        for signal in TERMINATING {
+            handlers.forward(signal, &termination_writer)?;
         }
+        handlers.forward(SIGCHLD, &child_exit_writer)?;
         Ok(handlers)
+    }
+
+    /// Makes a signal write to a pipe, until this value is dropped.
+    fn forward(&mut self, signal: i32, writer: &UnixStream) -> io::Result<()> {
+        let handler = signal_hook::low_level::pipe::register(signal, writer.try_clone()?)?;
+        self.writers.push(handler);
+        Ok(())
     }
 
     /// Catches termination signals until the returned guard is dropped.
@@ -132,8 +145,10 @@ impl SignalGuard<'_> {
     /// Waits until `input` is readable or closed. Returns false if a termination signal arrives first.
     pub fn wait_for(&self, input: &impl AsFd) -> bool {
         while !is_raised() {
-            let mut both = [PollFd::new(input, PollFlags::IN), PollFd::new(&self.0.pipe, PollFlags::IN)];
-            if poll(&mut both, None) != Err(Errno::INTR) && both[1].revents().is_empty() {
+            let mut descriptors = [PollFd::new(input, PollFlags::IN), PollFd::new(&self.0.pipe, PollFlags::IN)];
+            let result = poll(&mut descriptors, None);
+            let [_, signal_pipe] = descriptors;
+            if result != Err(Errno::INTR) && signal_pipe.revents().is_empty() {
                 return true;
             }
         }

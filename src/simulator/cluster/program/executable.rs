@@ -11,8 +11,6 @@ use gossip_gloomers_checker::quote::shell_word;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
-use crate::cluster::Status;
-
 /// The shell that runs scripts without a `#!` line.
 pub(crate) const SHELL: &str = "/bin/sh";
 /// The maximum number of bytes that Linux reads from a script's `#!` line.
@@ -81,6 +79,7 @@ pub fn executable(path: &Path) -> Result<PathBuf, ExecutableError> {
         Some(Errno::ACCESS) => ExecutableError::PermissionDenied,
         _ => ExecutableError::Io(error),
     })?;
+
     if file.is_dir() {
         return Err(ExecutableError::Folder);
     }
@@ -90,33 +89,35 @@ pub fn executable(path: &Path) -> Result<PathBuf, ExecutableError> {
     if access(&file, Access::EXEC_OK).is_err() {
         return Err(ExecutableError::NotExecutable(path.to_owned()));
     }
+
     // A file can be executable without being readable. In that case, leave the checks to the kernel.
-    let first = read_header(&file).unwrap_or_default();
-    if first.starts_with("\u{feff}#!".as_bytes()) {
+    let header = read_header(&file).unwrap_or_default();
+    if header.starts_with("\u{feff}#!".as_bytes()) {
         return Err(ExecutableError::ByteOrderMark);
     }
-    match first.strip_prefix(b"#!") {
-        Some(line) => check_interpreter(line).map(|()| file),
-        None => Ok(file),
+    if let Some(shebang) = header.strip_prefix(b"#!") {
+        check_interpreter(shebang)?;
     }
+    Ok(file)
 }
 
 /// How a program is executed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(in crate::cluster) enum ExecMode {
     /// Directly by the kernel: the file is a binary or a script with a `#!` line.
+    #[default]
     System,
     /// By [`SHELL`], because the file is a script without a `#!` line.
     Shell,
 }
 
 impl ExecMode {
-    /// Converts an exit status to a node status.
-    pub(in crate::cluster) fn dead(self, status: ExitStatus) -> Status {
-        Status::Dead(match self {
+    /// Describes the exit of a program that was executed in this way.
+    pub(in crate::cluster) fn describe_exit(self, status: ExitStatus) -> String {
+        match self {
             Self::System => status.to_string(),
             Self::Shell => format!("{status}; it has no #! line, so it was run with {SHELL}"),
-        })
+        }
     }
 
     /// Determines how to execute a file from its first bytes, assuming that the kernel runs only native formats.
@@ -125,37 +126,35 @@ impl ExecMode {
     /// Fails if the file is a binary for another operating system or architecture.
     pub(in crate::cluster) fn of(program: &Path) -> io::Result<Self> {
         // A file can be executable without being readable. In that case, leave the checks to the kernel.
-        read_header(program).map_or(Ok(Self::System), |first| Self::of_header(&first, IS_MACOS))
+        let Ok(header) = read_header(program) else { return Ok(Self::System) };
+        Self::of_header(&header, IS_MACOS)
     }
 
-    fn of_header(first: &[u8], is_macos: bool) -> io::Result<Self> {
-        match first {
+    /// Determines how to execute a file that starts with these bytes. Fails for a binary that the system cannot run.
+    fn of_header(header: &[u8], is_macos: bool) -> io::Result<Self> {
+        match header {
             [b'#', b'!', ..] => Ok(Self::System),
             // These are Mach-O files for one architecture or for several. Only macOS knows which ones it can emulate.
             [0xcf, 0xfa, 0xed, 0xfe, ..] | [0xca, 0xfe, 0xba, 0xbe | 0xbf, ..] if is_macos => Ok(Self::System),
             [0x7f, b'E', b'L', b'F', ..] if is_macos => Err(foreign()),
-            [0x7f, b'E', b'L', b'F', header @ ..] if header.get(14..16) == Some(&MACHINE.to_le_bytes()) => {
-                Ok(Self::System)
-            }
-            // Let 32-bit programs through, because the tracer has a more specific error for them.
-            [0x7f, b'E', b'L', b'F', 1, header @ ..] if header.get(13..15) == Some(&MACHINE_32.to_le_bytes()) => {
-                Ok(Self::System)
-            }
-            binary if binary.contains(&0) => Err(foreign()),
+            [0x7f, b'E', b'L', b'F', ..] if is_native_elf(header) => Ok(Self::System),
+            _ if is_binary(header) => Err(foreign()),
             _ => Ok(Self::Shell),
         }
     }
 
-    /// Builds the command that starts a program.
-    pub(super) fn command(self, program: &Path) -> Command {
-        match self {
+    /// Starts a program in this way, after `prepare` has completed its command.
+    fn spawn(self, program: &Path, prepare: impl Fn(&mut Command)) -> io::Result<Child> {
+        let mut command = match self {
             Self::System => Command::new(program),
             Self::Shell => {
                 let mut shell = Command::new(SHELL);
                 shell.arg(program);
                 shell
             }
-        }
+        };
+        prepare(&mut command);
+        command.spawn()
     }
 }
 
@@ -164,6 +163,27 @@ const IS_MACOS: bool = cfg!(target_os = "macos");
 /// The ELF `e_machine` values of this architecture and of its 32-bit variant.
 const MACHINE: u16 = if cfg!(target_arch = "aarch64") { 183 } else { 62 };
 const MACHINE_32: u16 = if cfg!(target_arch = "aarch64") { 40 } else { 3 };
+
+/// Returns whether an ELF header names this architecture or its 32-bit variant.
+fn is_native_elf(header: &[u8]) -> bool {
+    // The offsets of two fields, and the class of a 32-bit file, from elf(5).
+    const EI_CLASS: usize = 4;
+    const E_MACHINE: usize = 18;
+    const ELFCLASS32: u8 = 1;
+
+    let Some(&[low, high, ..]) = header.get(E_MACHINE..) else { return false };
+    match u16::from_le_bytes([low, high]) {
+        MACHINE => true,
+        // Let 32-bit programs through, because the tracer has a more specific error for them.
+        MACHINE_32 => header[EI_CLASS] == ELFCLASS32,
+        _ => false,
+    }
+}
+
+/// Returns whether the start of a file has a NUL byte, which no text has.
+fn is_binary(header: &[u8]) -> bool {
+    header.contains(&0)
+}
 
 fn foreign() -> io::Error {
     io::Error::other("it was built for another operating system or architecture; rebuild it for this machine")
@@ -175,16 +195,20 @@ pub(super) fn spawn(program: &Path, prepare: impl Fn(&mut Command)) -> io::Resul
         // The C library of macOS passes every unrecognized file to the shell, even without a hook.
         return spawn_prepared(program, prepare);
     }
-    let start = |by: ExecMode| {
-        let mut command = by.command(program);
-        prepare(&mut command);
-        command.spawn().map(|child| (child, by))
+
+    let error = match ExecMode::System.spawn(program, &prepare) {
+        Ok(child) => return Ok((child, ExecMode::System)),
+        Err(error) => error,
     };
-    start(ExecMode::System).or_else(|error| match Errno::from_io_error(&error) {
-        Some(Errno::NOEXEC) if read_header(program).is_ok_and(|bytes| bytes.contains(&0)) => Err(foreign()),
-        Some(Errno::NOEXEC) => start(ExecMode::Shell),
-        _ => Err(add_advice(error, program)),
-    })
+    if Errno::from_io_error(&error) != Some(Errno::NOEXEC) {
+        return Err(add_advice(error, program));
+    }
+    if read_header(program).is_ok_and(|header| is_binary(&header)) {
+        return Err(foreign());
+    }
+
+    let child = ExecMode::Shell.spawn(program, &prepare)?;
+    Ok((child, ExecMode::Shell))
 }
 
 /// Like [`spawn`], for a command with a hook that runs in the child process. Such a command is started through the C
@@ -193,10 +217,9 @@ pub(in crate::cluster) fn spawn_prepared(
     program: &Path,
     prepare: impl Fn(&mut Command),
 ) -> io::Result<(Child, ExecMode)> {
-    let by = ExecMode::of(program)?;
-    let mut command = by.command(program);
-    prepare(&mut command);
-    command.spawn().map(|child| (child, by)).map_err(|error| add_advice(error, program))
+    let mode = ExecMode::of(program)?;
+    let child = mode.spawn(program, prepare).map_err(|error| add_advice(error, program))?;
+    Ok((child, mode))
 }
 
 /// Adds advice to an error from starting a program.
@@ -221,26 +244,35 @@ pub fn read_header(file: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Checks that the interpreter in a script's `#!` line exists, including one that is looked up through `env`.
-fn check_interpreter(line: &[u8]) -> Result<(), ExecutableError> {
-    let blank = |byte: &u8| matches!(byte, b' ' | b'\t');
-    let line = line.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let mut words = line.split(blank).filter(|word| !word.is_empty()).map(OsStr::from_bytes);
-    let program = words.next().ok_or(ExecutableError::NoInterpreter)?;
+fn check_interpreter(shebang: &[u8]) -> Result<(), ExecutableError> {
+    let line = shebang.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let words: Vec<_> = line
+        .split(|byte| matches!(byte, b' ' | b'\t'))
+        .filter(|word| !word.is_empty())
+        .map(OsStr::from_bytes)
+        .collect();
+    let [interpreter, arguments @ ..] = &words[..] else { return Err(ExecutableError::NoInterpreter) };
+
     // A relative path is resolved from the nodes' working directory.
-    let found = std::env::temp_dir().join(program);
-    if access(&found, Access::EXEC_OK).is_err() || found.is_dir() {
-        let problem = if found.is_file() { "is not executable" } else { "does not exist" };
-        return Err(bad_interpreter(program, problem));
+    let path = std::env::temp_dir().join(interpreter);
+    if access(&path, Access::EXEC_OK).is_err() || path.is_dir() {
+        let problem = if path.is_file() { "is not executable" } else { "does not exist" };
+        return Err(bad_interpreter(interpreter, problem));
     }
-    let (first, more) = (words.next(), words.next());
-    match first {
-        Some(name) if found.file_name() == Some(OsStr::new("env")) && more.is_none() && is_name(name) => {
-            let path = std::env::var_os("PATH").unwrap_or_default();
-            let exists = std::env::split_paths(&path).any(|folder| access(folder.join(name), Access::EXEC_OK).is_ok());
-            if exists { Ok(()) } else { Err(bad_interpreter(name, "is not on the PATH")) }
-        }
-        Some(_) | None => Ok(()),
+
+    if path.file_name() == Some(OsStr::new("env"))
+        && let [program] = arguments
+        && is_name(program)
+        && !is_on_path(program)
+    {
+        return Err(bad_interpreter(program, "is not on the PATH"));
     }
+    Ok(())
+}
+
+fn is_on_path(program: &OsStr) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|folder| access(folder.join(program), Access::EXEC_OK).is_ok())
 }
 
 /// Returns whether `env` would look this argument up on the `PATH`: it is not an option, an assignment or a path.

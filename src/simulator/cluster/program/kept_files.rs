@@ -10,17 +10,26 @@ use gossip_gloomers_tracer::folders::{MEMORY, NODES, SYSTEM, TREE, WORK};
 use super::{Folders, Launch};
 use crate::cluster::shutdown::{remove_tree, return_borrowed, warn};
 
+/// The permission bits that let the owner read a file, and that give the owner full access to a folder.
+const OWNER_READ: u32 = 0o400;
+const OWNER_ALL: u32 = 0o700;
+
 /// The folder in which the tracer stores the files of a run. When this value is dropped, the files that are to be kept
 /// are moved to their places, and the rest is removed.
 pub(in crate::cluster) struct RunFiles {
     folder: Folders,
+    /// The destination of the nodes' data folders, if they are kept.
     data: Option<PathBuf>,
+    /// The destination of the nodes' other files, if they are kept.
     files: Option<PathBuf>,
 }
 
 impl RunFiles {
     pub(in crate::cluster) fn of(launch: &Launch) -> Self {
-        let data = matches!(launch.folders, Folders::Kept(_)).then(|| launch.folders.root().to_owned());
+        let data = match &launch.folders {
+            Folders::Kept(root) => Some(root.clone()),
+            Folders::Temporary(_) => None,
+        };
         Self { folder: Folders::temporary(), data, files: launch.files.clone() }
     }
 
@@ -28,19 +37,28 @@ impl RunFiles {
         self.folder.root()
     }
 
+    /// Moves the nodes' data folders and their other files to their destinations, if they have any.
     fn keep(&self) -> io::Result<()> {
         let tree = self.path().join(TREE);
-        if let Some(data) = self.data.as_ref().filter(|_| tree.join(NODES).exists()) {
-            move_tree(&tree.join(NODES), data, true)?;
+        if !tree.exists() {
+            return Ok(());
         }
-        let Some(files) = self.files.as_ref().filter(|_| tree.exists()) else { return Ok(()) };
-        for unwanted in [NODES, SYSTEM] {
-            remove_tree(&tree.join(unwanted));
+        let data_folders = tree.join(NODES);
+        if let Some(destination) = &self.data
+            && data_folders.exists()
+        {
+            move_tree(&data_folders, destination, EmptyFolders::Keep)?;
         }
-        for (from, to) in [(WORK, "work"), (MEMORY, "shm"), ("", "tmp")] {
-            if tree.join(from).exists() {
-                move_tree(&tree.join(from), &files.join(to), false)?;
-                remove_tree(&tree.join(from));
+
+        let Some(destination) = &self.files else { return Ok(()) };
+        remove_tree(&data_folders);
+        remove_tree(&tree.join(SYSTEM));
+
+        // The tree itself comes last, because it contains the other two folders.
+        for (source, name) in [(tree.join(WORK), "work"), (tree.join(MEMORY), "shm"), (tree, "tmp")] {
+            if source.exists() {
+                move_tree(&source, &destination.join(name), EmptyFolders::Skip)?;
+                remove_tree(&source);
             }
         }
         Ok(())
@@ -56,22 +74,35 @@ impl Drop for RunFiles {
     }
 }
 
-/// Moves the regular files and symbolic links in a folder, except for Python's caches. Folders without any such files
-/// are created only if `keeps_empty` is set.
-fn move_tree(from: &Path, to: &Path, keeps_empty: bool) -> io::Result<()> {
-    if keeps_empty {
+/// Whether [`move_tree`] creates the folders into which it moves nothing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EmptyFolders {
+    Keep,
+    Skip,
+}
+
+/// Moves the regular files and symbolic links in a folder, except for Python's caches. The originals may remain.
+fn move_tree(from: &Path, to: &Path, empty_folders: EmptyFolders) -> io::Result<()> {
+    if empty_folders == EmptyFolders::Keep {
         fs::create_dir_all(to)?;
     }
-    allow_owner(from, 0o700);
+    allow_owner(from, OWNER_ALL);
+
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (kind, source, target) = (entry.file_type()?, entry.path(), to.join(entry.file_name()));
+        let kind = entry.file_type()?;
+        let source = entry.path();
+        let target = to.join(entry.file_name());
+
         if kind.is_dir() && entry.file_name() != "__pycache__" {
-            move_tree(&source, &target, keeps_empty)?;
+            move_tree(&source, &target, empty_folders)?;
         } else if kind.is_file() {
-            allow_owner(&source, 0o400);
+            allow_owner(&source, OWNER_READ);
             fs::create_dir_all(to)?;
-            fs::rename(&source, &target).or_else(|_| fs::copy(&source, &target).map(drop))?;
+            // Renaming fails across file systems.
+            if fs::rename(&source, &target).is_err() {
+                fs::copy(&source, &target)?;
+            }
         } else if kind.is_symlink() {
             fs::create_dir_all(to)?;
             std::os::unix::fs::symlink(fs::read_link(&source)?, &target)?;
@@ -83,7 +114,8 @@ fn move_tree(from: &Path, to: &Path, keeps_empty: bool) -> io::Result<()> {
 /// Adds permissions to a file or folder, so that it can be moved and read. A file with several names stays as it is,
 /// because it may be a hard link to a file of the user.
 fn allow_owner(path: &Path, permissions: u32) {
-    if let Some(found) = fs::metadata(path).ok().filter(|found| found.is_dir() || found.nlink() == 1) {
-        fs::set_permissions(path, fs::Permissions::from_mode(found.mode() | permissions)).ok();
+    let Ok(metadata) = fs::metadata(path) else { return };
+    if metadata.is_dir() || metadata.nlink() == 1 {
+        fs::set_permissions(path, fs::Permissions::from_mode(metadata.mode() | permissions)).ok();
     }
 }

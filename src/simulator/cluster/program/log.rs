@@ -8,6 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use gossip_gloomers_checker::words::{counted, singular_or_plural};
 use gossip_gloomers_runtime::time::Time;
 
 use super::stderr_capture::StderrCapture;
@@ -44,6 +45,7 @@ impl Log {
         self.file.write(bytes);
         self.facts.read_stderr(self.host, now, bytes);
 
+        // Parse each writer's part separately. The bytes before the first offset continue the previous read.
         let mut start = 0;
         let mut writer = self.last_writer;
         for (offset, next_writer) in std::mem::take(&mut self.next_writers) {
@@ -55,6 +57,7 @@ impl Log {
         self.parse(now, writer, &bytes[start..]);
     }
 
+    /// Searches one writer's bytes for stack traces and dead threads.
     fn parse(&mut self, now: Time, writer: Option<Writer>, bytes: &[u8]) {
         if !bytes.is_empty() {
             self.last_writer = writer;
@@ -101,19 +104,22 @@ impl LogFile {
         Self { state: LogState::Discard, dropped: 0 }
     }
 
+    /// Appends the bytes that fit, and counts the rest as dropped. Nothing is written after an overflow or an error.
     pub(super) fn write(&mut self, bytes: &[u8]) {
         let LogState::Open(file, capacity) = &mut self.state else {
             self.dropped += bytes.len() as u64;
             return;
         };
-        let fits = bytes.len().min(usize::try_from(*capacity).unwrap_or(usize::MAX));
-        let (written, dropped) = bytes.split_at(fits);
+
+        let fitting_bytes = bytes.len().min(usize::try_from(*capacity).unwrap_or(usize::MAX));
+        let (written, dropped) = bytes.split_at(fitting_bytes);
         if let Err(error) = file.write_all(written) {
             self.state = LogState::Broken(error);
             self.dropped += bytes.len() as u64;
             return;
         }
-        *capacity -= fits as u64;
+        *capacity -= fitting_bytes as u64;
+
         if !dropped.is_empty() {
             writeln!(file, "\n[gloomers] Log truncated at {} MiB; the node wrote more.", MAX_LOG_BYTES >> 20).ok();
             self.state = LogState::Full;
@@ -146,16 +152,18 @@ pub(in crate::cluster) fn incomplete_logs<'a>(logs: impl Iterator<Item = (&'a st
 impl Incomplete {
     /// Formats a remark about the nodes whose logs are incomplete for this reason.
     fn describe(&self, nodes: &[&str], dropped: u64) -> String {
-        let (logs, was) = match nodes {
-            [node] => (format!("the log of {node}"), "was"),
-            nodes => (format!("the logs of {}", nodes.join(", ")), "were"),
-        };
+        let logs = singular_or_plural(nodes.len(), "log", "logs");
         let problem = match self {
-            Self::Full => format!("{was} truncated at {} MiB", MAX_LOG_BYTES >> 20),
+            Self::Full => {
+                let were = singular_or_plural(nodes.len(), "was", "were");
+                format!("{were} truncated at {} MiB", MAX_LOG_BYTES >> 20)
+            }
             Self::Broken(error) => format!("could not be written ({error})"),
         };
-        let (bytes, were) = if dropped == 1 { ("byte", "was") } else { ("bytes", "were") };
-        format!("{logs} {problem}; {dropped} {bytes} of stderr output {were} dropped")
+
+        let bytes = counted(dropped, "byte");
+        let were = singular_or_plural(dropped, "was", "were");
+        format!("the {logs} of {} {problem}; {bytes} of stderr output {were} dropped", nodes.join(", "))
     }
 }
 

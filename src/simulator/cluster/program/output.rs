@@ -9,6 +9,7 @@ use mio::unix::pipe::{Receiver, Sender};
 use super::log::Log;
 use super::recent_lines::RecentLines;
 use crate::cluster::assertions::NoticeFilter;
+use crate::cluster::crash_output::MAX_STDERR_LINE;
 use crate::network::LineSplitter;
 
 /// The number of 64 KiB reads that is enough to drain any pipe: Linux limits a pipe's capacity to 1 MiB.
@@ -24,7 +25,8 @@ pub(in crate::cluster) struct Flushed {
 
 /// Writes as much of the queue as the pipe accepts. If the reader has closed the pipe, drops the pipe and the queue.
 pub(in crate::cluster) fn flush(stdin: &mut Option<Sender>, queue: &mut Vec<u8>) -> Flushed {
-    let (mut bytes, mut is_full) = (0, false);
+    let mut bytes = 0;
+    let mut is_full = false;
     while bytes < queue.len() && !is_full {
         let Some(pipe) = stdin else { break };
         match pipe.write(&queue[bytes..]) {
@@ -34,6 +36,7 @@ pub(in crate::cluster) fn flush(stdin: &mut Option<Sender>, queue: &mut Vec<u8>)
             Err(_) => *stdin = None,
         }
     }
+
     queue.drain(..bytes);
     if stdin.is_none() {
         queue.clear();
@@ -52,7 +55,7 @@ pub(in crate::cluster) struct OutputPipe {
 }
 
 impl OutputPipe {
-    pub(in crate::cluster) fn new(pipe: Option<Receiver>, lines: LineSplitter) -> Self {
+    fn new(pipe: Option<Receiver>, lines: LineSplitter) -> Self {
         Self { pipe, ready: false, lines, recent: RecentLines::default(), notices: None }
     }
 
@@ -61,21 +64,27 @@ impl OutputPipe {
         Self { notices: has_assertions.then(NoticeFilter::default), ..Self::new(pipe, LineSplitter::default()) }
     }
 
+    /// Creates a program's stderr, whose long lines are truncated.
+    pub(in crate::cluster) fn stderr(pipe: Option<Receiver>) -> Self {
+        Self::new(pipe, LineSplitter::up_to(MAX_STDERR_LINE))
+    }
+
     /// Reads stderr into a node's log. Returns the number of bytes read.
     pub(in crate::cluster) fn read_stderr(
         &mut self,
-        reads: usize,
+        max_reads: usize,
         chunk: &mut [u8],
         log: &mut Log,
         now: Time,
     ) -> usize {
         let mut count = 0;
+        // Both callbacks write to the log, but never at the same time.
         let log = RefCell::new(log);
         let write = |bytes: &[u8]| {
             count += bytes.len();
             log.borrow_mut().write(now, bytes);
         };
-        self.read(reads, chunk, write, |line| log.borrow_mut().capture.record_line(now, line));
+        self.read(max_reads, chunk, write, |line| log.borrow_mut().capture.record_line(now, line));
 
         if self.pipe.is_none() {
             let log = log.into_inner();
@@ -84,43 +93,49 @@ impl OutputPipe {
         count
     }
 
-    /// Reads at most `reads` times; `ready` stays set if there may be more.
+    /// Reads at most `max_reads` times into `chunk`, and passes on both the raw bytes and the lines that they complete.
+    /// `ready` stays set if there may be more. The pipe is closed at its end or after an error.
     pub(in crate::cluster) fn read(
         &mut self,
-        reads: usize,
+        max_reads: usize,
         chunk: &mut [u8],
         mut on_bytes: impl FnMut(&[u8]),
         mut on_line: impl FnMut(&[u8]),
     ) {
-        let Self { pipe, ready, lines, recent, notices } = self;
-        let mut on_line = |line: &[u8]| {
-            if !notices.as_mut().is_some_and(|notices| notices.removes(line)) {
-                recent.keep(line);
-                on_line(line);
+        let mut handle_line = |line: &[u8]| {
+            if let Some(notices) = &mut self.notices
+                && notices.removes(line)
+            {
+                return;
             }
+            self.recent.keep(line);
+            on_line(line);
         };
-        *ready = pipe.is_some();
-        for _ in 0..reads {
-            let Some(open) = pipe else { return };
-            match open.read(chunk) {
+
+        self.ready = self.pipe.is_some();
+        let Some(pipe) = &mut self.pipe else { return };
+        for _ in 0..max_reads {
+            match pipe.read(chunk) {
                 Ok(count @ 1..) => {
                     on_bytes(&chunk[..count]);
-                    lines.feed(&chunk[..count], &mut on_line);
+                    self.lines.feed(&chunk[..count], &mut handle_line);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    *ready = false;
+                    self.ready = false;
                     return;
                 }
                 Ok(0) | Err(_) => {
-                    lines.finish(&mut on_line);
-                    (*pipe, *ready) = (None, false);
+                    self.lines.finish(&mut handle_line);
+                    self.close();
+                    return;
                 }
             }
         }
     }
 
     pub(in crate::cluster) fn close(&mut self) {
-        (self.pipe, self.ready) = (None, false);
+        self.pipe = None;
+        self.ready = false;
     }
 }

@@ -14,6 +14,7 @@ const MAX_TAIL_LINE_BYTES: usize = 1_000;
 pub(in crate::cluster) struct RecentLines(VecDeque<Vec<u8>>);
 
 impl RecentLines {
+    /// Keeps the start of a line. If the queue is full, the oldest line is dropped and its buffer is reused.
     pub(super) fn keep(&mut self, line: &[u8]) {
         let line = &line[..line.len().min(MAX_TAIL_LINE_BYTES)];
         let mut kept =
