@@ -125,13 +125,17 @@ impl Generator for RandomGenerator {
         Some(next)
     }
 
-    /// Draws an operation too, and discards it. At the end of a recorded plan, the generator is then in the same state
-    /// as in the recorded run, and continues with the same final operations.
+    /// Draws an operation as if there were no plan. At the end of a recorded plan, the generator is then in the same
+    /// state as in the recorded run, and continues with the same final operations.
     fn on_planned(&mut self, threads: &Threads, now: Time, invocation: Invocation) -> Invocation {
-        let drawn = self.due().and_then(|_| self.next(threads, now)).map(|(_, drawn)| drawn);
+        let drawn = if self.due().is_some() { self.next(threads, now) } else { None };
         self.mix.avoid_values_of(&invocation);
-        // A plan does not list the marks that only describe the state of the generator.
-        drawn.filter(|drawn| drawn.f == invocation.f && drawn.value == invocation.value).unwrap_or(invocation)
+
+        // A plan does not list the marks that only describe the state of the generator, but a matching draw has them.
+        match drawn {
+            Some((_, drawn)) if drawn.f == invocation.f && drawn.value == invocation.value => drawn,
+            _ => invocation,
+        }
     }
 
     fn on_completion(&mut self, thread: usize, op: &Op) {

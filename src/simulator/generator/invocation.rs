@@ -19,6 +19,11 @@ impl Invocation {
         Self { f, value, marks: Vec::new() }
     }
 
+    /// Creates an operation on a register, whose value is `[key argument]`.
+    pub(crate) fn keyed(f: &'static str, key: i64, argument: Value) -> Self {
+        Self::new(f, Value::from_iter([Value::Int(key), argument]))
+    }
+
     pub(crate) fn marked(mut self, key: &'static str, value: Value) -> Self {
         self.marks.push((Value::keyword(key), value));
         self
@@ -27,13 +32,17 @@ impl Invocation {
 
 /// Returns whether an operation with this name and value asks a node to change its data.
 pub fn is_update(f: &str, value: &Value) -> bool {
-    let is_read =
-        |step: &Value| step.items().and_then(|mut all| all.next()).is_some_and(|f| f.as_keyword() == Some("r"));
     match f {
         "read" | "poll" | "assign" | "subscribe" | "crash" => false,
-        "txn" => value.items().is_some_and(|mut steps| steps.any(|step| !is_read(&step))),
+        "txn" => value.items().is_some_and(|mut steps| steps.any(|step| !is_read_step(&step))),
         _ => true,
     }
+}
+
+/// Returns whether a step of a transaction begins with `:r`, whether or not the rest is well-formed.
+fn is_read_step(step: &Value) -> bool {
+    let Some(mut parts) = step.items() else { return false };
+    parts.next().is_some_and(|f| f.as_keyword() == Some("r"))
 }
 
 /// The next step of the final phase.

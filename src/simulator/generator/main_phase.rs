@@ -21,6 +21,14 @@ pub enum PhaseStep {
     Over,
 }
 
+/// An operation that a free client or the nemesis could invoke.
+#[derive(Clone, Copy)]
+struct UpcomingOperation {
+    /// The time at which the operation is due, or the current time if it is overdue.
+    due: Time,
+    step: PhaseStep,
+}
+
 /// Schedules the operations of the clients and the nemesis until the time limit.
 #[derive(Debug)]
 pub struct MainPhase {
@@ -38,8 +46,9 @@ impl MainPhase {
     /// Creates a phase that starts at `now`. Without a first client operation, the clients stay idle until the time
     /// limit. `nemesis` holds the number of nemesis streams and their mean interval.
     pub fn new(client_due: Option<Time>, nemesis: (usize, Duration), limit: Duration, now: Time) -> Self {
-        let began = client_due.is_none().then_some(now);
-        Self { client_due, nemesis: vec![Stagger::new(nemesis.1); nemesis.0], limit, began, awaits_clients: true }
+        let (streams, interval) = nemesis;
+        let began = if client_due.is_none() { Some(now) } else { None };
+        Self { client_due, nemesis: vec![Stagger::new(interval); streams], limit, began, awaits_clients: true }
     }
 
     /// Makes the first operation of every nemesis stream due at `until`.
@@ -56,8 +65,13 @@ impl MainPhase {
 
     /// Moves the time limit to `now`. Returns whether that shortens the phase.
     pub fn end_early(&mut self, now: Time) -> bool {
-        let elapsed = self.began.map(|began| now.since(began)).filter(|elapsed| *elapsed < self.limit);
-        elapsed.inspect(|elapsed| self.limit = *elapsed).is_some()
+        let Some(began) = self.began else { return false };
+        let elapsed = now.since(began);
+        if elapsed >= self.limit {
+            return false;
+        }
+        self.limit = elapsed;
+        true
     }
 
     /// Returns the next step at `now`. `rng` must be the nemesis's own random number generator, so that the clients'
@@ -66,27 +80,46 @@ impl MainPhase {
     /// The phase ends when no operation is due before the deadline and none is outstanding. Outstanding operations
     /// matter because a busy thread may become free before the deadline and invoke another operation.
     pub fn next(&self, now: Time, threads: &Threads, nemesis_free: bool, rng: &mut ChaCha8Rng) -> PhaseStep {
-        let client = self.client_due.filter(|_| threads.any_free()).map(|due| due.max(now));
-        let nemesis = if nemesis_free { self.first_of_nemesis(now, rng) } else { None };
-        let offer = match (client, nemesis) {
-            (Some(client), Some((at, stream))) if client == at && rng.random() => {
-                Some((at, PhaseStep::Nemesis(stream)))
-            }
-            (Some(client), Some((at, stream))) if at < client => Some((at, PhaseStep::Nemesis(stream))),
-            (Some(client), _) => Some((client, PhaseStep::Client)),
-            (None, Some((at, stream))) => Some((at, PhaseStep::Nemesis(stream))),
-            (None, None) => None,
+        let client = self.upcoming_client_operation(now, threads);
+        let nemesis = if nemesis_free { self.upcoming_nemesis_operation(now, rng) } else { None };
+        let first = match (client, nemesis) {
+            (Some(client), Some(nemesis)) => Some(earlier(client, nemesis, rng)),
+            _ => client.or(nemesis),
         };
+
+        match first {
+            Some(operation) if self.is_in_time(operation.due) => {
+                if operation.due > now {
+                    PhaseStep::Wait(Some(operation.due))
+                } else {
+                    operation.step
+                }
+            }
+            _ => self.wait_or_end(now, threads, nemesis_free),
+        }
+    }
+
+    /// Returns the next step when neither a free client nor the nemesis has an operation before the deadline.
+    fn wait_or_end(&self, now: Time, threads: &Threads, nemesis_free: bool) -> PhaseStep {
         let deadline = self.began.map(|began| began + self.limit);
-        let in_time = |at: &Time| self.is_in_time(*at);
-        match offer.filter(|(at, _)| in_time(at)) {
-            Some((at, _)) if at > now => PhaseStep::Wait(Some(at)),
-            Some((_, step)) => step,
-            None if self.client_due.is_none() && in_time(&now) => PhaseStep::Wait(deadline),
-            None if threads.all_free() && nemesis_free => PhaseStep::Over,
-            None if !self.awaits_clients && in_time(&now) => PhaseStep::Wait(deadline),
-            None if !self.awaits_clients && nemesis_free => PhaseStep::Over,
-            None => PhaseStep::Wait(None),
+        let has_time_left = self.is_in_time(now);
+        // Without client operations, the phase still lasts its full length.
+        if self.client_due.is_none() && has_time_left {
+            return PhaseStep::Wait(deadline);
+        }
+        if threads.all_free() && nemesis_free {
+            return PhaseStep::Over;
+        }
+
+        // An operation is outstanding. Even a phase that abandons its clients at the deadline waits for the nemesis.
+        if self.awaits_clients {
+            PhaseStep::Wait(None)
+        } else if has_time_left {
+            PhaseStep::Wait(deadline)
+        } else if nemesis_free {
+            PhaseStep::Over
+        } else {
+            PhaseStep::Wait(None)
         }
     }
 
@@ -105,13 +138,22 @@ impl MainPhase {
         self.client_due
     }
 
-    /// Returns the due time and the stream of the next nemesis operation. Ties are broken at random.
-    fn first_of_nemesis(&self, now: Time, rng: &mut ChaCha8Rng) -> Option<(Time, usize)> {
+    /// Returns the next client operation, if there is one and a thread is free for it.
+    fn upcoming_client_operation(&self, now: Time, threads: &Threads) -> Option<UpcomingOperation> {
+        let due = self.client_due?;
+        if !threads.any_free() {
+            return None;
+        }
+        Some(UpcomingOperation { due: due.max(now), step: PhaseStep::Client })
+    }
+
+    /// Returns the next nemesis operation. Ties between streams are broken at random.
+    fn upcoming_nemesis_operation(&self, now: Time, rng: &mut ChaCha8Rng) -> Option<UpcomingOperation> {
         let due = |stream: usize| self.nemesis[stream].due().max(now);
         let streams = 0..self.nemesis.len();
-        let first = streams.clone().map(due).min()?;
-        let stream = streams.filter(|stream| due(*stream) == first).choose(rng)?;
-        Some((first, stream))
+        let earliest = streams.clone().map(due).min()?;
+        let stream = streams.filter(|stream| due(*stream) == earliest).choose(rng)?;
+        Some(UpcomingOperation { due: earliest, step: PhaseStep::Nemesis(stream) })
     }
 
     /// Records that a client operation was invoked at `now`. `next_due` is the time of the following one, if any.
@@ -125,6 +167,12 @@ impl MainPhase {
         self.began.get_or_insert(now);
         self.nemesis[stream].dispatched(now, rng);
     }
+}
+
+/// Returns the operation that is due first. A tie is broken at random.
+fn earlier(client: UpcomingOperation, nemesis: UpcomingOperation, rng: &mut ChaCha8Rng) -> UpcomingOperation {
+    let is_nemesis_first = if nemesis.due == client.due { rng.random() } else { nemesis.due < client.due };
+    if is_nemesis_first { nemesis } else { client }
 }
 
 #[cfg(test)]
@@ -148,7 +196,9 @@ mod tests {
     /// Runs a phase with `rate` client operations per second to its end. `hold` generates the duration of each
     /// operation, and each wake-up is late by up to `slack`.
     fn play(
-        (rate, nemesis, limit): (f64, (usize, Duration), Duration),
+        rate: f64,
+        nemesis: (usize, Duration),
+        limit: Duration,
         threads: usize,
         mut hold: impl FnMut(&mut ChaCha8Rng) -> Duration,
         slack: Duration,
@@ -157,16 +207,15 @@ mod tests {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut threads = Threads::new(threads);
         let mut busy: Vec<(Time, usize)> = Vec::new();
-        let (mut now, mut played) = (Time::from_millis(3), InvocationTimes::default());
+        let mut now = Time::from_millis(3);
+        let mut played = InvocationTimes::default();
         let mut clients = Stagger::at_rate(rate);
         let mut phase = MainPhase::new(clients.as_ref().map(Stagger::due), nemesis, limit, now);
         loop {
-            busy.retain(|&(until, thread)| {
-                if until <= now {
-                    threads.end(thread);
-                }
-                until > now
-            });
+            for (_, thread) in busy.extract_if(.., |(until, _)| *until <= now) {
+                threads.end(thread);
+            }
+
             let step = phase.next(now, &threads, true, &mut rng);
             match step {
                 PhaseStep::Over => {
@@ -203,7 +252,7 @@ mod tests {
 
     /// Like [`play`], with one thread and a fixed duration for all operations.
     fn play_alone(rate: f64, nemesis: (usize, Duration), hold: Duration) -> InvocationTimes {
-        play((rate, nemesis, LIMIT), 1, |_| hold, Duration::ZERO, 7)
+        play(rate, nemesis, LIMIT, 1, |_| hold, Duration::ZERO, 7)
     }
 
     /// Counts the client operations within the time limit by applying protocol §9 directly, without the scheduler. Each
@@ -216,13 +265,17 @@ mod tests {
         seed: u64,
     ) -> usize {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let (mut free, mut at, mut count) = (vec![0.0_f64; threads], 0.0_f64, 0);
-        while at < limit.as_secs_f64() {
+        let mut free_at = vec![0.0_f64; threads];
+        let mut now = 0.0_f64;
+        let mut count = 0;
+        while now < limit.as_secs_f64() {
             count += 1;
-            let first = free.iter_mut().min_by(|a, b| a.total_cmp(b)).expect("a thread");
-            *first = at + hold(&mut rng).as_secs_f64();
-            let first = free.iter().copied().min_by(f64::total_cmp).expect("a thread");
-            at = first.max(at + rng.random_range(0.0..2.0) / rate);
+            let longest_idle = free_at.iter_mut().min_by(|a, b| a.total_cmp(b)).expect("a thread");
+            *longest_idle = now + hold(&mut rng).as_secs_f64();
+
+            let next_free = free_at.iter().copied().min_by(f64::total_cmp).expect("a thread");
+            let next_due = now + rng.random_range(0.0..2.0) / rate;
+            now = next_free.max(next_due);
         }
         count
     }
@@ -246,7 +299,7 @@ mod tests {
                 Duration::from_micros(if steady { hold_us } else { rng.random_range(0..=hold_us * 2) })
             };
             let interval = Duration::from_secs_f64(nemesis.1);
-            let played = play((rate, (nemesis.0, interval), limit), threads, hold, slack, seed);
+            let played = play(rate, (nemesis.0, interval), limit, threads, hold, slack, seed);
             let began = played.clients[0].min(*played.nemesis.first().unwrap_or(&played.clients[0]));
             let last = *played.clients.last().expect("the first one is due immediately");
             prop_assert!(played.clients.iter().chain(&played.nemesis).all(|at| at.since(began) < limit));

@@ -21,13 +21,26 @@ use super::{FinalStep, Generator, Invocation, RandomGenerator, Threads};
 const RUN_LENGTH: RangeInclusive<u32> = 2..=8;
 
 /// The maximum number of reads that wait for a free client of one node. A newer read replaces the oldest.
-pub(super) const MAX_PENDING: usize = 2;
+const MAX_PENDING: usize = 2;
 
+/// After a fault, one node in this many is asked for a random key instead of the latest write.
+const RANDOM_READ_ONE_IN: u32 = 3;
+
+/// Consecutive operations that go to the same node, or that are spread evenly.
+struct OperationRun {
+    /// `None` if the operations are spread evenly.
+    node: Option<usize>,
+    /// The number of operations that follow the next one.
+    remaining: u32,
+}
+
+/// A generator that adds reads of earlier writes to random operations.
 pub struct ReadBack {
     random: RandomGenerator,
     rng: ChaCha8Rng,
-    /// One read for each key that may have been written, and the texts of their values.
+    /// One read for each key that may have been written.
     reads: Vec<Invocation>,
+    /// The texts of the values of `reads`.
     known: HashSet<String>,
     /// The texts of the reads whose keys have an acknowledged write.
     acknowledged: HashSet<String>,
@@ -37,8 +50,7 @@ pub struct ReadBack {
     pending: Vec<VecDeque<Invocation>>,
     /// Whether no write has been acknowledged since the last fault.
     awaits_write: bool,
-    /// The node that gets the current run of operations, unless they are spread evenly, and the rest of its length.
-    run: (Option<usize>, u32),
+    run: OperationRun,
     /// The number of final reads that have begun, once the final phase has.
     final_reads: Option<usize>,
 }
@@ -46,21 +58,29 @@ pub struct ReadBack {
 impl ReadBack {
     /// Adds reads to the operations of `random`, whose threads are bound to `nodes` nodes in turn.
     pub fn new(random: RandomGenerator, nodes: usize, rng: ChaCha8Rng) -> Self {
-        let (reads, known, pending) = (Vec::new(), HashSet::new(), vec![VecDeque::new(); nodes]);
         Self {
             random,
             rng,
-            reads,
-            known,
+            reads: Vec::new(),
+            known: HashSet::new(),
             acknowledged: HashSet::new(),
             latest: None,
-            pending,
+            pending: vec![VecDeque::new(); nodes],
             awaits_write: false,
-            run: (None, 0),
+            run: OperationRun { node: None, remaining: 0 },
             final_reads: None,
         }
     }
 
+    fn node_count(&self) -> usize {
+        self.pending.len()
+    }
+
+    fn node_of(&self, thread: usize) -> usize {
+        thread % self.node_count()
+    }
+
+    /// Makes `read` the next read of a node, unless it is pending already. Drops the oldest read if there are too many.
     fn queue(&mut self, node: usize, read: &Invocation) {
         let pending = &mut self.pending[node];
         if !pending.contains(read) {
@@ -69,26 +89,44 @@ impl ReadBack {
         }
     }
 
-    /// Returns the threads that may perform the next random operation.
+    /// Returns the threads that may perform the next random operation: those of the current run's node if one of them
+    /// is free, and otherwise all.
     fn preferred(&self, threads: &Threads) -> Threads {
-        let nodes = self.pending.len();
-        let of_run = threads.only(|thread| self.run.0.is_none_or(|node| thread % nodes == node));
-        if of_run.any_free() { of_run } else { threads.only(|_| true) }
+        let in_run = threads.only(|thread| self.run.node.is_none_or(|node| self.node_of(thread) == node));
+        if in_run.any_free() { in_run } else { threads.clone() }
     }
 
+    /// Counts an operation of the current run, and draws a new run after the last. Three runs in four go to one node.
     fn advance_run(&mut self) {
-        self.run = if let Some(rest) = self.run.1.checked_sub(1) {
-            (self.run.0, rest)
-        } else {
-            let node = self.rng.random_range(0..self.pending.len());
-            (Some(node).filter(|_| self.rng.random_ratio(3, 4)), self.rng.random_range(RUN_LENGTH) - 1)
-        };
+        if self.run.remaining > 0 {
+            self.run.remaining -= 1;
+            return;
+        }
+
+        let node = self.rng.random_range(0..self.node_count());
+        let goes_to_one_node = self.rng.random_ratio(3, 4);
+        let length = self.rng.random_range(RUN_LENGTH);
+        self.run = OperationRun { node: goes_to_one_node.then_some(node), remaining: length - 1 };
     }
 
-    /// Returns a free thread whose node has a pending read, and that node.
-    fn ready(&self, threads: &Threads) -> Option<(usize, usize)> {
-        let nodes = (0..threads.count()).map(|thread| (thread, thread % self.pending.len()));
-        nodes.into_iter().find(|(thread, node)| threads.is_free(*thread) && !self.pending[*node].is_empty())
+    /// Returns the first free thread whose node has a pending read.
+    fn ready_thread(&self, threads: &Threads) -> Option<usize> {
+        (0..threads.count()).find(|&thread| threads.is_free(thread) && !self.pending[self.node_of(thread)].is_empty())
+    }
+
+    /// Remembers the `reads` that cover the keys of a completed write, for later faults and for the final phase.
+    fn remember_reads(&mut self, reads: &[Invocation], outcome: OpKind) {
+        for read in reads {
+            let text = read.value.to_string();
+            if outcome == OpKind::Ok {
+                self.acknowledged.insert(text.clone());
+            }
+            // A write that is said to have failed may have taken effect nevertheless.
+            let is_new = self.known.insert(text);
+            if is_new {
+                self.reads.push(read.clone());
+            }
+        }
     }
 }
 
@@ -98,53 +136,72 @@ impl Generator for ReadBack {
     }
 
     fn next(&mut self, threads: &Threads, now: Time) -> Option<(usize, Invocation)> {
-        self.random.next(&self.preferred(threads), now).inspect(|_| self.advance_run())
+        let operation = self.random.next(&self.preferred(threads), now)?;
+        self.advance_run();
+        Some(operation)
     }
 
     fn has_unscheduled(&self, threads: &Threads) -> bool {
-        self.ready(threads).is_some()
+        self.ready_thread(threads).is_some()
     }
 
     fn next_unscheduled(&mut self, threads: &Threads) -> Option<(usize, Invocation)> {
-        let (thread, node) = self.ready(threads)?;
-        Some((thread, self.pending[node].pop_front()?))
+        let thread = self.ready_thread(threads)?;
+        let node = self.node_of(thread);
+        let read = self.pending[node].pop_front()?;
+        Some((thread, read))
     }
 
     /// A recorded plan lists the added reads too, and those took no draw from the random generator.
     fn on_planned(&mut self, threads: &Threads, now: Time, invocation: Invocation) -> Invocation {
-        let node = self.ready(threads).map(|(_, node)| node).filter(|node| self.pending[*node][0] == invocation);
-        let added = node.and_then(|node| self.pending[node].pop_front());
-        added.unwrap_or_else(|| {
-            let invocation = self.random.on_planned(&self.preferred(threads), now, invocation);
-            self.advance_run();
-            invocation
-        })
+        if let Some(thread) = self.ready_thread(threads) {
+            let node = self.node_of(thread);
+            let is_added_read = self.pending[node].front() == Some(&invocation);
+            if is_added_read {
+                self.pending[node].pop_front();
+                return invocation;
+            }
+        }
+
+        let invocation = self.random.on_planned(&self.preferred(threads), now, invocation);
+        self.advance_run();
+        invocation
     }
 
+    /// Queues a read on every node: usually of the latest acknowledged write, and sometimes of a random key.
     fn on_fault(&mut self) {
         self.awaits_write = true;
         // A series of faults without a write in between needs no further reads.
         let Some(latest) = self.latest.take() else { return };
-        for node in 0..self.pending.len() {
-            let earlier = self.reads.choose(&mut self.rng).filter(|_| self.rng.random_ratio(1, 3)).cloned();
-            self.queue(node, earlier.as_ref().unwrap_or(&latest));
+        for node in 0..self.node_count() {
+            let read = match self.reads.choose(&mut self.rng) {
+                Some(random_read) if self.rng.random_ratio(1, RANDOM_READ_ONE_IN) => random_read.clone(),
+                _ => latest.clone(),
+            };
+            self.queue(node, &read);
         }
     }
 
     fn on_completion(&mut self, thread: usize, op: &Op) {
         self.random.on_completion(thread, op);
-        // A write that is said to have failed may have taken effect nevertheless.
         let reads = self.random.mix.reads_after(op);
-        if self.final_reads.is_none() {
-            self.reads.extend(reads.iter().filter(|read| self.known.insert(read.value.to_string())).cloned());
-            if op.kind == OpKind::Ok {
-                self.acknowledged.extend(reads.iter().map(|read| read.value.to_string()));
-            }
+        let is_final_phase = self.final_reads.is_some();
+        if !is_final_phase {
+            self.remember_reads(&reads, op.kind);
         }
-        let Some(read) = reads.into_iter().next().filter(|_| op.kind == OpKind::Ok) else { return };
-        if std::mem::take(&mut self.awaits_write) {
-            let (nodes, writer) = (self.pending.len(), thread % self.pending.len());
-            (0..nodes).filter(|node| *node != writer).for_each(|node| self.queue(node, &read));
+
+        if op.kind != OpKind::Ok {
+            return;
+        }
+        let Some(read) = reads.into_iter().next() else { return };
+        // The first acknowledged write after a fault is read from the other nodes at once, because a deposed leader is
+        // stale only briefly.
+        if self.awaits_write {
+            self.awaits_write = false;
+            let writer = self.node_of(thread);
+            for node in (0..self.node_count()).filter(|&node| node != writer) {
+                self.queue(node, &read);
+            }
         }
         self.latest = Some(read);
     }
@@ -161,21 +218,23 @@ impl Generator for ReadBack {
         self.random.has_final_phase() || !self.reads.is_empty()
     }
 
-    /// The workload's own final reads, if it has any, already cover everything.
+    /// Reads each key once, unless the workload has final reads of its own, which already cover everything.
     fn next_final(&mut self, threads: &Threads, elapsed: Duration) -> FinalStep {
-        let begun = self.final_reads.get_or_insert(0);
+        // The counter is set in both cases, because it also records that the final phase has begun.
+        let reads_begun = self.final_reads.get_or_insert(0);
         if self.random.has_final_phase() {
             return self.random.next_final(threads, elapsed);
         }
-        let Some(read) = self.reads.get(*begun) else { return FinalStep::Over };
+
+        let Some(read) = self.reads.get(*reads_begun) else { return FinalStep::Over };
         let Some(thread) = threads.round_robin() else { return FinalStep::Wait(None) };
-        *begun += 1;
+        *reads_begun += 1;
         FinalStep::Begin(thread, read.clone())
     }
 
     fn begin_fault_free_period(&mut self, interval: Duration) {
         // Every node must show that it has recovered.
-        self.run = (None, u32::MAX);
+        self.run = OperationRun { node: None, remaining: u32::MAX };
         self.random.begin_fault_free_period(interval);
     }
 }

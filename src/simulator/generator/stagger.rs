@@ -22,7 +22,7 @@ impl Stagger {
     pub fn at_rate(rate: f64) -> Option<Self> {
         // A lower rate could overflow a `Duration`. Even at this rate, only the first operation is ever invoked.
         const MIN_RATE: f64 = 1e-9;
-        (rate > 0.0).then(|| Self::new(Duration::from_secs_f64(1.0 / rate.max(MIN_RATE))))
+        if rate > 0.0 { Some(Self::new(Duration::from_secs_f64(1.0 / rate.max(MIN_RATE)))) } else { None }
     }
 
     /// Makes the next operation due at `due`.

@@ -4,7 +4,7 @@ use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 
 /// Tracks which client threads are free, and picks the next one.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Threads {
     free: Vec<bool>,
     /// The round-robin position. It advances with each client operation, modulo the thread count plus one, because
@@ -40,23 +40,27 @@ impl Threads {
         self.round_robin_of(|_| true)
     }
 
-    /// Like [`Self::round_robin`], but considers only the threads that satisfy `some`.
-    pub fn round_robin_of(&self, some: impl Fn(usize) -> bool) -> Option<usize> {
+    /// Like [`Self::round_robin`], but considers only the threads that satisfy `is_eligible`.
+    pub fn round_robin_of(&self, is_eligible: impl Fn(usize) -> bool) -> Option<usize> {
         let count = self.free.len();
-        (self.pointer..count).chain(0..self.pointer.min(count)).find(|&thread| self.free[thread] && some(thread))
+        let mut in_turn = (self.pointer..count).chain(0..self.pointer.min(count));
+        in_turn.find(|&thread| self.free[thread] && is_eligible(thread))
     }
 
     /// Picks a free thread uniformly at random, as Jepsen does when each thread has its own operation generator.
     pub fn uniform(&self, rng: &mut ChaCha8Rng) -> Option<usize> {
-        let free = self.free.iter().filter(|free| **free).count();
-        let chosen = if free == 0 { return None } else { rng.random_range(0..free) };
+        let free_count = self.free.iter().filter(|free| **free).count();
+        if free_count == 0 {
+            return None;
+        }
+        let chosen = rng.random_range(0..free_count);
         (0..self.free.len()).filter(|&thread| self.free[thread]).nth(chosen)
     }
 
-    /// Returns a copy in which only the threads that satisfy `some` can be free.
+    /// Returns a copy in which only the threads that satisfy `is_eligible` can be free.
     #[must_use]
-    pub fn only(&self, some: impl Fn(usize) -> bool) -> Self {
-        let free = self.free.iter().enumerate().map(|(thread, free)| *free && some(thread)).collect();
+    pub fn only(&self, is_eligible: impl Fn(usize) -> bool) -> Self {
+        let free = self.free.iter().enumerate().map(|(thread, free)| *free && is_eligible(thread)).collect();
         Self { free, pointer: self.pointer }
     }
 
