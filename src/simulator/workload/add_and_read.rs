@@ -2,6 +2,8 @@
 //!
 //! Each operation is a read or an add with equal probability. Every client performs one final read.
 
+use std::borrow::Cow;
+
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
@@ -51,45 +53,54 @@ impl AddsAndReads {
 }
 
 impl OperationMix for AddsAndReads {
+    /// Draws a read or an add with equal probability, and draws again if the workload has no value for the add.
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.round_robin()?;
-        while !rng.random::<bool>() {
+        loop {
+            let is_read: bool = rng.random();
+            if is_read {
+                return Some((thread, Invocation::new("read", Value::Nil)));
+            }
             if let Some(value) = (self.additions.generate)(self.added, rng) {
                 self.added += 1;
                 return Some((thread, Invocation::new(self.additions.add, Value::Int(value))));
             }
         }
-        Some((thread, Invocation::new("read", Value::Nil)))
     }
 
     fn reads_after(&self, op: &Op) -> Vec<Invocation> {
-        Vec::from_iter((op.f == self.additions.add).then(|| Invocation::new("read", Value::Nil)))
+        if op.f == self.additions.add { vec![Invocation::new("read", Value::Nil)] } else { Vec::new() }
     }
 
     fn has_final_phase(&self) -> bool {
         true
     }
 
+    /// Gives every thread one final read, in random order.
     fn next_final(&mut self, threads: &Threads, _: Duration, rng: &mut ChaCha8Rng) -> FinalStep {
-        let left = self.to_read.get_or_insert_with(|| {
-            let mut all: Vec<usize> = (0..threads.count()).collect();
-            all.shuffle(rng);
-            all
+        let remaining = self.to_read.get_or_insert_with(|| {
+            let mut order: Vec<usize> = (0..threads.count()).collect();
+            order.shuffle(rng);
+            order
         });
-        let Some(thread) = left.pop() else { return FinalStep::Over };
-        let read = Invocation::new("read", Value::Nil);
-        FinalStep::Begin(thread, if self.additions.marks_final { read.marked("final?", true.into()) } else { read })
+        let Some(thread) = remaining.pop() else { return FinalStep::Over };
+
+        let mut read = Invocation::new("read", Value::Nil);
+        if self.additions.marks_final {
+            read = read.marked("final?", true.into());
+        }
+        FinalStep::Begin(thread, read)
     }
 }
 
 impl Protocol for AddRequests {
+    /// Sends an add if the invocation has a value to add, and otherwise a read.
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
-        let AddRequests { body, added, contents, .. } = *self;
-        ClientAction::Send(if let Value::Int(value) = invocation.value {
-            Request::new(body(value), added, &[])
-        } else {
-            Request::new(READ, "read_ok", contents)
-        })
+        let request = match invocation.value.as_int() {
+            Some(value) => Request::new((self.body)(value), self.added, &[]),
+            None => Request::new(READ, "read_ok", self.contents),
+        };
+        ClientAction::Send(request)
     }
 
     fn on_reply(&mut self, _: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
@@ -102,27 +113,36 @@ impl Protocol for AddRequests {
     }
 
     fn convergence_probes(&self, _: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
-        vec![Box::new(Contents(self.contents))]
+        vec![Box::new(Contents { fields: self.contents })]
     }
 }
 
 /// Reads a replica's set or counter after the test.
 #[derive(Debug)]
-struct Contents(&'static [Field; 1]);
+struct Contents {
+    fields: &'static [Field; 1],
+}
 
 impl ConvergenceProbe for Contents {
     fn request(&self, _: &[Value]) -> Request {
-        Request::new(READ, "read_ok", self.0)
+        Request::new(READ, "read_ok", self.fields)
     }
 
+    /// Stores the counter, or the distinct elements of the set in a canonical order. No further request is needed.
     fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
-        let [(name, _)] = self.0;
-        let value = field(reply, name);
-        *received = match value.items() {
-            Some(items) => items.map(std::borrow::Cow::into_owned).collect(),
-            None => Vec::from_iter(Some(value).filter(|value| !value.is_nil())),
+        let [(field_name, _)] = self.fields;
+        let contents = field(reply, field_name);
+        *received = match contents.items() {
+            Some(elements) => elements.map(Cow::into_owned).collect(),
+            None if contents.is_nil() => Vec::new(),
+            None => vec![contents],
         };
-        received.sort_by_cached_key(|value| (value.as_int(), value.as_int().is_none().then(|| value.to_string())));
+
+        // Integers are sorted by value, and all other elements by their text.
+        received.sort_by_cached_key(|value| match value.as_int() {
+            Some(number) => (Some(number), None),
+            None => (None, Some(value.to_string())),
+        });
         received.dedup();
         false
     }
@@ -145,8 +165,9 @@ mod tests {
     /// Returns the values that are added within 30,000 operations.
     fn added(workload: WorkloadKind) -> Vec<i64> {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (mut workload, threads) = (mix(workload), Threads::new(1));
-        let ops = (0..30_000).filter_map(|_| workload.next(&threads, Time::ZERO, &mut rng));
+        let mut mix = mix(workload);
+        let threads = Threads::new(1);
+        let ops = (0..30_000).filter_map(|_| mix.next(&threads, Time::ZERO, &mut rng));
         ops.filter_map(|(_, invocation)| invocation.value.as_int()).collect()
     }
 
@@ -200,7 +221,7 @@ mod tests {
         let receive = |text: &str| {
             let mut received = Vec::new();
             let reply = vec![("value".into(), json::value(text).expect("JSON"))];
-            assert!(!Contents(&[("value", |_| true)]).receive(reply, &mut received));
+            assert!(!Contents { fields: &[("value", |_| true)] }.receive(reply, &mut received));
             received
         };
         assert_eq!(receive(r#"[3,"b",1,2]"#), receive(r#"[1,2,2,3,"b"]"#));

@@ -1,19 +1,21 @@
 //! A client sends one request at a time and maps each reply to an outcome in the history (protocol §2).
 
+mod error_codes;
 mod reason;
 mod schema_fault;
 
 use std::rc::Rc;
 
+use error_codes::standard_error;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::OpKind;
-use gossip_gloomers_checker::json;
+use gossip_gloomers_checker::json::{self, Members};
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
-use serde_json::value::RawValue;
 
 use crate::network::EmbeddedList;
 
+pub(super) use error_codes::{KEY_DOES_NOT_EXIST, PRECONDITION_FAILED};
 pub use reason::{FailureReason, Mismatch, PartialLine, StrayMessage, TimeoutHints};
 pub use schema_fault::SchemaFault;
 
@@ -99,26 +101,6 @@ pub struct OperationFailure {
     pub reason: Box<FailureReason>,
 }
 
-/// Error codes with their names, and whether they are definite (protocol §2.3).
-const CODES: [(i64, &str, bool); 11] = [
-    (0, "timeout", false),
-    (1, "node-not-found", true),
-    (10, "not-supported", true),
-    (11, "temporarily-unavailable", true),
-    (12, "malformed-request", true),
-    (13, "crash", false),
-    (14, "abort", true),
-    (20, "key-does-not-exist", true),
-    (21, "key-already-exists", true),
-    (22, "precondition-failed", true),
-    (30, "txn-conflict", true),
-];
-
-/// Looks up an error code in [`CODES`].
-fn named(code: i64) -> Option<(i64, &'static str, bool)> {
-    CODES.into_iter().find(|(number, ..)| *number == code)
-}
-
 impl ErrorPolicy {
     /// Validates the reply to operation `f` and returns its fields.
     ///
@@ -134,43 +116,52 @@ impl ErrorPolicy {
         answer.validate(|members| schema.violation(members)).map_err(|reason| self.failure(f, reason))
     }
 
+    /// Returns the outcome to record for the operation `f`, which did not succeed for this reason.
     fn failure(&self, f: &str, reason: FailureReason) -> OperationFailure {
-        let unsure = if self.idempotent.contains(&f) { OpKind::Fail } else { OpKind::Info };
-        let understood =
-            |kind, error, reason| OperationFailure { kind, error, exception: None, reason: Box::new(reason) };
         match &reason {
             FailureReason::Malformed { fault, .. } => {
                 let data = Value::record([("fault", Value::str(fault.to_string()))]);
                 exception(&format!("Malformed RPC response. It cannot be used: {fault}."), Some(data), reason)
             }
-            FailureReason::Timeout(_) if self.maps_errors => understood(unsure, keyword("net-timeout"), reason),
+            FailureReason::Timeout(_) if self.maps_errors => {
+                self.mapped_failure(f, Value::keyword("net-timeout"), reason)
+            }
             FailureReason::Timeout(_) => exception("Client read timeout", None, reason),
             FailureReason::Error { code, text } => {
-                let (_, name, definite) = code.and_then(named).unwrap_or((-1, "unknown", false));
-                if !self.maps_errors {
-                    let text = if let Value::Str(text) = text { format!(": {text}") } else { String::new() };
-                    return exception(&format!("RPC error {name}{text}"), None, reason);
+                let name = code.and_then(standard_error).map_or("unknown", |error| error.name);
+                if self.maps_errors {
+                    let error = Value::Vector(vec![Value::keyword(name), text.clone()]);
+                    return self.mapped_failure(f, error, reason);
                 }
-                let kind = if definite { OpKind::Fail } else { unsure };
-                let error = Value::Vector(vec![keyword(name), text.clone()]);
-                understood(kind, error, reason)
+                let message = match text.as_str() {
+                    Some(text) => format!("RPC error {name}: {text}"),
+                    None => format!("RPC error {name}"),
+                };
+                exception(&message, None, reason)
             }
         }
+    }
+
+    /// Maps an error to `:fail` if the operation `f` cannot have had an effect, and otherwise to `:info`.
+    fn mapped_failure(&self, f: &str, error: Value, reason: FailureReason) -> OperationFailure {
+        let had_no_effect = reason.is_definite() || self.idempotent.contains(&f);
+        let kind = if had_no_effect { OpKind::Fail } else { OpKind::Info };
+        OperationFailure { kind, error, exception: None, reason: Box::new(reason) }
     }
 }
 
 impl ClientReply {
-    /// Returns the fields of the reply, unless `fault` reports a problem with them.
+    /// Returns the fields of the reply, unless `find_fault` reports a problem with them.
     ///
     /// # Errors
     ///
     /// Returns the reason why there is no valid reply.
     pub fn validate(
         self,
-        fault: impl FnOnce(&[(Box<str>, Value)]) -> Option<SchemaFault>,
+        find_fault: impl FnOnce(&[(Box<str>, Value)]) -> Option<SchemaFault>,
     ) -> Result<Vec<(Box<str>, Value)>, FailureReason> {
         match self {
-            Self::Reply(members) => match fault(&members) {
+            Self::Reply(members) => match find_fault(&members) {
                 None => Ok(members),
                 Some(fault) => Err(FailureReason::Malformed { fault, body: quote(&object(members)) }),
             },
@@ -181,9 +172,7 @@ impl ClientReply {
             Self::Error { code, text } => Err(FailureReason::Error { code, text }),
         }
     }
-}
 
-impl ClientReply {
     /// Formats the reply's body, or the reason why there is no valid reply.
     pub fn describe(self) -> String {
         match self.validate(|_| None) {
@@ -205,35 +194,43 @@ impl Schema {
         if let Some(fault) = self.wrong_type(members) {
             return Some(fault);
         }
-        let mut missing: Vec<&str> = self.fields.iter().map(|(name, _)| *name).collect();
+
         for (key, value) in members {
-            let known = self.fields.iter().find(|(name, _)| *name == &**key);
-            match (&**key, known) {
-                ("type", _) => {}
-                ("in_reply_to" | "msg_id", _) if is_integer(value) => {}
-                (key, Some((_, test))) if test(value) => missing.retain(|name| *name != key),
-                (key, Some(_)) | (key @ ("in_reply_to" | "msg_id"), None) => {
-                    return Some(SchemaFault::WrongValue(key.to_owned()));
+            let is_valid = match &**key {
+                "type" => continue,
+                "in_reply_to" | "msg_id" => is_integer(value),
+                key => {
+                    let Some((_, accepts)) = self.fields.iter().find(|(name, _)| *name == key) else {
+                        let instead_of = self.first_missing_field(members);
+                        return Some(SchemaFault::UnknownKey { key: quote(key), instead_of });
+                    };
+                    accepts(value)
                 }
-                (key, None) => {
-                    let is_missing = |name: &&str| !members.iter().any(|(key, _)| **key == **name);
-                    let instead_of = self.fields.iter().map(|(name, _)| *name).find(is_missing);
-                    return Some(SchemaFault::UnknownKey { key: quote(key), instead_of });
-                }
+            };
+            if !is_valid {
+                return Some(SchemaFault::WrongValue(key.to_string()));
             }
         }
-        missing.first().copied().map(SchemaFault::MissingKey)
+
+        self.first_missing_field(members).map(SchemaFault::MissingKey)
+    }
+
+    /// Returns the name of the first required field that a reply lacks.
+    fn first_missing_field(&self, members: &[(Box<str>, Value)]) -> Option<&'static str> {
+        let is_present = |name: &str| members.iter().any(|(key, _)| &**key == name);
+        self.fields.iter().map(|(name, _)| *name).find(|name| !is_present(name))
     }
 
     /// Returns the fault if a reply's `type` is missing or wrong.
     #[must_use]
     pub fn wrong_type(&self, members: &[(Box<str>, Value)]) -> Option<SchemaFault> {
-        let kind = members.iter().find(|(key, _)| &**key == "type").map(|(_, kind)| kind);
-        let found = match kind {
-            None => return Some(SchemaFault::NoType),
-            Some(Value::Str(kind)) if **kind == *self.kind => return None,
-            Some(Value::Str(kind)) => format!("`{}`", quote(kind)),
-            Some(kind) => quote(&kind.to_json()),
+        let Some((_, kind)) = members.iter().find(|(key, _)| &**key == "type") else {
+            return Some(SchemaFault::NoType);
+        };
+        let found = match kind.as_str() {
+            Some(name) if name == self.kind => return None,
+            Some(name) => format!("`{}`", quote(name)),
+            None => quote(&kind.to_json()),
         };
         Some(SchemaFault::WrongType { found, expected: self.kind })
     }
@@ -257,22 +254,19 @@ pub fn is_list(value: &Value) -> bool {
     matches!(value, Value::Ints(_) | Value::Vector(_) | Value::Nil)
 }
 
-fn keyword(name: &'static str) -> Value {
-    Value::Keyword(name.into())
-}
-
 /// Builds the failure for an unhandled exception, in the form in which Clojure prints exceptions.
 fn exception(message: &str, data: Option<Value>, reason: FailureReason) -> OperationFailure {
-    let text = Value::Str(message.into());
-    let via = Value::Map(vec![
-        (keyword("type"), Value::Symbol("clojure.lang.ExceptionInfo".into())),
-        (keyword("message"), text.clone()),
-    ]);
-    let entries = [("via", Value::Vector(vec![via])), ("cause", text)];
+    let class = Value::Symbol("clojure.lang.ExceptionInfo".into());
+    let via = Value::record([("type", class), ("message", Value::str(message))]);
+    let mut fields = vec![("via", Value::Vector(vec![via])), ("cause", Value::str(message))];
+    if let Some(data) = data {
+        fields.push(("data", data));
+    }
+
     OperationFailure {
         kind: OpKind::Info,
         error: Value::Str(format!("indeterminate: {message}").into()),
-        exception: Some(Value::record(entries.into_iter().chain(data.map(|data| ("data", data))))),
+        exception: Some(Value::record(fields)),
         reason: Box::new(reason),
     }
 }
@@ -285,6 +279,7 @@ pub struct ClientSession {
     /// The index of the node that receives the client's requests.
     pub node: usize,
     name: Rc<str>,
+    /// The `msg_id` of the last request, or 0 before the first.
     sent: u64,
     /// The `msg_id` of the last request that got a reply.
     answered: u64,
@@ -321,8 +316,8 @@ impl ClientSession {
     pub fn start_request(&mut self, request: &Request, now: Time) -> String {
         self.sent += 1;
         self.waiting = Some(Waiting { deadline: now + request.timeout, timeout: request.timeout, stray: None });
-        let open = request.body.strip_suffix('}').expect("a request body is a JSON object");
-        format!("{open},\"msg_id\":{}}}", self.sent)
+        let unclosed = request.body.strip_suffix('}').expect("a request body is a JSON object");
+        format!("{unclosed},\"msg_id\":{}}}", self.sent)
     }
 
     /// Returns the time at which the outstanding request times out.
@@ -341,33 +336,28 @@ impl ClientSession {
     /// one. Returns `None` if the message is not the reply to the outstanding request.
     pub fn receive(&mut self, src: &Rc<str>, body: &str, array: Option<&EmbeddedList>) -> Option<ClientReply> {
         let waiting = self.waiting.as_mut()?;
-        let short = array.map(|array| array.elide(body));
-        let text = short.as_deref().unwrap_or(body);
-        let members = json::members(text).ok()?;
-        let member = |name: &str| members.iter().find(|(key, _)| key == name).map(|(_, value)| value.get());
-        let kind = member("type").and_then(|text| json::value(text).ok());
-        if let Some(mismatch) = mismatch(member("in_reply_to"), self.sent) {
-            let (src, dest, client) = (Rc::clone(src), Rc::clone(&self.name), Rc::clone(&self.name));
-            let kind = kind.as_ref().and_then(Value::as_str).map(quote);
-            waiting.note_stray(StrayMessage { src, dest, client, kind, body: quote(body), mismatch });
+        // The list is cut out of the text, so that it is not parsed a second time.
+        let elided = array.map(|array| array.elide(body));
+        let received = ReceivedBody::parse(elided.as_deref().unwrap_or(body))?;
+
+        if let Some(mismatch) = mismatch(received.raw("in_reply_to"), self.sent) {
+            waiting.note_stray(StrayMessage {
+                src: Rc::clone(src),
+                dest: Rc::clone(&self.name),
+                client: Rc::clone(&self.name),
+                kind: received.quoted_type(),
+                body: quote(body),
+                mismatch,
+            });
             return None;
         }
-        (self.waiting, self.answered) = (None, self.sent);
-        if kind.is_some_and(|kind| kind.as_str() == Some("error")) {
-            return Some(ClientReply::Error {
-                code: member("code").and_then(|text| text.parse().ok()),
-                text: member("text").and_then(|text| json::value(text).ok()).unwrap_or(Value::Nil),
-            });
+
+        self.waiting = None;
+        self.answered = self.sent;
+        match received.to_reply(array) {
+            Ok(reply) => Some(reply),
+            Err(error) => Some(ClientReply::Unreadable { why: error.to_string(), body: quote(body) }),
         }
-        let read = |(key, value): &(std::borrow::Cow<str>, &RawValue)| {
-            let list = array.and_then(|array| array.list_at(text, value.get()));
-            let value = list.map_or_else(|| json::value(value.get()), |list| Ok(Value::Ints(list.clone())));
-            Ok((key.as_ref().into(), value?))
-        };
-        Some(match members.iter().map(read).collect::<Result<Vec<_>, serde_json::Error>>() {
-            Ok(members) => ClientReply::Reply(members),
-            Err(error) => ClientReply::Unreadable { why: error.to_string(), body: quote(body) },
-        })
     }
 
     /// Returns whether `in_reply_to` is the `msg_id` of one of the client's requests, other than the last one to get a
@@ -383,24 +373,76 @@ impl ClientSession {
     }
 
     /// Remembers a message that the client's node sent to another destination, if it may have been meant as the reply.
+    /// `array` is the long integer list in the body, if any, which is skipped to save parsing it.
     pub fn note_misdirected(&mut self, src: &Rc<str>, dest: &Rc<str>, body: &str, array: Option<&EmbeddedList>) {
         let Some(waiting) = &mut self.waiting else { return };
-        let short = array.map(|array| array.elide(body));
-        let Ok(members) = json::members(short.as_deref().unwrap_or(body)) else { return };
-        let member = |name: &str| members.iter().find(|(key, _)| key == name).map(|(_, value)| value.get());
-        if mismatch(member("in_reply_to"), self.sent).is_some() {
-            return;
+        let elided = array.map(|array| array.elide(body));
+        let Some(received) = ReceivedBody::parse(elided.as_deref().unwrap_or(body)) else { return };
+
+        let answers_request = mismatch(received.raw("in_reply_to"), self.sent).is_none();
+        if answers_request {
+            waiting.note_stray(StrayMessage {
+                src: Rc::clone(src),
+                dest: Rc::clone(dest),
+                client: Rc::clone(&self.name),
+                kind: received.quoted_type(),
+                body: quote(body),
+                mismatch: Mismatch::Elsewhere,
+            });
         }
-        let kind = member("type").and_then(|text| json::value(text).ok());
-        let kind = kind.as_ref().and_then(Value::as_str).map(quote);
-        let (src, dest, client) = (Rc::clone(src), Rc::clone(dest), Rc::clone(&self.name));
-        waiting.note_stray(StrayMessage { src, dest, client, kind, body: quote(body), mismatch: Mismatch::Elsewhere });
     }
 
     /// Times out the request if its deadline has passed. `unfinished` returns the node's output after its last newline.
     pub fn expire(&mut self, now: Time, unfinished: impl FnOnce() -> Option<PartialLine>) -> Option<ClientReply> {
         let Waiting { timeout, stray, .. } = self.waiting.take_if(|waiting| waiting.deadline <= now)?;
         Some(ClientReply::TimedOut(TimeoutHints { timeout, stray, unfinished: unfinished() }))
+    }
+}
+
+/// The body of a message from a node, split into members whose values are not parsed yet.
+struct ReceivedBody<'a> {
+    text: &'a str,
+    members: Members<'a>,
+}
+
+impl<'a> ReceivedBody<'a> {
+    /// Returns `None` unless `text` is a JSON object.
+    fn parse(text: &'a str) -> Option<Self> {
+        Some(Self { text, members: json::members(text).ok()? })
+    }
+
+    /// Returns the JSON text of a member.
+    fn raw(&self, name: &str) -> Option<&'a str> {
+        self.members.iter().find(|(key, _)| key == name).map(|(_, value)| value.get())
+    }
+
+    /// Returns the value of a member, or `None` if it is missing or cannot be parsed.
+    fn value(&self, name: &str) -> Option<Value> {
+        json::value(self.raw(name)?).ok()
+    }
+
+    /// Returns the `type`, shortened and escaped, if it is a string.
+    fn quoted_type(&self) -> Option<String> {
+        self.value("type")?.as_str().map(quote)
+    }
+
+    /// Parses the body as a reply. `elided` is the list that was cut out of the text, if any, and is put back.
+    fn to_reply(&self, elided: Option<&EmbeddedList>) -> Result<ClientReply, serde_json::Error> {
+        if self.value("type").is_some_and(|kind| kind.as_str() == Some("error")) {
+            let code = self.raw("code").and_then(|code| code.parse().ok());
+            let text = self.value("text").unwrap_or(Value::Nil);
+            return Ok(ClientReply::Error { code, text });
+        }
+
+        let mut fields = Vec::with_capacity(self.members.len());
+        for (key, raw_value) in &self.members {
+            let value = match elided.and_then(|elided| elided.list_at(self.text, raw_value.get())) {
+                Some(list) => Value::Ints(list.clone()),
+                None => json::value(raw_value.get())?,
+            };
+            fields.push((key.as_ref().into(), value));
+        }
+        Ok(ClientReply::Reply(fields))
     }
 }
 

@@ -10,6 +10,7 @@ use std::fmt::Debug;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
 
+use super::predicates::vector_items;
 use crate::workload::client::Request;
 
 /// Reads one part of a replica's state, with one or more requests.
@@ -32,22 +33,19 @@ pub(super) fn items(value: &Value) -> Vec<Value> {
 }
 
 /// Returns the keys that clients tried to write, whether or not they succeeded.
-pub(super) fn written(history: &[Op]) -> BTreeSet<String> {
-    history.iter().filter(|op| op.is_invocation()).flat_map(keys_of).collect()
+pub(super) fn written_keys(history: &[Op]) -> BTreeSet<String> {
+    let invocations = history.iter().filter(|op| op.is_invocation());
+    invocations.flat_map(|op| vector_items(&op.value)).filter_map(written_key).collect()
 }
 
-/// Returns the keys that an operation such as `[[:w 5 1]]` or `[[:send "5" 1]]` writes.
-fn keys_of(op: &Op) -> Vec<String> {
-    let steps = if let Value::Vector(steps) = &op.value { steps.as_slice() } else { &[] };
-    let key = |step: &Value| {
-        let Value::Vector(parts) = step else { return None };
-        match (parts.first()?.as_keyword()?, parts.get(1)?) {
-            ("w", Value::Int(key)) => Some(key.to_string()),
-            ("send", Value::Str(key)) => Some(key.to_string()),
-            _ => None,
-        }
-    };
-    steps.iter().filter_map(key).collect()
+/// Returns the key that a step such as `[:w 5 1]` or `[:send "5" 1]` writes, or `None` for any other step.
+fn written_key(step: &Value) -> Option<String> {
+    let [f, key, ..] = vector_items(step) else { return None };
+    match (f.as_keyword()?, key) {
+        ("w", Value::Int(key)) => Some(key.to_string()),
+        ("send", Value::Str(key)) => Some(key.to_string()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -66,7 +64,7 @@ mod tests {
         ] {
             let line = format!("{{:index 0, :time 0, :type :invoke, :process 0, :f :txn, :value {value}}}\n");
             let history: History = line.parse().expect("a history");
-            assert_eq!(written(history.ops()), keys.iter().map(ToString::to_string).collect());
+            assert_eq!(written_keys(history.ops()), keys.iter().map(ToString::to_string).collect());
         }
     }
 }

@@ -26,7 +26,7 @@ pub(super) const G_COUNTER: Descriptor = Descriptor {
     operations: ":add with a non-negative integer and :read of an integer",
     owns: |op| {
         let is_increment = is_integer(&op.value) && op.value.as_int().is_none_or(|delta| delta >= 0);
-        op.f == "add" && is_increment || is_read(op, is_integer)
+        (op.f == "add" && is_increment) || is_read(op, is_integer)
     },
     check,
     data: Data::Counter,
@@ -45,7 +45,7 @@ pub(super) const PN_COUNTER: Descriptor = Descriptor {
         set_up: |_, _| None,
     }),
     operations: ":add with an integer and :read of an integer",
-    owns: |op| op.f == "add" && is_integer(&op.value) || is_read(op, is_integer),
+    owns: |op| (op.f == "add" && is_integer(&op.value)) || is_read(op, is_integer),
     check,
     data: Data::Counter,
     bodies: BODIES,

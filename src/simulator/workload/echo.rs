@@ -14,6 +14,9 @@ use crate::generator::{Invocation, OperationMix, Threads};
 use crate::nemesis::Fault;
 use crate::workload::client::{ErrorPolicy, Request, is_anything};
 
+/// The number of distinct payloads.
+const PAYLOADS: i32 = 128;
+
 pub(super) const ECHO: Descriptor = Descriptor {
     name: "echo",
     about: "challenge 1: reply with the request's payload",
@@ -40,7 +43,7 @@ impl OperationMix for Echo {
     /// In Maelstrom each thread has its own operation generator, so the thread is picked uniformly at random.
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.uniform(rng)?;
-        let payload = format!("Please echo {}", rng.random_range(0..128));
+        let payload = format!("Please echo {}", rng.random_range(0..PAYLOADS));
         Some((thread, Invocation::new("echo", Value::Str(payload.into()))))
     }
 }

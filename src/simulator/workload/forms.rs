@@ -44,20 +44,15 @@ pub enum FormError {
 }
 
 impl FieldType {
+    /// Converts a field of a request to its form in the history. Returns `None` if it is not of this type.
     fn read(self, json: &Json) -> Option<Value> {
         match self {
             Self::Integer => json.as_i64().map(Value::Int),
             Self::Natural => json.as_i64().filter(|number| *number >= 0).map(Value::Int),
             Self::Text => json.as_str().map(Value::str),
-            Self::LogKey => {
-                json.as_str().filter(|key| key.parse::<i64>().is_ok_and(|it| it.to_string() == *key)).map(Value::str)
-            }
-            Self::LogKeys => list(json, |key| Self::LogKey.read(key)),
-            Self::Transaction(write) => list(json, |step| match &step.as_array()?[..] {
-                [f, key, Json::Null] if f == "r" => Some(micro_op("r", key.as_i64()?, Value::Nil)),
-                [f, key, value] if f == write => Some(micro_op(write, key.as_i64()?, Value::Int(value.as_i64()?))),
-                _ => None,
-            }),
+            Self::LogKey => read_log_key(json),
+            Self::LogKeys => read_list(json, read_log_key),
+            Self::Transaction(write) => read_list(json, |step| read_step(step, write)),
         }
     }
 
@@ -73,12 +68,34 @@ impl FieldType {
     }
 }
 
-/// Converts a list that is not empty.
-fn list(json: &Json, read: impl Fn(&Json) -> Option<Value>) -> Option<Value> {
-    json.as_array().filter(|items| !items.is_empty())?.iter().map(read).collect::<Option<_>>().map(Value::Vector)
+/// Converts a list. Returns `None` if it is empty, or if `read_item` refuses an element.
+fn read_list(json: &Json, read_item: impl Fn(&Json) -> Option<Value>) -> Option<Value> {
+    let items = json.as_array()?;
+    if items.is_empty() {
+        return None;
+    }
+    let values = items.iter().map(read_item).collect::<Option<_>>()?;
+    Some(Value::Vector(values))
 }
 
-fn micro_op(f: &'static str, key: i64, value: Value) -> Value {
+/// Converts a string that holds an integer in its canonical form: `"7"`, but not `"07"` or `"+7"`.
+fn read_log_key(json: &Json) -> Option<Value> {
+    let key = json.as_str()?;
+    let number: i64 = key.parse().ok()?;
+    if number.to_string() == key { Some(Value::str(key)) } else { None }
+}
+
+/// Converts a step of a transaction: `["r", key, null]` or `[write, key, value]`.
+fn read_step(json: &Json, write: &'static str) -> Option<Value> {
+    match json.as_array()?.as_slice() {
+        [f, key, Json::Null] if f == "r" => Some(txn_step("r", key.as_i64()?, Value::Nil)),
+        [f, key, value] if f == write => Some(txn_step(write, key.as_i64()?, Value::Int(value.as_i64()?))),
+        _ => None,
+    }
+}
+
+/// Builds a step of a transaction as the history records it, such as `[:w 5 1]`.
+pub(super) fn txn_step(f: &'static str, key: i64, value: Value) -> Value {
     Value::Vector(vec![Value::keyword(f), Value::Int(key), value])
 }
 
@@ -102,7 +119,9 @@ impl Template {
             Self::Nil | Self::Keyword(_) => {}
             Self::List(parts) => {
                 let items = value.items().expect("the value of an invocation fits its template");
-                parts.iter().zip(items).for_each(|(part, item)| part.write_fields(&item, request));
+                for (part, item) in parts.iter().zip(items) {
+                    part.write_fields(&item, request);
+                }
             }
             Self::Field(name, _) => request.extend([",\"", name, "\":", &value.to_json()]),
         }

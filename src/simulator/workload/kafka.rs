@@ -19,11 +19,11 @@ use offsets::{Offsets, Unseen, highest_polled, highest_sent, merge_max};
 use probes::{CommittedProbe, LogProbe};
 use rand::RngExt as _;
 
-use super::convergence_probe::written;
+use super::convergence_probe::written_keys;
 use super::forms::FieldType::{Integer, LogKey, LogKeys};
 use super::forms::Template::{Field, Keyword, List, Nil};
 use super::micro_ops::{MicroOp, MicroOps};
-use super::predicates::{count, each, item, verb};
+use super::predicates::{is_list_of, is_map_of, is_pair, item, length, vector_items, verb};
 use super::roles::Role;
 use super::{
     BuiltIn, ClientAction, ConvergenceProbe, Data, Descriptor, LossOnKill, Protocol, SwarmRules, WorkloadOptions, field,
@@ -47,7 +47,7 @@ pub(super) const KAFKA: Descriptor = Descriptor {
     }),
     operations: ":send, :poll and :txn with lists of [:send key message] and [:poll messages], :assign and :crash",
     owns: |op| match &*op.f {
-        "send" | "poll" | "txn" => each(&op.value, is_step),
+        "send" | "poll" | "txn" => is_list_of(&op.value, is_step),
         f => matches!(f, "assign" | "subscribe" | "crash" | "debug-topic-partitions"),
     },
     check: |history, options| Ok(Box::new(kafka::check(history)?.without_outside_commits(&options.sent))),
@@ -74,6 +74,9 @@ const WIDEN_ONE_IN: u32 = 3;
 /// The mean time between crashes of one client.
 const CRASH_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The mark of an assignment that reads its keys from offset 0.
+const SEEK_TO_BEGINNING: &str = "seek-to-beginning?";
+
 /// The mix of sends, polls, assignments and crashes.
 #[derive(Debug)]
 struct LogOperations {
@@ -99,17 +102,35 @@ impl LogOperations {
         }
     }
 
+    /// Returns an assignment of `key`, which sometimes also includes the keys with messages that no client has polled.
     fn assign(&self, key: i64, rng: &mut ChaCha8Rng) -> Invocation {
-        if self.unseen.is_empty() || !rng.random_ratio(1, WIDEN_ONE_IN) {
+        let includes_unseen = !self.unseen.is_empty() && rng.random_ratio(1, WIDEN_ONE_IN);
+        if !includes_unseen {
             return Invocation::new("assign", keys([key]));
         }
-        let sent = self.unseen.keys();
-        let more = (!sent.contains(&key)).then_some(key);
-        Invocation::new("assign", keys(sent.into_iter().chain(more))).marked("unseen", self.unseen.to_value())
+
+        let mut assigned = self.unseen.keys();
+        if !assigned.contains(&key) {
+            assigned.push(key);
+        }
+        Invocation::new("assign", keys(assigned)).marked("unseen", self.unseen.to_value())
+    }
+
+    /// Draws whether a client crashes at `now`, and if so schedules the next crash. A crash that is due is as likely to
+    /// be chosen as a regular operation.
+    fn draw_crash(&mut self, threads: &Threads, now: Time, rng: &mut ChaCha8Rng) -> Option<Invocation> {
+        let clients = u32::try_from(threads.count()).unwrap_or(u32::MAX).max(1);
+        let schedule = self.crashes.get_or_insert_with(|| Stagger::new(CRASH_INTERVAL / clients));
+        let is_chosen = schedule.due() <= now && rng.random();
+        if !is_chosen {
+            return None;
+        }
+        schedule.dispatched(now, rng);
+        Some(Invocation::new("crash", Value::Nil))
     }
 }
 
-fn send((key, message): (i64, i64)) -> Invocation {
+fn send(key: i64, message: i64) -> Invocation {
     let send = vec![Value::keyword("send"), Value::str(key.to_string()), Value::Int(message)];
     Invocation::new("send", Value::Vector(vec![Value::Vector(send)]))
 }
@@ -117,46 +138,54 @@ fn send((key, message): (i64, i64)) -> Invocation {
 impl OperationMix for LogOperations {
     fn next(&mut self, threads: &Threads, now: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.round_robin()?;
-        let clients = u32::try_from(threads.count()).unwrap_or(u32::MAX).max(1);
-        let crashes = self.crashes.get_or_insert_with(|| Stagger::new(CRASH_INTERVAL / clients));
-        if crashes.due() <= now && rng.random() {
-            crashes.dispatched(now, rng);
-            return Some((thread, Invocation::new("crash", Value::Nil)));
+        if let Some(crash) = self.draw_crash(threads, now, rng) {
+            return Some((thread, crash));
         }
+
         let micro_op = self.pending.take().unwrap_or_else(|| self.micro_ops.generate(rng));
-        let invocation = if rng.random_ratio(1, ASSIGN_ONE_IN) {
+        if rng.random_ratio(1, ASSIGN_ONE_IN) {
+            // The operation is postponed until after an assignment of its key.
             self.pending = Some(micro_op);
-            self.assign(micro_op.key, rng)
-        } else if let Some(message) = micro_op.value {
-            send((micro_op.key, message))
-        } else {
-            poll()
+            return Some((thread, self.assign(micro_op.key, rng)));
+        }
+
+        let invocation = match micro_op.value {
+            Some(message) => send(micro_op.key, message),
+            None => poll(),
         };
         Some((thread, invocation))
     }
 
     fn repeat(&mut self, refused: Invocation, rng: &mut ChaCha8Rng) -> Invocation {
-        if refused.f == "send" { send(self.micro_ops.generate_write(rng)) } else { refused }
+        if refused.f != "send" {
+            return refused;
+        }
+        let (key, message) = self.micro_ops.generate_write(rng);
+        send(key, message)
     }
 
     fn on_completion(&mut self, thread: usize, op: &Op) {
         if op.kind != OpKind::Ok {
             return;
         }
-        let (sent, polled) = (highest_sent(op), highest_polled(op));
+
+        // The final phase has fixed target offsets, so only the progress towards them is tracked.
         if let Some(catch_up) = &mut self.catch_up {
             if op.f == "poll" {
-                catch_up.saw(thread, &polled);
+                catch_up.on_poll(thread, &highest_polled(op));
             }
             return;
         }
+
+        let sent = highest_sent(op);
+        let polled = highest_polled(op);
         merge_max(&mut self.known, &sent);
         merge_max(&mut self.known, &polled);
         self.unseen.update(&sent, &polled);
     }
 
     fn reads_after(&self, op: &Op) -> Vec<Invocation> {
-        Vec::from_iter((op.f == "send").then(poll))
+        if op.f == "send" { vec![poll()] } else { Vec::new() }
     }
 
     fn has_final_phase(&self) -> bool {
@@ -183,6 +212,69 @@ struct Consumer {
     marks: Vec<(Value, Value)>,
 }
 
+impl Consumer {
+    /// Starts an `assign` by asking for the committed offsets of its keys. One that seeks to the beginning needs no
+    /// request, and completes at once.
+    fn begin_assign(&mut self, invocation: &Invocation) -> ClientAction {
+        let keys = texts(&invocation.value);
+        let seeks_to_beginning = invocation.marks.iter().any(|(mark, _)| mark.as_keyword() == Some(SEEK_TO_BEGINNING));
+        if seeks_to_beginning {
+            self.positions = keys.map(|key| (key.into(), 0)).collect();
+            return ClientAction::Complete(invocation.value.clone());
+        }
+
+        let quoted_keys: Vec<_> = keys.map(|key| format!("\"{key}\"")).collect();
+        let body = format!(r#"{{"keys":[{}],"type":"list_committed_offsets"}}"#, quoted_keys.join(","));
+        ClientAction::Send(Request::new(body, "list_committed_offsets_ok", &[("offsets", is_offsets)]))
+    }
+
+    /// Replaces the assigned keys. A key that stays assigned keeps its position, and a new key starts at offset 0.
+    fn reassign(&mut self, keys: &Value) {
+        self.positions = texts(keys).map(|key| (key.into(), self.position(key).unwrap_or(0))).collect();
+    }
+
+    fn position(&self, key: &str) -> Option<i64> {
+        self.positions.iter().find(|(assigned, _)| &**assigned == key).map(|(_, position)| *position)
+    }
+
+    /// Moves the position of a key forward to `offset`, never back. Assigns the key if it is not assigned yet.
+    fn advance(&mut self, key: &str, offset: i64) {
+        match self.positions.iter_mut().find(|(assigned, _)| &**assigned == key) {
+            Some((_, position)) => *position = offset.max(*position),
+            None => self.positions.push((key.into(), offset)),
+        }
+    }
+
+    /// Handles the result of a poll, which completes once the highest offsets in `msgs` are committed. The positions
+    /// advance immediately, even if the commit fails later.
+    fn on_polled(&mut self, msgs: Value) -> ClientAction {
+        let mut to_commit = Vec::new();
+        for (key, highest) in highest_offsets(&msgs) {
+            // A node may return negative offsets, but the client never sends one.
+            let next_offset = highest.map_or(0, |offset| offset.saturating_add(1).max(0));
+            self.advance(&key, next_offset);
+            if let Some(offset) = highest {
+                to_commit.push((key, offset.max(0)));
+            }
+        }
+
+        if to_commit.is_empty() {
+            return ClientAction::Complete(completed_poll(msgs));
+        }
+        self.polled = Some(msgs);
+        self.begin_commit(&to_commit)
+    }
+
+    /// Sends a commit, and marks the current operation with the attempt, whatever its outcome will be.
+    fn begin_commit(&mut self, offsets: &[(Box<str>, i64)]) -> ClientAction {
+        let attempted = offsets.iter().map(|(key, offset)| (Value::Str(key.clone()), Value::Int(*offset)));
+        self.marks = vec![(Value::keyword(commits::ATTEMPTED), Value::Map(attempted.collect()))];
+
+        let body = format!(r#"{{"offsets":{},"type":"commit_offsets"}}"#, offsets_json(offsets));
+        ClientAction::Send(Request::new(body, "commit_offsets_ok", &[]))
+    }
+}
+
 /// The clients of all threads.
 #[derive(Debug)]
 struct Consumers {
@@ -196,40 +288,21 @@ impl Consumers {
         Self { nodes: options.nodes, consumers: Vec::new() }
     }
 
+    /// Returns the state of a thread's client, which is created on first use.
     fn consumer(&mut self, thread: usize) -> &mut Consumer {
         if self.consumers.len() <= thread {
             self.consumers.resize_with(thread + 1, Consumer::default);
         }
         &mut self.consumers[thread]
     }
-
-    /// Handles the result of a poll. The client's positions advance immediately, even if the commit fails later.
-    fn polled(&mut self, thread: usize, msgs: Value) -> ClientAction {
-        let consumer = self.consumer(thread);
-        let mut commits = Vec::new();
-        for (key, highest) in highest_offsets(&msgs) {
-            let next = highest.map_or(0, |offset| offset.saturating_add(1).max(0));
-            match consumer.positions.iter_mut().find(|(other, _)| **other == *key) {
-                Some((_, position)) => *position = next.max(*position),
-                None => consumer.positions.push((key.clone(), next)),
-            }
-            commits.extend(highest.map(|offset| (key, offset.max(0))));
-        }
-        if commits.is_empty() {
-            return ClientAction::Complete(poll_of(msgs));
-        }
-        consumer.polled = Some(msgs);
-        let attempted = commits.iter().map(|(key, offset)| (Value::Str(key.clone()), Value::Int(*offset)));
-        consumer.marks = vec![(Value::keyword(commits::ATTEMPTED), Value::Map(attempted.collect()))];
-        let body = format!(r#"{{"offsets":{},"type":"commit_offsets"}}"#, offsets_json(&commits));
-        ClientAction::Send(Request::new(body, "commit_offsets_ok", &[]))
-    }
 }
 
 impl Protocol for Consumers {
     fn begin(&mut self, thread: usize, invocation: &Invocation) -> ClientAction {
         let consumer = self.consumer(thread);
+        // A poll whose commit failed has left its result behind.
         consumer.polled = None;
+
         match invocation.f {
             "crash" => ClientAction::Crash,
             "poll" => {
@@ -237,44 +310,40 @@ impl Protocol for Consumers {
                 ClientAction::Send(Request::new(body, "poll_ok", &[("msgs", is_log)]))
             }
             "send" => {
-                let (key, message) = sent(&invocation.value);
+                let (key, message) = parse_send(&invocation.value);
                 let body = format!(r#"{{"key":"{key}","msg":{message},"type":"send"}}"#);
                 ClientAction::Send(Request::new(body, "send_ok", &[("offset", is_integer)]))
             }
-            _ if invocation.marks.iter().any(|(mark, _)| mark.as_keyword() == Some("seek-to-beginning?")) => {
-                consumer.positions = texts(&invocation.value).map(|key| (key.into(), 0)).collect();
-                ClientAction::Complete(invocation.value.clone())
-            }
-            _ => {
-                let keys: Vec<_> = texts(&invocation.value).map(|key| format!("\"{key}\"")).collect();
-                let body = format!(r#"{{"keys":[{}],"type":"list_committed_offsets"}}"#, keys.join(","));
-                ClientAction::Send(Request::new(body, "list_committed_offsets_ok", &[("offsets", is_offsets)]))
-            }
+            "assign" => consumer.begin_assign(invocation),
+            f => unreachable!("kafka has no operation {f}"),
         }
     }
 
     fn on_reply(&mut self, thread: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
-        let node = Value::count(thread % self.nodes);
+        let node = thread % self.nodes;
         let consumer = self.consumer(thread);
         match invocation.f {
             "send" => {
-                let (key, message) = sent(&invocation.value);
-                let pair = [field(reply, "offset"), Value::Int(message)].into_iter().collect();
-                let send = vec![Value::keyword("send"), Value::str(key), pair];
-                ClientAction::Complete(Value::Vector(vec![Value::Vector(send)]))
+                let (key, message) = parse_send(&invocation.value);
+                let log_entry = Value::from_iter([field(reply, "offset"), Value::Int(message)]);
+                let step = Value::Vector(vec![Value::keyword("send"), Value::str(key), log_entry]);
+                ClientAction::Complete(Value::Vector(vec![step]))
             }
+            // A poll gets up to two replies: first the messages, and then the acknowledgment of their commit.
             "poll" => match consumer.polled.take() {
-                Some(msgs) => ClientAction::Complete(poll_of(msgs)),
-                None => self.polled(thread, field(reply, "msgs")),
+                None => consumer.on_polled(field(reply, "msgs")),
+                Some(msgs) => ClientAction::Complete(completed_poll(msgs)),
             },
-            _ => {
-                let marks = [(commits::LISTED, field(reply, "offsets")), (commits::NODE, node)];
-                consumer.marks = marks.map(|(name, value)| (Value::keyword(name), value)).into();
-                let before = std::mem::take(&mut consumer.positions);
-                let position = |key: &str| before.iter().find(|(other, _)| **other == *key).map_or(0, |(_, at)| *at);
-                consumer.positions = texts(&invocation.value).map(|key| (key.into(), position(key))).collect();
+            "assign" => {
+                // The committed offsets are only recorded. As in Maelstrom, the client does not resume from them.
+                consumer.marks = vec![
+                    (Value::keyword(commits::LISTED), field(reply, "offsets")),
+                    (Value::keyword(commits::NODE), Value::count(node)),
+                ];
+                consumer.reassign(&invocation.value);
                 ClientAction::Complete(invocation.value.clone())
             }
+            f => unreachable!("the operation {f} sends no request"),
         }
     }
 
@@ -291,10 +360,12 @@ impl Protocol for Consumers {
     }
 
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
-        let both = |key: String| -> [Box<dyn ConvergenceProbe>; 2] {
-            [Box::new(LogProbe(key.as_str().into())), Box::new(CommittedProbe(key.into()))]
-        };
-        written(history).into_iter().flat_map(both).collect()
+        let mut probes: Vec<Box<dyn ConvergenceProbe>> = Vec::new();
+        for key in written_keys(history) {
+            probes.push(Box::new(LogProbe(key.as_str().into())));
+            probes.push(Box::new(CommittedProbe(key.into())));
+        }
+        probes
     }
 }
 
@@ -302,7 +373,8 @@ fn poll() -> Invocation {
     Invocation::new("poll", Value::Vector(vec![Value::Vector(vec![Value::keyword("poll")])]))
 }
 
-fn poll_of(msgs: Value) -> Value {
+/// Returns the value of a completed poll: `[[:poll msgs]]`.
+fn completed_poll(msgs: Value) -> Value {
     Value::Vector(vec![Value::Vector(vec![Value::keyword("poll"), msgs])])
 }
 
@@ -312,12 +384,11 @@ fn keys(keys: impl IntoIterator<Item = i64>) -> Value {
 
 /// Iterates over the strings in a vector.
 fn texts(value: &Value) -> impl Iterator<Item = &str> {
-    let values = if let Value::Vector(values) = value { values.as_slice() } else { &[] };
-    values.iter().filter_map(Value::as_str)
+    vector_items(value).iter().filter_map(Value::as_str)
 }
 
 /// Returns the key and the message of a `send` invocation.
-fn sent(value: &Value) -> (&str, i64) {
+fn parse_send(value: &Value) -> (&str, i64) {
     if let Value::Vector(ops) = value
         && let Some(Value::Vector(parts)) = ops.first()
         && let [_, Value::Str(key), Value::Int(message)] = &parts[..]
@@ -329,12 +400,18 @@ fn sent(value: &Value) -> (&str, i64) {
 
 /// Returns the highest offset, if any, for each key in the result of a poll.
 fn highest_offsets(msgs: &Value) -> Vec<(Box<str>, Option<i64>)> {
-    let highest = |pairs: &Value| {
-        let offsets = pairs.items().into_iter().flatten();
-        offsets.filter_map(|pair| pair.items()?.next()?.as_int()).max()
-    };
-    let entries = msgs.entries().unwrap_or_default();
-    entries.iter().filter_map(|(key, pairs)| Some((key.as_str()?.into(), highest(pairs)))).collect()
+    let mut highest = Vec::new();
+    for (key, log) in msgs.entries().unwrap_or_default() {
+        let Some(key) = key.as_str() else { continue };
+        let offsets = log.items().into_iter().flatten().filter_map(|entry| offset_of(&entry));
+        highest.push((key.into(), offsets.max()));
+    }
+    highest
+}
+
+/// Returns the offset of an `[offset message]` pair.
+fn offset_of(entry: &Value) -> Option<i64> {
+    entry.items()?.next()?.as_int()
 }
 
 fn offsets_json(offsets: &[(Box<str>, i64)]) -> String {
@@ -346,29 +423,30 @@ fn offsets_json(offsets: &[(Box<str>, i64)]) -> String {
 /// Returns whether a micro-operation is `[:send key message]`, `[:poll]` or `[:poll messages]`, where `messages` maps
 /// each key to a list of `[offset message]` pairs.
 fn is_step(step: &Value) -> bool {
-    let is_list = |pairs: &Value| pairs.is_nil() || each(pairs, |pair| pair.is_nil() || count(pair) == Some(2));
-    let is_polled = |msgs: &Value| msgs.is_nil() || msgs.entries().is_some_and(|of| of.iter().all(|it| is_list(&it.1)));
-    match (verb(step), count(step)) {
+    match (verb(step), length(step)) {
         (Some("send"), Some(3)) | (Some("poll"), Some(1)) => true,
-        (Some("poll"), Some(2)) => item(step, 1).is_some_and(|msgs| is_polled(&msgs)),
+        (Some("poll"), Some(2)) => item(step, 1).is_some_and(|msgs| msgs.is_nil() || is_map_of_logs(&msgs, is_pair)),
         _ => false,
     }
 }
 
 /// Accepts a map from keys to offsets.
 fn is_offsets(value: &Value) -> bool {
-    value.entries().is_some_and(|entries| entries.iter().all(|(_, offset)| is_integer(offset)))
+    is_map_of(value, is_integer)
 }
 
 /// Accepts a map from keys to lists of `[offset, message]` pairs.
 fn is_log(value: &Value) -> bool {
-    let is_pair = |pair: &Value| {
-        pair.items().is_some_and(|mut items| items.len() == 2 && items.next().is_some_and(|offset| is_integer(&offset)))
-    };
-    let is_list = |pairs: &Value| {
-        pairs.is_nil() || pairs.items().is_some_and(|mut pairs| pairs.all(|pair| pair.is_nil() || is_pair(&pair)))
-    };
-    value.entries().is_some_and(|entries| entries.iter().all(|(_, pairs)| is_list(pairs)))
+    is_map_of_logs(value, |entry| {
+        let Some(mut parts) = entry.items() else { return false };
+        parts.len() == 2 && parts.next().is_some_and(|offset| is_integer(&offset))
+    })
+}
+
+/// Accepts a map from keys to lists whose elements satisfy `is_entry`. Nil is accepted in place of a list or an entry.
+fn is_map_of_logs(value: &Value, is_entry: impl Fn(&Value) -> bool) -> bool {
+    let is_entry_or_nil = |entry: &Value| entry.is_nil() || is_entry(entry);
+    is_map_of(value, |log| log.is_nil() || is_list_of(log, is_entry_or_nil))
 }
 
 #[cfg(test)]

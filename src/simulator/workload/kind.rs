@@ -128,8 +128,11 @@ impl WorkloadKind {
 
     /// Returns the error for an unknown consistency model, if the workload has models of its own to list.
     pub fn unknown_model(self, name: &str) -> Option<String> {
-        let (workload, known) = (self.name(), self.own_models().join(", "));
-        (!known.is_empty()).then(|| format!("unknown consistency model {name:?}; the {workload} workload has {known}"))
+        if self.own_models().is_empty() {
+            return None;
+        }
+        let known = self.own_models().join(", ");
+        Some(format!("unknown consistency model {name:?}; the {} workload has {known}", self.name()))
     }
 
     /// Validates the names of consistency models. The models of transactions are accepted for every workload, as in
@@ -138,17 +141,17 @@ impl WorkloadKind {
     /// # Errors
     /// Fails if a name is unknown or belongs to another workload.
     pub fn check_models(workload: Option<Self>, names: &[String]) -> Result<(), CheckError> {
-        let mut of_transactions = Vec::new();
+        let mut transaction_models = Vec::new();
         for name in names {
-            match Self::all().find(|kind| kind.own_models().contains(&name.as_str())) {
-                Some(owner) if workload.is_some_and(|workload| workload != owner) => {
-                    return Err(CheckError::Invalid(format!("{name} applies only to the {} workload", owner.name())));
-                }
-                Some(_) => {}
-                None => of_transactions.push(name.clone()),
+            let Some(owner) = Self::all().find(|kind| kind.own_models().contains(&name.as_str())) else {
+                transaction_models.push(name.clone());
+                continue;
+            };
+            if workload.is_some_and(|workload| workload != owner) {
+                return Err(CheckError::Invalid(format!("{name} applies only to the {} workload", owner.name())));
             }
         }
-        check::txn::check_models(&of_transactions)
+        check::txn::check_models(&transaction_models)
     }
 
     /// Returns whether the checker uses [`CheckerOptions::initial_value`].
@@ -163,14 +166,16 @@ impl WorkloadKind {
 
     /// Returns a caveat if the user has requested consistency models that this workload does not check.
     pub fn unused_models(self, models: &[String]) -> Option<Caveat> {
-        let own = self.own_models();
-        if !own.is_empty() {
-            let has_other = models.iter().any(|model| !own.contains(&model.as_str()));
-            return has_other.then_some(Caveat::OtherModels(self.name(), own));
+        let supported = self.own_models();
+        if !supported.is_empty() {
+            let all_supported = models.iter().all(|model| supported.contains(&model.as_str()));
+            return if all_supported { None } else { Some(Caveat::OtherModels(self.name(), supported)) };
         }
+
         match self.descriptor().data {
             Data::Lists | Data::Versions => None,
-            Data::Registers => (models != ["linearizable"]).then_some(Caveat::OnlyLinearizability),
+            Data::Registers if models == ["linearizable"] => None,
+            Data::Registers => Some(Caveat::OnlyLinearizability),
             Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs | Data::Opaque => {
                 Some(Caveat::UnusedModels(self.name()))
             }

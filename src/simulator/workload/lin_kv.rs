@@ -4,6 +4,8 @@
 //! threads read, so only the first group has readers. A key is retired once more than 20 processes have used it, which
 //! bounds the checker's work.
 
+use std::ops::Range;
+
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::check::linearizable;
 use gossip_gloomers_checker::edn::Value;
@@ -15,17 +17,21 @@ use rand::seq::IndexedRandom as _;
 
 use super::forms::FieldType::Integer;
 use super::forms::Template::{Field, List, Nil};
-use super::predicates::{count, item};
+use super::predicates::{as_pair, is_pair, item};
 use super::roles::Role;
 use super::unique_registers::UniqueRegisters;
 use super::{
     BuiltIn, ClientAction, Data, Descriptor, LossOnKill, Protocol, SizeError, SwarmRules, WorkloadOptions, field,
 };
 use crate::generator::{Invocation, OperationMix, Threads};
-use crate::workload::client::{ErrorPolicy, Request, Schema, is_anything};
+use crate::workload::client::{ErrorPolicy, KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, Request, is_anything};
 
 /// The number of distinct values. Clients write values from 0 to 4.
 const VALUES: i64 = 5;
+/// One update in this many is a write. The others are compare-and-sets.
+const WRITE_ONE_IN: u32 = 3;
+/// A group has this many threads for each node.
+const THREADS_PER_NODE: usize = 2;
 /// The maximum number of processes that may use a key.
 const MAX_PROCESSES: usize = 20;
 /// The minimum client timeout.
@@ -51,7 +57,6 @@ pub(super) const LIN_KV: Descriptor = Descriptor {
     }),
     operations: ":read [key value], :write [key value] and :cas [key [from to]]",
     owns: |op| {
-        let is_pair = |value: &Value| count(value) == Some(2);
         let is_cas = || op.f == "cas" && item(&op.value, 1).is_some_and(|pair| is_pair(&pair));
         is_pair(&op.value) && (op.f == "read" || op.f == "write" || is_cas())
     },
@@ -67,9 +72,11 @@ pub(super) const LIN_KV: Descriptor = Descriptor {
     swarm: SwarmRules { max_nodes: 5, threads: 2, loss: LossOnKill::Everything, ..SwarmRules::DEFAULT },
 };
 
+/// A group of threads that work on one key.
 #[derive(Debug, Clone, Copy)]
 struct KeyGroup {
     key: i64,
+    /// The number of processes that have used the key.
     processes: usize,
 }
 
@@ -82,63 +89,95 @@ struct RegisterOperations {
 }
 
 impl RegisterOperations {
+    /// Divides the threads into groups. Fails unless they form whole groups of at most [`MAX_PROCESSES`].
     fn new(&WorkloadOptions { nodes, threads, .. }: &WorkloadOptions) -> Result<Self, SizeError> {
-        let size = 2 * nodes;
-        if size > MAX_PROCESSES {
-            return Err(SizeError::TooManyNodes { nodes, max: MAX_PROCESSES / 2 });
+        let group_size = THREADS_PER_NODE * nodes;
+        if group_size > MAX_PROCESSES {
+            return Err(SizeError::TooManyNodes { nodes, max: MAX_PROCESSES / THREADS_PER_NODE });
         }
-        if threads < size || !threads.is_multiple_of(size) {
-            return Err(SizeError::Concurrency { threads, per_key: size });
+        if threads < group_size || !threads.is_multiple_of(group_size) {
+            return Err(SizeError::Concurrency { threads, per_key: group_size });
         }
+
         let mut operations = Self { nodes, groups: Vec::new(), next_key: 0 };
-        operations.groups = (0..threads / size).map(|_| operations.fresh()).collect();
+        for _ in 0..threads / group_size {
+            let group = operations.allocate_key();
+            operations.groups.push(group);
+        }
         Ok(operations)
     }
 
-    fn fresh(&mut self) -> KeyGroup {
+    /// Returns the state of a group that starts on an unused key.
+    fn allocate_key(&mut self) -> KeyGroup {
+        let key = self.next_key;
         self.next_key += 1;
-        KeyGroup { key: self.next_key - 1, processes: 2 * self.nodes }
+        KeyGroup { key, processes: self.group_size() }
+    }
+
+    const fn group_size(&self) -> usize {
+        THREADS_PER_NODE * self.nodes
+    }
+
+    const fn threads_of(&self, group: usize) -> Range<usize> {
+        let first = group * self.group_size();
+        first..first + self.group_size()
+    }
+
+    /// Returns whether a thread only reads. All other threads only update.
+    const fn is_reader(&self, thread: usize) -> bool {
+        thread < self.nodes
+    }
+
+    /// Picks one of the groups that have a free thread.
+    fn draw_group(&self, threads: &Threads, rng: &mut ChaCha8Rng) -> Option<usize> {
+        let has_free_thread = |group: &usize| self.threads_of(*group).any(|thread| threads.is_free(thread));
+        let candidates: Vec<usize> = (0..self.groups.len()).filter(has_free_thread).collect();
+        candidates.choose(rng).copied()
+    }
+
+    /// Picks a free thread of a group. If both a reader and a writer are free, they are equally likely.
+    fn draw_thread(&self, group: usize, threads: &Threads, rng: &mut ChaCha8Rng) -> Option<usize> {
+        let members = self.threads_of(group);
+        let has_free_reader = members.clone().any(|thread| self.is_reader(thread) && threads.is_free(thread));
+        let has_free_writer = members.clone().any(|thread| !self.is_reader(thread) && threads.is_free(thread));
+
+        let wants_reader = if has_free_reader && has_free_writer { rng.random() } else { has_free_reader };
+        threads.round_robin_of(|thread| members.contains(&thread) && self.is_reader(thread) == wants_reader)
+    }
+}
+
+/// Draws a write or a compare-and-set of `key`.
+fn draw_update(key: i64, rng: &mut ChaCha8Rng) -> Invocation {
+    // A write uses only the first value. Skipping the second draw would change the run of every seed.
+    let first = Value::Int(rng.random_range(0..VALUES));
+    let second = Value::Int(rng.random_range(0..VALUES));
+    if rng.random_ratio(1, WRITE_ONE_IN) {
+        Invocation::keyed("write", key, first)
+    } else {
+        Invocation::keyed("cas", key, Value::from_iter([first, second]))
     }
 }
 
 impl OperationMix for RegisterOperations {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
-        let (nodes, size) = (self.nodes, 2 * self.nodes);
-        let free = |thread: &usize| threads.is_free(*thread);
-        let free: Vec<usize> = (0..self.groups.len())
-            .filter(|group| (group * size..(group + 1) * size).any(|thread| free(&thread)))
-            .collect();
-        let group = *free.choose(rng)?;
-        let readers = 0..if group == 0 { nodes } else { 0 };
-        let writers = (group * size).max(readers.end)..(group + 1) * size;
-        let reads = match (
-            readers.clone().any(|thread| threads.is_free(thread)),
-            writers.clone().any(|thread| threads.is_free(thread)),
-        ) {
-            (true, true) => rng.random(),
-            (reads, _) => reads,
-        };
-        let chosen = if reads { readers } else { writers };
-        let thread = threads.round_robin_of(|thread| chosen.contains(&thread))?;
-        let mut value = || Value::Int(rng.random_range(0..VALUES));
-        let (f, value) = if reads {
-            ("read", Value::Nil)
-        } else {
-            let (first, second) = (value(), value());
-            if rng.random_ratio(1, 3) { ("write", first) } else { ("cas", [first, second].into_iter().collect()) }
-        };
-        let key = Value::Int(self.groups[group].key);
-        Some((thread, Invocation::new(f, [key, value].into_iter().collect())))
+        let group = self.draw_group(threads, rng)?;
+        let thread = self.draw_thread(group, threads, rng)?;
+        let key = self.groups[group].key;
+        let invocation =
+            if self.is_reader(thread) { Invocation::keyed("read", key, Value::Nil) } else { draw_update(key, rng) };
+        Some((thread, invocation))
     }
 
+    /// After an operation with an unknown outcome, its thread continues as a new process. Retires the group's key once
+    /// too many processes have used it.
     fn on_completion(&mut self, thread: usize, op: &Op) {
-        let group = thread / (2 * self.nodes);
+        let group = thread / self.group_size();
         if op.kind != OpKind::Info || group >= self.groups.len() {
             return;
         }
         self.groups[group].processes += 1;
         if self.groups[group].processes > MAX_PROCESSES {
-            self.groups[group] = self.fresh();
+            self.groups[group] = self.allocate_key();
         }
     }
 }
@@ -160,35 +199,33 @@ impl Protocol for RegisterProtocol {
     }
 
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
-        let parts: Vec<_> = invocation.value.items().into_iter().flatten().collect();
-        let part = |index: usize| parts.get(index).map_or_else(|| "null".into(), |part| part.to_json());
-        let key = part(0);
-        let (body, reply) = match invocation.f {
+        let (key, argument) = as_pair(&invocation.value).expect("a lin-kv invocation is [key argument]");
+        let key = key.to_json();
+        let request = match invocation.f {
             "read" => {
                 let body = format!(r#"{{"key":{key},"type":"read"}}"#);
-                (body, Schema { kind: "read_ok", fields: &[("value", is_anything)] })
+                Request::new(body, "read_ok", &[("value", is_anything)])
             }
             "write" => {
-                let body = format!(r#"{{"key":{key},"value":{},"type":"write"}}"#, part(1));
-                (body, Schema { kind: "write_ok", fields: &[] })
+                let body = format!(r#"{{"key":{key},"value":{},"type":"write"}}"#, argument.to_json());
+                Request::new(body, "write_ok", &[])
             }
-            _ => {
-                let pair: Vec<_> = parts.get(1).and_then(|pair| pair.items()).into_iter().flatten().collect();
-                let side = |index: usize| pair.get(index).map_or_else(|| "null".into(), |side| side.to_json());
-                let (from, to) = (side(0), side(1));
-                let body = format!(r#"{{"key":{key},"from":{from},"to":{to},"type":"cas"}}"#);
-                (body, Schema { kind: "cas_ok", fields: &[] })
+            "cas" => {
+                let (from, to) = as_pair(&argument).expect("the argument of a cas is [from to]");
+                let body = format!(r#"{{"key":{key},"from":{},"to":{},"type":"cas"}}"#, from.to_json(), to.to_json());
+                Request::new(body, "cas_ok", &[])
             }
+            f => unreachable!("lin-kv has no operation {f}"),
         };
-        ClientAction::Send(Request { body, reply, timeout: self.timeout })
+        ClientAction::Send(Request { timeout: self.timeout, ..request })
     }
 
     fn on_reply(&mut self, _: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
         if invocation.f != "read" {
             return ClientAction::Complete(invocation.value.clone());
         }
-        let key = invocation.value.items().and_then(|mut parts| parts.next()).map(std::borrow::Cow::into_owned);
-        ClientAction::Complete([key.unwrap_or_default(), field(reply, "value")].into_iter().collect())
+        let (key, _) = as_pair(&invocation.value).expect("a lin-kv invocation is [key argument]");
+        ClientAction::Complete(Value::from_iter([key.into_owned(), field(reply, "value")]))
     }
 
     fn error_policy(&self) -> ErrorPolicy {
@@ -196,8 +233,6 @@ impl Protocol for RegisterProtocol {
     }
 
     fn is_regular_error(&self, f: &str, code: i64) -> bool {
-        const KEY_DOES_NOT_EXIST: i64 = 20;
-        const PRECONDITION_FAILED: i64 = 22;
         matches!((f, code), ("read" | "cas", KEY_DOES_NOT_EXIST) | ("cas", PRECONDITION_FAILED))
     }
 }
@@ -224,8 +259,9 @@ mod tests {
         (0..count).map(|_| lin_kv.next(threads, Time::ZERO, &mut rng).expect("some are free")).collect()
     }
 
-    fn share(ops: &[(usize, Invocation)], of: impl Fn(&(usize, Invocation)) -> bool) -> usize {
-        1_000 * ops.iter().filter(|op| of(op)).count() / ops.len()
+    /// Returns how many of every 1,000 operations satisfy `matches`.
+    fn share(ops: &[(usize, Invocation)], matches: impl Fn(&(usize, Invocation)) -> bool) -> usize {
+        1_000 * ops.iter().filter(|op| matches(op)).count() / ops.len()
     }
 
     #[test]

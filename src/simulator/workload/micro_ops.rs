@@ -21,32 +21,38 @@ pub(super) struct MicroOp {
 pub(super) struct MicroOps {
     active: Vec<i64>,
     /// The next value to write, for each active key that has already been written.
-    next: BTreeMap<i64, i64>,
+    next_values: BTreeMap<i64, i64>,
     next_key: i64,
-    writes: i64,
+    max_writes: i64,
 }
 
 impl MicroOps {
     pub(super) fn new(options: &WorkloadOptions) -> Self {
-        let count = i64::try_from(options.key_count).unwrap_or(i64::MAX);
-        let writes = i64::try_from(options.max_writes_per_key).unwrap_or(i64::MAX);
-        Self { active: (0..count).collect(), next: BTreeMap::new(), next_key: count, writes }
+        let key_count = i64::try_from(options.key_count).unwrap_or(i64::MAX);
+        let max_writes = i64::try_from(options.max_writes_per_key).unwrap_or(i64::MAX);
+        Self { active: (0..key_count).collect(), next_values: BTreeMap::new(), next_key: key_count, max_writes }
     }
 
+    /// Draws a read or a write of an active key. The values that are written to a key count up from 1.
     pub(super) fn generate(&mut self, rng: &mut ChaCha8Rng) -> MicroOp {
         loop {
-            let place = self.place(rng);
-            let key = self.active[place];
-            if rng.random() {
+            let position = self.draw_position(rng);
+            let key = self.active[position];
+            let is_read: bool = rng.random();
+            if is_read {
                 return MicroOp { key, value: None };
             }
-            let next = self.next.entry(key).or_insert(1);
-            if *next <= self.writes {
-                *next += 1;
-                return MicroOp { key, value: Some(*next - 1) };
+
+            let next_value = self.next_values.entry(key).or_insert(1);
+            let value = *next_value;
+            if value <= self.max_writes {
+                *next_value += 1;
+                return MicroOp { key, value: Some(value) };
             }
-            self.next.remove(&key);
-            self.active[place] = self.next_key;
+
+            // The key has reached its write limit, so replace it and draw again.
+            self.next_values.remove(&key);
+            self.active[position] = self.next_key;
             self.next_key += 1;
         }
     }
@@ -62,16 +68,17 @@ impl MicroOps {
 
     /// Makes sure that later writes to `key` have values above `value`.
     pub(super) fn avoid(&mut self, key: i64, value: i64) {
-        let next = self.next.entry(key).or_insert(1);
+        let next = self.next_values.entry(key).or_insert(1);
         *next = value.saturating_add(1).max(*next);
     }
 
     /// Picks the position of an active key: the last with probability 1/2, the one before with 1/4, and so on.
-    fn place(&self, rng: &mut ChaCha8Rng) -> usize {
+    fn draw_position(&self, rng: &mut ChaCha8Rng) -> usize {
         loop {
-            let tails = rng.random::<u64>().leading_zeros() as usize;
-            if let Some(place) = self.active.len().checked_sub(tails + 1) {
-                return place;
+            // Each bit is a coin toss, so each further leading zero is half as likely.
+            let distance_from_last = rng.random::<u64>().leading_zeros() as usize;
+            if distance_from_last < self.active.len() {
+                return self.active.len() - 1 - distance_from_last;
             }
         }
     }

@@ -1,5 +1,7 @@
 //! Tests on the shape of operations and their values, from which each workload builds its own.
 
+use std::borrow::Cow;
+
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 
@@ -11,11 +13,12 @@ pub(super) fn is_read(op: &Op, passes: fn(&Value) -> bool) -> bool {
 /// Returns whether an operation is a transaction that consists only of writes whose name equals `write`, and reads
 /// whose results satisfy `passes`.
 pub(super) fn is_txn(op: &Op, write: &str, passes: fn(&Value) -> bool) -> bool {
-    let is_step = |step: &Value| {
-        let of_read = || verb(step) == Some("r") && item(step, 2).is_some_and(|value| passes(&value));
-        count(step) == Some(3) && (verb(step) == Some(write) || of_read())
+    let is_step = |step: &Value| match (verb(step), length(step)) {
+        (Some("r"), Some(3)) => item(step, 2).is_some_and(|result| passes(&result)),
+        (Some(name), Some(3)) => name == write,
+        _ => false,
     };
-    op.f == "txn" && each(&op.value, is_step)
+    op.f == "txn" && is_list_of(&op.value, is_step)
 }
 
 pub(super) fn is_list_or_nil(value: &Value) -> bool {
@@ -23,17 +26,38 @@ pub(super) fn is_list_or_nil(value: &Value) -> bool {
 }
 
 /// Returns whether a value is a list whose elements all satisfy `passes`.
-pub(super) fn each(value: &Value, passes: impl Fn(&Value) -> bool) -> bool {
+pub(super) fn is_list_of(value: &Value, passes: impl Fn(&Value) -> bool) -> bool {
     value.items().is_some_and(|mut items| items.all(|item| passes(&item)))
 }
 
-pub(super) fn count(value: &Value) -> Option<usize> {
+/// Returns whether a value is a map whose values all satisfy `passes`.
+pub(super) fn is_map_of(map: &Value, passes: impl Fn(&Value) -> bool) -> bool {
+    map.entries().is_some_and(|entries| entries.iter().all(|(_, value)| passes(value)))
+}
+
+pub(super) fn is_pair(value: &Value) -> bool {
+    length(value) == Some(2)
+}
+
+/// Returns the elements of a list that has exactly two.
+pub(super) fn as_pair(value: &Value) -> Option<(Cow<'_, Value>, Cow<'_, Value>)> {
+    let mut items = value.items()?;
+    if items.len() == 2 { Some((items.next()?, items.next()?)) } else { None }
+}
+
+/// Returns the length of a list, or `None` if the value is not a list.
+pub(super) fn length(value: &Value) -> Option<usize> {
     value.items().map(|items| items.len())
 }
 
+/// Borrows the elements of a [`Value::Vector`]. Any other value has none, even a compact list of integers.
+pub(super) fn vector_items(value: &Value) -> &[Value] {
+    if let Value::Vector(items) = value { items } else { &[] }
+}
+
 /// Returns the element at an index of a list.
-pub fn item(value: &Value, place: usize) -> Option<std::borrow::Cow<'_, Value>> {
-    value.items()?.nth(place)
+pub fn item(value: &Value, index: usize) -> Option<Cow<'_, Value>> {
+    value.items()?.nth(index)
 }
 
 /// Returns the keyword that starts a micro-operation, such as `r` or `append`.

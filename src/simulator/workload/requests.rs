@@ -21,8 +21,13 @@ impl Descriptor {
             let known = self.forms().iter().map(|(f, _)| *f).collect::<Vec<_>>().join(", ");
             return Err(FormError::UnknownType { workload: self.name, given, known });
         };
-        let invocation = Invocation::new(f, template.fill(&mut fields)?);
-        fields.keys().next().map_or(Ok(invocation), |name| Err(FormError::UnknownField(name.as_str().into())))
+
+        // The template removes the fields that it uses, so any field that remains is unknown.
+        let value = template.fill(&mut fields)?;
+        if let Some(name) = fields.keys().next() {
+            return Err(FormError::UnknownField(name.as_str().into()));
+        }
+        Ok(Invocation::new(f, value))
     }
 
     /// Returns the text of the request that describes an operation of the built-in clients.
@@ -35,7 +40,7 @@ impl Descriptor {
 
     /// Calls `visit` with each key of a request, and with each of its values, which follow their keys.
     pub fn visit_request(&self, request: &mut Json, visit: &mut dyn FnMut(Role, &mut Json)) {
-        let fields = self.bodies.iter().find(|(kind, _)| request["type"] == *kind).map_or(&[][..], |(_, it)| it);
+        let Some(&(_, fields)) = self.bodies.iter().find(|(kind, _)| request["type"] == *kind) else { return };
         for (name, role) in fields {
             if let Some(field) = request.get_mut(*name) {
                 visit_field(*role, field, visit);
@@ -45,14 +50,20 @@ impl Descriptor {
 
     /// Returns the values in a request, each with its key, which is null in a workload without keys.
     pub fn values_of(&self, request: &Json) -> Vec<(Json, Json)> {
-        let (mut key, mut values) = (Json::Null, Vec::new());
+        let mut current_key = Json::Null;
+        let mut values = Vec::new();
         self.visit_request(&mut request.clone(), &mut |role, json| {
-            if role == Role::Key { key = json.take() } else { values.push((key.clone(), json.take())) }
+            if role == Role::Key {
+                current_key = json.take();
+            } else {
+                values.push((current_key.clone(), json.take()));
+            }
         });
         values
     }
 }
 
+/// Calls `visit` with each key and value in a field that has this role. Descends into lists, and skips nulls.
 fn visit_field(role: Role, json: &mut Json, visit: &mut dyn FnMut(Role, &mut Json)) {
     match (role, json) {
         (_, Json::Array(items)) => {

@@ -104,6 +104,7 @@ impl Roles {
         if ENVELOPE.contains(&member) {
             return Some(Role::Other);
         }
-        if is_of_service { &self.services } else { &self.nodes }.get(kind)?.get(member).copied()
+        let table = if is_of_service { &self.services } else { &self.nodes };
+        table.get(kind)?.get(member).copied()
     }
 }

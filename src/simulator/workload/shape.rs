@@ -13,8 +13,8 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, NO_TIME, Op, OpKind};
 use gossip_gloomers_checker::quote::{quote, truncate_chars};
 
-use super::predicates::{count, each};
-use super::{Data, Descriptor, WorkloadKind};
+use super::predicates::{is_list_of, is_pair};
+use super::{Data, WorkloadKind};
 
 /// The maximum length of a quoted value, in characters.
 const MAX_QUOTED: usize = 60;
@@ -56,18 +56,35 @@ pub fn prepared(workload: WorkloadKind, history: History) -> Result<History, Wro
 
 /// Checks that all operations in a history belong to the workload.
 fn admit(workload: WorkloadKind, history: &History) -> Result<(), WrongWorkload> {
-    let foreign = |kind: WorkloadKind| history.client_ops().map(|(_, op)| op).find(|op| !(kind.descriptor().owns)(op));
     if history.client_ops().next().is_none() {
         return Err(WrongWorkload::Empty);
     }
-    let Some(op) = foreign(workload) else { return Ok(()) };
-    let others = WorkloadKind::all().filter(|kind| *kind != WorkloadKind::Custom && foreign(*kind).is_none());
-    let others: Vec<_> = others.map(WorkloadKind::name).collect();
-    let others = if others.is_empty() { String::new() } else { format!("; try -w {}", others.join(" or -w ")) };
-    let &Descriptor { name: workload, operations: known, .. } = workload.descriptor();
-    let text =
-        format!(":{} :{} {}", op.kind.name(), quote(&op.f), truncate_chars(&quote(&op.value.to_string()), MAX_QUOTED));
-    Err(WrongWorkload::Operation { index: op.index, op: text, workload, known, others })
+    let Some(op) = first_foreign_op(workload, history) else { return Ok(()) };
+
+    let value = quote(&op.value.to_string());
+    Err(WrongWorkload::Operation {
+        index: op.index,
+        op: format!(":{} :{} {}", op.kind.name(), quote(&op.f), truncate_chars(&value, MAX_QUOTED)),
+        workload: workload.name(),
+        known: workload.descriptor().operations,
+        others: suggest_workloads(history),
+    })
+}
+
+/// Returns the first client operation that does not belong to the workload.
+fn first_foreign_op(workload: WorkloadKind, history: &History) -> Option<&Op> {
+    let owns = workload.descriptor().owns;
+    history.client_ops().map(|(_, op)| op).find(|op| !owns(op))
+}
+
+/// Returns a clause such as `; try -w g-set`, or an empty string if the history matches no workload.
+fn suggest_workloads(history: &History) -> String {
+    // The custom workload matches every history.
+    let matching: Vec<_> = WorkloadKind::all()
+        .filter(|&workload| workload != WorkloadKind::Custom && first_foreign_op(workload, history).is_none())
+        .map(WorkloadKind::name)
+        .collect();
+    if matching.is_empty() { String::new() } else { format!("; try -w {}", matching.join(" or -w ")) }
 }
 
 /// Adds the keys or invocations that the workload's checker needs and that other tools may omit.
@@ -83,17 +100,26 @@ fn completed(workload: WorkloadKind, history: History) -> History {
 /// If the history is for a single register, so that its operations have no keys, returns a copy in which every
 /// operation has the key `register`.
 fn with_key(history: &History) -> Option<History> {
-    let is_one = |value: &Value| value.items().is_none() && value.entries().is_none();
-    let is_single = |op: &Op| match &*op.f {
-        "read" | "write" => is_one(&op.value),
-        "cas" => count(&op.value) == Some(2) && each(&op.value, is_one),
+    if !history.client_ops().all(|(_, op)| is_keyless_register_op(op)) {
+        return None;
+    }
+
+    let mut ops = history.ops().to_vec();
+    for op in ops.iter_mut().filter(|op| op.is_client()) {
+        let value = std::mem::take(&mut op.value);
+        op.value = Value::Vector(vec![Value::keyword("register"), value]);
+    }
+    Some(ops.into_iter().collect())
+}
+
+/// Returns whether an operation reads or writes a scalar, or swaps one scalar for another.
+fn is_keyless_register_op(op: &Op) -> bool {
+    let is_scalar = |value: &Value| value.items().is_none() && value.entries().is_none();
+    match &*op.f {
+        "read" | "write" => is_scalar(&op.value),
+        "cas" => is_pair(&op.value) && is_list_of(&op.value, is_scalar),
         _ => false,
-    };
-    let keyed = |op: &Op| {
-        let value = Value::Vector(vec![Value::keyword("register"), op.value.clone()]);
-        if op.is_client() { Op { value, ..op.clone() } } else { op.clone() }
-    };
-    history.client_ops().all(|(_, op)| is_single(op)).then(|| history.ops().iter().map(keyed).collect())
+    }
 }
 
 /// If the history has no invocations, returns a copy with invocations added. Each invocation is placed as early as its
@@ -102,14 +128,25 @@ fn with_invocations(history: &History) -> Option<History> {
     if history.invocation_count() > 0 {
         return None;
     }
-    let mut invocations: BTreeMap<usize, Vec<Op>> = BTreeMap::new();
-    let mut free = BTreeMap::new();
-    for (position, op) in history.client_ops() {
-        let begin = free.insert(op.process, position + 1).unwrap_or_default();
-        invocations.entry(begin).or_default().push(Op { kind: OpKind::Invoke, time: NO_TIME, ..op.clone() });
+
+    // A process is idle from the start of the history, and again right after each of its completions.
+    let mut idle_since = BTreeMap::new();
+    let mut invocations_before: BTreeMap<usize, Vec<Op>> = BTreeMap::new();
+    for (position, completion) in history.client_ops() {
+        let earliest = idle_since.entry(completion.process).or_insert(0);
+        let invocation = Op { kind: OpKind::Invoke, time: NO_TIME, ..completion.clone() };
+        invocations_before.entry(*earliest).or_default().push(invocation);
+        *earliest = position + 1;
     }
-    let ops = history.ops().iter().enumerate();
-    Some(ops.flat_map(|(at, op)| invocations.remove(&at).into_iter().flatten().chain([op.clone()])).collect())
+
+    let mut ops = Vec::new();
+    for (position, op) in history.ops().iter().enumerate() {
+        if let Some(invocations) = invocations_before.remove(&position) {
+            ops.extend(invocations);
+        }
+        ops.push(op.clone());
+    }
+    Some(ops.into_iter().collect())
 }
 
 #[cfg(test)]

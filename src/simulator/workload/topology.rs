@@ -25,49 +25,70 @@ impl Topology {
         ("total", Self::Total),
     ];
 
-    /// Returns the indices of the neighbors of node `x` in a cluster of `count` nodes, in Maelstrom's order.
+    /// Returns the indices of the neighbors of `node` in a cluster of `count` nodes, in Maelstrom's order.
     #[must_use]
-    pub(crate) fn neighbors(self, x: usize, count: usize) -> Vec<usize> {
+    pub(crate) fn neighbors(self, node: usize, count: usize) -> Vec<usize> {
         match self {
-            Self::Grid => {
-                let side = (0..=count).find(|side| side * side >= count).unwrap_or(count).max(1);
-                let (row, column) = (x / side, x % side);
-                let below = Some(x + side);
-                let above = (row > 0).then(|| x - side);
-                let right = (column + 1 < side).then_some(x + 1);
-                let left = (column > 0).then(|| x - 1);
-                [below, above, right, left].into_iter().flatten().filter(|&node| node < count).collect()
-            }
-            Self::Line => {
-                let before = x.checked_sub(1);
-                let after = (x + 1 < count).then_some(x + 1);
-                before.into_iter().chain(after).collect()
-            }
-            Self::Tree(branches) => {
-                let parent = (x > 0).then(|| (x - 1) / branches);
-                let children = (1..=branches).map(|child| branches * x + child).filter(|&child| child < count);
-                parent.into_iter().chain(children).collect()
-            }
-            Self::Total => (0..count).filter(|&node| node != x).collect(),
+            Self::Grid => grid_neighbors(node, count),
+            // A line is a tree in which each node has one child.
+            Self::Line => tree_neighbors(node, 1, count),
+            Self::Tree(branches) => tree_neighbors(node, branches, count),
+            Self::Total => (0..count).filter(|&other| other != node).collect(),
         }
     }
 
     /// Formats the map for a `topology` request. As in Maelstrom, the map is empty for a line of one node.
     #[must_use]
     pub(crate) fn to_json(self, nodes: &[String]) -> String {
-        let quote = |name: &str| serde_json::Value::from(name).to_string();
         if self == Self::Line && nodes.len() == 1 {
             return "{}".into();
         }
-        let entries: Vec<String> = (0..nodes.len())
-            .map(|x| {
-                let neighbors = self.neighbors(x, nodes.len());
-                let names: Vec<String> = neighbors.into_iter().map(|node| quote(&nodes[node])).collect();
-                format!("{}:[{}]", quote(&nodes[x]), names.join(","))
-            })
-            .collect();
+
+        let quoted_name = |node: usize| serde_json::Value::from(nodes[node].as_str()).to_string();
+        let mut entries = Vec::new();
+        for node in 0..nodes.len() {
+            let neighbors: Vec<String> = self.neighbors(node, nodes.len()).into_iter().map(quoted_name).collect();
+            entries.push(format!("{}:[{}]", quoted_name(node), neighbors.join(",")));
+        }
         format!("{{{}}}", entries.join(","))
     }
+}
+
+/// Returns the nodes below, above, right and left of `node`, in the smallest square that holds `count` nodes.
+fn grid_neighbors(node: usize, count: usize) -> Vec<usize> {
+    let mut side = 1;
+    while side * side < count {
+        side += 1;
+    }
+    let row = node / side;
+    let column = node % side;
+
+    let mut neighbors = Vec::new();
+    if node + side < count {
+        neighbors.push(node + side);
+    }
+    if row > 0 {
+        neighbors.push(node - side);
+    }
+    if column + 1 < side && node + 1 < count {
+        neighbors.push(node + 1);
+    }
+    if column > 0 {
+        neighbors.push(node - 1);
+    }
+    neighbors
+}
+
+/// Returns the parent and then the children of `node`, in a tree of `count` nodes that are numbered as in a heap.
+fn tree_neighbors(node: usize, branches: usize, count: usize) -> Vec<usize> {
+    let mut neighbors = Vec::new();
+    if node > 0 {
+        let parent = (node - 1) / branches;
+        neighbors.push(parent);
+    }
+    let first_child = branches * node + 1;
+    neighbors.extend((first_child..count).take(branches));
+    neighbors
 }
 
 #[cfg(test)]

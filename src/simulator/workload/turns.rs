@@ -52,7 +52,9 @@ impl OperationMix for Turns {
         if self.finished == threads.count() {
             return FinalStep::Over;
         }
+
+        let thread = self.finished;
         self.finished += 1;
-        FinalStep::Begin(self.finished - 1, Invocation::new(Self::FINAL, Value::Nil))
+        FinalStep::Begin(thread, Invocation::new(Self::FINAL, Value::Nil))
     }
 }

@@ -3,15 +3,15 @@
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::check::txn;
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::Op;
+use gossip_gloomers_checker::history::{Op, txn_steps};
 use gossip_gloomers_runtime::nodes::program;
 use gossip_gloomers_runtime::time::Time;
 use rand::RngExt as _;
 
-use super::convergence_probe::{items, written};
-use super::forms::{FieldType, Template};
-use super::micro_ops::MicroOps;
-use super::predicates::{self, is_list_or_nil};
+use super::convergence_probe::{items, written_keys};
+use super::forms::{FieldType, Template, txn_step};
+use super::micro_ops::{MicroOp, MicroOps};
+use super::predicates::{self, is_list_of, is_list_or_nil, vector_items};
 use super::roles::{Body, Role};
 use super::{
     BuiltIn, ClientAction, ConvergenceProbe, Data, Descriptor, LossOnKill, Protocol, SwarmRules, WorkloadOptions, field,
@@ -94,42 +94,47 @@ impl Transactions {
     fn new(write: WriteKind, options: &WorkloadOptions) -> Self {
         Self { write, micro_ops: MicroOps::new(options), max_length: options.max_txn_length }
     }
+
+    fn draw_step(&mut self, rng: &mut ChaCha8Rng) -> Value {
+        let MicroOp { key, value } = self.micro_ops.generate(rng);
+        match value {
+            Some(value) => txn_step(self.write.name(), key, Value::Int(value)),
+            None => txn_step("r", key, Value::Nil),
+        }
+    }
 }
 
 impl OperationMix for Transactions {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.round_robin()?;
         let length = rng.random_range(1..=self.max_length);
-        let txn = (0..length).map(|_| {
-            let micro_op = self.micro_ops.generate(rng);
-            let f = if micro_op.value.is_some() { self.write.name() } else { "r" };
-            let value = micro_op.value.map_or(Value::Nil, Value::Int);
-            Value::Vector(vec![Value::keyword(f), Value::Int(micro_op.key), value])
-        });
-        Some((thread, Invocation::new("txn", Value::Vector(txn.collect()))))
+        let steps = (0..length).map(|_| self.draw_step(rng)).collect();
+        Some((thread, Invocation::new("txn", Value::Vector(steps))))
     }
 
+    /// Keeps the reads of the refused transaction, and draws a new key and value for each write.
     fn repeat(&mut self, refused: Invocation, rng: &mut ChaCha8Rng) -> Invocation {
-        let renew = |step: Value| {
-            let [f, _, Value::Int(_)] = &items(&step)[..] else { return step };
-            let (key, value) = self.micro_ops.generate_write(rng);
-            Value::Vector(vec![f.clone(), Value::Int(key), Value::Int(value)])
-        };
-        Invocation::new("txn", Value::Vector(items(&refused.value).into_iter().map(renew).collect()))
+        let mut steps = items(&refused.value);
+        for step in &mut steps {
+            if predicates::verb(step) == Some(self.write.name()) {
+                let (key, value) = self.micro_ops.generate_write(rng);
+                *step = txn_step(self.write.name(), key, Value::Int(value));
+            }
+        }
+        Invocation::new("txn", Value::Vector(steps))
     }
 
     fn reads_after(&self, op: &Op) -> Vec<Invocation> {
-        let read = |step: &Value| {
-            let [f, key @ Value::Int(_), _] = &items(step)[..] else { return None };
-            let read = Value::Vector(vec![Value::keyword("r"), key.clone(), Value::Nil]);
-            (f.as_keyword() == Some(self.write.name())).then(|| Invocation::new("txn", Value::Vector(vec![read])))
-        };
-        items(&op.value).iter().filter_map(read).collect()
+        txn_steps(&op.value)
+            .filter(|step| step.f.as_keyword() == Some(self.write.name()))
+            .filter_map(|write| write.key.as_int())
+            .map(|key| Invocation::new("txn", Value::Vector(vec![txn_step("r", key, Value::Nil)])))
+            .collect()
     }
 
     fn avoid_values_of(&mut self, invocation: &Invocation) {
-        for step in items(&invocation.value) {
-            if let [_, Value::Int(key), Value::Int(value)] = items(&step)[..] {
+        for step in txn_steps(&invocation.value) {
+            if let (Some(key), Some(value)) = (step.key.as_int(), step.value.as_int()) {
                 self.micro_ops.avoid(key, value);
             }
         }
@@ -145,18 +150,18 @@ impl Protocol for WriteKind {
     /// The operation's value is the transaction in the reply, even if it differs from the request.
     fn on_reply(&mut self, _: usize, _: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
         let Value::Vector(ops) = field(reply, "txn") else { return ClientAction::Complete(Value::Vector(Vec::new())) };
-        ClientAction::Complete(Value::Vector(ops.into_iter().map(named).collect()))
+        ClientAction::Complete(Value::Vector(ops.into_iter().map(with_keyword_name).collect()))
     }
 
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
         match self {
             // No probes are needed, because the checker already compares all lists that were read.
             Self::Append => Vec::new(),
-            Self::Register => {
-                let keys = written(history);
-                let keys = keys.iter().filter_map(|key| key.parse().ok());
-                keys.map(|key| -> Box<dyn ConvergenceProbe> { Box::new(RegisterProbe(key)) }).collect()
-            }
+            Self::Register => written_keys(history)
+                .iter()
+                .filter_map(|key| key.parse().ok())
+                .map(|key| Box::new(RegisterProbe(key)) as Box<dyn ConvergenceProbe>)
+                .collect(),
         }
     }
 
@@ -166,18 +171,19 @@ impl Protocol for WriteKind {
 }
 
 /// Converts a micro-operation's name from a string to a keyword, as the history records it.
-fn named(op: Value) -> Value {
-    let Value::Vector(mut parts) = op else { return op };
-    if let Some(Value::Str(name)) = parts.first() {
-        let name = name.to_string();
-        parts[0] = Value::Keyword(name.into());
+fn with_keyword_name(mut step: Value) -> Value {
+    if let Value::Vector(parts) = &mut step
+        && let Some(f) = parts.first_mut()
+        && let Value::Str(name) = f
+    {
+        *f = Value::Keyword(name.to_string().into());
     }
-    Value::Vector(parts)
+    step
 }
 
 fn is_append_txn(value: &Value) -> bool {
     is_txn(value, |f, result| match f {
-        "r" => result.is_nil() || result.items().is_some(),
+        "r" => is_list_or_nil(result),
         _ => f == "append",
     })
 }
@@ -197,7 +203,10 @@ impl ConvergenceProbe for RegisterProbe {
     }
 
     fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
-        received.extend(items(&field(reply, "txn")).iter().flat_map(items).nth(2));
+        let txn = field(reply, "txn");
+        if let Some(read) = txn_steps(&txn).next() {
+            received.push(read.value.clone());
+        }
         false
     }
 }
@@ -208,11 +217,8 @@ fn is_register_txn(value: &Value) -> bool {
 
 /// Accepts null, or a list of `[name, key, value]` triples that satisfy `is_op`.
 fn is_txn(value: &Value, is_op: impl Fn(&str, &Value) -> bool) -> bool {
-    let is_triple = |op: &Value| {
-        let parts = if let Value::Vector(parts) = op { parts.as_slice() } else { &[] };
-        matches!(parts, [Value::Str(f), _, result] if is_op(f, result))
-    };
-    value.is_nil() || value.items().is_some_and(|mut ops| ops.all(|op| is_triple(&op)))
+    let is_triple = |step: &Value| matches!(vector_items(step), [Value::Str(f), _key, result] if is_op(f, result));
+    value.is_nil() || is_list_of(value, is_triple)
 }
 
 #[cfg(test)]

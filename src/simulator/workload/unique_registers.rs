@@ -11,11 +11,13 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::Time;
 use rand::RngExt as _;
 
-use super::convergence_probe::items;
+use super::predicates::as_pair;
 use crate::generator::{Invocation, OperationMix, Threads};
 
 /// Only this many of the newest keys are in use, which bounds the number of operations on a key.
 const ACTIVE_KEYS: i64 = 3;
+/// One operation in this many is a read even if a writer is free.
+const READ_ONE_IN: u32 = 5;
 
 #[derive(Debug)]
 pub(super) struct UniqueRegisters {
@@ -31,65 +33,99 @@ impl UniqueRegisters {
     pub(super) const fn new(nodes: usize) -> Self {
         Self { nodes, next_key: 0, next_value: 1, acknowledged: BTreeMap::new() }
     }
+
+    /// Picks one of the newest keys, or key 0 if there are too few.
+    fn draw_active_key(&self, rng: &mut ChaCha8Rng) -> i64 {
+        let newest = self.next_key - 1;
+        let age = rng.random_range(0..ACTIVE_KEYS);
+        (newest - age).max(0)
+    }
+
+    /// Draws an update that stores the next value. Four in ten are a compare-and-set of `active_key`, provided that it
+    /// has an acknowledged value. One in ten overwrites that key. The others write a new key.
+    fn draw_update(&self, active_key: i64, rng: &mut ChaCha8Rng) -> Invocation {
+        let value = Value::Int(self.next_value);
+        match (rng.random_range(0..10), self.acknowledged.get(&active_key)) {
+            (0..4, Some(&from)) => Invocation::keyed("cas", active_key, Value::from_iter([Value::Int(from), value])),
+            (4, _) => Invocation::keyed("write", active_key, value),
+            _ => Invocation::keyed("write", self.next_key, value),
+        }
+    }
 }
 
-fn operation(f: &'static str, key: i64, value: Value) -> Invocation {
-    Invocation::new(f, [Value::Int(key), value].into_iter().collect())
+/// A write or a compare-and-set.
+struct RegisterUpdate {
+    key: i64,
+    /// The value that a compare-and-set expects; `None` for a write.
+    from: Option<Value>,
+    /// The value that is stored.
+    to: i64,
 }
 
-/// Returns the key of a write or a compare-and-set, and the value that it stores.
-fn stored(f: &str, value: &Value) -> Option<(i64, i64)> {
-    let [key, value] = &items(value)[..] else { return None };
-    let value = if f == "cas" { items(value).get(1)?.as_int() } else { value.as_int().filter(|_| f == "write") };
-    key.as_int().zip(value)
+impl RegisterUpdate {
+    /// Reads a `write` of `[key to]` or a `cas` of `[key [from to]]`. Returns `None` for any other operation.
+    fn parse(f: &str, value: &Value) -> Option<Self> {
+        let (key, argument) = as_pair(value)?;
+        let key = key.as_int()?;
+        match f {
+            "write" => Some(Self { key, from: None, to: argument.as_int()? }),
+            "cas" => {
+                let (from, to) = as_pair(&argument)?;
+                Some(Self { key, from: Some(from.into_owned()), to: to.as_int()? })
+            }
+            _ => None,
+        }
+    }
 }
 
 impl OperationMix for UniqueRegisters {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         // The first client of each node only reads, so that blocked writes do not keep a node from being read.
-        let is_read = rng.random_ratio(1, 5);
-        let writer = threads.round_robin_of(|thread| thread >= self.nodes).filter(|_| !is_read);
-        let thread = writer.or_else(|| threads.round_robin())?;
-        let active = (self.next_key - 1 - rng.random_range(0..ACTIVE_KEYS)).max(0);
-        if writer.is_none() {
-            return Some((thread, operation("read", active, Value::Nil)));
+        let free_writer = threads.round_robin_of(|thread| thread >= self.nodes);
+        let prefers_read = rng.random_ratio(1, READ_ONE_IN);
+        if !prefers_read && let Some(writer) = free_writer {
+            let key = self.draw_active_key(rng);
+            let update = self.draw_update(key, rng);
+            self.avoid_values_of(&update);
+            return Some((writer, update));
         }
-        let value = Value::Int(self.next_value);
-        let invocation = match (rng.random_range(0..10), self.acknowledged.get(&active)) {
-            (0..4, Some(from)) => operation("cas", active, [Value::Int(*from), value].into_iter().collect()),
-            (4, _) => operation("write", active, value),
-            _ => operation("write", self.next_key, value),
-        };
-        self.avoid_values_of(&invocation);
-        Some((thread, invocation))
+
+        let reader = threads.round_robin()?;
+        let key = self.draw_active_key(rng);
+        Some((reader, Invocation::keyed("read", key, Value::Nil)))
     }
 
     /// A refused write may take effect nevertheless, so the next attempt must neither explain nor overwrite its value.
     fn repeat(&mut self, refused: Invocation, _: &mut ChaCha8Rng) -> Invocation {
-        let Some((key, _)) = stored(refused.f, &refused.value) else { return refused };
-        let value = Value::Int(self.next_value);
-        let invocation = if refused.f == "cas" {
-            let from = items(&items(&refused.value)[1]).swap_remove(0);
-            operation("cas", key, [from, value].into_iter().collect())
-        } else {
-            operation("write", self.next_key, value)
+        let Some(update) = RegisterUpdate::parse(refused.f, &refused.value) else { return refused };
+        let new_value = Value::Int(self.next_value);
+        let invocation = match update.from {
+            Some(from) => Invocation::keyed("cas", update.key, Value::from_iter([from, new_value])),
+            None => Invocation::keyed("write", self.next_key, new_value),
         };
         self.avoid_values_of(&invocation);
         invocation
     }
 
     fn avoid_values_of(&mut self, invocation: &Invocation) {
-        if let Some((key, value)) = stored(invocation.f, &invocation.value) {
-            self.next_key = self.next_key.max(key.saturating_add(1));
-            self.next_value = self.next_value.max(value.saturating_add(1));
+        if let Some(update) = RegisterUpdate::parse(invocation.f, &invocation.value) {
+            self.next_key = self.next_key.max(update.key.saturating_add(1));
+            self.next_value = self.next_value.max(update.to.saturating_add(1));
         }
     }
 
     fn on_completion(&mut self, _: usize, op: &Op) {
-        self.acknowledged.extend(stored(&op.f, &op.value).filter(|_| op.kind == OpKind::Ok));
+        if op.kind == OpKind::Ok
+            && let Some(update) = RegisterUpdate::parse(&op.f, &op.value)
+        {
+            self.acknowledged.insert(update.key, update.to);
+        }
     }
 
     fn reads_after(&self, op: &Op) -> Vec<Invocation> {
-        stored(&op.f, &op.value).map(|(key, _)| operation("read", key, Value::Nil)).into_iter().collect()
+        match RegisterUpdate::parse(&op.f, &op.value) {
+            Some(update) => vec![Invocation::keyed("read", update.key, Value::Nil)],
+            None => Vec::new(),
+        }
     }
 }

@@ -1,13 +1,14 @@
 //! Describes why an operation did not succeed, including what the client received instead of a valid reply.
 
-use std::fmt::{self, Display, Write as _};
+use std::fmt::{self, Display};
 use std::rc::Rc;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::{SchemaFault, named};
+use super::SchemaFault;
+use super::error_codes::{KEY_ALREADY_EXISTS, KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, TXN_CONFLICT, standard_error};
 
 /// The reason why an operation did not succeed.
 #[derive(Debug, Clone, PartialEq)]
@@ -135,6 +136,19 @@ fn type_name(json: &str) -> &'static str {
     }
 }
 
+impl StrayMessage {
+    /// Describes why the message does not count as the reply.
+    fn describe_mismatch(&self) -> String {
+        let Self { src, dest, client, mismatch, .. } = self;
+        match mismatch {
+            Mismatch::Elsewhere => format!("its src is {src} and its dest is {dest}, but dest should be {client}"),
+            Mismatch::Missing | Mismatch::NotAnInteger { .. } | Mismatch::Other { .. } => {
+                format!("in_reply_to is {}", mismatch.in_reply_to())
+            }
+        }
+    }
+}
+
 impl Display for StrayMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { src, dest, client, kind, body, mismatch } = self;
@@ -209,52 +223,43 @@ impl FailureReason {
     /// transaction conflict.
     #[must_use]
     pub fn is_ordinary(&self) -> bool {
-        matches!(self, Self::Error { code: Some(20 | 21 | 22 | 30), .. })
+        let Self::Error { code: Some(code), .. } = self else { return false };
+        matches!(*code, KEY_DOES_NOT_EXIST | KEY_ALREADY_EXISTS | PRECONDITION_FAILED | TXN_CONFLICT)
     }
 
     /// Returns whether the node replied that the operation has not taken effect and never will.
     #[must_use]
     pub fn is_definite(&self) -> bool {
         let Self::Error { code: Some(code), .. } = self else { return false };
-        named(*code).is_some_and(|(_, _, is_definite)| is_definite)
+        standard_error(*code).is_some_and(|error| error.is_definite)
     }
 
     /// Describes the failure of a request that every node must reply to, such as `init`. The caller puts the node's
     /// name in front of the text.
     #[must_use]
-    pub fn describe_request(&self, asked: &str) -> String {
+    pub fn describe_request(&self, request_type: &str) -> String {
         match self {
             Self::Timeout(TimeoutHints { timeout, stray, unfinished }) => {
-                let mut words = format!("did not reply to {asked} within {} s", timeout.as_secs_f64());
-                if let Some(StrayMessage { src, dest, client, body, mismatch, .. }) = stray.as_deref() {
-                    let why = match mismatch {
-                        Mismatch::Elsewhere => {
-                            format!("its src is {src} and its dest is {dest}, but dest should be {client}")
-                        }
-                        Mismatch::Missing | Mismatch::NotAnInteger { .. } | Mismatch::Other { .. } => {
-                            format!("in_reply_to is {}", mismatch.in_reply_to())
-                        }
-                    };
-                    write!(words, "; it sent {body} instead: {why}").expect("writing to a String cannot fail");
+                let mut clauses = vec![format!("did not reply to {request_type} within {} s", timeout.as_secs_f64())];
+                if let Some(stray) = stray {
+                    clauses.push(format!("it sent {} instead: {}", stray.body, stray.describe_mismatch()));
                 }
                 if let Some(unfinished) = unfinished {
-                    write!(words, "; {unfinished}").expect("writing to a String cannot fail");
+                    clauses.push(unfinished.to_string());
                 }
-                words
+                clauses.join("; ")
             }
-            Self::Malformed { .. } => format!("replied to {asked}, but {self}"),
-            Self::Error { .. } => format!("replied to {asked} with {self}"),
+            Self::Malformed { .. } => format!("replied to {request_type}, but {self}"),
+            Self::Error { .. } => format!("replied to {request_type} with {self}"),
         }
     }
 }
 
 /// Formats an error code, for example `error 13 (crash)`.
 fn describe_code(code: Option<i64>) -> String {
-    match (code, code.and_then(named)) {
-        (Some(code), Some((_, name, _))) => format!("error {code} ({name})"),
-        (Some(code), None) => format!("error {code} (a custom code)"),
-        (None, _) => "an error whose code is not an integer".to_owned(),
-    }
+    let Some(code) = code else { return "an error whose code is not an integer".to_owned() };
+    let name = standard_error(code).map_or("a custom code", |error| error.name);
+    format!("error {code} ({name})")
 }
 
 #[cfg(test)]

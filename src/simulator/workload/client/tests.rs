@@ -1,5 +1,6 @@
 //! Tests each row of the tables in protocol §2.4 and §2.6.
 
+use super::error_codes::STANDARD_ERRORS;
 use super::*;
 
 const READ_OK: Schema = Schema { kind: "read_ok", fields: &[("messages", is_list)] };
@@ -167,7 +168,7 @@ fn a_timeout_is_a_definite_failure_only_without_side_effects() {
 
 #[test]
 fn the_error_code_decides_between_fail_and_info_except_for_reads() {
-    let known = CODES.map(|(code, name, definite)| (code.to_string(), name, definite));
+    let known = STANDARD_ERRORS.map(|error| (error.code.to_string(), error.name, error.is_definite));
     for (code, name, definite) in
         known.into_iter().chain([("1000".into(), "unknown", false), ("\"x\"".into(), "unknown", false)])
     {
@@ -178,7 +179,7 @@ fn the_error_code_decides_between_fail_and_info_except_for_reads() {
             assert_eq!(failure(&MAPPED, "read", &body), (OpKind::Fail, named(name, text), false));
         }
     }
-    let definite = CODES.into_iter().filter(|(_, _, definite)| *definite).map(|(code, ..)| code);
+    let definite = STANDARD_ERRORS.into_iter().filter(|error| error.is_definite).map(|error| error.code);
     assert_eq!(definite.collect::<Vec<_>>(), [1, 10, 11, 12, 14, 20, 21, 22, 30]);
 }
 

@@ -8,12 +8,15 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::offsets::Offsets;
-use super::{keys, poll};
+use super::{SEEK_TO_BEGINNING, keys, poll};
 use crate::generator::{FinalStep, Invocation, Threads};
 
+/// The maximum length of the phase.
 const LIMIT: Duration = Duration::from_secs(10);
 /// The mean time between one thread's polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The value of the `:poll-ms` mark, which tells the final polls from the others.
+const POLL_MS: i64 = 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
@@ -30,6 +33,31 @@ struct FinalReader {
     missing: Offsets,
 }
 
+impl FinalReader {
+    fn has_caught_up(&self) -> bool {
+        self.missing.is_empty()
+    }
+
+    /// Returns the reader's next operation: a crash to get a new client, an assignment of `keys`, and then polls.
+    fn advance(&mut self, keys: &Value, elapsed: Duration, rng: &mut ChaCha8Rng) -> Invocation {
+        match self.stage {
+            Stage::Crash => {
+                self.stage = Stage::Assign;
+                Invocation::new("crash", Value::Nil)
+            }
+            Stage::Assign => {
+                self.stage = Stage::Poll;
+                Invocation::new("assign", keys.clone()).marked(SEEK_TO_BEGINNING, true.into())
+            }
+            Stage::Poll => {
+                // The gaps are uniformly distributed between zero and twice their mean.
+                self.due = elapsed + POLL_INTERVAL.mul_f64(rng.random_range(0.0..2.0));
+                poll().marked("poll-ms", Value::Int(POLL_MS))
+            }
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct CatchUp {
     keys: Value,
@@ -44,37 +72,28 @@ impl CatchUp {
     }
 
     /// Records the highest offsets that a thread's poll returned.
-    pub(super) fn saw(&mut self, thread: usize, polled: &Offsets) {
+    pub(super) fn on_poll(&mut self, thread: usize, polled: &Offsets) {
         let missing = &mut self.readers[thread].missing;
         missing.retain(|key, wanted| polled.get(key).is_none_or(|offset| offset < wanted));
     }
 
+    /// Returns the next step of the phase, which started `elapsed` ago. Picks a random thread among those that are
+    /// behind, free and due.
     pub(super) fn next(&mut self, threads: &Threads, elapsed: Duration, rng: &mut ChaCha8Rng) -> FinalStep {
-        let behind = |thread: &usize| !self.readers[*thread].missing.is_empty();
-        let behind: Vec<usize> = (0..self.readers.len()).filter(behind).collect();
-        if behind.is_empty() || elapsed >= LIMIT {
+        if elapsed >= LIMIT || self.readers.iter().all(FinalReader::has_caught_up) {
             return FinalStep::Over;
         }
-        let free: Vec<usize> = behind.into_iter().filter(|thread| threads.is_free(*thread)).collect();
-        let due: Vec<usize> = free.iter().copied().filter(|thread| self.readers[*thread].due <= elapsed).collect();
-        let Some(&thread) = due.choose(rng) else {
-            return FinalStep::Wait(free.iter().map(|thread| self.readers[*thread].due.min(LIMIT)).min());
+
+        let candidates =
+            (0..self.readers.len()).filter(|&thread| !self.readers[thread].has_caught_up() && threads.is_free(thread));
+        let due_threads: Vec<usize> =
+            candidates.clone().filter(|&thread| self.readers[thread].due <= elapsed).collect();
+        let Some(&thread) = due_threads.choose(rng) else {
+            let next_due = candidates.map(|thread| self.readers[thread].due).min();
+            return FinalStep::Wait(next_due.map(|due| due.min(LIMIT)));
         };
-        let reader = &mut self.readers[thread];
-        let invocation = match reader.stage {
-            Stage::Crash => {
-                reader.stage = Stage::Assign;
-                Invocation::new("crash", Value::Nil)
-            }
-            Stage::Assign => {
-                reader.stage = Stage::Poll;
-                Invocation::new("assign", self.keys.clone()).marked("seek-to-beginning?", true.into())
-            }
-            Stage::Poll => {
-                reader.due = elapsed + POLL_INTERVAL.mul_f64(rng.random_range(0.0..2.0));
-                poll().marked("poll-ms", Value::Int(1000))
-            }
-        };
+
+        let invocation = self.readers[thread].advance(&self.keys, elapsed, rng);
         FinalStep::Begin(thread, invocation)
     }
 }

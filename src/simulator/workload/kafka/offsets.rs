@@ -5,9 +5,13 @@ use std::collections::BTreeMap;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
 
-use super::highest_offsets;
+use super::{highest_offsets, offset_of};
+use crate::workload::predicates::vector_items;
 
-/// Maps each key to its highest offset, or to -1 if the log is empty.
+/// The highest offset of a log without messages.
+const NO_OFFSET: i64 = -1;
+
+/// Maps each key to its highest offset, or to [`NO_OFFSET`] if the log is empty.
 pub(super) type Offsets = BTreeMap<i64, i64>;
 
 /// Raises each entry of `offsets` to the corresponding entry of `to`.
@@ -19,27 +23,27 @@ pub(super) fn merge_max(offsets: &mut Offsets, to: &Offsets) {
 }
 
 /// Iterates over the arguments of the micro-operations called `name`.
-fn parts<'a>(op: &'a Op, name: &'static str) -> impl Iterator<Item = &'a [Value]> {
-    let ops = if let Value::Vector(ops) = &op.value { ops.as_slice() } else { &[] };
-    ops.iter().filter_map(move |part| {
-        let Value::Vector(part) = part else { return None };
-        (part.first().and_then(Value::as_keyword) == Some(name)).then(|| &part[1..])
+fn arguments_of<'a>(op: &'a Op, name: &'static str) -> impl Iterator<Item = &'a [Value]> {
+    vector_items(&op.value).iter().filter_map(move |step| match vector_items(step) {
+        [f, arguments @ ..] if f.as_keyword() == Some(name) => Some(arguments),
+        _ => None,
     })
 }
 
 /// Returns the offset of a completed `send`.
 pub(super) fn highest_sent(op: &Op) -> Offsets {
-    let sends = parts(op, "send").filter_map(|part| {
-        let [key, pair] = part else { return None };
-        Some((key.as_str()?.parse().ok()?, pair.items()?.next()?.as_int()?))
+    let sends = arguments_of(op, "send").filter_map(|arguments| {
+        let [key, log_entry] = arguments else { return None };
+        let key = key.as_str()?.parse().ok()?;
+        Some((key, offset_of(log_entry)?))
     });
     sends.collect()
 }
 
-/// Returns the highest offsets of a completed `poll`, with -1 for a key without messages.
+/// Returns the highest offsets of a completed `poll`, with [`NO_OFFSET`] for a key without messages.
 pub(super) fn highest_polled(op: &Op) -> Offsets {
-    let polls = parts(op, "poll").filter_map(<[Value]>::first).flat_map(highest_offsets);
-    polls.filter_map(|(key, offset)| Some((key.parse().ok()?, offset.unwrap_or(-1)))).collect()
+    let polls = arguments_of(op, "poll").filter_map(<[Value]>::first).flat_map(highest_offsets);
+    polls.filter_map(|(key, offset)| Some((key.parse().ok()?, offset.unwrap_or(NO_OFFSET)))).collect()
 }
 
 /// The keys with messages that have been sent but not yet polled.
@@ -50,12 +54,13 @@ pub(super) struct Unseen {
 }
 
 impl Unseen {
+    /// Records the offsets of an operation, and forgets the keys whose messages have all been polled.
     pub(super) fn update(&mut self, sent: &Offsets, polled: &Offsets) {
         merge_max(&mut self.sent, sent);
         merge_max(&mut self.polled, polled);
-        let Self { sent, polled } = self;
-        sent.retain(|key, offset| polled.get(key).copied().unwrap_or(-1) < *offset);
-        polled.retain(|key, _| sent.contains_key(key));
+
+        self.sent.retain(|key, highest_sent| self.polled.get(key).copied().unwrap_or(NO_OFFSET) < *highest_sent);
+        self.polled.retain(|key, _| self.sent.contains_key(key));
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -69,7 +74,7 @@ impl Unseen {
     /// Returns the highest sent and polled offsets of each log, as they are recorded in the history.
     pub(super) fn to_value(&self) -> Value {
         let entries = self.sent.iter().map(|(key, sent)| {
-            let polled = self.polled.get(key).copied().unwrap_or(-1);
+            let polled = self.polled.get(key).copied().unwrap_or(NO_OFFSET);
             (Value::Int(*key), Value::record([("polled", Value::Int(polled)), ("sent", Value::Int(*sent))]))
         });
         Value::Map(entries.collect())

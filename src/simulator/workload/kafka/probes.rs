@@ -2,7 +2,7 @@
 
 use gossip_gloomers_checker::edn::Value;
 
-use super::{is_log, is_offsets};
+use super::{is_log, is_offsets, offset_of};
 use crate::workload::client::Request;
 use crate::workload::convergence_probe::{ConvergenceProbe, items};
 use crate::workload::field;
@@ -27,11 +27,11 @@ impl ConvergenceProbe for LogProbe {
     }
 
     fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
-        let page = items(&under(&field(reply, "msgs"), &self.0));
+        let page = items(&lookup(&field(reply, "msgs"), &self.0));
         // A node with a corrupt log may return the same messages forever.
-        let more = highest_offset(&page) > highest_offset(received);
+        let has_advanced = highest_offset(&page) > highest_offset(received);
         received.extend(page);
-        more
+        has_advanced
     }
 }
 
@@ -46,13 +46,13 @@ impl ConvergenceProbe for CommittedProbe {
     }
 
     fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
-        received.push(under(&field(reply, "offsets"), &self.0));
+        received.push(lookup(&field(reply, "offsets"), &self.0));
         false
     }
 }
 
 fn highest_offset(pairs: &[Value]) -> Option<i64> {
-    pairs.iter().filter_map(|pair| pair.items()?.next()?.as_int()).max()
+    pairs.iter().filter_map(offset_of).max()
 }
 
 fn quoted(key: &str) -> String {
@@ -60,9 +60,9 @@ fn quoted(key: &str) -> String {
 }
 
 /// Looks up a string key in a map. Returns nil if the key is missing.
-fn under(map: &Value, key: &str) -> Value {
-    let entries = map.entries().unwrap_or_default().iter();
-    entries.filter(|(name, _)| name.as_str() == Some(key)).map(|(_, value)| value.clone()).next().unwrap_or_default()
+fn lookup(map: &Value, key: &str) -> Value {
+    let entries = map.entries().unwrap_or_default();
+    entries.iter().find(|(name, _)| name.as_str() == Some(key)).map_or(Value::Nil, |(_, value)| value.clone())
 }
 
 #[cfg(test)]

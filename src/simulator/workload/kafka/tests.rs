@@ -30,17 +30,18 @@ fn op(f: &'static str, text: &str) -> Op {
     Op { index: 0, time: 0, kind, process, f: f.into(), value: value(text), error: None, extra: Vec::new() }
 }
 
-/// Generates operations one millisecond apart for four threads.
+/// Generates operations one millisecond apart for four threads, and calls `learn` after each.
 fn generated(count: u64, mut learn: impl FnMut(&mut LogOperations, &Invocation)) -> Vec<Invocation> {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let mut kafka = LogOperations::new(&TestConfig::default().workload_options());
     let threads = Threads::new(4);
-    let mut next = |ms: u64| {
+    let mut invocations = Vec::new();
+    for ms in 0..count {
         let (_, invocation) = kafka.next(&threads, Time::from_millis(ms), &mut rng).expect("all threads are free");
         learn(&mut kafka, &invocation);
-        invocation
-    };
-    (0..count).map(&mut next).collect()
+        invocations.push(invocation);
+    }
+    invocations
 }
 
 fn count(ops: &[Invocation], f: &str) -> usize {
@@ -84,7 +85,7 @@ fn an_assignment_uses_the_key_of_the_postponed_operation() {
     let ops = generated(20_000, |_, _| {});
     let pairs = ops.windows(2).filter(|pair| pair[0].f == "assign" && pair[1].f == "send");
     for pair in pairs {
-        assert_eq!(texts(&pair[0].value).next(), Some(sent(&pair[1].value).0));
+        assert_eq!(texts(&pair[0].value).next(), Some(parse_send(&pair[1].value).0));
     }
 }
 

@@ -6,10 +6,12 @@
 use gossip_gloomers_checker::check::quoted;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{self, History, Op, OpKind};
+use gossip_gloomers_checker::quote::quote;
 use thiserror::Error;
 
 use crate::workload::Data;
-use crate::workload::predicates::{count, item};
+use crate::workload::convergence_probe::items;
+use crate::workload::predicates::{as_pair, is_pair};
 
 /// Functions (`:f`) whose value is an argument, which the completion repeats.
 const WITH_ARGUMENT: [&str; 4] = ["write", "cas", "add", "broadcast"];
@@ -57,131 +59,205 @@ pub enum FieldProblem {
     InitialValue(String),
 }
 
-fn bad(op: &Op, problem: FieldProblem) -> BadField {
-    BadField { index: op.index, kind: op.kind.name(), f: gossip_gloomers_checker::quote::quote(&op.f), problem }
+/// The facts about an entry that a [`History`] knows, but the entry's [`Op`] does not.
+struct EntryFacts {
+    /// Whether the entry had a `:value` in its file. A missing value is stored as nil.
+    has_value: bool,
+    /// The position of the entry's invocation or completion.
+    partner: Option<usize>,
+}
+
+fn bad_field(op: &Op, problem: FieldProblem) -> BadField {
+    BadField { index: op.index, kind: op.kind.name(), f: quote(&op.f), problem }
 }
 
 /// Returns a history in which each invocation and its completion agree on all fields, and in which the keys of
 /// registers are part of the values.
 pub(super) fn normalized(data: Data, history: History) -> Result<History, BadField> {
-    let (has_value, partners): (Vec<_>, Vec<_>) = (0..history.ops().len())
-        .map(|position| (history::has_value(&history, position), history.partner(position)))
-        .unzip();
+    let facts: Vec<_> = (0..history.ops().len())
+        .map(|position| EntryFacts {
+            has_value: history::has_value(&history, position),
+            partner: history.partner(position),
+        })
+        .collect();
     let mut ops = history::into_ops(history);
+
     for op in ops.iter_mut().filter(|op| op.is_client()) {
         normalize_marks(op)?;
     }
-    for position in 0..ops.len() {
-        let (before, rest) = ops.split_at_mut(position);
-        let op = &mut rest[0];
-        let is_answered = op.kind == OpKind::Ok && WITH_RESULT.contains(&&*op.f);
-        if op.is_client() && is_answered && !has_value[position] {
-            return Err(no_value(op));
-        }
-        if let Some(begin) = partners[position].filter(|begin| *begin < position) {
-            reconcile(&mut before[begin], op)?;
-            if reads_other_key(data, &before[begin], op) {
-                return Err(bad(op, FieldProblem::OtherKey));
-            }
-        }
-    }
-    for (position, op) in ops.iter().enumerate().filter(|(_, op)| op.is_invocation() && op.value.is_nil()) {
-        let is_given = has_value[position] || partners[position].is_some_and(|end| has_value[end]);
-        if op.f == "echo" || WITH_ARGUMENT.contains(&&*op.f) && !is_given {
-            return Err(no_value(op));
-        }
-    }
+    // An argument or a key may be on only one entry of a pair, so the pairs are reconciled before those are checked.
+    reconcile_pairs(data, &mut ops, &facts)?;
+    check_arguments(&ops, &facts)?;
     normalize_keys(data, &mut ops)?;
     Ok(ops.into_iter().collect())
 }
 
-fn no_value(op: &Op) -> BadField {
-    let others: Vec<_> =
-        op.extra.iter().map(|(name, _)| gossip_gloomers_checker::quote::quote(&name.to_string())).collect();
-    let others = if others.is_empty() { String::new() } else { format!(" (its other fields: {})", others.join(", ")) };
-    bad(op, FieldProblem::NoValue(others))
-}
+/// Makes each completion agree with its invocation. Fails at the first completion that lacks its result or contradicts
+/// its invocation. `facts` has one element for each of the `ops`.
+fn reconcile_pairs(data: Data, ops: &mut [Op], facts: &[EntryFacts]) -> Result<(), BadField> {
+    for (position, entry) in facts.iter().enumerate() {
+        let op = &ops[position];
+        let needs_result = op.is_client() && op.kind == OpKind::Ok && WITH_RESULT.contains(&&*op.f);
+        if needs_result && !entry.has_value {
+            return Err(no_value(op));
+        }
 
-/// Renames JSON's `final` to `final?`, and removes a `:key` or `:final?` that is nil.
-fn normalize_marks(op: &mut Op) -> Result<(), BadField> {
-    for (name, _) in op.extra.iter_mut().filter(|(name, _)| name.as_keyword() == Some("final")) {
-        *name = Value::keyword("final?");
-    }
-    op.extra.retain(|(name, value)| !(value.is_nil() && matches!(name.as_keyword(), Some("key" | "final?"))));
-    if op.extra("final?").is_some_and(|mark| !matches!(mark, Value::Bool(_))) {
-        return Err(bad(op, FieldProblem::NotBoolean));
+        // Each pair is handled once, at its completion.
+        let Some(invoked_at) = entry.partner.filter(|&partner| partner < position) else { continue };
+        let [invocation, completion] = ops.get_disjoint_mut([invoked_at, position]).expect("a pair has two entries");
+        reconcile_marks(invocation, completion)?;
+        reconcile_values(invocation, completion)?;
+        if reads_other_key(data, invocation, completion) {
+            return Err(bad_field(completion, FieldProblem::OtherKey));
+        }
     }
     Ok(())
 }
 
-/// Copies fields between an invocation and its completion, so that each has the fields that only the other had.
-fn reconcile(begin: &mut Op, end: &mut Op) -> Result<(), BadField> {
+/// Fails if an invocation lacks its argument. An explicit nil in the invocation or in its completion counts as an
+/// argument, except for `echo`.
+fn check_arguments(ops: &[Op], facts: &[EntryFacts]) -> Result<(), BadField> {
+    for (op, entry) in ops.iter().zip(facts) {
+        if !op.is_invocation() || !op.value.is_nil() {
+            continue;
+        }
+        let is_explicit_nil = entry.has_value || entry.partner.is_some_and(|completion| facts[completion].has_value);
+        let lacks_argument = WITH_ARGUMENT.contains(&&*op.f) && !is_explicit_nil;
+        if lacks_argument || op.f == "echo" {
+            return Err(no_value(op));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the error for a missing value. It lists the other fields, because one of them may hold the value.
+fn no_value(op: &Op) -> BadField {
+    let names: Vec<_> = op.extra.iter().map(|(name, _)| quote(&name.to_string())).collect();
+    let hint = if names.is_empty() { String::new() } else { format!(" (its other fields: {})", names.join(", ")) };
+    bad_field(op, FieldProblem::NoValue(hint))
+}
+
+/// Renames JSON's `final` to `final?`, and removes a `:key` or `:final?` that is nil. Fails if `:final?` is not a
+/// boolean.
+fn normalize_marks(op: &mut Op) -> Result<(), BadField> {
+    for (name, _) in op.extra.iter_mut().filter(|(name, _)| name.as_keyword() == Some("final")) {
+        *name = Value::keyword("final?");
+    }
+    op.extra.retain(|(name, value)| {
+        let is_mark = matches!(name.as_keyword(), Some("key" | "final?"));
+        !is_mark || !value.is_nil()
+    });
+
+    if op.extra("final?").is_some_and(|mark| !matches!(mark, Value::Bool(_))) {
+        return Err(bad_field(op, FieldProblem::NotBoolean));
+    }
+    Ok(())
+}
+
+/// Copies a `:key` or `:final?` that only one entry of a pair has to the other entry. Fails if the entries disagree.
+fn reconcile_marks(invocation: &mut Op, completion: &mut Op) -> Result<(), BadField> {
     for name in ["key", "final?"] {
-        match (begin.extra(name).cloned(), end.extra(name).cloned()) {
-            (Some(one), Some(other)) if !one.same(&other) => return Err(bad(end, FieldProblem::Contradiction(name))),
-            (Some(value), None) => end.extra.push((Value::keyword(name), value)),
-            (None, Some(value)) => begin.extra.push((Value::keyword(name), value)),
-            _ => {}
+        match (invocation.extra(name), completion.extra(name)) {
+            (Some(invoked), Some(completed)) if !invoked.same(completed) => {
+                return Err(bad_field(completion, FieldProblem::Contradiction(name)));
+            }
+            (Some(value), None) => completion.extra.push((Value::keyword(name), value.clone())),
+            (None, Some(value)) => invocation.extra.push((Value::keyword(name), value.clone())),
+            (Some(_), Some(_)) | (None, None) => {}
         }
     }
-    let (has_argument, is_ok) = (WITH_ARGUMENT.contains(&&*end.f), end.kind == OpKind::Ok);
-    if has_argument && is_ok && !end.value.is_nil() {
-        if begin.value.is_nil() {
-            begin.value = end.value.clone();
+    Ok(())
+}
+
+/// Gives both entries of a pair the operation's argument, and gives a completion without a result the value of its
+/// invocation. Fails if a successful completion states a different argument.
+fn reconcile_values(invocation: &mut Op, completion: &mut Op) -> Result<(), BadField> {
+    let succeeded = completion.kind == OpKind::Ok;
+    if !WITH_ARGUMENT.contains(&&*completion.f) {
+        // A read that did not succeed has no result, although some tools store the error as its value.
+        let lacks_result = !succeeded && (completion.f == "read" || completion.value.is_nil());
+        if lacks_result {
+            completion.value = invocation.value.clone();
         }
-        return if begin.value.same(&end.value) { Ok(()) } else { Err(bad(end, FieldProblem::Contradiction("value"))) };
+        return Ok(());
     }
-    // An operation that did not succeed has no result, although some tools store the error as its value.
-    if has_argument && !begin.value.is_nil() || !is_ok && (end.f == "read" || end.value.is_nil()) {
-        end.value = begin.value.clone();
-    } else if has_argument {
-        begin.value = end.value.clone();
+
+    if invocation.value.is_nil() {
+        invocation.value = completion.value.clone();
+    }
+    let completion_states_argument = succeeded && !completion.value.is_nil();
+    if !completion_states_argument {
+        completion.value = invocation.value.clone();
+    } else if !invocation.value.same(&completion.value) {
+        return Err(bad_field(completion, FieldProblem::Contradiction("value")));
     }
     Ok(())
 }
 
 /// Returns whether a read asked for `[key nil]` and returned the value of another key.
-fn reads_other_key(data: Data, begin: &Op, end: &Op) -> bool {
-    let key = |op: &Op| item(&op.value, 0).filter(|_| count(&op.value) == Some(2)).map(std::borrow::Cow::into_owned);
+fn reads_other_key(data: Data, invocation: &Op, completion: &Op) -> bool {
+    if completion.f != "read" {
+        return false;
+    }
+    let Some((requested_key, placeholder)) = as_pair(&invocation.value) else { return false };
+    let Some((returned_key, _)) = as_pair(&completion.value) else { return false };
+
     // In a set workload, a two-element list may be the whole set rather than a key and a value.
-    let has_key = data == Data::Registers || data == Data::Set && item(&begin.value, 1).is_some_and(|it| it.is_nil());
-    end.f == "read" && has_key && key(begin).zip(key(end)).is_some_and(|(asked, found)| !asked.same(&found))
+    let is_keyed_set = data == Data::Set && placeholder.is_nil();
+    let has_keys = data == Data::Registers || is_keyed_set;
+    has_keys && !requested_key.same(&returned_key)
 }
 
-/// Checks that all operations have a `:key` or none has, and moves the keys of registers into their values.
+/// Checks that all operations have a `:key` or none has, and puts the keys where the workload's checker reads them.
 fn normalize_keys(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
-    let clients = || ops.iter().filter(|op| op.is_client());
-    let Some(keyed) = clients().find(|op| op.extra("key").is_some()) else { return Ok(()) };
+    let has_key = |op: &Op| op.extra("key").is_some();
+    let Some(keyed) = client_ops(ops).find(|op| has_key(op)) else { return Ok(()) };
     if !matches!(data, Data::Registers | Data::Set | Data::Counter) {
-        return Err(bad(keyed, FieldProblem::UnusableKey));
+        return Err(bad_field(keyed, FieldProblem::UnusableKey));
     }
-    if let Some(op) = clients().find(|op| op.extra("key").is_none()) {
-        return Err(bad(op, FieldProblem::NoKey));
+    if let Some(keyless) = client_ops(ops).find(|op| !has_key(op)) {
+        return Err(bad_field(keyless, FieldProblem::NoKey));
     }
-    if data == Data::Counter {
-        return Ok(());
+
+    // The checker of counters reads `:key` as it stands.
+    if data == Data::Counter { Ok(()) } else { normalize_keyed_values(data, ops) }
+}
+
+/// Rewrites the values of client operations, which must all have a `:key`. Afterwards a register's value is
+/// `[key value]`, and a set's value has no key. Fails if a read names a second key in its value.
+fn normalize_keyed_values(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
+    // One pair may begin with its key by chance, so the whole history decides.
+    let values_repeat_keys = client_ops(ops).all(|op| op.value.is_nil() || repeats_key(op));
+    let asks_for_key = |op: &&Op| op.f == "read" && op.is_invocation() && is_pair(&op.value);
+    if !values_repeat_keys && let Some(read) = client_ops(ops).find(asks_for_key) {
+        return Err(bad_field(read, FieldProblem::TwoKeys));
     }
-    let is_repeated = clients().all(|op| op.value.is_nil() || repeats_key(op));
-    let has_two = |op: &&Op| op.f == "read" && op.is_invocation() && count(&op.value) == Some(2);
-    if let Some(op) = clients().find(has_two).filter(|_| !is_repeated) {
-        return Err(bad(op, FieldProblem::TwoKeys));
-    }
+
     for op in ops.iter_mut().filter(|op| op.is_client()) {
-        let has_key = is_repeated && !op.value.is_nil();
-        if data == Data::Registers && !has_key {
-            op.value = Value::Vector(op.extra("key").cloned().into_iter().chain([op.value.clone()]).collect());
-        } else if data == Data::Set && has_key {
-            op.value = item(&op.value, 1).expect("it is a pair").into_owned();
+        let value_has_key = values_repeat_keys && !op.value.is_nil();
+        if data == Data::Registers && !value_has_key {
+            let key = op.extra("key").expect("every client operation has a :key");
+            op.value = Value::Vector(vec![key.clone(), op.value.clone()]);
+        } else if data == Data::Set && value_has_key {
+            let (_key, value) = as_pair(&op.value).expect("a value that repeats its key is a pair");
+            op.value = value.into_owned();
         }
     }
     Ok(())
 }
 
+fn client_ops(ops: &[Op]) -> impl Iterator<Item = &Op> {
+    ops.iter().filter(|op| op.is_client())
+}
+
 /// Returns whether an operation's value is a pair whose first element is the operation's `:key`.
 fn repeats_key(op: &Op) -> bool {
-    let is_pair = |value: &Value| count(value) == Some(2);
-    let begins_with_key = item(&op.value, 0).zip(op.extra("key")).is_some_and(|(first, key)| first.same(key));
-    is_pair(&op.value) && begins_with_key && (op.f != "cas" || item(&op.value, 1).is_some_and(|it| is_pair(&it)))
+    let Some((first, second)) = as_pair(&op.value) else { return false };
+    // A `cas` with a key is `[key [from to]]`. A plain `[from to]` has none, even if `from` equals the key.
+    if op.f == "cas" && !is_pair(&second) {
+        return false;
+    }
+    op.extra("key").is_some_and(|key| first.same(key))
 }
 
 /// Rewrites transactions on registers whose initial value is `initial`, so that reads of that value return nil. The
@@ -193,22 +269,28 @@ fn repeats_key(op: &Op) -> bool {
 pub fn with_initial_as_nil(history: History, initial: &Value) -> Result<History, BadField> {
     let mut ops = history::into_ops(history);
     for op in ops.iter_mut().filter(|op| op.is_client()) {
-        let mut steps = Vec::new();
-        for step in op.value.items().into_iter().flatten() {
-            let mut parts: Vec<Value> = step.items().into_iter().flatten().map(std::borrow::Cow::into_owned).collect();
-            let is_read = parts[0].as_keyword() == Some("r");
-            if is_read && op.kind == OpKind::Ok && parts[2].is_nil() {
-                return Err(bad(op, FieldProblem::InitialValue("reads nil".to_owned())));
-            }
-            if parts[2].same(initial) {
-                if !is_read {
-                    return Err(bad(op, FieldProblem::InitialValue(format!("writes {}", quoted(initial)))));
-                }
-                parts[2] = Value::Nil;
-            }
-            steps.push(Value::Vector(parts));
-        }
-        op.value = Value::Vector(steps);
+        let steps = op.value.items().into_iter().flatten();
+        let rewritten = steps.map(|step| step_with_initial_as_nil(op, &step, initial)).collect::<Result<_, _>>()?;
+        op.value = Value::Vector(rewritten);
     }
     Ok(ops.into_iter().collect())
+}
+
+/// Returns a copy of one step of the transaction `op`, in which a read of `initial` is a read of nil. Fails if the step
+/// writes `initial` or has read nil.
+fn step_with_initial_as_nil(op: &Op, step: &Value, initial: &Value) -> Result<Value, BadField> {
+    let mut parts = items(step);
+    let [f, _key, value, ..] = &mut parts[..] else { unreachable!("an admitted step has three parts, unlike {step}") };
+    let is_read = f.as_keyword() == Some("r");
+    if is_read && op.kind == OpKind::Ok && value.is_nil() {
+        return Err(bad_field(op, FieldProblem::InitialValue("reads nil".to_owned())));
+    }
+
+    if value.same(initial) {
+        if !is_read {
+            return Err(bad_field(op, FieldProblem::InitialValue(format!("writes {}", quoted(initial)))));
+        }
+        *value = Value::Nil;
+    }
+    Ok(Value::Vector(parts))
 }
