@@ -13,8 +13,14 @@ use std::collections::BTreeMap;
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::Time;
 use last_write::LastWriteWins;
-use request::{JsonText, Operation, Reply, ServiceRequest};
+use request::{CreateFlag, JsonText, Operation, Reply, ServiceRequest};
 use sequential::Sequential;
+
+// The indices of the services in `Services::NAMES`.
+const LIN_KV: usize = 0;
+const SEQ_KV: usize = 1;
+const LWW_KV: usize = 2;
+const LIN_TSO: usize = 3;
 
 /// A read from seq-kv that returned an overwritten value, which sequential consistency allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +40,7 @@ pub struct Services {
     linearizable: BTreeMap<String, JsonText>,
     sequential: Sequential,
     last_write: LastWriteWins,
-    timestamp: u64,
+    next_timestamp: u64,
 }
 
 impl Services {
@@ -42,9 +48,9 @@ impl Services {
     pub const NAMES: [&'static str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
     /// The name of the service whose replies may be stale.
-    pub const SEQUENTIAL: &'static str = Self::NAMES[1];
+    pub const SEQUENTIAL: &'static str = Self::NAMES[SEQ_KV];
     /// The name of the service whose replicas merge at random.
-    pub const LAST_WRITE: &'static str = Self::NAMES[2];
+    pub const LAST_WRITE: &'static str = Self::NAMES[LWW_KV];
 
     /// Creates empty services that use `rng` for their random choices.
     #[must_use]
@@ -54,7 +60,7 @@ impl Services {
             linearizable: BTreeMap::new(),
             sequential: Sequential::default(),
             last_write: LastWriteWins::default(),
-            timestamp: 0,
+            next_timestamp: 0,
         }
     }
 
@@ -76,13 +82,20 @@ impl Services {
     ) -> Option<String> {
         let request = request::parse(body)?;
         let reply = match (service, &request.operation) {
-            (3, Operation::Timestamp) => {
-                self.timestamp += 1;
-                Reply::Timestamp(self.timestamp - 1)
+            (LIN_TSO, Operation::Timestamp) => {
+                let timestamp = self.next_timestamp;
+                self.next_timestamp += 1;
+                Reply::Timestamp(timestamp)
             }
-            (3, _) | (_, Operation::Timestamp) => return None,
-            (0, _) => self.handle_linearizable(&request),
-            (1, _) => self.sequential.handle(caller, &request, now, staleness, &mut self.rng),
+            // lin-tso knows no other request, and no other service has timestamps.
+            (LIN_TSO, _) | (_, Operation::Timestamp) => return None,
+            (LIN_KV, _) => self.handle_linearizable(&request),
+            (SEQ_KV, _) => {
+                let lag = self.sequential.choose_lag(caller, *staleness, &mut self.rng);
+                *staleness = Some(lag);
+                self.sequential.handle(caller, &request, lag, now)
+            }
+            // Only lww-kv remains.
             _ => self.last_write.handle(&request, &mut self.rng),
         };
         Some(reply.body(&request.msg_id))
@@ -94,7 +107,7 @@ impl Services {
     }
 
     fn handle_linearizable(&mut self, request: &ServiceRequest) -> Reply {
-        let (written, reply) = request.operation.apply(self.linearizable.get(&request.key), true);
+        let (written, reply) = request.operation.apply(self.linearizable.get(&request.key), CreateFlag::Honored);
         if let Some(value) = written {
             self.linearizable.insert(request.key.clone(), value);
         }

@@ -5,15 +5,22 @@ use std::collections::BTreeMap;
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 
-use super::request::{JsonText, Reply, ServiceRequest};
+use super::request::{CreateFlag, JsonText, Reply, ServiceRequest};
 
 /// The number of replicas, as in Maelstrom's code. Maelstrom's documentation says five.
 const REPLICAS: usize = 2;
 
+#[derive(Debug, Clone)]
+struct LwwRegister {
+    /// The clock of the replica that wrote the value, at that time.
+    timestamp: u64,
+    value: JsonText,
+}
+
 #[derive(Debug, Clone, Default)]
 struct LwwReplica {
     clock: u64,
-    keys: BTreeMap<String, (u64, JsonText)>,
+    keys: BTreeMap<String, LwwRegister>,
 }
 
 #[derive(Debug, Default)]
@@ -24,13 +31,15 @@ pub(super) struct LastWriteWins {
 impl LastWriteWins {
     /// Merges one random replica into another, then applies the request to a random replica.
     pub(super) fn handle(&mut self, request: &ServiceRequest, rng: &mut ChaCha8Rng) -> Reply {
-        let mut pick = || rng.random_range(0..REPLICAS);
-        let (source, destination, target) = (pick(), pick(), pick());
+        let source = rng.random_range(0..REPLICAS);
+        let destination = rng.random_range(0..REPLICAS);
         if source != destination {
-            let source = self.replicas[source].clone();
-            self.replicas[destination].merge(source);
+            let snapshot = self.replicas[source].clone();
+            self.replicas[destination].merge(snapshot);
         }
-        self.replicas[target].handle(request)
+
+        let serving = rng.random_range(0..REPLICAS);
+        self.replicas[serving].handle(request)
     }
 }
 
@@ -40,17 +49,17 @@ impl LwwReplica {
         self.clock = self.clock.max(other.clock);
         for (key, theirs) in other.keys {
             let mine = self.keys.entry(key).or_insert_with(|| theirs.clone());
-            if mine.0 <= theirs.0 {
+            if mine.timestamp <= theirs.timestamp {
                 *mine = theirs;
             }
         }
     }
 
     fn handle(&mut self, request: &ServiceRequest) -> Reply {
-        let current = self.keys.get(&request.key).map(|(_, value)| value);
-        let (written, reply) = request.operation.apply(current, false);
+        let current = self.keys.get(&request.key).map(|register| &register.value);
+        let (written, reply) = request.operation.apply(current, CreateFlag::Ignored);
         if let Some(value) = written {
-            self.keys.insert(request.key.clone(), (self.clock, value));
+            self.keys.insert(request.key.clone(), LwwRegister { timestamp: self.clock, value });
             self.clock += 1;
         }
         reply

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::json;
+use gossip_gloomers_runtime::wire::ErrorCode;
 
 /// A JSON value, held as text and compared by value.
 #[derive(Debug, Clone)]
@@ -25,7 +26,10 @@ impl JsonText {
 
     /// Formats the value for the text of an error reply.
     fn quoted(&self) -> String {
-        self.value().map_or_else(|| self.0.to_string(), |value| value.to_string())
+        match self.value() {
+            Some(value) => value.to_string(),
+            None => self.0.to_string(),
+        }
     }
 }
 
@@ -51,59 +55,78 @@ pub(super) enum Operation {
 pub(super) enum Reply {
     Value(JsonText),
     Done(&'static str),
-    Error(u32, String),
+    Error(ErrorCode, String),
     Timestamp(u64),
 }
 
-/// Parses a request body. Missing fields are treated as null.
+/// How a service treats the `create_if_not_exists` flag of a `cas`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CreateFlag {
+    Honored,
+    Ignored,
+}
+
+/// Parses a request body. Missing fields are treated as null. Returns `None` unless the request has a known type.
 pub(super) fn parse(body: &str) -> Option<ServiceRequest> {
     let members = json::members(body).ok()?;
-    let text = |name: &str| members.iter().find(|(key, _)| key == name).map_or("null", |(_, value)| value.get());
-    let datum = |name: &str| JsonText(text(name).into());
-    let kind = json::value(text("type")).ok()?;
+    let field = |name: &str| members.iter().find(|(key, _)| key == name).map_or("null", |(_, value)| value.get());
+
+    let kind = json::value(field("type")).ok()?;
     let operation = match kind.as_str()? {
         "read" => Operation::Read,
-        "write" => Operation::Write(datum("value")),
-        "cas" => {
-            let create = !matches!(text("create_if_not_exists"), "null" | "false");
-            Operation::Cas { from: datum("from"), to: datum("to"), create }
-        }
+        "write" => Operation::Write(JsonText(field("value").into())),
+        "cas" => Operation::Cas {
+            from: JsonText(field("from").into()),
+            to: JsonText(field("to").into()),
+            // As in Clojure, every value but null and false counts as true.
+            create: !matches!(field("create_if_not_exists"), "null" | "false"),
+        },
         "ts" => Operation::Timestamp,
         _ => return None,
     };
-    let key = json::value(text("key")).map_or_else(|_| text("key").to_owned(), |key| key.identity().to_string());
-    Some(ServiceRequest { key, operation, msg_id: text("msg_id").into() })
+    Some(ServiceRequest { key: canonical_key(field("key")), operation, msg_id: field("msg_id").into() })
+}
+
+/// Returns a string that is the same for equal JSON values. Text that cannot be parsed stands for itself.
+fn canonical_key(text: &str) -> String {
+    match json::value(text) {
+        Ok(key) => key.identity().to_string(),
+        Err(_) => text.to_owned(),
+    }
 }
 
 impl Operation {
     /// Applies the operation to a key's current value. Returns the value to store, if any, and the reply.
-    pub(super) fn apply(&self, current: Option<&JsonText>, may_create: bool) -> (Option<JsonText>, Reply) {
+    pub(super) fn apply(&self, current: Option<&JsonText>, flag: CreateFlag) -> (Option<JsonText>, Reply) {
         match (self, current) {
             (Self::Write(value), _) => (Some(value.clone()), Reply::Done("write_ok")),
             (Self::Read, Some(value)) => (None, Reply::Value(value.clone())),
             (Self::Cas { from, to, .. }, Some(value)) if value.same(from) => (Some(to.clone()), Reply::Done("cas_ok")),
             (Self::Cas { from, .. }, Some(value)) => {
                 let text = format!("current value {} is not {}", value.quoted(), from.quoted());
-                (None, Reply::Error(22, text))
+                (None, Reply::Error(ErrorCode::PRECONDITION_FAILED, text))
             }
-            (Self::Cas { to, create: true, .. }, None) if may_create => (Some(to.clone()), Reply::Done("cas_ok")),
+            (Self::Cas { to, create: true, .. }, None) if flag == CreateFlag::Honored => {
+                (Some(to.clone()), Reply::Done("cas_ok"))
+            }
             (Self::Read | Self::Cas { .. } | Self::Timestamp, _) => {
-                (None, Reply::Error(20, "key does not exist".into()))
+                (None, Reply::Error(ErrorCode::KEY_DOES_NOT_EXIST, "key does not exist".into()))
             }
         }
     }
 }
 
 impl Reply {
+    /// Formats the JSON body of the reply to the request with this `msg_id`.
     pub(super) fn body(&self, msg_id: &str) -> String {
-        let (kind, rest) = match self {
-            Self::Value(value) => ("read_ok", format!(",\"value\":{}", value.0)),
-            Self::Done(kind) => (*kind, String::new()),
-            Self::Timestamp(ts) => ("ts_ok", format!(",\"ts\":{ts}")),
-            Self::Error(code, text) => {
-                ("error", format!(",\"code\":{code},\"text\":{}", serde_json::Value::from(text.as_str())))
+        match self {
+            Self::Value(JsonText(value)) => format!(r#"{{"type":"read_ok","value":{value},"in_reply_to":{msg_id}}}"#),
+            Self::Done(kind) => format!(r#"{{"type":"{kind}","in_reply_to":{msg_id}}}"#),
+            Self::Timestamp(ts) => format!(r#"{{"type":"ts_ok","ts":{ts},"in_reply_to":{msg_id}}}"#),
+            Self::Error(ErrorCode(code), text) => {
+                let quoted = serde_json::Value::from(text.as_str());
+                format!(r#"{{"type":"error","code":{code},"text":{quoted},"in_reply_to":{msg_id}}}"#)
             }
-        };
-        format!("{{\"type\":\"{kind}\"{rest},\"in_reply_to\":{msg_id}}}")
+        }
     }
 }
