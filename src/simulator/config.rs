@@ -4,6 +4,7 @@
 //! place where a configuration is validated. The range of each single value comes from the table of options.
 
 mod client_kind;
+mod conflicts;
 mod guarantees;
 mod hosts;
 pub(crate) mod node_source;
@@ -11,7 +12,6 @@ pub mod options;
 mod plan_problems;
 mod programs;
 
-use std::collections::HashSet;
 use std::path::PathBuf;
 
 use gossip_gloomers_checker::check::{Availability, txn};
@@ -20,8 +20,7 @@ use gossip_gloomers_runtime::time::Duration;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Conditions, DeliveryMode, Latency, Shape};
-use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
-use crate::services::Services;
+use crate::scenario::Scenario;
 use crate::workload::client::{INIT_TIMEOUT, Request, TIMEOUT};
 use crate::workload::topology::Topology;
 use crate::workload::{WorkloadKind, WorkloadOptions};
@@ -32,8 +31,6 @@ pub use programs::{ClientProgram, Server};
 
 /// The maximum number of nodes in a test, which bounds memory use.
 pub const MAX_NODES: usize = 10_000;
-/// The maximum number of operations in a test in virtual time, whose history must fit in memory.
-const MAX_VIRTUAL_OPERATIONS: f64 = 2e7;
 
 /// The configuration of one test. The defaults are Maelstrom's, in real time. Use [`problems`] to validate it.
 ///
@@ -328,8 +325,10 @@ impl TestConfig {
 
     /// Returns the request, if any, that every node must reply to before the first operation. A server cannot.
     pub(crate) fn set_up_request(&self) -> Option<Request> {
-        let built_in =
-            self.workload.descriptor().built_in.as_ref().filter(|_| !matches!(self.subject, NodeSource::Server(_)))?;
+        if matches!(self.subject, NodeSource::Server(_)) {
+            return None;
+        }
+        let built_in = self.workload.descriptor().built_in.as_ref()?;
         let request = (built_in.set_up)(&self.workload_options(), &self.nodes)?;
         Some(Request { timeout: self.own_request_timeout(request.timeout), ..request })
     }
@@ -343,101 +342,23 @@ impl TestConfig {
     /// Returns all problems with this configuration, except those that [`TestConfig::workload_problems`] reports.
     pub fn problems(&self) -> Vec<ConfigProblem> {
         let mut problems = self.values_out_of_range();
-        let models = WorkloadKind::check_models(Some(self.workload), &self.consistency_models);
-        problems.extend(models.err().map(|problem| ConfigProblem::Models(problem.to_string())));
+        if let Err(error) = WorkloadKind::check_models(Some(self.workload), &self.consistency_models) {
+            problems.push(ConfigProblem::Models(error.to_string()));
+        }
         problems.extend(self.conflicts().into_iter().map(ConfigProblem::Conflict));
         problems
-    }
-
-    /// Returns a message for each invalid node name and each conflict between options.
-    fn conflicts(&self) -> Vec<String> {
-        let mut conflicts = self.program_conflicts();
-        let mut seen = HashSet::new();
-        for id in &self.nodes {
-            if let Some(problem) = name_problem(id) {
-                conflicts.push(problem);
-            } else if !seen.insert(id) {
-                conflicts.push(format!("There are two nodes named \"{id}\""));
-            }
-        }
-        if !self.virtual_time {
-            let why = "real processes use the machine's own speed and clock";
-            let beyond = self.nemesis.iter().filter(|fault| fault.is_virtual());
-            conflicts.extend(beyond.map(|fault| format!("--nemesis {} needs --virtual-time: {why}", fault.name())));
-            if self.jitter != Jitter::None {
-                let why = "real processes are subject to the machine's own jitter";
-                conflicts.push(format!("--jitter {} needs --virtual-time: {why}", self.jitter.name()));
-            }
-            if self.power_loss {
-                conflicts.push("--power-loss needs --virtual-time: file writes are not traced in real time".to_owned());
-            }
-            if self.processors != 1 {
-                let why = "real processes use the machine's own CPUs";
-                conflicts.push(format!("--processors {} needs --virtual-time: {why}", self.processors));
-            }
-        }
-        conflicts.extend(self.scenario_conflicts());
-        if self.needs_majority && !self.can_try_majority() {
-            let needs = "-w lin-kv or txn-list-append, the built-in clients, and at least three nodes";
-            conflicts.push(format!("--availability majority needs {needs}"));
-        }
-        let repeats = |step: &ScenarioStep| {
-            let ScenarioAction::Message { message_fault, .. } = step.action else { return false };
-            message_fault.name() == "repeat"
-        };
-        if self.delivery == DeliveryMode::Ordered
-            && (self.duplication > 0.0 || self.scenario.steps().iter().any(repeats))
-        {
-            conflicts.push("--delivery ordered repeats no message; omit --duplication and `repeat` steps".to_owned());
-        }
-        if let Some(fault) = self.planned_faults().find(|fault| fault.is_of_disks())
-            && self.subject == NodeSource::Builtin
-        {
-            let (fault, workload) = (fault.name(), self.workload.name());
-            if !self.workload.has_durable_node() {
-                conflicts
-                    .push(format!("The {fault} fault needs a disk, but the built-in {workload} node stores nothing"));
-            } else if !self.durable {
-                conflicts.push(format!("The {fault} fault needs a disk, which --durable=false takes from the nodes"));
-            }
-        }
-        if !self.nemesis.is_empty() && !self.warm_up.is_zero() && self.warm_up >= self.time_limit {
-            let [warm_up, limit] = [self.warm_up, self.time_limit].map(|time| time.as_secs_f64());
-            conflicts.push(format!("--warm-up {warm_up} leaves no time for faults within --time-limit {limit}"));
-        }
-        let operations = self.rate * self.time_limit.as_secs_f64();
-        if self.virtual_time && operations > MAX_VIRTUAL_OPERATIONS {
-            conflicts.push(format!(
-                "--rate and --time-limit would generate {operations:.0} operations, but a test in virtual time is \
-                 limited to {MAX_VIRTUAL_OPERATIONS:.0}"
-            ));
-        }
-        conflicts
     }
 
     /// Returns the problems with the latency distribution and the workload. Requires that [`Self::problems`] found
     /// none.
     pub fn workload_problems(&self) -> Vec<ConfigProblem> {
-        let Latency { shape, mean_ms } = self.latency;
-        let no_latency = (mean_ms == 0 && shape != Shape::Constant).then_some(ConfigProblem::NoLatency);
-        let fits = self.check_size(self.concurrency);
-        no_latency.into_iter().chain(fits.err().map(|error| ConfigProblem::Conflict(error.to_string()))).collect()
+        let mut problems = Vec::new();
+        if self.latency.mean_ms == 0 && self.latency.shape != Shape::Constant {
+            problems.push(ConfigProblem::NoLatency);
+        }
+        if let Err(error) = self.check_size(self.concurrency) {
+            problems.push(ConfigProblem::Conflict(error.to_string()));
+        }
+        problems
     }
-}
-
-/// Returns an error message if `id` cannot be used as a node ID.
-///
-/// Most IDs that begin with `c` are allowed. Like Maelstrom, we treat such a node as a client when counting messages
-/// and choosing latencies.
-fn name_problem(id: &str) -> Option<String> {
-    if id.is_empty() {
-        return Some("A node name is empty; check for two commas in a row".to_owned());
-    }
-    if Services::NAMES.contains(&id) {
-        return Some(format!("A node cannot be named \"{id}\": that is the name of a service"));
-    }
-    let number = id.strip_prefix('c')?;
-    let is_client = number.bytes().all(|byte| byte.is_ascii_digit()) && (number == "0" || !number.starts_with('0'));
-    (is_client && !number.is_empty())
-        .then(|| format!("A node cannot be named \"{id}\": c0, c1, c2, ... are reserved for clients"))
 }

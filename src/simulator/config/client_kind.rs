@@ -57,9 +57,9 @@ impl TestConfig {
     pub fn default_threads(&self) -> usize {
         // The workload's options may not have been checked yet, and its number of threads does not depend on them.
         let Self { workload, subject, client, nodes, .. } = self.clone();
-        let count = nodes.len();
-        let plain = Self { workload, subject, nodes, client, ..Self::default() };
-        if plain.check_size(count).is_ok() { count } else { 2 * count }
+        let node_count = nodes.len();
+        let with_default_options = Self { workload, subject, nodes, client, ..Self::default() };
+        if with_default_options.check_size(node_count).is_ok() { node_count } else { 2 * node_count }
     }
 
     /// Returns the number of clients to use if the user does not choose one. `threads` is the workload's own default.
@@ -77,6 +77,9 @@ impl TestConfig {
         if self.workload.descriptor().built_in.is_none() {
             return Ok(());
         }
-        (self.client_kind().operations)(self, &WorkloadOptions { threads, ..self.workload_options() }).map(drop)
+        // Creating the mix of operations checks the size.
+        let options = WorkloadOptions { threads, ..self.workload_options() };
+        (self.client_kind().operations)(self, &options)?;
+        Ok(())
     }
 }

@@ -15,49 +15,78 @@ const MAX_PROBLEMS: usize = 10;
 const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
 
 impl TestConfig {
-    /// Returns a message for each of the first steps that the test cannot perform.
+    /// Returns a message for each of the first steps that the test cannot perform, and one if a plan is combined with
+    /// a nemesis.
     pub(super) fn scenario_conflicts(&self) -> Vec<String> {
+        let mut conflicts = Vec::new();
         let mut written = HashSet::new();
-        let conflicts = self.scenario.steps().iter().filter_map(|step| {
-            let why = self.step_problem(step, &mut written)?;
+        for step in self.scenario.steps() {
+            let problem = self.step_problem(step).or_else(|| self.action_problem(&step.action, &mut written));
+            let Some(problem) = problem else { continue };
+
             let line = step.line.map(|line| format!("line {line}: ")).unwrap_or_default();
-            Some(format!("--scenario: {line}\"{}\" at {} {why}", step.text, format_duration(step.at)))
-        });
-        let has_two_sources = self.scenario.plan().is_some() && !self.nemesis.is_empty();
-        let nemesis = "--scenario: a plan lists all of its test's faults, so it cannot be combined with a nemesis or \
-                       run in a swarm";
-        conflicts.take(MAX_PROBLEMS).chain(has_two_sources.then(|| nemesis.to_owned())).collect()
+            conflicts.push(format!("--scenario: {line}\"{}\" at {} {problem}", step.text, format_duration(step.at)));
+            if conflicts.len() == MAX_PROBLEMS {
+                break;
+            }
+        }
+
+        if self.scenario.plan().is_some() && !self.nemesis.is_empty() {
+            let conflict = "--scenario: a plan lists all of its test's faults, so it cannot be combined with a nemesis \
+                            or run in a swarm";
+            conflicts.push(conflict.to_owned());
+        }
+        conflicts
     }
 
-    /// Returns the problem of a step, worded to follow the step. `written` holds the values of the earlier operations.
-    fn step_problem(&self, step: &ScenarioStep, written: &mut HashSet<String>) -> Option<String> {
-        let is_built_in = self.guarantees().obeys_generator;
+    /// Checks the requirements that all kinds of step share: their clients, their time and their clock. Returns the
+    /// first problem, worded to follow the step.
+    fn step_problem(&self, step: &ScenarioStep) -> Option<String> {
+        let has_built_in_clients = self.guarantees().obeys_generator;
         let needed_clients = step.action.needed_clients(self.nodes.len());
-        let problem = match &step.action {
-            _ if needed_clients > 0 && is_built_in => "needs --client; the built-in clients have no faults".to_owned(),
-            _ if needed_clients > self.concurrency => format!("needs --concurrency {needed_clients} or more"),
-            action if action.is_timed() && step.at >= self.time_limit && self.scenario.plan().is_none() => {
-                format!("must come before the end of the main phase (--time-limit {})", self.time_limit.as_secs_f64())
-            }
-            _ if step.until.unwrap_or(step.at) > MAX_DURATION => "must come within one billion seconds".to_owned(),
-            action if action.fault().is_some_and(Fault::is_virtual) && !self.virtual_time => {
-                "needs --virtual-time".to_owned()
-            }
-            ScenarioAction::Preempt { .. } if self.processors == 1 => "needs --processors 2 or more".to_owned(),
-            ScenarioAction::Turn { .. } if is_built_in => {
-                "needs --client; the built-in clients use `invoke`".to_owned()
+        if needed_clients > 0 && has_built_in_clients {
+            return Some("needs --client; the built-in clients have no faults".to_owned());
+        }
+        if needed_clients > self.concurrency {
+            return Some(format!("needs --concurrency {needed_clients} or more"));
+        }
+
+        let is_bound_by_time_limit = step.action.is_timed() && self.scenario.plan().is_none();
+        if is_bound_by_time_limit && step.at >= self.time_limit {
+            let limit = self.time_limit.as_secs_f64();
+            return Some(format!("must come before the end of the main phase (--time-limit {limit})"));
+        }
+        if step.until.unwrap_or(step.at) > MAX_DURATION {
+            return Some("must come within one billion seconds".to_owned());
+        }
+
+        if step.action.fault().is_some_and(Fault::is_virtual) && !self.virtual_time {
+            return Some("needs --virtual-time".to_owned());
+        }
+        None
+    }
+
+    /// Checks the requirements that are specific to a kind of action. Returns the first problem, worded to follow the
+    /// step. `written` collects the values of the operations that have been checked.
+    fn action_problem(&self, action: &ScenarioAction, written: &mut HashSet<String>) -> Option<String> {
+        let has_built_in_clients = self.guarantees().obeys_generator;
+        match action {
+            ScenarioAction::Preempt { .. } if self.processors == 1 => Some("needs --processors 2 or more".to_owned()),
+            ScenarioAction::Turn { .. } if has_built_in_clients => {
+                Some("needs --client; the built-in clients use `invoke`".to_owned())
             }
             ScenarioAction::Turn { client, .. } if *client >= self.concurrency => {
-                format!("needs --concurrency {} or more", client.saturating_add(1))
+                Some(format!("needs --concurrency {} or more", client.saturating_add(1)))
             }
-            ScenarioAction::Invoke { .. } if !is_built_in => {
-                "cannot be used with --client, which chooses its own operations; use `turn`".to_owned()
+            ScenarioAction::Invoke { .. } if !has_built_in_clients => {
+                Some("cannot be used with --client, which chooses its own operations; use `turn`".to_owned())
             }
             ScenarioAction::Invoke { node, client, .. } if self.threads_of(*node, *client).next().is_none() => {
-                format!("needs --concurrency {}n or more", client.unwrap_or_default() + 1)
+                let threads_per_node = client.unwrap_or_default() + 1;
+                Some(format!("needs --concurrency {threads_per_node}n or more"))
             }
             ScenarioAction::Invoke { request, .. } => {
-                format!("is invalid: {}", self.request_problem(request, written)?)
+                self.check_request(request, written).err().map(|problem| format!("is invalid: {problem}"))
             }
             ScenarioAction::Fault(_)
             | ScenarioAction::Aimed(_)
@@ -66,22 +95,28 @@ impl TestConfig {
             | ScenarioAction::Send { .. }
             | ScenarioAction::Turn { .. }
             | ScenarioAction::Preempt { .. }
-            | ScenarioAction::Wait => return None,
-        };
-        Some(problem)
+            | ScenarioAction::Wait => None,
+        }
     }
 
-    fn request_problem(&self, request: &str, written: &mut HashSet<String>) -> Option<String> {
+    /// Checks that `text` is a request of the workload. If the checker needs unique values, adds each key and value of
+    /// the request to `written`, and fails if the pair is there already.
+    fn check_request(&self, text: &str, written: &mut HashSet<String>) -> Result<(), String> {
         let descriptor = self.workload.descriptor();
-        let request = match serde_json::from_str(request) {
-            Ok(request) => request,
-            Err(error) => return Some(error.to_string()),
-        };
-        if let Err(error) = descriptor.invocation(&request) {
-            return Some(error.to_string());
+        let request = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        descriptor.invocation(&request).map_err(|error| error.to_string())?;
+        if !descriptor.data.has_unique_values() {
+            return Ok(());
         }
-        let mut values = descriptor.values_of(&request).into_iter().filter(|_| descriptor.data.has_unique_values());
-        let (_, value) = values.find(|(key, value)| !written.insert(format!("{key} {value}")))?;
-        Some(format!("the value {value} is written twice, and the checker could not tell the two writes apart"))
+
+        for (key, value) in descriptor.values_of(&request) {
+            let is_new = written.insert(format!("{key} {value}"));
+            if !is_new {
+                return Err(format!(
+                    "the value {value} is written twice, and the checker could not tell the two writes apart"
+                ));
+            }
+        }
+        Ok(())
     }
 }

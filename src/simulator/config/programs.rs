@@ -34,16 +34,19 @@ impl Server {
     /// path of an existing file gets the current folder as a prefix.
     #[must_use]
     pub fn anchored(&self) -> Self {
-        let anchor = |command: &str| {
-            let program = command.split_whitespace().next().map(Path::new);
-            let is_relative = program.is_some_and(|it| it.is_relative() && it.components().count() > 1 && it.is_file());
-            match std::env::current_dir() {
-                Ok(folder) if is_relative => {
-                    format!("{}/{}", shell_word(&folder.to_string_lossy()), command.trim_start())
-                }
-                Ok(_) | Err(_) => command.to_owned(),
-            }
-        };
         Self { command: anchor(&self.command), ready: anchor(&self.ready), peer: self.peer.clone() }
+    }
+}
+
+/// Prefixes a shell command with the current folder, if it starts with the relative path of an existing file.
+fn anchor(command: &str) -> String {
+    let program = Path::new(command.split_whitespace().next().unwrap_or_default());
+    // The shell looks up a bare name in `PATH`, not in the current folder.
+    let has_folder = program.components().count() > 1;
+    let needs_prefix = program.is_relative() && has_folder && program.is_file();
+    if needs_prefix && let Ok(folder) = std::env::current_dir() {
+        format!("{}/{}", shell_word(&folder.to_string_lossy()), command.trim_start())
+    } else {
+        command.to_owned()
     }
 }

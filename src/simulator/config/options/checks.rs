@@ -4,7 +4,7 @@ use gossip_gloomers_checker::check::Availability;
 
 use super::definition::Command::{Check, Swarm, Test};
 use super::definition::{Group, OPTION, TestOption};
-use super::values::{Refusal, be_positive, each, is_probability, number, one, parsed, set};
+use super::values::{Refusal, be_positive, is_probability, number, one, parsed, set};
 use crate::workload::WorkloadKind;
 
 /// The maximum number of active keys. All are held in memory, although nearly all operations use only about twenty of
@@ -27,16 +27,16 @@ pub(super) const OPTIONS: &[TestOption] = &[
         example: "1/3",
         read: |test, text| {
             test.needs_majority = text == "majority";
-            set(&mut test.availability, (!test.needs_majority).then(|| availability(text)).transpose())
+            test.availability = if test.needs_majority { None } else { Some(availability(text)?) };
+            Ok(())
         },
         is_in_range: |test| !matches!(test.availability, Some(Availability::AtLeast(share)) if !is_probability(share)),
         must: || "be total, majority, or a number from 0 to 1".to_owned(),
-        show: |test| {
-            let share = test.availability.map(|availability| match availability {
-                Availability::Total => "total".to_owned(),
-                Availability::AtLeast(share) => share.to_string(),
-            });
-            each(share.or_else(|| test.needs_majority.then(|| "majority".to_owned())))
+        show: |test| match test.availability {
+            Some(Availability::Total) => one("total"),
+            Some(Availability::AtLeast(share)) => one(share),
+            None if test.needs_majority => one("majority"),
+            None => Vec::new(),
         },
         ..OPTION
     },
@@ -110,8 +110,11 @@ fn availability(text: &str) -> Result<Availability, Refusal> {
 fn models(text: &str, workload: WorkloadKind) -> Result<Vec<String>, Refusal> {
     let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
     let Err(problem) = WorkloadKind::check_models(None, &names) else { return Ok(names) };
+
     let known = WorkloadKind::model_names();
     let unknown = names.into_iter().find(|name| !known.contains(&name.as_str()));
-    let of_workload = unknown.as_deref().and_then(|name| workload.unknown_model(name));
-    Err(Refusal { unknown, ..Refusal::because(of_workload.unwrap_or_else(|| problem.to_string())) })
+    // A workload that has models of its own lists those instead of the models of transactions.
+    let workload_message = unknown.as_deref().and_then(|name| workload.unknown_model(name));
+    let reason = workload_message.unwrap_or_else(|| problem.to_string());
+    Err(Refusal { reason: Some(reason), unknown })
 }

@@ -143,21 +143,30 @@ impl TestOption {
 
     /// Returns the default as `-h` shows it. A random default is shown without its range.
     pub fn brief_default_in(&self, command: Command) -> Option<&'static str> {
-        let brief = self.brief_defaults.iter().find(|(other, _)| *other == command).map(|(_, default)| *default);
-        brief.or_else(|| self.default_in(command).map(|text| if text.starts_with("random") { "random" } else { text }))
+        if let Some((_, brief)) = self.brief_defaults.iter().find(|(other, _)| *other == command) {
+            return Some(brief);
+        }
+        let default = self.default_in(command)?;
+        Some(if default.starts_with("random") { "random" } else { default })
     }
 
-    /// Returns the arguments that give the option this value.
+    /// Returns the arguments that give the option this value. They use the short name where that is possible, except
+    /// for a repeatable option.
     pub fn words(&self, value: String) -> Vec<String> {
         let name = self.name;
-        match self.value {
-            None if value == "true" => vec![format!("--{name}")],
-            // If a value with a hyphen were a separate argument, the parser would mistake it for an option.
-            Some(_) if !value.starts_with('-') => {
-                let short = self.short.filter(|_| !self.is_repeatable);
-                vec![short.map_or_else(|| format!("--{name}"), |short| format!("-{short}")), value]
-            }
-            None | Some(_) => vec![format!("--{name}={value}")],
+        let is_switch = self.value.is_none();
+        if is_switch && value == "true" {
+            return vec![format!("--{name}")];
         }
+        // A switch takes no separate argument, and the parser would mistake one with a hyphen for an option.
+        if is_switch || value.starts_with('-') {
+            return vec![format!("--{name}={value}")];
+        }
+
+        let flag = match self.short {
+            Some(short) if !self.is_repeatable => format!("-{short}"),
+            _ => format!("--{name}"),
+        };
+        vec![flag, value]
     }
 }

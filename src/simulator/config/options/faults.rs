@@ -15,18 +15,17 @@ const MAX_PROCESSORS: u32 = 64;
 /// The largest drift of a clock, which is also the limit in a scenario.
 const MAX_DRIFT: f64 = 0.5;
 
+/// Lists the names of all faults for the help of `--nemesis`, grouped by what they need.
 fn names_by_prerequisite() -> String {
-    let [always, timing, disks, files, clients] = [
-        Prerequisite::Nothing,
-        Prerequisite::VirtualTime,
-        Prerequisite::Disks,
-        Prerequisite::Files,
-        Prerequisite::ClientPrograms,
-    ]
-    .map(|needs| {
-        let faults = Fault::ALL.into_iter().filter(|fault| fault.spec().needs == needs);
+    let names_needing = |prerequisite| {
+        let faults = Fault::ALL.into_iter().filter(|fault| fault.spec().needs == prerequisite);
         faults.map(Fault::name).collect::<Vec<_>>().join(", ")
-    });
+    };
+    let always = names_needing(Prerequisite::Nothing);
+    let timing = names_needing(Prerequisite::VirtualTime);
+    let disks = names_needing(Prerequisite::Disks);
+    let files = names_needing(Prerequisite::Files);
+    let clients = names_needing(Prerequisite::ClientPrograms);
     format!("{always}; in virtual time also {timing}, {disks}, and for files {files}; with --client also {clients}")
 }
 
@@ -230,8 +229,12 @@ pub(super) const OPTIONS: &[TestOption] = &[
 
 /// Parses `none` or a comma-separated list of faults, and removes duplicates.
 fn faults(text: &str) -> Result<Vec<Fault>, Refusal> {
+    if matches!(text.trim(), "" | "none") {
+        return Ok(Vec::new());
+    }
+
     let mut faults = Vec::new();
-    for name in list(text).filter(|_| !matches!(text.trim(), "" | "none")) {
+    for name in list(text) {
         let fault = Fault::named(name).ok_or_else(|| Refusal::of_word(name))?;
         if !faults.contains(&fault) {
             faults.push(fault);

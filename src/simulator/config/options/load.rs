@@ -329,18 +329,29 @@ fn has_listable_nodes(test: &TestConfig) -> bool {
 
 /// Reads a number of client threads, such as `10` or `4n`.
 fn read_concurrency(test: &mut TestConfig, value: &str) -> Result<(), Refusal> {
-    let (digits, factor) = value.strip_suffix('n').map_or((value, 1), |digits| (digits, test.nodes.len()));
+    let (digits, factor) = match value.strip_suffix('n') {
+        Some(digits) => (digits, test.nodes.len()),
+        None => (value, 1),
+    };
+    // Parsing alone would also accept a leading `+`.
     if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(Refusal::default());
     }
-    set(&mut test.concurrency, parsed(digits).map(|count: usize| count.saturating_mul(factor)))
+
+    let count: usize = parsed(digits)?;
+    test.concurrency = count.saturating_mul(factor);
+    Ok(())
 }
 
+/// Formats the number of clients. Built-in clients that divide evenly among the nodes are shown per node, as in `4n`,
+/// and the default of `1n` is omitted.
 fn show_concurrency(test: &TestConfig) -> Vec<String> {
-    match (test.concurrency / test.nodes.len(), test.concurrency % test.nodes.len()) {
-        _ if test.client.is_some() => one(test.concurrency),
-        (1, 0) => Vec::new(),
-        (per_node, 0) => one(format_args!("{per_node}n")),
-        _ => one(test.concurrency),
+    let nodes = test.nodes.len();
+    if test.client.is_some() || !test.concurrency.is_multiple_of(nodes) {
+        return one(test.concurrency);
+    }
+    match test.concurrency / nodes {
+        1 => Vec::new(),
+        per_node => one(format_args!("{per_node}n")),
     }
 }

@@ -6,6 +6,8 @@ use super::values::{BareNumber, Refusal, choice, duration, name_in, names, one, 
 use crate::network::{DeliveryMode, Shape};
 use crate::workload::topology::Topology;
 
+const NANOS_PER_MILLI: u32 = 1_000_000;
+
 const SHAPES: [(&str, Shape); 3] =
     [("constant", Shape::Constant), ("uniform", Shape::Uniform), ("exponential", Shape::Exponential)];
 
@@ -75,6 +77,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
 /// Parses a latency. The network draws whole milliseconds, as Maelstrom's does, so a finer value is refused.
 fn whole_milliseconds(text: &str) -> Result<u64, Refusal> {
     let latency = duration(text, BareNumber::WholeMilliseconds)?;
-    let is_whole = latency.subsec_nanos().is_multiple_of(1_000_000);
-    u64::try_from(latency.as_millis()).ok().filter(|_| is_whole).ok_or_else(Refusal::default)
+    if !latency.subsec_nanos().is_multiple_of(NANOS_PER_MILLI) {
+        return Err(Refusal::default());
+    }
+    u64::try_from(latency.as_millis()).map_err(|_| Refusal::default())
 }

@@ -51,30 +51,40 @@ impl Overrides {
     /// Reads the `values` of each option into `test`. Values that are refused are returned and have no effect. Ranges
     /// and conflicts are left to [`TestConfig::problems`].
     pub fn read(test: TestConfig, values: impl Fn(&TestOption) -> Vec<String>) -> (Self, Vec<InvalidValue>) {
-        let (mut overrides, mut invalid) = (Self { given: Vec::new(), test }, Vec::new());
-        let mut read = |overrides: &mut Self, option: &'static TestOption| {
-            for text in values(option) {
-                let refusal = overrides.add(option, &text).err();
-                invalid.extend(refusal.map(|refusal| InvalidValue { option, text, refusal }));
-            }
-        };
+        let mut overrides = Self { given: Vec::new(), test };
+        let mut invalid = Vec::new();
+        let (node_options, other_options): (Vec<_>, Vec<_>) =
+            all().partition(|option| NODE_OPTIONS.contains(&option.name));
+
         // The nodes come first, because other values refer to them. Together, their options replace the default nodes.
-        let (of_nodes, others): (Vec<_>, Vec<_>) = all().partition(|option| NODE_OPTIONS.contains(&option.name));
         let default_nodes = take(&mut overrides.test.nodes);
-        for option in of_nodes {
-            if option.name != "nodes" || !overrides.has("node-count") {
-                read(&mut overrides, option);
+        for option in node_options {
+            // `--node-count` overrides `--nodes`, and precedes it in the table.
+            if option.name == "nodes" && overrides.has("node-count") {
+                continue;
             }
+            overrides.add_all(option, values(option), &mut invalid);
         }
         if overrides.test.nodes.is_empty() {
             overrides.test.nodes = default_nodes;
         }
-        for option in others {
-            read(&mut overrides, option);
+
+        for option in other_options {
+            overrides.add_all(option, values(option), &mut invalid);
         }
         (overrides, invalid)
     }
 
+    /// Reads all occurrences of an option, and appends those that it refuses to `invalid`.
+    fn add_all(&mut self, option: &'static TestOption, values: Vec<String>, invalid: &mut Vec<InvalidValue>) {
+        for text in values {
+            if let Err(refusal) = self.add(option, &text) {
+                invalid.push(InvalidValue { option, text, refusal });
+            }
+        }
+    }
+
+    /// Reads one occurrence of an option into the test, and remembers it if it is accepted.
     fn add(&mut self, option: &'static TestOption, text: &str) -> Result<(), Refusal> {
         let unreadable = |error| Refusal::because(format_args!("Cannot read the file: {error}"));
         let input = if option.reads_file { text_file::read(text).map_err(unreadable)? } else { text.to_owned() };
@@ -108,17 +118,20 @@ impl Overrides {
         }
     }
 
-    /// Returns the test with the defaults that depend on other options. `is_named` says whether `-w` was given.
-    pub fn with_defaults(&self, is_named: bool) -> TestConfig {
+    /// Returns the test with the defaults that depend on other options. `has_workload` says whether `-w` was given.
+    pub fn with_defaults(&self, has_workload: bool) -> TestConfig {
         let mut config = self.test.clone();
         if config.client.is_some() {
-            config.workload = if is_named { config.workload } else { WorkloadKind::Custom };
+            if !has_workload {
+                config.workload = WorkloadKind::Custom;
+            }
             // Maelstrom cannot run a client program, so there is no more lenient verdict to agree with.
             config.rules.is_strict = true;
         }
+
         if !self.has("concurrency") {
             // Without -w, the default is not doubled, so that a bare `gloomers test` remains an error, as in Maelstrom.
-            let threads = if is_named { config.default_threads() } else { config.nodes.len() };
+            let threads = if has_workload { config.default_threads() } else { config.nodes.len() };
             config.concurrency = config.default_concurrency(threads);
         }
         if !self.has("jitter") {
@@ -130,26 +143,40 @@ impl Overrides {
         config
     }
 
-    /// Returns the notes about the options in the complete `test`.
+    /// Returns the notes about the options in the complete `test`. A note about a file begins with its option and path.
     pub fn notes(&self, test: &TestConfig) -> Vec<String> {
-        let note = |given: &Given| {
-            let (Given { name, text, input }, option) = (given, given.option());
-            let note = (option.note)(test, input)?;
-            Some(if option.reads_file { format!("--{name} {text}: {note}") } else { note })
-        };
-        self.given.iter().filter_map(note).collect()
+        let mut notes = Vec::new();
+        for given in &self.given {
+            let option = given.option();
+            let Some(note) = (option.note)(test, &given.input) else { continue };
+            if option.reads_file {
+                notes.push(format!("--{} {}: {note}", given.name, given.text));
+            } else {
+                notes.push(note);
+            }
+        }
+        notes
     }
 
     /// Returns the value of an option in a form that is the same on each machine that runs a part of a swarm, however
     /// it was spelled. The value of a switch that is on is empty. Returns `None` if the option is absent or off.
     pub fn canonical(&self, option: &TestOption) -> Option<String> {
         let text = self.text(option.name)?;
-        match option.value {
-            None => (text == "true").then(String::new),
-            Some("FILE" | "PROGRAM") => Some(Path::new(text).file_name()?.display().to_string()),
-            // `show` would turn a number of threads per node into the total of one cluster size, or the reverse.
-            Some(_) if option.name == "concurrency" => Some(text.trim_start_matches('0').to_owned()),
-            Some(_) => Some((option.show)(&self.test).join(" ")).filter(|text| !text.is_empty()),
+        let Some(placeholder) = option.value else {
+            // An option without a placeholder is a switch.
+            return if text == "true" { Some(String::new()) } else { None };
+        };
+
+        // The folder of a file may differ between machines.
+        if matches!(placeholder, "FILE" | "PROGRAM") {
+            return Path::new(text).file_name().map(|name| name.display().to_string());
         }
+        // `show` would turn a number of threads per node into the total of one cluster size, or the reverse.
+        if option.name == "concurrency" {
+            return Some(text.trim_start_matches('0').to_owned());
+        }
+
+        let shown = (option.show)(&self.test).join(" ");
+        if shown.is_empty() { None } else { Some(shown) }
     }
 }

@@ -44,12 +44,21 @@ impl TestConfig {
     /// Returns the `gloomers regress` command that runs `file` with the programs of this test, quoted for a shell.
     /// The command sets the `known` kinds of failure aside.
     pub fn regress_command<'a>(&self, file: &Path, known: impl IntoIterator<Item = &'a String>) -> String {
-        let is_own =
-            |it: &TestOption| it.commands.contains(&Command::Regress) && it.group != Group::Clock && it.name != "seed";
-        let mut programs = self.words(is_own, None);
-        programs.splice(..0, (!self.virtual_time).then(|| "--real".to_owned()));
-        let known = known.into_iter().flat_map(|kind| ["--known".to_owned(), kind.clone()]).collect();
-        command_line("regress", &[known, vec![file.display().to_string()], programs].concat())
+        let mut arguments = Vec::new();
+        for kind in known {
+            arguments.extend(["--known".to_owned(), kind.clone()]);
+        }
+        arguments.push(file.display().to_string());
+
+        // By default, `regress` runs in virtual time and takes the seed from the file.
+        if !self.virtual_time {
+            arguments.push("--real".to_owned());
+        }
+        let selects_programs = |option: &TestOption| {
+            option.commands.contains(&Command::Regress) && option.group != Group::Clock && option.name != "seed"
+        };
+        arguments.extend(self.words(selects_programs, None));
+        command_line("regress", &arguments)
     }
 
     /// Returns the options that the test's command has, each with its values.
@@ -69,16 +78,27 @@ impl TestConfig {
             !self.scenario.is_empty(),
             "a path is required if and only if there is a scenario"
         );
-        let challenge = self.limits.iter().flat_map(|limits| ["--challenge", limits.challenge]).map(str::to_owned);
-        challenge.chain(self.words(|_| true, scenario)).collect()
+
+        let mut arguments = Vec::new();
+        if let Some(limits) = self.limits {
+            arguments.extend(["--challenge".to_owned(), limits.challenge.to_owned()]);
+        }
+        arguments.extend(self.words(|_| true, scenario));
+        arguments
     }
 
+    /// Returns the arguments for the printed options that satisfy `is_wanted`, then for the scenario, and then the
+    /// nodes' own arguments.
     fn words(&self, is_wanted: fn(&TestOption) -> bool, scenario: Option<&Path>) -> Vec<String> {
-        let wanted = self.printed_options().filter(|(option, _)| is_wanted(option));
-        let occurrences =
-            |(option, values): (&'static TestOption, Vec<_>)| values.into_iter().map(|it| option.words(it));
-        let mut words: Vec<_> = wanted.flat_map(occurrences).flatten().collect();
-        words.extend(scenario.into_iter().flat_map(|path| programs::SCENARIO.words(path.display().to_string())));
+        let mut words = Vec::new();
+        for (option, values) in self.printed_options().filter(|(option, _)| is_wanted(option)) {
+            for value in values {
+                words.extend(option.words(value));
+            }
+        }
+        if let Some(path) = scenario {
+            words.extend(programs::SCENARIO.words(path.display().to_string()));
+        }
         if !self.arguments.is_empty() {
             words.push("--".to_owned());
             words.extend_from_slice(&self.arguments);

@@ -38,21 +38,34 @@ pub enum BareNumber {
     Refused,
 }
 
+impl BareNumber {
+    /// Parses a duration that has no unit.
+    fn parse(self, text: &str) -> Option<Duration> {
+        match self {
+            Self::Seconds => Duration::try_from_secs_f64(number(text).ok()?).ok(),
+            Self::WholeSeconds => text.parse().ok().map(Duration::from_secs),
+            Self::WholeMilliseconds => text.parse().ok().map(Duration::from_millis),
+            Self::Refused => None,
+        }
+    }
+}
+
 /// Parses the value of any option that is a duration, to the nearest nanosecond.
 pub fn duration(text: &str, bare: BareNumber) -> Result<Duration, Refusal> {
-    let (without_unit, or) = match bare {
-        BareNumber::Seconds => (
-            number(text).ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
-            ", or a number of seconds",
-        ),
-        BareNumber::WholeSeconds => (text.parse().ok().map(Duration::from_secs), ", or a whole number of seconds"),
-        BareNumber::WholeMilliseconds => {
-            (text.parse().ok().map(Duration::from_millis), ", or a whole number of milliseconds")
-        }
-        BareNumber::Refused => (None, ""),
+    if let Some(duration) = bare.parse(text) {
+        return Ok(duration);
+    }
+    if let Ok(duration) = parse_duration(text) {
+        return Ok(duration);
+    }
+
+    let alternative = match bare {
+        BareNumber::Seconds => ", or a number of seconds",
+        BareNumber::WholeSeconds => ", or a whole number of seconds",
+        BareNumber::WholeMilliseconds => ", or a whole number of milliseconds",
+        BareNumber::Refused => "",
     };
-    let refusal = || Refusal::because(format_args!("Must be a duration such as 500ms, 1.5s, 2m or 1h{or}"));
-    without_unit.or_else(|| parse_duration(text).ok()).ok_or_else(refusal)
+    Err(Refusal::because(format_args!("Must be a duration such as 500ms, 1.5s, 2m or 1h{alternative}")))
 }
 
 /// Parses a duration in which a bare number counts seconds.
@@ -68,7 +81,7 @@ pub(super) fn parsed<T: FromStr>(text: &str) -> Result<T, Refusal> {
 /// Parses a finite number or a ratio of two integers, as Maelstrom does.
 pub(super) fn number(text: &str) -> Result<f64, Refusal> {
     let number = match text.split_once('/') {
-        Some((above, below)) => f64::from(parsed::<i32>(above)?) / f64::from(parsed::<i32>(below)?),
+        Some((numerator, denominator)) => f64::from(parsed::<i32>(numerator)?) / f64::from(parsed::<i32>(denominator)?),
         None => parsed(text)?,
     };
     if number.is_finite() { Ok(number) } else { Err(Refusal::default()) }
@@ -102,7 +115,8 @@ pub(super) fn each(values: impl IntoIterator<Item = impl Display>) -> Vec<String
 
 /// Formats a value as the first name that a table of choices has for it.
 pub(super) fn name_in<T: PartialEq>(choices: &[(&str, T)], value: &T) -> Vec<String> {
-    one(choices.iter().find(|(_, choice)| choice == value).expect("every choice has a name").0)
+    let (name, _) = choices.iter().find(|(_, choice)| choice == value).expect("every choice has a name");
+    one(name)
 }
 
 /// Returns the names in a table of choices.
