@@ -5,6 +5,7 @@
 //! for more. A failure prints the seed and the history, and `FIRST_SEED=N SEEDS=1` reproduces it.
 
 mod banks;
+mod calls;
 mod commits;
 mod counters;
 mod fifo;
@@ -21,6 +22,7 @@ mod txn;
 use std::collections::BTreeSet;
 
 use super::{CheckError, CheckReport, Verdict};
+use crate::edn::Value;
 use crate::history::History;
 pub(super) use generate::generate;
 use generate::{Rng, Service};
@@ -31,42 +33,48 @@ const SEEDS: u64 = 400;
 /// Coverage is asserted only with at least this many seeds, because a shorter run may miss a rare kind of history.
 const MIN_SEEDS_FOR_COVERAGE: u64 = 5_000;
 
-/// Generates histories with fewer than `operations` operations and calls `judge` on each.
-///
-/// `judge` compares the checker with the oracle. It returns either coverage labels for the history or a description of
-/// the mismatch. In a long run, every label in `kinds` must occur.
+/// The result of comparing a checker with its oracle on one history: either labels for the cases that the history
+/// covers, such as `valid` or `lost`, or a description of the mismatch.
+type Agreement = Result<Vec<&'static str>, String>;
+
+/// Generates histories with fewer than `operation_limit` operations, and panics if `judge` finds a mismatch in one of
+/// them. In a long run, `judge` must also return each of the `required_labels` at least once.
 fn run_differential<S: Service>(
-    operations: usize,
-    service: impl Fn(&mut Rng) -> S,
-    judge: impl Fn(&History) -> Result<Vec<&'static str>, String>,
-    kinds: &[&str],
+    operation_limit: usize,
+    new_service: impl Fn(&mut Rng) -> S,
+    judge: impl Fn(&History) -> Agreement,
+    required_labels: &[&str],
 ) {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
-    let (first, count) = (number("FIRST_SEED", 0), number("SEEDS", SEEDS));
-    let mut found = BTreeSet::new();
-    for seed in first..first + count {
-        let history = generate(seed, operations, &service);
+    let first_seed = number_from_env("FIRST_SEED").unwrap_or(0);
+    let seed_count = number_from_env("SEEDS").unwrap_or(SEEDS);
+
+    let mut covered = BTreeSet::new();
+    for seed in first_seed..first_seed + seed_count {
+        let history = generate(seed, operation_limit, &new_service);
         match judge(&history) {
-            Ok(kinds) => found.extend(kinds),
-            Err(difference) => {
+            Ok(labels) => covered.extend(labels),
+            Err(mismatch) => {
                 let mut text = Vec::new();
                 history.write_edn(&mut text).expect("writing to memory cannot fail");
-                panic!("seed {seed}: {difference}\n{}", String::from_utf8_lossy(&text));
+                panic!("seed {seed}: {mismatch}\n{}", String::from_utf8_lossy(&text));
             }
         }
     }
-    if count >= MIN_SEEDS_FOR_COVERAGE {
-        let missing: Vec<_> = kinds.iter().filter(|kind| !found.contains(*kind)).collect();
-        assert!(missing.is_empty(), "no history covered {missing:?}; covered: {found:?}");
+
+    if seed_count >= MIN_SEEDS_FOR_COVERAGE {
+        let missing: Vec<_> = required_labels.iter().filter(|label| !covered.contains(*label)).collect();
+        assert!(missing.is_empty(), "no history covered {missing:?}; covered: {covered:?}");
     }
+}
+
+fn number_from_env(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().expect("a number"))
 }
 
 /// Compares a checker's report and verdict with the oracle's. `expected` is `None` if the checker should return an
 /// error.
-fn compare<R: CheckReport + PartialEq>(
-    found: Result<R, CheckError>,
-    expected: Option<(Verdict, R)>,
-) -> Result<Vec<&'static str>, String> {
+fn compare<R: CheckReport + PartialEq>(found: Result<R, CheckError>, expected: Option<(Verdict, R)>) -> Agreement {
     let found = found.ok().map(|report| (report.verdict(), report));
     if found != expected {
         return Err(format!("found {found:#?}, expected {expected:#?}"));
@@ -74,7 +82,36 @@ fn compare<R: CheckReport + PartialEq>(
     Ok(vec![expected.map_or("error", |(verdict, _)| verdict.word())])
 }
 
-/// Returns a matrix in which `[from][to]` is true if a non-empty path leads from `from` to `to`.
+/// Accepts any verdict but `invalid`, for the history of a correct service.
+fn require_not_invalid(found: Result<impl CheckReport, CheckError>) -> Agreement {
+    match found {
+        Ok(report) if report.verdict() != Verdict::False => Ok(vec![report.verdict().word()]),
+        other => Err(format!("{other:#?}")),
+    }
+}
+
+/// Returns the names of a report's anomalies and of its verdict.
+fn coverage_labels(report: &impl CheckReport) -> Vec<&'static str> {
+    let mut labels: Vec<_> = report.paragraphs().iter().map(|paragraph| paragraph.anomaly).collect();
+    labels.push(report.verdict().word());
+    labels
+}
+
+/// Returns the integers in a collection. A single integer counts as a collection of one.
+fn integers(value: &Value) -> Vec<i64> {
+    match value.items() {
+        Some(items) => items.filter_map(|item| item.as_int()).collect(),
+        None => Vec::from_iter(value.as_int()),
+    }
+}
+
+/// Returns a copy of `items` without the item at `index`.
+fn without<T: Clone>(items: &[T], index: usize) -> Vec<T> {
+    [&items[..index], &items[index + 1..]].concat()
+}
+
+/// Returns a matrix in which `[from][to]` is true if a non-empty path leads from `from` to `to` (Warshall's
+/// algorithm).
 fn transitive_closure(count: usize, edge: impl Fn(usize, usize) -> bool) -> Vec<Vec<bool>> {
     let mut paths: Vec<Vec<bool>> = (0..count).map(|from| (0..count).map(|to| edge(from, to)).collect()).collect();
     for via in 0..count {

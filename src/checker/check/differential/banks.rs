@@ -1,20 +1,38 @@
 //! Differential test for bank. The oracle looks at each read alone if it knows the total, and otherwise tries all.
 
+use std::ops::Range;
+
 use rand::RngExt as _;
 
+use super::calls::entries;
 use super::generate::{Rng, Service, one_of};
-use super::{Verdict, run_differential};
+use super::{Agreement, Verdict, coverage_labels, run_differential};
 use crate::check::CheckReport as _;
 use crate::check::bank::{self, Anomaly};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
 const TOTAL: i64 = 10;
+const SUCCESS_RATE: f64 = 0.8;
+
+/// A range that contains the sum of every read.
+const POSSIBLE_TOTALS: Range<i64> = -100..100;
 
 /// A bank of three accounts, which may allow an overdraft, apply half of a transfer or misread an account.
 struct Bank {
     balances: [i64; 3],
-    mistakes: f64,
+    mistake_rate: f64,
+}
+
+impl Bank {
+    /// Returns a map from accounts to balances. By mistake, the first balance may be nil or random.
+    fn read(&self, rng: &mut Rng) -> Value {
+        let mut balances = self.balances.map(Value::Int);
+        if rng.random_bool(self.mistake_rate) {
+            balances[0] = if rng.random_bool(0.5) { Value::Nil } else { Value::Int(rng.random_range(0..TOTAL)) };
+        }
+        Value::Map((0..).map(Value::Int).zip(balances).collect())
+    }
 }
 
 impl Service for Bank {
@@ -24,52 +42,78 @@ impl Service for Bank {
     }
 
     fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        let kind = if rng.random_bool(0.8) { OpKind::Ok } else { OpKind::Info };
+        let kind = if rng.random_bool(SUCCESS_RATE) { OpKind::Ok } else { OpKind::Info };
         if f == "read" {
-            let mut balances = self.balances.map(Value::Int);
-            if rng.random_bool(self.mistakes) {
-                balances[0] = if rng.random_bool(0.5) { Value::Nil } else { Value::Int(rng.random_range(0..TOTAL)) };
-            }
-            return (kind, Value::Map((0..).map(Value::Int).zip(balances).collect()));
+            return (kind, self.read(rng));
         }
-        let field = |name| requested.get(name).and_then(Value::as_int).expect("the request has this field");
-        let [from, to] = ["from", "to"].map(|name| usize::try_from(field(name)).expect("an account"));
-        if self.balances[from] < field("amount") && !rng.random_bool(self.mistakes) {
+
+        let field = |name| requested.get(name).and_then(Value::as_int).expect("a transfer has this field");
+        let from = usize::try_from(field("from")).expect("an account");
+        let to = usize::try_from(field("to")).expect("an account");
+        let amount = field("amount");
+
+        let is_accepted = self.balances[from] >= amount || rng.random_bool(self.mistake_rate);
+        if !is_accepted {
             return (OpKind::Fail, requested.clone());
         }
-        self.balances[from] -= field("amount");
-        self.balances[to] += if rng.random_bool(self.mistakes) { 0 } else { field("amount") };
+        self.balances[from] -= amount;
+        let loses_credit = rng.random_bool(self.mistake_rate);
+        if !loses_credit {
+            self.balances[to] += amount;
+        }
         (kind, requested.clone())
     }
 }
 
-fn error(read: &Op, total: i64) -> Option<Anomaly> {
+/// Returns the first anomaly of a read whose balances should add up to `total`.
+fn anomaly(read: &Op, total: i64) -> Option<Anomaly> {
     let balances: Option<Vec<i64>> = read.value.entries()?.iter().map(|(_, balance)| balance.as_int()).collect();
     match balances {
         None => Some(Anomaly::NilBalance),
         Some(balances) if balances.iter().sum::<i64>() != total => Some(Anomaly::WrongTotal),
-        Some(balances) => balances.iter().any(|balance| *balance < 0).then_some(Anomaly::NegativeValue),
+        Some(balances) if balances.iter().any(|&balance| balance < 0) => Some(Anomaly::NegativeValue),
+        Some(_) => None,
     }
+}
+
+/// Returns the index and the anomaly of each wrong read.
+fn oracle(history: &History, total: i64) -> Vec<(u64, Anomaly)> {
+    let reads = entries(history, OpKind::Ok).filter(|op| op.f == "read");
+    reads.filter_map(|read| Some((read.index, anomaly(read, total)?))).collect()
+}
+
+/// Compares the checker with the oracle when both know the total.
+fn judge_with_total(history: &History) -> Result<(), String> {
+    let expected = oracle(history, TOTAL);
+    let has_errors = !expected.is_empty();
+
+    let report = bank::check(history, &Value::Int(TOTAL), &[]).map_err(|error| error.to_string())?;
+    let is_invalid = report.verdict() == Verdict::False;
+    if report.errors != expected || is_invalid != has_errors {
+        return Err(format!("found {report:#?}, expected {expected:?}"));
+    }
+    Ok(())
+}
+
+/// Lets the checker infer the total. The history must then be invalid if and only if no total explains all reads.
+fn judge_without_total(history: &History) -> Agreement {
+    let report = bank::check(history, &Value::Nil, &[]).map_err(|error| error.to_string())?;
+    let inferred_total = i64::try_from(report.total.unwrap_or_default()).expect("the balances are small");
+    let is_invalid = report.verdict() == Verdict::False;
+
+    let no_total_fits = POSSIBLE_TOTALS.into_iter().all(|total| !oracle(history, total).is_empty());
+    if is_invalid != no_total_fits || report.errors != oracle(history, inferred_total) {
+        return Err(format!("found {report:#?} without a given total"));
+    }
+    Ok(coverage_labels(&report))
 }
 
 #[test]
 fn the_bank_checker_agrees_with_the_oracle() {
-    let service = |rng: &mut Rng| Bank { balances: [TOTAL, 0, 0], mistakes: one_of(rng, &[0.0, 0.03, 0.2]) };
+    let service = |rng: &mut Rng| Bank { balances: [TOTAL, 0, 0], mistake_rate: one_of(rng, &[0.0, 0.03, 0.2]) };
     let judge = |history: &History| {
-        let reads: Vec<_> = history.ops().iter().filter(|op| op.f == "read" && op.kind == OpKind::Ok).collect();
-        let errors = |total| reads.iter().filter_map(|op| Some((op.index, error(op, total)?))).collect::<Vec<_>>();
-        let check = |total| bank::check(history, &total, &[]).map_err(|error| error.to_string());
-        let (given, inferred) = (check(Value::Int(TOTAL))?, check(Value::Nil)?);
-        if given.errors != errors(TOTAL) || (given.verdict() == Verdict::False) == given.errors.is_empty() {
-            return Err(format!("found {given:#?}, expected {:?}", errors(TOTAL)));
-        }
-        // Without a given total, the history is invalid if and only if no total explains all reads.
-        let is_invalid = (-100..100).all(|total| !errors(total).is_empty());
-        let total = i64::try_from(inferred.total.unwrap_or_default()).expect("the balances are small");
-        if (inferred.verdict() == Verdict::False) != is_invalid || inferred.errors != errors(total) {
-            return Err(format!("found {inferred:#?} without a given total"));
-        }
-        Ok(inferred.paragraphs().iter().map(|it| it.anomaly).chain([inferred.verdict().word()]).collect())
+        judge_with_total(history)?;
+        judge_without_total(history)
     };
     run_differential(20, service, judge, &["valid", "unknown", "nil-balance", "wrong-total", "negative-value"]);
 }

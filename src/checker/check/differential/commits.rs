@@ -6,10 +6,21 @@ use std::collections::BTreeMap;
 use rand::RngExt as _;
 
 use super::generate::{Rng, Service, generate, one_of};
-use super::run_differential;
+use super::{integers, run_differential};
 use crate::check::kafka::{self, commits};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process};
+
+/// The key of the only log.
+const KEY: i64 = 9;
+
+/// Clients commit the offsets below this number.
+const OFFSET_COUNT: i64 = 5;
+
+const SUCCESS_RATE: f64 = 0.8;
+
+/// The probability that [`Design::Broken`] mishandles an operation.
+const MISTAKE_RATE: f64 = 0.3;
 
 /// How two nodes store the committed offset of one log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,13 +50,44 @@ impl Offsets {
     }
 
     fn store(&mut self, node: usize, offset: i64) {
-        let kept = self.held[node].filter(|_| self.design == Design::Highest);
-        self.held[node] = kept.max(Some(offset));
+        self.held[node] = match self.held[node] {
+            Some(held) if self.design == Design::Highest => Some(held.max(offset)),
+            _ => Some(offset),
+        };
+    }
+
+    /// Stores an offset on `node`, and passes it on to the other node.
+    fn commit(&mut self, node: usize, offset: i64) {
+        let other_node = 1 - node;
+        self.store(node, offset);
+        if self.design == Design::LastShared {
+            self.store(other_node, offset);
+        } else {
+            self.in_flight[other_node].push(offset);
+        }
+    }
+
+    /// Delivers a random number of the commits in flight to `node`, oldest first.
+    fn receive_commits(&mut self, node: usize, rng: &mut Rng) {
+        while !self.in_flight[node].is_empty() && rng.random() {
+            let offset = self.in_flight[node].remove(0);
+            self.store(node, offset);
+        }
     }
 }
 
-fn of_key(offset: Option<i64>) -> Value {
-    Value::Map(offset.map(|offset| (Value::Int(9), Value::Int(offset))).into_iter().collect())
+/// Returns the node that a client talks to.
+fn node_of(process: Process) -> usize {
+    let Process::Client(id) = process else { panic!("the nemesis talks to no node") };
+    usize::from(id % 2 == 1)
+}
+
+/// Returns a map from the log's key to its offset, or an empty map if the log has no offset.
+fn offset_map(offset: Option<i64>) -> Value {
+    match offset {
+        Some(offset) => Value::Map(vec![(Value::Int(KEY), Value::Int(offset))]),
+        None => Value::Map(Vec::new()),
+    }
 }
 
 impl Service for Offsets {
@@ -53,47 +95,48 @@ impl Service for Offsets {
         (one_of(rng, &["assign", "poll"]), Value::Nil)
     }
 
+    /// An `assign` lists the committed offset, and a `poll` commits a random offset.
     fn perform(&mut self, process: u64, f: &str, _: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        let node = usize::from(process % 2 == 1);
-        while !self.in_flight[node].is_empty() && rng.random() {
-            let offset = self.in_flight[node].remove(0);
-            self.store(node, offset);
-        }
-        let is_buggy = self.design == Design::Broken && rng.random_bool(0.3);
+        let node = node_of(Process::Client(process));
+        self.receive_commits(node, rng);
+        let is_buggy = self.design == Design::Broken && rng.random_bool(MISTAKE_RATE);
+
         if f == "assign" {
-            let listed = if is_buggy { Some(rng.random_range(-1..6)) } else { self.held[node] };
-            return (
-                OpKind::Ok,
-                Value::record([(commits::LISTED, of_key(listed)), (commits::NODE, Value::count(node))]),
-            );
+            // A wrong offset may lie just outside the range that clients commit.
+            let listed = if is_buggy { Some(rng.random_range(-1..=OFFSET_COUNT)) } else { self.held[node] };
+            let fields = [(commits::LISTED, offset_map(listed)), (commits::NODE, Value::count(node))];
+            return (OpKind::Ok, Value::record(fields));
         }
-        let (offset, is_acknowledged) = (rng.random_range(0..5), rng.random_bool(0.8));
-        if !is_buggy && (is_acknowledged || rng.random()) {
-            self.store(node, offset);
-            if self.design == Design::LastShared {
-                self.store(1 - node, offset);
-            } else {
-                self.in_flight[1 - node].push(offset);
-            }
+
+        let offset = rng.random_range(0..OFFSET_COUNT);
+        let is_acknowledged = rng.random_bool(SUCCESS_RATE);
+        let takes_effect = !is_buggy && (is_acknowledged || rng.random());
+        if takes_effect {
+            self.commit(node, offset);
         }
+
         // The generator discards the value of an indeterminate operation. Return a failure instead, which `with_fields`
         // may turn into a timeout.
         let kind = if is_acknowledged { OpKind::Ok } else { OpKind::Fail };
-        (kind, Value::record([(commits::ATTEMPTED, of_key(Some(offset)))]))
+        (kind, Value::record([(commits::ATTEMPTED, offset_map(Some(offset)))]))
     }
 }
 
-/// Rewrites a history into the form that real clients record. Failures at even indices become timeouts, and some
-/// `assign` operations do not ask for the key that the node lists.
+/// Rewrites a history into the form that real clients record. Failures at even indices become timeouts, and a fifth of
+/// the `assign` operations do not ask for the key that the node lists.
 fn with_fields(history: &History) -> History {
-    let asks_for_key = |op: &Op| op.f == "assign" && !op.index.is_multiple_of(5);
-    let recorded = |op: &Op| Op {
-        kind: if op.kind == OpKind::Fail && op.index.is_multiple_of(2) { OpKind::Info } else { op.kind },
-        value: if asks_for_key(op) { Value::ints(vec![9]) } else { Value::Vector(Vec::new()) },
-        extra: op.value.entries().unwrap_or_default().to_vec(),
-        ..op.clone()
-    };
-    history.ops().iter().map(recorded).collect()
+    let mut recorded = History::default();
+    for op in history.ops() {
+        let times_out = op.kind == OpKind::Fail && op.index.is_multiple_of(2);
+        let asks_for_key = op.f == "assign" && !op.index.is_multiple_of(5);
+        recorded.push(Op {
+            kind: if times_out { OpKind::Info } else { op.kind },
+            value: if asks_for_key { Value::ints(vec![KEY]) } else { Value::Vector(Vec::new()) },
+            extra: op.value.entries().unwrap_or_default().to_vec(),
+            ..op.clone()
+        });
+    }
+    recorded
 }
 
 /// Maps the index of each wrong `assign` to its anomaly.
@@ -104,50 +147,103 @@ fn checked(history: &History) -> AnomalyByIndex {
     report.wrong_offsets.iter().map(|wrong| (wrong.index, wrong.anomaly().name())).collect()
 }
 
+/// A completed `poll`, which commits an offset, or `assign`, which lists the committed offset.
+struct OffsetCall<'a> {
+    invocation: &'a Op,
+    completion: &'a Op,
+}
+
+impl OffsetCall<'_> {
+    /// Returns the log's offset in one of the completion's extra fields.
+    fn offset(&self, field: &str) -> Option<i64> {
+        self.completion.extra(field)?.entry(&Value::Int(KEY))?.as_int()
+    }
+
+    /// Returns the offset that an `assign` listed. A missing or negative offset counts as 0.
+    fn start_offset(&self) -> i64 {
+        self.offset(commits::LISTED).unwrap_or(0).max(0)
+    }
+
+    /// Returns whether this call was acknowledged before `other` was invoked.
+    fn precedes(&self, other: &Self) -> bool {
+        self.completion.kind == OpKind::Ok && self.completion.index < other.invocation.index
+    }
+}
+
+fn completed_calls<'a>(history: &'a History, f: &str) -> Vec<OffsetCall<'a>> {
+    history
+        .pairs()
+        .filter(|(invocation, _)| invocation.f == f)
+        .filter_map(|(invocation, completion)| Some(OffsetCall { invocation, completion: completion? }))
+        .collect()
+}
+
+/// Returns whether `poll` is known to have used the same node as `assign`. The checker learns which node a process
+/// talks to from the process's first `assign`.
+fn is_on_same_node(history: &History, poll: &OffsetCall<'_>, assign: &OffsetCall<'_>) -> bool {
+    let process = poll.invocation.process;
+    let assigns = completed_calls(history, "assign");
+    let is_node_known = assigns.iter().any(|it| it.invocation.process == process && it.precedes(poll));
+    is_node_known && node_of(process) == node_of(assign.invocation.process)
+}
+
+/// Returns the polls that may have committed the offset that `assign` listed.
+fn sources<'a>(history: &'a History, assign: &OffsetCall<'_>) -> Vec<OffsetCall<'a>> {
+    let mut polls = completed_calls(history, "poll");
+    polls.retain(|poll| {
+        poll.invocation.index < assign.completion.index
+            && poll.offset(commits::ATTEMPTED) == Some(assign.start_offset())
+    });
+    polls
+}
+
+/// Returns whether `assign` listed a lower offset than `poll` had committed on the same node, although no commit of
+/// that lower offset can have arrived later.
+fn forgets(history: &History, assign: &OffsetCall<'_>, poll: &OffsetCall<'_>) -> bool {
+    let is_higher = poll.offset(commits::ATTEMPTED).is_some_and(|offset| offset > assign.start_offset());
+    let must_be_visible = poll.precedes(assign) && is_on_same_node(history, poll, assign);
+    if !is_higher || !must_be_visible {
+        return false;
+    }
+
+    // A commit on the other node may arrive at any time, but it cannot explain an empty listing.
+    let lists_nothing = assign.offset(commits::LISTED).is_none();
+    sources(history, assign).iter().all(|source| {
+        let may_arrive_late = !lists_nothing && !is_on_same_node(history, source, assign);
+        source.precedes(poll) && !may_arrive_late
+    })
+}
+
+/// Finds each `assign` that lists an offset which nobody committed, or that forgets a commit.
 fn oracle(history: &History) -> AnomalyByIndex {
-    let offset = |op: &Op, field| op.extra(field)?.entry(&Value::Int(9))?.as_int();
-    let pairs =
-        |f: &'static str| history.pairs().filter_map(move |(begin, end)| Some((begin, end.filter(|_| begin.f == f)?)));
-    // The checker learns which node a process talks to from the process's first `assign`.
-    let is_local = |poll: &Op, list: &Op| {
-        let parity = |op: &Op| if let Process::Client(process) = op.process { process % 2 } else { 2 };
-        parity(poll) == parity(list)
-            && pairs("assign").any(|(_, it)| it.process == poll.process && it.index < poll.index)
-    };
-    let anomaly = |(requested, list): (&Op, &Op)| {
-        if history.pairs().any(|(begin, end)| begin.f == "poll" && end.is_none() && begin.index < list.index) {
-            return None;
+    let polls = completed_calls(history, "poll");
+    let unfinished_poll =
+        history.pairs().find(|(invocation, completion)| invocation.f == "poll" && completion.is_none());
+
+    let mut anomalies = AnomalyByIndex::new();
+    for assign in completed_calls(history, "assign") {
+        let index = assign.completion.index;
+        // A poll without a completion may have committed any offset.
+        if unfinished_poll.is_some_and(|(invocation, _)| invocation.index < index) {
+            continue;
         }
-        let listed = offset(list, commits::LISTED);
-        let seen = listed.unwrap_or(0).max(0);
-        let sources = || {
-            pairs("poll")
-                .filter(|(begin, end)| begin.index < list.index && offset(end, commits::ATTEMPTED) == Some(seen))
-        };
-        if seen > 0 && sources().count() == 0 {
-            return Some((list.index, "invented-commit"));
+
+        let asks_for_key = integers(&assign.completion.value).contains(&KEY);
+        if assign.start_offset() > 0 && sources(history, &assign).is_empty() {
+            anomalies.insert(index, "invented-commit");
+        } else if asks_for_key && polls.iter().any(|poll| forgets(history, &assign, poll)) {
+            anomalies.insert(index, "forgotten-commit");
         }
-        let has_asked_for_key = list.value.items().into_iter().flatten().next().is_some();
-        if !has_asked_for_key {
-            return None;
-        }
-        let is_forgotten = |(begin, end): (&Op, &Op)| {
-            let is_older = |(_, source): (&Op, &Op)| {
-                source.kind == OpKind::Ok && source.index < begin.index && (listed.is_none() || is_local(source, list))
-            };
-            let is_known = end.kind == OpKind::Ok && end.index < requested.index && is_local(end, list);
-            is_known && offset(end, commits::ATTEMPTED) > Some(seen) && sources().all(is_older)
-        };
-        pairs("poll").any(is_forgotten).then_some((list.index, "forgotten-commit"))
-    };
-    pairs("assign").filter_map(anomaly).collect()
+    }
+    anomalies
 }
 
 #[test]
 fn the_commit_checker_agrees_with_the_oracle() {
     let judge = |history: &History| {
         let history = with_fields(history);
-        let (found, expected) = (checked(&history), oracle(&history));
+        let found = checked(&history);
+        let expected = oracle(&history);
         if found == expected { Ok(found.into_values().collect()) } else { Err(format!("{found:?}, not {expected:?}")) }
     };
     run_differential(30, |_| Offsets::new(Design::Broken), judge, &["invented-commit", "forgotten-commit"]);
@@ -156,10 +252,18 @@ fn the_commit_checker_agrees_with_the_oracle() {
 #[test]
 fn only_nodes_that_drop_or_invent_commits_are_reported() {
     for design in [Design::Highest, Design::LastShared, Design::LastReplicated, Design::Broken] {
-        let is_reported =
-            |seed: &u64| !checked(&with_fields(&generate(*seed, 60, |_| Offsets::new(design)))).is_empty();
-        let reported: Vec<u64> = (0..300).filter(is_reported).collect();
-        let is_right = if design == Design::Broken { reported.len() > 150 } else { reported.is_empty() };
-        assert!(is_right, "{design:?}: seeds {reported:?}");
+        let mut reported_seeds = Vec::new();
+        for seed in 0..300 {
+            let history = with_fields(&generate(seed, 60, |_| Offsets::new(design)));
+            if !checked(&history).is_empty() {
+                reported_seeds.push(seed);
+            }
+        }
+
+        if design == Design::Broken {
+            assert!(reported_seeds.len() > 150, "most seeds should fail, but only {reported_seeds:?} do");
+        } else {
+            assert!(reported_seeds.is_empty(), "{design:?}: seeds {reported_seeds:?}");
+        }
     }
 }

@@ -4,95 +4,138 @@ use std::collections::BTreeSet;
 
 use rand::RngExt as _;
 
-use super::generate::{Rng, Service, one_of};
-use super::{Verdict, compare, run_differential};
+use super::calls::{entries, possible_calls};
+use super::generate::{Rng, Service, one_of, takes_effect, weighted};
+use super::{Agreement, Verdict, compare, run_differential};
 use crate::check::counter::{self, CounterReport, NonFinalReads};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
+const MAX_DELTA: i64 = 4;
+const MISCOUNT_RATE: f64 = 0.1;
+const MAX_MISCOUNT: i64 = 3;
+
 /// A counter that may miscount.
 struct Counter {
     sum: i64,
-    lowest: i64,
-    malformed: f64,
+    min_delta: i64,
+    /// The probability that an add or a read has a value that is not an integer.
+    malformed_rate: f64,
 }
 
 impl Service for Counter {
     fn request(&mut self, _: u64, rng: &mut Rng) -> (&'static str, Value) {
         if rng.random_bool(0.5) {
-            return ("read", Value::Nil);
+            ("read", Value::Nil)
+        } else if rng.random_bool(self.malformed_rate) {
+            ("add", Value::Float(1.5))
+        } else {
+            ("add", Value::Int(rng.random_range(self.min_delta..=MAX_DELTA)))
         }
-        let is_malformed = rng.random_bool(self.malformed);
-        ("add", if is_malformed { Value::Float(1.5) } else { Value::Int(rng.random_range(self.lowest..5)) })
     }
 
     fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        let kind = one_of(rng, &[OpKind::Ok, OpKind::Ok, OpKind::Ok, OpKind::Info, OpKind::Info, OpKind::Fail]);
+        let kind = weighted(rng, &[(OpKind::Ok, 3), (OpKind::Info, 2), (OpKind::Fail, 1)]);
         if f == "add" {
-            let happens = kind == OpKind::Ok || kind == OpKind::Info && rng.random_bool(0.5);
-            self.sum += requested.as_int().filter(|_| happens).unwrap_or_default();
+            if takes_effect(rng, kind)
+                && let Some(delta) = requested.as_int()
+            {
+                self.sum += delta;
+            }
             return (kind, requested.clone());
         }
-        let off = if rng.random_bool(0.1) { rng.random_range(-3..4) } else { 0 };
-        let is_malformed = rng.random_bool(self.malformed);
-        (kind, if is_malformed { Value::Float(2.0) } else { Value::Int(self.sum + off) })
+
+        let miscount = if rng.random_bool(MISCOUNT_RATE) { rng.random_range(-MAX_MISCOUNT..=MAX_MISCOUNT) } else { 0 };
+        let is_malformed = rng.random_bool(self.malformed_rate);
+        let value = if is_malformed { Value::Float(2.0) } else { Value::Int(self.sum + miscount) };
+        (kind, value)
     }
 }
 
-fn oracle(history: &History) -> Option<(Verdict, CounterReport)> {
-    let with = |kind: OpKind, f: &str| {
-        let ops = history.ops().iter().filter(|op| op.is_client());
-        ops.filter(|op| op.kind == kind && op.f == f).collect::<Vec<&Op>>()
-    };
-    let ints = |ops: &[&Op]| ops.iter().map(|op| op.value.as_int()).collect::<Option<Vec<i64>>>();
-    let finals: Vec<&Op> = with(OpKind::Ok, "read").into_iter().filter(|op| op.is_final()).collect();
-    let is_last = |op: &&Op| history.ops().iter().all(|other| other.process != op.process || other.index <= op.index);
-    let mut open = with(OpKind::Info, "add");
-    open.extend(with(OpKind::Invoke, "add").into_iter().filter(is_last));
-    let (certain, open) = (ints(&with(OpKind::Ok, "add"))?, ints(&open)?);
-    let chosen = |subset: u32| open.iter().enumerate().filter(move |(index, _)| subset >> index & 1 == 1);
-    let certain: i64 = certain.iter().sum();
-    let sums: BTreeSet<i64> =
-        (0..1 << open.len()).map(|subset| certain + chosen(subset).map(|(_, delta)| delta).sum::<i64>()).collect();
-    let lows = sums.iter().filter(|sum| !sums.contains(&(*sum - 1)));
-    let high = |low: i64| {
-        (low..1_000).find(|sum| !sums.contains(&(sum + 1))).expect("the last interval ends at the highest sum")
-    };
-    let acceptable: Vec<_> = lows.map(|low| (*low, high(*low))).collect();
-    let final_reads = ints(&finals)?;
-    let wrong: Vec<Op> =
-        finals.into_iter().filter(|op| op.value.as_int().is_none_or(|value| !sums.contains(&value))).cloned().collect();
-    let impossible =
-        with(OpKind::Ok, "read").into_iter().filter(|read| !read.is_final() && !is_possible(history, read));
-    let earlier = NonFinalReads { impossible: impossible.cloned().collect(), is_approximate: false };
-    Some((Verdict::from(wrong.is_empty()), CounterReport { final_reads, acceptable, wrong, non_final: earlier }))
+/// Returns the sum of every subset of `deltas`.
+fn subset_sums(deltas: &[i64]) -> BTreeSet<i64> {
+    let mut sums = BTreeSet::from([0]);
+    for delta in deltas {
+        sums = sums.iter().flat_map(|sum| [*sum, sum + delta]).collect();
+    }
+    sums
+}
+
+/// Returns the possible final values: the sum of all acknowledged adds and any subset of the indeterminate adds.
+/// Returns `None` if one of these adds is not an integer.
+fn final_values(history: &History) -> Option<BTreeSet<i64>> {
+    let mut acknowledged_sum = 0;
+    let mut indeterminate = Vec::new();
+    for add in possible_calls(history).iter().filter(|call| call.is("add")) {
+        let delta = add.invocation.value.as_int()?;
+        if add.acknowledgment.is_some() {
+            acknowledged_sum += delta;
+        } else {
+            indeterminate.push(delta);
+        }
+    }
+    Some(subset_sums(&indeterminate).iter().map(|sum| acknowledged_sum + sum).collect())
+}
+
+/// Returns the first and the last value of each run of consecutive values.
+fn intervals(values: &BTreeSet<i64>) -> Vec<(i64, i64)> {
+    let starts = values.iter().copied().filter(|value| !values.contains(&(value - 1)));
+    let ends = values.iter().copied().filter(|value| !values.contains(&(value + 1)));
+    starts.zip(ends).collect()
 }
 
 /// Returns whether a read's value is a subset sum of the adds that were invoked before it completed and did not fail.
 fn is_possible(history: &History, read: &Op) -> bool {
-    let may_count = |(add, end): &(&Op, Option<&Op>)| {
-        add.f == "add" && add.index < read.index && end.is_none_or(|end| end.kind != OpKind::Fail)
-    };
-    let mut sums = BTreeSet::from([0]);
-    for delta in history.pairs().filter(may_count).filter_map(|(add, _)| add.value.as_int()) {
-        sums = sums.iter().flat_map(|sum| [*sum, sum + delta]).collect();
+    let mut adds = possible_calls(history);
+    adds.retain(|call| call.is("add") && call.invocation.index < read.index);
+    let deltas: Vec<i64> = adds.iter().filter_map(|add| add.invocation.value.as_int()).collect();
+    read.value.as_int().is_some_and(|value| subset_sums(&deltas).contains(&value))
+}
+
+/// Returns the expected verdict and report, or `None` if an add or a final read is not an integer.
+fn oracle(history: &History) -> Option<(Verdict, CounterReport)> {
+    let acceptable = final_values(history)?;
+
+    let mut final_reads = Vec::new();
+    let mut wrong = Vec::new();
+    let mut impossible = Vec::new();
+    for read in entries(history, OpKind::Ok).filter(|op| op.f == "read") {
+        if read.is_final() {
+            let value = read.value.as_int()?;
+            final_reads.push(value);
+            if !acceptable.contains(&value) {
+                wrong.push(read.clone());
+            }
+        } else if !is_possible(history, read) {
+            impossible.push(read.clone());
+        }
     }
-    read.value.as_int().is_some_and(|value| sums.contains(&value))
+
+    let verdict = Verdict::from(wrong.is_empty());
+    let non_final = NonFinalReads { impossible, is_approximate: false };
+    Some((verdict, CounterReport { final_reads, acceptable: intervals(&acceptable), wrong, non_final }))
+}
+
+/// Compares the checker's verdict and report with the oracle's.
+fn judge(history: &History) -> Agreement {
+    let expected = oracle(history);
+    let mut labels = Vec::new();
+    if let Some((_, report)) = &expected {
+        if !report.non_final.impossible.is_empty() {
+            labels.push("impossible read");
+        }
+        if report.acceptable.len() > 1 {
+            labels.push("with gaps");
+        }
+    }
+    labels.extend(compare(counter::check(history, &[]), expected)?);
+    Ok(labels)
 }
 
 #[test]
 fn the_counter_checker_agrees_with_the_oracle() {
-    for lowest in [0, -5] {
-        let service = |rng: &mut Rng| Counter { sum: 0, lowest, malformed: one_of(rng, &[0.0, 0.0, 0.0, 0.1]) };
-        let judge = |history: &History| {
-            let expected = oracle(history);
-            let has_gaps = expected.as_ref().is_some_and(|(_, report)| report.acceptable.len() > 1);
-            let is_impossible = expected.as_ref().is_some_and(|(_, report)| !report.non_final.impossible.is_empty());
-            let mut kinds = compare(counter::check(history, &[]), expected)?;
-            kinds.extend(is_impossible.then_some("impossible read"));
-            kinds.extend(has_gaps.then_some("with gaps"));
-            Ok(kinds)
-        };
+    for min_delta in [0, -5] {
+        let service = |rng: &mut Rng| Counter { sum: 0, min_delta, malformed_rate: one_of(rng, &[0.0, 0.0, 0.0, 0.1]) };
         run_differential(20, service, judge, &["valid", "invalid", "error", "with gaps", "impossible read"]);
     }
 }

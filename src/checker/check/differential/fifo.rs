@@ -1,65 +1,87 @@
 //! Differential test for the order of a queue. The oracle runs a real queue through every order of the operations.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use rand::RngExt as _;
 
-use super::generate::{Rng, Service, one_of};
-use super::{Verdict, run_differential};
-use crate::check::CheckReport as _;
+use super::calls::{PossibleCall, possible_calls};
+use super::generate::{Rng, Service, completion_kind, takes_effect, weighted};
+use super::{Agreement, coverage_labels, integers, require_not_invalid, run_differential};
 use crate::check::queue::{self, EXACTLY_ONCE, FIFO};
 use crate::edn::Value;
-use crate::history::{History, Op, OpKind};
+use crate::history::{History, OpKind};
+
+const SUCCESS_RATE: f64 = 0.8;
+const REPEAT_RATE: f64 = 0.2;
+const BATCH_SIZE: usize = 2;
 
 /// A queue of unique messages, which may swap, drop or repeat them.
 struct Queue {
     messages: VecDeque<Value>,
-    count: i64,
-    mistakes: f64,
+    request_count: i64,
+    mistake_rate: f64,
     has_batches: bool,
-    repeats: bool,
+    may_repeat: bool,
 }
 
 impl Queue {
-    fn new(rng: &mut Rng, mistakes: f64, repeats: bool) -> Self {
-        Self { messages: VecDeque::new(), count: 0, mistakes, has_batches: rng.random_bool(0.4), repeats }
+    fn new(rng: &mut Rng, mistake_rate: f64, may_repeat: bool) -> Self {
+        Self {
+            messages: VecDeque::new(),
+            request_count: 0,
+            mistake_rate,
+            has_batches: rng.random_bool(0.4),
+            may_repeat,
+        }
     }
 
+    /// Removes the first message. A queue that may repeat messages sometimes keeps a copy at a random position.
     fn take(&mut self, rng: &mut Rng) -> Option<Value> {
         let message = self.messages.pop_front()?;
-        if self.repeats && rng.random_bool(0.2) {
+        if self.may_repeat && rng.random_bool(REPEAT_RATE) {
             self.messages.insert(rng.random_range(0..=self.messages.len()), message.clone());
         }
         Some(message)
+    }
+
+    /// Swaps a random message with the next one, or drops it. The queue must hold at least two messages.
+    fn make_mistake(&mut self, rng: &mut Rng) {
+        let index = rng.random_range(0..self.messages.len() - 1);
+        let swaps = rng.random_bool(0.7);
+        if swaps {
+            self.messages.swap(index, index + 1);
+        } else {
+            self.messages.remove(index);
+        }
     }
 }
 
 impl Service for Queue {
     fn request(&mut self, _: u64, rng: &mut Rng) -> (&'static str, Value) {
-        let f = one_of(
-            rng,
-            &["enqueue", "enqueue", "enqueue", "enqueue", "enqueue", "dequeue", "dequeue", "dequeue", "drain"],
-        );
-        self.count += 1;
-        (f, if f == "enqueue" { Value::Int(self.count) } else { Value::Nil })
+        self.request_count += 1;
+        let f = weighted(rng, &[("enqueue", 5), ("dequeue", 3), ("drain", 1)]);
+        let value = if f == "enqueue" { Value::Int(self.request_count) } else { Value::Nil };
+        (f, value)
     }
 
     fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        if self.messages.len() > 1 && rng.random_bool(self.mistakes) {
-            let at = rng.random_range(1..self.messages.len());
-            if rng.random_bool(0.7) { self.messages.swap(at - 1, at) } else { drop(self.messages.remove(at - 1)) }
+        if self.messages.len() > 1 && rng.random_bool(self.mistake_rate) {
+            self.make_mistake(rng);
         }
-        let kind = if rng.random_bool(0.8) { OpKind::Ok } else { one_of(rng, &[OpKind::Info, OpKind::Fail]) };
-        let happens = kind == OpKind::Ok || kind == OpKind::Info && rng.random_bool(0.5);
+        let kind = completion_kind(rng, SUCCESS_RATE);
+        if !takes_effect(rng, kind) {
+            return (kind, requested.clone());
+        }
+
         let value = match f {
-            "enqueue" if happens => {
+            "enqueue" => {
                 self.messages.push_back(requested.clone());
                 requested.clone()
             }
-            "dequeue" if happens && self.has_batches => (0..2).filter_map(|_| self.take(rng)).collect(),
-            "dequeue" if happens => self.take(rng).unwrap_or_default(),
-            "drain" if happens => std::iter::from_fn(|| self.take(rng)).collect(),
-            _ => requested.clone(),
+            "dequeue" if self.has_batches => (0..BATCH_SIZE).filter_map(|_| self.take(rng)).collect(),
+            "dequeue" => self.take(rng).unwrap_or_default(),
+            "drain" => std::iter::from_fn(|| self.take(rng)).collect(),
+            _ => unreachable!("a queue has no operation {f}"),
         };
         (kind, value)
     }
@@ -69,86 +91,129 @@ impl Service for Queue {
 enum Step {
     Add(i64),
     Return(i64),
+    /// An indeterminate dequeue takes the first message, whichever it is.
     TakeAny,
 }
 
 /// An operation that did not fail. Its steps happen in order, between its invocation and its acknowledgment.
 struct Call {
     steps: Vec<Step>,
-    invocation: u64,
-    acknowledgment: Option<u64>,
+    invoked_at: u64,
+    acknowledged_at: Option<u64>,
 }
 
-/// The number of steps that each call has made, the queue, and the sorted messages that have left it.
-type State = (Vec<usize>, Vec<i64>, Vec<i64>);
-
+/// Splits each operation that did not fail into steps of one message.
 fn calls(history: &History) -> Vec<Call> {
-    let is_batch = |op: &Op| op.f == "dequeue" && op.value.items().is_some();
-    let has_batches = history.ops().iter().any(is_batch);
-    let call = |(op, end): (&Op, Option<&Op>)| {
-        let end = end.filter(|end| end.kind == OpKind::Ok);
-        let steps = match (op.value.as_int(), end) {
-            (Some(message), _) => vec![Step::Add(message)],
-            (None, Some(end)) => {
-                let listed = end.value.items().into_iter().flatten().filter_map(|it| it.as_int());
-                listed.chain(end.value.as_int()).map(Step::Return).collect()
-            }
-            (None, None) if op.f == "drain" || has_batches => vec![Step::TakeAny; history.ops().len()],
-            (None, None) => vec![Step::TakeAny],
+    let has_batches = history.ops().iter().any(|op| op.f == "dequeue" && op.value.items().is_some());
+    let max_messages = history.ops().len();
+
+    let mut calls = Vec::new();
+    for PossibleCall { invocation, acknowledgment } in possible_calls(history) {
+        let steps = if invocation.f == "enqueue" {
+            vec![Step::Add(invocation.value.as_int().expect("a message"))]
+        } else if let Some(reply) = acknowledgment {
+            integers(&reply.value).into_iter().map(Step::Return).collect()
+        } else if invocation.f == "drain" || has_batches {
+            // Without a reply, any number of messages may have been taken.
+            vec![Step::TakeAny; max_messages]
+        } else {
+            vec![Step::TakeAny]
         };
-        Call { steps, invocation: op.index, acknowledgment: end.map(|end| end.index) }
-    };
-    history.pairs().filter(|(_, end)| end.is_none_or(|end| end.kind != OpKind::Fail)).map(call).collect()
+
+        calls.push(Call { steps, invoked_at: invocation.index, acknowledged_at: acknowledgment.map(|op| op.index) });
+    }
+    calls
 }
 
-/// Returns whether the remaining steps have a legal order. With `repeats`, a message may return after it has left.
-fn has_order(calls: &[Call], repeats: bool, state: &State, tried: &mut HashSet<State>) -> bool {
-    let unfinished = || (0..calls.len()).filter(|call| state.0[*call] < calls[*call].steps.len());
-    let Some(deadline) = unfinished().filter_map(|call| calls[call].acknowledgment).min() else { return true };
-    let after = |call: usize| {
-        let (mut made, mut queue, mut gone) = state.clone();
-        match calls[call].steps[made[call]] {
-            Step::Add(message) => queue.push(message),
-            Step::Return(message) if repeats && gone.contains(&message) => {}
-            Step::Return(message) if queue.first() != Some(&message) => return None,
-            Step::TakeAny if queue.is_empty() => return None,
-            Step::Return(_) | Step::TakeAny => gone.push(queue.remove(0)),
+/// The state of a correct queue after some steps.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+struct FifoState {
+    /// The number of steps that each call has made.
+    steps_made: Vec<usize>,
+    queue: VecDeque<i64>,
+    dequeued: BTreeSet<i64>,
+}
+
+/// A depth-first search for a legal order of the calls' steps.
+struct FifoSearch {
+    calls: Vec<Call>,
+    /// Whether a message may be returned again after it has left the queue.
+    may_repeat: bool,
+    visited: HashSet<FifoState>,
+}
+
+impl FifoSearch {
+    /// Returns whether all acknowledged calls can finish their steps from `state` on.
+    fn has_order(&mut self, state: &FifoState) -> bool {
+        let unfinished: Vec<usize> =
+            (0..self.calls.len()).filter(|&index| state.steps_made[index] < self.calls[index].steps.len()).collect();
+        // The call that moves next must have been invoked before any unfinished call was acknowledged.
+        let Some(deadline) = unfinished.iter().filter_map(|&index| self.calls[index].acknowledged_at).min() else {
+            return true;
+        };
+        if !self.visited.insert(state.clone()) {
+            return false;
         }
-        made[call] += 1;
-        gone.sort_unstable();
-        Some((made, queue, gone))
-    };
-    let mut next = unfinished().filter(|call| calls[*call].invocation < deadline).filter_map(after);
-    tried.insert(state.clone()) && next.any(|state| has_order(calls, repeats, &state, tried))
+
+        for index in unfinished {
+            if self.calls[index].invoked_at < deadline
+                && let Some(next) = self.after_step(state, index)
+                && self.has_order(&next)
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns the state after the next step of a call, or `None` if that step is illegal.
+    fn after_step(&self, state: &FifoState, call_index: usize) -> Option<FifoState> {
+        let step = self.calls[call_index].steps[state.steps_made[call_index]];
+        let mut next = state.clone();
+        next.steps_made[call_index] += 1;
+
+        match step {
+            Step::Add(message) => next.queue.push_back(message),
+            Step::Return(message) if self.may_repeat && state.dequeued.contains(&message) => {}
+            Step::Return(message) if state.queue.front() != Some(&message) => return None,
+            Step::Return(_) | Step::TakeAny => {
+                let message = next.queue.pop_front()?;
+                next.dequeued.insert(message);
+            }
+        }
+        Some(next)
+    }
 }
 
-fn models(repeats: bool) -> Vec<String> {
-    [FIFO].into_iter().chain((!repeats).then_some(EXACTLY_ONCE)).map(str::to_owned).collect()
+fn models(may_repeat: bool) -> Vec<String> {
+    if may_repeat { vec![FIFO.to_owned()] } else { vec![FIFO.to_owned(), EXACTLY_ONCE.to_owned()] }
+}
+
+/// Requires the checker to report an overtaken message if and only if the operations have no legal order.
+fn judge(history: &History, may_repeat: bool) -> Agreement {
+    let mut search = FifoSearch { calls: calls(history), may_repeat, visited: HashSet::new() };
+    let start = FifoState { steps_made: vec![0; search.calls.len()], ..FifoState::default() };
+    let is_legal = search.has_order(&start);
+
+    let report = queue::check(history, &models(may_repeat)).map_err(|error| error.to_string())?;
+    if is_legal != report.overtaken().is_empty() {
+        return Err(format!("found {report:#?}, but the oracle's answer is {is_legal}"));
+    }
+    Ok(coverage_labels(&report))
 }
 
 #[test]
 fn the_check_of_the_order_agrees_with_the_oracle() {
-    for repeats in [false, true] {
-        let judge = |history: &History| {
-            let report = queue::check(history, &models(repeats)).map_err(|error| error.to_string())?;
-            let calls = calls(history);
-            let is_legal = has_order(&calls, repeats, &(vec![0; calls.len()], vec![], vec![]), &mut HashSet::new());
-            if is_legal != report.overtaken().is_empty() {
-                return Err(format!("found {report:#?}, but the oracle's answer is {is_legal}"));
-            }
-            Ok(report.paragraphs().iter().map(|it| it.anomaly).chain([report.verdict().word()]).collect())
-        };
-        run_differential(15, |rng| Queue::new(rng, 0.4, repeats), judge, &["valid", "unknown", "out-of-order"]);
+    for may_repeat in [false, true] {
+        let faulty_queue = |rng: &mut Rng| Queue::new(rng, 0.4, may_repeat);
+        run_differential(15, faulty_queue, |history| judge(history, may_repeat), &["valid", "unknown", "out-of-order"]);
     }
 }
 
 #[test]
 fn a_correct_fifo_queue_is_never_invalid() {
-    for repeats in [false, true] {
-        let judge = |history: &History| match queue::check(history, &models(repeats)) {
-            Ok(report) if report.verdict() != Verdict::False => Ok(vec![report.verdict().word()]),
-            other => Err(format!("{other:#?}")),
-        };
-        run_differential(80, |rng| Queue::new(rng, 0.0, repeats), judge, &["valid", "unknown"]);
+    for may_repeat in [false, true] {
+        let judge = |history: &History| require_not_invalid(queue::check(history, &models(may_repeat)));
+        run_differential(80, |rng| Queue::new(rng, 0.0, may_repeat), judge, &["valid", "unknown"]);
     }
 }

@@ -3,12 +3,15 @@
 
 use rand::RngExt as _;
 
-use super::generate::{Rng, Service, one_of};
-use super::{Verdict, run_differential};
+use super::calls::{PossibleCall, acknowledgments, possible_calls};
+use super::generate::{Rng, Service, one_of, takes_effect};
+use super::{Agreement, coverage_labels, require_not_invalid, run_differential, without};
 use crate::check::linearizable::mutex::{self, FENCING_TOKENS, REENTRANT};
 use crate::check::{CheckReport as _, SearchBudget};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
+
+const TIMEOUT_RATE: f64 = 0.15;
 
 #[derive(Clone, Copy)]
 struct Rules {
@@ -21,7 +24,30 @@ struct Lock {
     rules: Rules,
     holders: Vec<u64>,
     token: i64,
-    mistakes: f64,
+    mistake_rate: f64,
+}
+
+impl Lock {
+    const fn new(rules: Rules, mistake_rate: f64) -> Self {
+        Self { rules, holders: Vec::new(), token: 0, mistake_rate }
+    }
+
+    /// Returns whether a correct lock would accept the operation `f` from `process`.
+    fn allows(&self, process: u64, f: &str) -> bool {
+        let is_holder = self.holders.last() == Some(&process);
+        let may_reenter = is_holder && self.rules.is_reentrant;
+        if f == "acquire" { self.holders.is_empty() || may_reenter } else { is_holder }
+    }
+
+    /// Grants the lock. The token grows if the lock was free. By mistake, it may fall, stay or grow regardless.
+    fn acquire(&mut self, process: u64, rng: &mut Rng) {
+        if rng.random_bool(self.mistake_rate) {
+            self.token += one_of(rng, &[-2, 0, 1]);
+        } else if self.holders.is_empty() {
+            self.token += 1;
+        }
+        self.holders.push(process);
+    }
 }
 
 impl Service for Lock {
@@ -30,24 +56,23 @@ impl Service for Lock {
     }
 
     fn perform(&mut self, process: u64, f: &str, _: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        let is_holder = self.holders.last() == Some(&process);
-        let is_legal =
-            if f == "acquire" { self.holders.is_empty() || is_holder && self.rules.is_reentrant } else { is_holder };
-        let (is_accepted, times_out) = (is_legal || rng.random_bool(self.mistakes), rng.random_bool(0.15));
-        if is_accepted && (!times_out || rng.random_bool(0.5)) {
+        let is_accepted = self.allows(process, f) || rng.random_bool(self.mistake_rate);
+        let kind = if rng.random_bool(TIMEOUT_RATE) {
+            OpKind::Info
+        } else if is_accepted {
+            OpKind::Ok
+        } else {
+            OpKind::Fail
+        };
+
+        if is_accepted && takes_effect(rng, kind) {
             if f == "acquire" {
-                self.token += if rng.random_bool(self.mistakes) {
-                    one_of(rng, &[-2, 0, 1])
-                } else {
-                    self.holders.is_empty().into()
-                };
-                self.holders.push(process);
+                self.acquire(process, rng);
             } else {
                 self.holders.pop();
             }
         }
-        let kind = if is_accepted { OpKind::Ok } else { OpKind::Fail };
-        (if times_out { OpKind::Info } else { kind }, Value::record([("fence", Value::Int(self.token))]))
+        (kind, Value::record([("fence", Value::Int(self.token))]))
     }
 }
 
@@ -57,44 +82,95 @@ fn with_owners(history: &History) -> History {
     history.ops().iter().map(named).collect()
 }
 
-/// An operation that did not fail, with its completion if it succeeded.
-type Call<'a> = (&'a Op, Option<&'a Op>);
-
-/// Returns whether `call` may follow the calls `before`.
-fn is_legal(rules: Rules, before: &[Call<'_>], call: Call<'_>) -> bool {
-    let depth = |calls: &[Call<'_>]| calls.iter().map(|(op, _)| if op.f == "acquire" { 1 } else { -1 }).sum::<i32>();
-    let last_free = (0..=before.len()).rfind(|count| depth(&before[..*count]) == 0).expect("the lock starts free");
-    let (earlier, hold) = before.split_at(last_free);
-    let is_own = hold.iter().all(|(op, _)| op.process == call.0.process);
-    if call.0.f == "release" {
-        return !hold.is_empty() && (is_own || !rules.is_reentrant);
+/// Returns the fencing token of an acknowledged acquire.
+fn granted_token(call: &PossibleCall<'_>) -> Option<i64> {
+    if !call.is("acquire") {
+        return None;
     }
-    let token = |(op, end): &Call<'_>| (*end)?.value.get("fence")?.as_int().filter(|_| op.f == "acquire");
-    let fits = |own: i64| {
-        earlier.iter().filter_map(token).all(|it| it < own) && hold.iter().filter_map(token).all(|it| it == own)
-    };
-    (hold.is_empty() || is_own && rules.is_reentrant) && (!rules.is_fenced || token(&call).is_none_or(fits))
+    call.acknowledgment?.value.get("fence")?.as_int()
 }
 
-/// Returns whether all calls that are acknowledged up to the index `until` can follow the calls `before`.
-fn has_order<'a>(rules: Rules, before: &[Call<'a>], left: &[Call<'a>], until: u64) -> bool {
-    let acknowledgments = left.iter().filter_map(|(_, end)| Some((*end)?.index));
-    let Some(deadline) = acknowledgments.filter(|index| *index <= until).min() else { return true };
-    let mut next = (0..left.len()).filter(|at| left[*at].0.index < deadline && is_legal(rules, before, left[*at]));
-    next.any(|at| has_order(rules, &[before, &[left[at]]].concat(), &[&left[..at], &left[at + 1..]].concat(), until))
+fn is_free_after(calls: &[PossibleCall<'_>]) -> bool {
+    let count = |f| calls.iter().filter(|call| call.is(f)).count();
+    count("acquire") == count("release")
+}
+
+/// Returns whether `call` may follow the calls `before`.
+fn is_legal(rules: Rules, before: &[PossibleCall<'_>], call: &PossibleCall<'_>) -> bool {
+    let last_free = (0..=before.len()).rfind(|&count| is_free_after(&before[..count])).expect("the lock starts free");
+    let (earlier_holds, current_hold) = before.split_at(last_free);
+    let is_held = !current_hold.is_empty();
+    let is_holder = is_held && current_hold.iter().all(|it| it.invocation.process == call.invocation.process);
+
+    if call.is("release") {
+        // Only a re-entrant lock knows its owner.
+        return if rules.is_reentrant { is_holder } else { is_held };
+    }
+    let may_reenter = rules.is_reentrant && is_holder;
+    if is_held && !may_reenter {
+        return false;
+    }
+
+    if rules.is_fenced
+        && let Some(token) = granted_token(call)
+    {
+        let exceeds_earlier_holds = earlier_holds.iter().filter_map(granted_token).all(|it| it < token);
+        let matches_current_hold = current_hold.iter().filter_map(granted_token).all(|it| it == token);
+        return exceeds_earlier_holds && matches_current_hold;
+    }
+    true
+}
+
+/// Returns whether all `remaining` calls that are acknowledged up to the index `end` can follow the calls `before`.
+fn has_order<'a>(rules: Rules, before: &[PossibleCall<'a>], remaining: &[PossibleCall<'a>], end: u64) -> bool {
+    // The next call must have been invoked before any remaining call was acknowledged.
+    let acknowledged = remaining.iter().filter_map(PossibleCall::acknowledged_at);
+    let Some(deadline) = acknowledged.filter(|&index| index <= end).min() else { return true };
+
+    for (index, call) in remaining.iter().enumerate() {
+        if call.invocation.index < deadline && is_legal(rules, before, call) {
+            let extended = [before, &[*call]].concat();
+            if has_order(rules, &extended, &without(remaining, index), end) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Returns the first acknowledgment up to which the operations have no order.
 fn first_conflict(rules: Rules, history: &History) -> Option<u64> {
-    let calls = history.pairs().filter(|(_, end)| end.is_none_or(|end| end.kind != OpKind::Fail));
-    let calls: Vec<_> = calls.map(|(op, end)| (op, end.filter(|end| end.kind == OpKind::Ok))).collect();
-    let acknowledgments = history.ops().iter().filter(|op| op.kind == OpKind::Ok).map(|op| op.index);
-    acknowledgments.into_iter().find(|until| !has_order(rules, &[], &calls, *until))
+    let calls = possible_calls(history);
+    acknowledgments(&calls).into_iter().find(|&end| !has_order(rules, &[], &calls, end))
 }
 
 fn models(rules: Rules) -> Vec<String> {
-    let models = [rules.is_reentrant.then_some(REENTRANT), rules.is_fenced.then_some(FENCING_TOKENS)];
-    models.into_iter().flatten().map(str::to_owned).collect()
+    let mut models = Vec::new();
+    if rules.is_reentrant {
+        models.push(REENTRANT.to_owned());
+    }
+    if rules.is_fenced {
+        models.push(FENCING_TOKENS.to_owned());
+    }
+    models
+}
+
+/// Compares the checker's first conflict with the oracle's. The checker must blame the token if and only if the
+/// conflict disappears when tokens are ignored.
+fn judge(rules: Rules, history: &History) -> Agreement {
+    let expected = first_conflict(rules, history);
+    let expected_without_tokens = first_conflict(Rules { is_fenced: false, ..rules }, history);
+    let is_caused_by_token = expected != expected_without_tokens;
+
+    let report =
+        mutex::check(&with_owners(history), &models(rules), &SearchBudget::Steps).map_err(|error| error.to_string())?;
+    let found = report.conflicts.first().map(|conflict| conflict.op.index);
+    let blames_token = report.paragraphs().iter().map(|it| it.anomaly).eq(["wrong-token"]);
+
+    if found != expected || blames_token != is_caused_by_token {
+        return Err(format!("found {report:#?}, expected a conflict at {expected:?}"));
+    }
+    Ok(coverage_labels(&report))
 }
 
 const ALL_RULES: [Rules; 3] = [
@@ -106,32 +182,17 @@ const ALL_RULES: [Rules; 3] = [
 #[test]
 fn the_models_of_locks_agree_with_the_oracle() {
     for rules in ALL_RULES {
-        let service =
-            |rng: &mut Rng| Lock { rules, holders: Vec::new(), token: 0, mistakes: one_of(rng, &[0.05, 0.3]) };
-        let judge = |history: &History| {
-            let report = mutex::check(&with_owners(history), &models(rules), &SearchBudget::Steps);
-            let (report, expected) = (report.map_err(|error| error.to_string())?, first_conflict(rules, history));
-            let anomalies: Vec<_> = report.paragraphs().iter().map(|it| it.anomaly).collect();
-            let is_only_token = expected != first_conflict(Rules { is_fenced: false, ..rules }, history);
-            if report.conflicts.first().map(|it| it.op.index) != expected
-                || is_only_token != (anomalies == ["wrong-token"])
-            {
-                return Err(format!("found {report:#?}, expected a conflict at {expected:?}"));
-            }
-            Ok([anomalies, vec![report.verdict().word()]].concat())
-        };
-        let kinds = ["valid", "two-holders", "no-holder", if rules.is_fenced { "wrong-token" } else { "invalid" }];
-        run_differential(20, service, judge, &kinds);
+        let faulty_lock = |rng: &mut Rng| Lock::new(rules, one_of(rng, &[0.05, 0.3]));
+        let labels = ["valid", "two-holders", "no-holder", if rules.is_fenced { "wrong-token" } else { "invalid" }];
+        run_differential(20, faulty_lock, |history| judge(rules, history), &labels);
     }
 }
 
 #[test]
 fn a_correct_lock_is_never_invalid_if_its_owners_must_be_inferred() {
     for rules in ALL_RULES {
-        let judge = |history: &History| match mutex::check(history, &models(rules), &SearchBudget::Steps) {
-            Ok(report) if report.verdict() != Verdict::False => Ok(vec![report.verdict().word()]),
-            other => Err(format!("{other:#?}")),
-        };
-        run_differential(60, |_| Lock { rules, holders: Vec::new(), token: 0, mistakes: 0.0 }, judge, &["valid"]);
+        let judge =
+            |history: &History| require_not_invalid(mutex::check(history, &models(rules), &SearchBudget::Steps));
+        run_differential(60, |_| Lock::new(rules, 0.0), judge, &["valid"]);
     }
 }

@@ -2,103 +2,172 @@
 
 use rand::RngExt as _;
 
-use super::generate::{Rng, Service, one_of};
-use super::{Verdict, run_differential};
+use super::calls::{PossibleCall, acknowledgments, entries, possible_calls};
+use super::generate::{Rng, Service, completion_kind, one_of, takes_effect, weighted};
+use super::{Agreement, Verdict, coverage_labels, integers, require_not_invalid, run_differential, without};
 use crate::check::CheckReport as _;
 use crate::check::queue::{self, EXACTLY_ONCE};
 use crate::edn::Value;
-use crate::history::{History, Op, OpKind};
+use crate::history::{History, OpKind};
 
 /// The number of distinct messages. It is small, so that clients enqueue some messages several times.
 const MESSAGES: i64 = 12;
 
+const SUCCESS_RATE: f64 = 0.75;
+const MAX_BATCH_SIZE: u32 = 2;
+
 /// A queue that may lose, repeat or invent messages.
 struct Queue {
+    /// The messages, newest first.
     messages: Vec<Value>,
-    mistakes: f64,
+    mistake_rate: f64,
     has_batches: bool,
+}
+
+impl Queue {
+    /// Invents a message, repeats the oldest one, or loses all messages.
+    fn make_mistake(&mut self, rng: &mut Rng) {
+        match rng.random_range(0..4) {
+            0 => self.messages.push(Value::Int(rng.random_range(0..MESSAGES))),
+            1 => self.messages.extend(self.messages.last().cloned()),
+            _ => self.messages.clear(),
+        }
+    }
 }
 
 impl Service for Queue {
     fn request(&mut self, _: u64, rng: &mut Rng) -> (&'static str, Value) {
-        let f = one_of(rng, &["enqueue", "enqueue", "enqueue", "enqueue", "dequeue", "dequeue", "drain"]);
-        (f, if f == "enqueue" { Value::Int(rng.random_range(0..MESSAGES)) } else { Value::Nil })
+        let f = weighted(rng, &[("enqueue", 4), ("dequeue", 2), ("drain", 1)]);
+        let value = if f == "enqueue" { Value::Int(rng.random_range(0..MESSAGES)) } else { Value::Nil };
+        (f, value)
     }
 
     fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        if rng.random_bool(self.mistakes) {
-            match rng.random_range(0..4) {
-                0 => self.messages.push(Value::Int(rng.random_range(0..MESSAGES))),
-                1 => self.messages.extend(self.messages.last().cloned()),
-                _ => self.messages.clear(),
-            }
+        if rng.random_bool(self.mistake_rate) {
+            self.make_mistake(rng);
         }
-        let kind = if rng.random_bool(0.75) { OpKind::Ok } else { one_of(rng, &[OpKind::Info, OpKind::Fail]) };
-        let happens = kind == OpKind::Ok || kind == OpKind::Info && rng.random_bool(0.5);
+        let kind = completion_kind(rng, SUCCESS_RATE);
+        if !takes_effect(rng, kind) {
+            return (kind, requested.clone());
+        }
+
         let value = match f {
-            "enqueue" if happens => {
+            "enqueue" => {
                 self.messages.insert(0, requested.clone());
                 requested.clone()
             }
-            "dequeue" if happens && self.has_batches => {
-                (0..rng.random_range(0..3)).filter_map(|_| self.messages.pop()).collect()
+            "dequeue" if self.has_batches => {
+                let batch_size = rng.random_range(0..=MAX_BATCH_SIZE);
+                (0..batch_size).filter_map(|_| self.messages.pop()).collect()
             }
-            "dequeue" if happens => self.messages.pop().unwrap_or_default(),
-            "drain" if happens => self.messages.drain(..).collect(),
-            _ => requested.clone(),
+            "dequeue" => self.messages.pop().unwrap_or_default(),
+            "drain" => self.messages.drain(..).collect(),
+            _ => unreachable!("a queue has no operation {f}"),
         };
         (kind, value)
     }
 }
 
-/// Returns the fewest messages that remain after each of `dequeues` has taken any one of them. A message is given by
-/// the end of the first drain that missed it, and a dequeue by its invocation, which must come earlier.
-fn fewest_left(messages: &[u64], dequeues: &[u64]) -> usize {
-    let Some((began, others)) = dequeues.split_first() else { return messages.len() };
-    let without = |taken: usize| fewest_left(&[&messages[..taken], &messages[taken + 1..]].concat(), others);
-    let fewest = (0..messages.len()).filter(|taken| *began < messages[*taken]).map(without).min();
-    fewest.unwrap_or_else(|| fewest_left(messages, others))
+/// The errors on which the checker and the oracle must agree. The messages are sorted.
+#[derive(Debug, Default, PartialEq)]
+struct QueueErrors {
+    lost_count: usize,
+    unexpected: Vec<i64>,
+    duplicated: Vec<i64>,
 }
 
-/// Returns whether a message is missing, with the number of lost messages, the unexpected messages and the duplicated
-/// messages.
-fn oracle(history: &History) -> (bool, (usize, Vec<i64>, Vec<i64>)) {
-    let with = |f: &str, kinds: &[OpKind]| -> Vec<(&Op, Option<&Op>)> {
-        let kind = |end: Option<&Op>| end.map_or(OpKind::Info, |end| end.kind);
-        history.pairs().filter(|(op, end)| op.f == f && kinds.contains(&kind(*end))).collect()
-    };
-    let mut deliveries: Vec<(i64, u64)> = Vec::new();
-    for end in ["dequeue", "drain"].iter().flat_map(|f| with(f, &[OpKind::Ok])).filter_map(|(_, end)| end) {
-        let drained = end.value.items().into_iter().flatten().filter_map(|message| message.as_int());
-        deliveries.extend(drained.chain(end.value.as_int()).map(|message| (message, end.index)));
-    }
-    let drains = with("drain", &[OpKind::Ok]);
-    let is_calm = |op: &Op| history.ops().iter().all(|other| other.is_client() || other.index < op.index);
-    let counts = |op: &Op| is_calm(op) || drains.iter().all(|(other, _)| other.index <= op.index);
-    let missed_by = |at: u64| {
-        drains.iter().filter(|(op, _)| op.index > at && counts(op)).filter_map(|(_, end)| Some((*end)?.index)).min()
-    };
-    let mut acknowledged: Vec<_> = with("enqueue", &[OpKind::Ok]).into_iter().filter_map(|(_, end)| end).collect();
-    acknowledged.sort_by_key(|end| end.index);
-    let mut left: Vec<_> = acknowledged.iter().filter_map(|end| end.value.as_int().zip(missed_by(end.index))).collect();
-    for (message, _) in &deliveries {
-        if let Some(index) = left.iter().position(|(other, _)| other == message) {
-            left.remove(index);
+/// Returns the history index of each completion that delivered `message`, once for every copy.
+fn deliveries(history: &History, message: i64) -> Vec<u64> {
+    let mut indices = Vec::new();
+    for reply in entries(history, OpKind::Ok).filter(|op| op.f != "enqueue") {
+        for delivered in integers(&reply.value) {
+            if delivered == message {
+                indices.push(reply.index);
+            }
         }
     }
-    let is_missing = !left.is_empty();
-    let began = |f| with(f, &[OpKind::Info]).iter().map(|(op, _)| op.index).collect::<Vec<_>>();
-    let has_batches =
-        with("dequeue", &[OpKind::Ok]).iter().any(|(_, end)| end.is_some_and(|it| it.value.items().is_some()));
-    let unlimited = [began("drain"), if has_batches { began("dequeue") } else { Vec::new() }].concat();
-    let left: Vec<_> = left.into_iter().map(|(_, end)| end).filter(|end| unlimited.iter().all(|it| it > end)).collect();
-    let enqueues = with("enqueue", &[OpKind::Ok, OpKind::Info]);
-    let enqueues_of = |message: i64| enqueues.iter().filter(move |(op, _)| op.value == Value::Int(message));
-    let deliveries_of = |message: i64| deliveries.iter().filter(move |(other, _)| *other == message);
-    let is_unexpected = |it: &i64| deliveries_of(*it).any(|(_, at)| enqueues_of(*it).all(|(op, _)| op.index > *at));
-    let is_duplicated = |it: &i64| !is_unexpected(it) && deliveries_of(*it).count() > enqueues_of(*it).count();
-    let lost = fewest_left(&left, &began("dequeue"));
-    (is_missing, (lost, (0..MESSAGES).filter(is_unexpected).collect(), (0..MESSAGES).filter(is_duplicated).collect()))
+    indices
+}
+
+/// Returns the enqueues of `message` that did not fail.
+fn enqueues(history: &History, message: i64) -> Vec<PossibleCall<'_>> {
+    let mut calls = possible_calls(history);
+    calls.retain(|call| call.is("enqueue") && call.invocation.value == Value::Int(message));
+    calls
+}
+
+/// Returns the history index by which a message that was acknowledged at `enqueued_at` must have been delivered: the
+/// first end of a drain that began later. Only the last drain and the drains after the last fault count.
+fn delivery_deadline(history: &History, enqueued_at: u64) -> Option<u64> {
+    let mut drains = possible_calls(history);
+    drains.retain(|call| call.is("drain") && call.acknowledgment.is_some());
+    let last_drain_start = drains.last()?.invocation.index;
+    let last_fault = history.ops().iter().rfind(|op| !op.is_client());
+
+    drains.retain(|drain| {
+        let start = drain.invocation.index;
+        let is_conclusive = start == last_drain_start || last_fault.is_none_or(|fault| fault.index < start);
+        is_conclusive && start > enqueued_at
+    });
+    drains.iter().filter_map(PossibleCall::acknowledged_at).min()
+}
+
+/// Returns the [deadline](delivery_deadline) of each copy of a message that was due but never delivered.
+fn missed_deadlines(history: &History) -> Vec<u64> {
+    let mut missed = Vec::new();
+    for message in 0..MESSAGES {
+        let acknowledged = acknowledgments(&enqueues(history, message));
+        let deadlines = acknowledged.into_iter().filter_map(|enqueued_at| delivery_deadline(history, enqueued_at));
+        // The deliveries account for the oldest copies.
+        missed.extend(deadlines.skip(deliveries(history, message).len()));
+    }
+    missed
+}
+
+/// Returns the number of missing messages that indeterminate dequeues and drains cannot have taken.
+fn lost_count(history: &History) -> usize {
+    let has_batches = entries(history, OpKind::Ok).any(|op| op.f == "dequeue" && op.value.items().is_some());
+    let mut deadlines = missed_deadlines(history);
+    let mut dequeue_starts = Vec::new();
+
+    for call in possible_calls(history) {
+        if call.is("enqueue") || call.acknowledgment.is_some() {
+            continue;
+        }
+        if call.is("drain") || has_batches {
+            // This call may have taken every message that was not yet overdue.
+            deadlines.retain(|&deadline| deadline < call.invocation.index);
+        } else {
+            dequeue_starts.push(call.invocation.index);
+        }
+    }
+    fewest_left(&deadlines, &dequeue_starts)
+}
+
+/// Returns the fewest messages that remain after each dequeue has taken any one of them. A message is given by its
+/// deadline, and only a dequeue that starts before that deadline can take it.
+fn fewest_left(deadlines: &[u64], dequeue_starts: &[u64]) -> usize {
+    let Some((&start, other_starts)) = dequeue_starts.split_first() else { return deadlines.len() };
+    let takeable = (0..deadlines.len()).filter(|&index| start < deadlines[index]);
+    let after_taking_one = takeable.map(|index| fewest_left(&without(deadlines, index), other_starts)).min();
+    after_taking_one.unwrap_or_else(|| fewest_left(deadlines, other_starts))
+}
+
+/// Finds the messages that were lost, delivered before any enqueue, or delivered more often than enqueued.
+fn oracle(history: &History) -> QueueErrors {
+    let mut errors = QueueErrors { lost_count: lost_count(history), ..QueueErrors::default() };
+    for message in 0..MESSAGES {
+        let enqueues = enqueues(history, message);
+        let deliveries = deliveries(history, message);
+        let Some(&first_delivery) = deliveries.first() else { continue };
+
+        if enqueues.iter().all(|enqueue| enqueue.invocation.index > first_delivery) {
+            errors.unexpected.push(message);
+        } else if deliveries.len() > enqueues.len() {
+            errors.duplicated.push(message);
+        }
+    }
+    errors
 }
 
 fn sorted<'a>(messages: impl Iterator<Item = &'a Value>) -> Vec<i64> {
@@ -107,40 +176,42 @@ fn sorted<'a>(messages: impl Iterator<Item = &'a Value>) -> Vec<i64> {
     messages
 }
 
+/// Compares the checker's errors and verdict with the oracle's.
+fn judge(history: &History) -> Agreement {
+    let report = queue::check(history, &[EXACTLY_ONCE.to_owned()]).map_err(|error| error.to_string())?;
+    let found = QueueErrors {
+        lost_count: report.lost_count,
+        unexpected: sorted(report.unexpected.iter().map(|it| &it.message)),
+        duplicated: sorted(report.duplicated.iter().map(|(message, _)| message)),
+    };
+
+    let expected = oracle(history);
+    let has_errors = expected != QueueErrors::default();
+    let is_verdict_right = match report.verdict() {
+        Verdict::False => has_errors,
+        Verdict::Unknown => !has_errors,
+        Verdict::True => !has_errors && missed_deadlines(history).is_empty(),
+    };
+
+    if found != expected || !is_verdict_right {
+        return Err(format!("found {report:#?}, expected {expected:?}"));
+    }
+    Ok(coverage_labels(&report))
+}
+
 #[test]
 fn the_queue_checker_agrees_with_the_oracle() {
     let service = |rng: &mut Rng| Queue {
         messages: Vec::new(),
-        mistakes: one_of(rng, &[0.05, 0.3]),
+        mistake_rate: one_of(rng, &[0.05, 0.3]),
         has_batches: rng.random_bool(0.3),
-    };
-    let judge = |history: &History| {
-        let report = queue::check(history, &[EXACTLY_ONCE.to_owned()]).map_err(|error| error.to_string())?;
-        let (is_missing, expected) = oracle(history);
-        let unexpected = sorted(report.unexpected.iter().map(|it| &it.message));
-        let found = (report.lost_count, unexpected, sorted(report.duplicated.iter().map(|(message, _)| message)));
-        let is_false_pass = is_missing && report.verdict() == Verdict::True;
-        if found != expected
-            || is_false_pass
-            || (report.verdict() == Verdict::False) == (expected == (0, vec![], vec![]))
-        {
-            return Err(format!("found {report:#?}, expected {expected:?}"));
-        }
-        Ok(report.paragraphs().iter().map(|it| it.anomaly).chain([report.verdict().word()]).collect())
     };
     run_differential(24, service, judge, &["valid", "unknown", "lost", "unexpected", "duplicated"]);
 }
 
 #[test]
 fn a_correct_queue_is_never_invalid() {
-    let judge = |history: &History| {
-        let report = queue::check(history, &[EXACTLY_ONCE.to_owned()]).map_err(|error| error.to_string())?;
-        if report.verdict() == Verdict::False { Err(format!("{report:#?}")) } else { Ok(vec![report.verdict().word()]) }
-    };
-    run_differential(
-        40,
-        |rng| Queue { messages: Vec::new(), mistakes: 0.0, has_batches: rng.random_bool(0.3) },
-        judge,
-        &["valid", "unknown"],
-    );
+    let service = |rng: &mut Rng| Queue { messages: Vec::new(), mistake_rate: 0.0, has_batches: rng.random_bool(0.3) };
+    let judge = |history: &History| require_not_invalid(queue::check(history, &[EXACTLY_ONCE.to_owned()]));
+    run_differential(40, service, judge, &["valid", "unknown"]);
 }

@@ -1,149 +1,194 @@
 //! Differential test for lin-kv. The oracle tries every order of the operations on a key.
 
-use rand::RngExt as _;
+use std::collections::BTreeSet;
 
-use super::generate::{Rng, Service, generate, one_of};
-use super::{CheckReport as _, Verdict, run_differential};
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::calls::{PossibleCall, acknowledgments, possible_calls, prefix};
+use super::generate::{Rng, Service, generate, one_of, weighted};
+use super::{Agreement, CheckReport as _, Verdict, run_differential, without};
 use crate::check::SearchBudget;
 use crate::check::linearizable::{self, KeyOutcome};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
+const KEYS: [i64; 2] = [0, 1];
+
+/// Clients write the values below this number.
+const VALUE_COUNT: i64 = 3;
+
 /// Two registers that may return stale values.
 pub(in super::super) struct Registers {
     held: [Option<i64>; 2],
-    stale: f64,
+    mistake_rate: f64,
     /// The probability that an operation times out.
-    timeouts: f64,
+    timeout_rate: f64,
 }
 
-/// Creates registers that misbehave with probability `stale`.
-pub(in super::super) const fn registers(stale: f64) -> Registers {
-    Registers { held: [None; 2], stale, timeouts: 0.1 }
+/// Creates registers that misbehave with probability `mistake_rate`.
+pub(in super::super) const fn registers(mistake_rate: f64) -> Registers {
+    Registers { held: [None; 2], mistake_rate, timeout_rate: 0.1 }
 }
 
 fn pair(key: i64, value: Value) -> Value {
     Value::Vector(vec![Value::Int(key), value])
 }
 
-/// Flattens an operation's value into its integers, starting with the key.
+/// Flattens an operation's value into its integers, starting with the key. A nil becomes `None`.
 pub(in super::super) fn numbers(value: &Value) -> Vec<Option<i64>> {
-    let inner = |item: &Value| match item.items() {
-        Some(items) => items.map(|item| item.as_int()).collect(),
-        None => vec![item.as_int()],
-    };
-    value.items().into_iter().flatten().flat_map(|item| inner(&item)).collect()
+    match value.items() {
+        Some(items) => items.flat_map(|item| numbers(&item)).collect(),
+        None => vec![value.as_int()],
+    }
+}
+
+fn key_of(value: &Value) -> i64 {
+    numbers(value)[0].expect("a key")
+}
+
+/// An operation on one register. `None` stands for nil.
+#[derive(Clone, Copy)]
+enum RegisterAccess {
+    Read(Option<i64>),
+    Write(i64),
+    Cas { from: i64, to: i64 },
+}
+
+impl RegisterAccess {
+    fn parse(f: &str, value: &Value) -> Self {
+        match (f, numbers(value).as_slice()) {
+            ("read", &[_key, seen]) => Self::Read(seen),
+            ("write", &[_key, Some(written)]) => Self::Write(written),
+            ("cas", &[_key, Some(from), Some(to)]) => Self::Cas { from, to },
+            _ => panic!("malformed operation: {f} {value}"),
+        }
+    }
+
+    /// Returns whether the operation can succeed on a register that holds `held`. A read of nil matches any value.
+    fn is_legal(self, held: Option<i64>) -> bool {
+        match self {
+            Self::Read(None) | Self::Write(_) => true,
+            Self::Read(Some(expected)) | Self::Cas { from: expected, .. } => held == Some(expected),
+        }
+    }
+
+    const fn written(self) -> Option<i64> {
+        match self {
+            Self::Read(_) => None,
+            Self::Write(value) | Self::Cas { to: value, .. } => Some(value),
+        }
+    }
 }
 
 impl Service for Registers {
     fn request(&mut self, _: u64, rng: &mut Rng) -> (&'static str, Value) {
-        let key = one_of(rng, &[0, 0, 0, 1]);
-        let [a, b] = [(); 2].map(|()| Value::Int(rng.random_range(0..3)));
+        // Most operations contend for key 0.
+        let key = weighted(rng, &[(0, 3), (1, 1)]);
+        let value = Value::Int(rng.random_range(0..VALUE_COUNT));
+        let replacement = Value::Int(rng.random_range(0..VALUE_COUNT));
         match rng.random_range(0..3) {
             0 => ("read", pair(key, Value::Nil)),
-            1 => ("write", pair(key, a)),
-            _ => ("cas", pair(key, Value::Vector(vec![a, b]))),
+            1 => ("write", pair(key, value)),
+            _ => ("cas", pair(key, Value::Vector(vec![value, replacement]))),
         }
     }
 
+    /// Executes a request. By mistake, a register may accept a wrong `cas`, lose a write or return a random value.
     fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        let numbers = numbers(requested);
-        let key = numbers[0].expect("a key");
-        let held = &mut self.held[usize::from(key == 1)];
-        let times_out = rng.random_bool(self.timeouts);
-        let happens = !times_out || rng.random_bool(0.5);
-        let fits = f != "cas" || *held == numbers[1] || rng.random_bool(self.stale);
-        if happens && fits && f != "read" && !rng.random_bool(self.stale) {
-            *held = *numbers.last().expect("a value");
+        let key = key_of(requested);
+        let access = RegisterAccess::parse(f, requested);
+        let held = &mut self.held[usize::try_from(key).expect("a known key")];
+
+        let times_out = rng.random_bool(self.timeout_rate);
+        let arrives = !times_out || rng.random_bool(0.5);
+        let is_accepted = access.is_legal(*held) || rng.random_bool(self.mistake_rate);
+        if arrives
+            && is_accepted
+            && let Some(value) = access.written()
+        {
+            let is_lost = rng.random_bool(self.mistake_rate);
+            if !is_lost {
+                *held = Some(value);
+            }
         }
-        let wrong = rng.random_bool(self.stale).then(|| rng.random_range(0..4));
-        match f {
-            _ if times_out => (OpKind::Info, requested.clone()),
-            "read" => (OpKind::Ok, pair(key, wrong.or(*held).map_or(Value::Nil, Value::Int))),
-            _ if fits => (OpKind::Ok, requested.clone()),
-            _ => (OpKind::Fail, requested.clone()),
+
+        let seen = if rng.random_bool(self.mistake_rate) { Some(rng.random_range(0..=VALUE_COUNT)) } else { *held };
+        if times_out {
+            (OpKind::Info, requested.clone())
+        } else if f == "read" {
+            (OpKind::Ok, pair(key, seen.map_or(Value::Nil, Value::Int)))
+        } else if is_accepted {
+            (OpKind::Ok, requested.clone())
+        } else {
+            (OpKind::Fail, requested.clone())
         }
     }
 }
 
-/// A call as seen in a prefix of the history. `op` is its completion if it succeeded within the prefix, and otherwise
-/// its invocation.
-struct OracleCall<'a> {
-    op: &'a Op,
-    begin: usize,
-    end: Option<usize>,
+/// Returns whether the `remaining` calls can be linearized, starting from the register value `held`. Unacknowledged
+/// calls may be left out.
+fn is_linearizable(remaining: &[PossibleCall<'_>], held: Option<i64>) -> bool {
+    // The next call must have been invoked before any remaining call was acknowledged.
+    let Some(deadline) = remaining.iter().filter_map(PossibleCall::acknowledged_at).min() else { return true };
+
+    for (index, call) in remaining.iter().enumerate() {
+        let op = call.acknowledgment.unwrap_or(call.invocation);
+        let access = RegisterAccess::parse(&op.f, &op.value);
+        let can_be_next = call.invocation.index < deadline && access.is_legal(held);
+        if can_be_next && is_linearizable(&without(remaining, index), access.written().or(held)) {
+            return true;
+        }
+    }
+    false
 }
 
-fn calls(history: &History, key: i64, until: usize) -> Vec<OracleCall<'_>> {
-    let ops = history.ops();
-    let begins = (0..=until).filter(|at| ops[*at].is_invocation() && numbers(&ops[*at].value)[0] == Some(key));
-    let calls = begins.filter_map(|begin| match history.partner(begin).map(|end| (end, ops[end].kind)) {
-        Some((_, OpKind::Fail)) => None,
-        Some((end, OpKind::Ok)) if end <= until => Some(OracleCall { op: &ops[end], begin, end: Some(end) }),
-        Some(_) | None => Some(OracleCall { op: &ops[begin], begin, end: None }),
-    });
-    calls.collect()
+/// Returns the index of the first completion on `key` that cannot be linearized.
+fn first_violation(history: &History, key: i64) -> Option<u64> {
+    let mut calls = possible_calls(history);
+    calls.retain(|call| key_of(&call.invocation.value) == key);
+    acknowledgments(&calls).into_iter().find(|&end| !is_linearizable(&prefix(&calls, end), None))
 }
 
-/// Returns whether the remaining calls can be linearized, starting from the register value `held`.
-fn explained(left: &[&OracleCall<'_>], held: Option<i64>) -> bool {
-    left.iter().all(|call| call.end.is_none())
-        || left.iter().enumerate().any(|(index, call)| {
-            let others: Vec<&OracleCall<'_>> = [&left[..index], &left[index + 1..]].concat();
-            // A call cannot be ordered before a call that completed before it was invoked.
-            let too_early = others.iter().any(|other| other.end.is_some_and(|end| end < call.begin));
-            let values = numbers(&call.op.value);
-            let then = match (&*call.op.f, &values[1..]) {
-                ("read", [value]) if call.end.is_none() || value.is_none() || *value == held => Some(held),
-                ("write", [value]) => Some(*value),
-                ("cas", [from, to]) if *from == held => Some(*to),
-                _ => None,
-            };
-            !too_early && then.is_some_and(|then| explained(&others, then))
-        })
-}
-
-/// Returns the position of the first completion on `key` that cannot be linearized.
-fn violation(history: &History, key: i64) -> Option<usize> {
-    let ops = history.ops();
-    let ends = (0..ops.len()).filter(|at| ops[*at].is_client() && ops[*at].kind == OpKind::Ok);
-    ends.filter(|at| numbers(&ops[*at].value)[0] == Some(key)).find(|end| {
-        let calls = calls(history, key, *end);
-        !explained(&calls.iter().collect::<Vec<_>>(), None)
-    })
+/// Returns the positions of the invocations on `key`.
+fn invocations_on(history: &History, key: i64) -> Vec<usize> {
+    let invocations = history.client_ops().filter(|(_, op)| op.is_invocation() && key_of(&op.value) == key);
+    invocations.map(|(position, _)| position).collect()
 }
 
 /// For each key, the index of the first completion that cannot be linearized, if there is one.
 type Violations = Vec<(Value, Option<u64>)>;
 
 fn oracle(history: &History) -> Violations {
-    let is_used = |key: &i64| history.ops().iter().any(|op| op.is_invocation() && numbers(&op.value)[0] == Some(*key));
-    let violation = |key| violation(history, key).map(|at| history.ops()[at].index);
-    [0, 1].into_iter().filter(is_used).map(|key| (Value::Int(key), violation(key))).collect()
+    let used_keys = KEYS.into_iter().filter(|&key| !invocations_on(history, key).is_empty());
+    used_keys.map(|key| (Value::Int(key), first_violation(history, key))).collect()
 }
 
 /// Compares the checker's verdict and the first violation on each key with the oracle's.
-fn judge(history: &History) -> Result<Vec<&'static str>, String> {
+fn judge(history: &History) -> Agreement {
     let report =
-        linearizable::check(history, &Value::Nil, &SearchBudget::default()).map_err(|problem| problem.to_string())?;
-    let violation = |outcome: &KeyOutcome| match outcome {
-        KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
-        KeyOutcome::Violation(violation) => Some(violation.op.index),
-    };
-    let found: Violations = report.keys.iter().map(|of| (of.key.clone(), violation(&of.outcome))).collect();
+        linearizable::check(history, &Value::Nil, &SearchBudget::default()).map_err(|error| error.to_string())?;
+    let mut found = Violations::new();
+    for key_report in &report.keys {
+        let index = match &key_report.outcome {
+            KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
+            KeyOutcome::Violation(violation) => Some(violation.op.index),
+        };
+        found.push((key_report.key.clone(), index));
+    }
+
     let expected = oracle(history);
     let verdict = Verdict::from(expected.iter().all(|(_, violation)| violation.is_none()));
-    if (report.verdict(), &found) == (verdict, &expected) {
-        return Ok(vec![verdict.word()]);
+    if found != expected || report.verdict() != verdict {
+        return Err(format!("found {found:?}, expected {expected:?}"));
     }
-    Err(format!("found {found:?}, expected {expected:?}"))
+    Ok(vec![verdict.word()])
 }
 
 /// The histories have fewer operations than this, because the oracle takes exponential time.
 const OPERATIONS: usize = 18;
 
 fn random_registers(rng: &mut Rng) -> Registers {
-    Registers { timeouts: one_of(rng, &[0.1, 0.25, 0.4]), ..registers(one_of(rng, &[0.0, 0.0, 0.1, 0.3])) }
+    Registers { timeout_rate: one_of(rng, &[0.1, 0.25, 0.4]), ..registers(one_of(rng, &[0.0, 0.0, 0.1, 0.3])) }
 }
 
 #[test]
@@ -153,38 +198,60 @@ fn the_linearizability_checker_agrees_with_the_oracle() {
 
 /// Returns the history of the operations whose invocations are at these positions.
 fn restricted(history: &History, invocations: &[usize]) -> History {
-    let mut positions: Vec<_> = invocations.iter().flat_map(|at| [Some(*at), history.partner(*at)]).flatten().collect();
-    positions.sort_unstable();
-    positions.dedup();
-    positions.into_iter().map(|at| history.ops()[at].clone()).collect()
+    let completions = invocations.iter().filter_map(|&position| history.partner(position));
+    let positions: BTreeSet<usize> = invocations.iter().copied().chain(completions).collect();
+    positions.into_iter().map(|position| history.ops()[position].clone()).collect()
+}
+
+/// Returns subsets of `invocations` to add to a counterexample: each one alone, and random subsets of several sizes.
+fn additions(invocations: &[usize], rng: &mut Rng) -> Vec<Vec<usize>> {
+    // A single hidden write is the most likely to explain the shown operations.
+    let mut subsets: Vec<_> = invocations.iter().map(|&position| vec![position]).collect();
+    for share in [0.0, 0.1, 0.1, 0.3, 0.3, 0.6, 0.9] {
+        let mut subset = invocations.to_vec();
+        subset.retain(|_| rng.random_bool(share));
+        subsets.push(subset);
+    }
+    subsets
+}
+
+/// Asserts that each counterexample for `history` is complete, and stays invalid when other operations on its key are
+/// added. Returns the number of operations in each counterexample.
+fn verify_counterexamples(history: &History, seed: u64) -> Vec<usize> {
+    let check = |history: &History| linearizable::check(history, &Value::Nil, &SearchBudget::default());
+    let mut rng = Rng::seed_from_u64(seed);
+
+    let mut sizes = Vec::new();
+    for key_report in check(history).expect("well formed").keys {
+        let KeyOutcome::Violation(violation) = key_report.outcome else { continue };
+        assert!(violation.is_window_complete, "seed {seed}: {:#?}", violation.window);
+        sizes.push(violation.window_invocations.len());
+
+        let key = key_report.key.as_int().expect("an integer key");
+        for added in additions(&invocations_on(history, key), &mut rng) {
+            let invocations = [violation.window_invocations.as_slice(), &added].concat();
+            let verdict = check(&restricted(history, &invocations)).expect("well formed").verdict();
+            assert_eq!(verdict, Verdict::False, "seed {seed}, with {added:?}: {:#?}", violation.window);
+        }
+    }
+    sizes
 }
 
 #[test]
 fn a_counterexample_is_short_and_stays_invalid_whichever_other_operations_are_added() {
     let mut sizes = Vec::new();
     for seed in 0..600 {
-        let history = generate(seed, if seed % 2 == 0 { OPERATIONS } else { 200 }, random_registers);
-        let check = |history: &History| linearizable::check(history, &Value::Nil, &SearchBudget::default());
-        let mut rng = <Rng as rand::SeedableRng>::seed_from_u64(seed);
-        for of_key in check(&history).expect("well formed").keys {
-            let KeyOutcome::Violation(found) = of_key.outcome else { continue };
-            assert!(found.is_window_complete, "seed {seed}: {:#?}", found.window);
-            sizes.push(found.window_invocations.len());
-            let is_of_key = |(_, op): &(usize, &Op)| op.is_invocation() && numbers(&op.value)[0] == of_key.key.as_int();
-            let others: Vec<_> = history.client_ops().filter(is_of_key).map(|(at, _)| at).collect();
-            // A single hidden write is the most likely to explain the shown operations.
-            let mut additions: Vec<_> = others.iter().map(|other| vec![*other]).collect();
-            let shares = [0.0, 0.1, 0.1, 0.3, 0.3, 0.6, 0.9];
-            additions.extend(shares.map(|share| others.iter().copied().filter(|_| rng.random_bool(share)).collect()));
-            for added in additions {
-                let part = restricted(&history, &[&found.window_invocations[..], &added].concat());
-                let verdict = check(&part).expect("well formed").verdict();
-                assert_eq!(verdict, Verdict::False, "seed {seed}, with {added:?}: {:#?}", found.window);
-            }
-        }
+        // Short and long histories alternate.
+        let operation_limit = if seed % 2 == 0 { OPERATIONS } else { 200 };
+        let history = generate(seed, operation_limit, random_registers);
+        sizes.extend(verify_counterexamples(&history, seed));
     }
+    assert!(sizes.len() > 100, "too few counterexamples: {sizes:?}");
+
     sizes.sort_unstable();
-    assert!(sizes.len() > 100 && sizes[sizes.len() / 2] <= 4 && sizes[sizes.len() * 9 / 10] <= 10, "{sizes:?}");
+    let median = sizes[sizes.len() / 2];
+    let percentile_90 = sizes[sizes.len() * 9 / 10];
+    assert!(median <= 4 && percentile_90 <= 10, "the counterexamples are too long: {sizes:?}");
 }
 
 #[test]
@@ -192,10 +259,14 @@ fn a_counterexample_is_short_and_stays_invalid_whichever_other_operations_are_ad
 fn the_linearizability_checker_agrees_with_the_oracle_on_100_000_histories_with_timeouts() {
     let may_have_written = |op: &Op| op.is_client() && op.kind == OpKind::Info && op.f != "read";
     let histories = (0..).map(|seed| (seed, generate(seed, OPERATIONS, random_registers)));
+    let with_timeouts = histories.filter(|(_, history)| history.ops().iter().any(may_have_written));
+
     let mut invalid = 0;
-    for (seed, history) in histories.filter(|(_, history)| history.ops().iter().any(may_have_written)).take(100_000) {
+    for (seed, history) in with_timeouts.take(100_000) {
         let labels = judge(&history).unwrap_or_else(|difference| panic!("seed {seed}: {difference}"));
-        invalid += usize::from(labels == ["invalid"]);
+        if labels == ["invalid"] {
+            invalid += 1;
+        }
     }
     assert!(invalid > 5_000, "only {invalid} histories are invalid");
 }

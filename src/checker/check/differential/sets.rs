@@ -1,24 +1,72 @@
 //! Differential test for broadcast and g-set. The oracle compares every element with every read.
 
+use std::collections::BTreeSet;
+
 use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 
-use super::generate::{Rng, Service, one_of};
-use super::{Verdict, compare, run_differential};
+use super::generate::{Rng, Service, one_of, weighted};
+use super::{Agreement, Verdict, compare, integers, run_differential};
 use crate::check::Quantiles;
 use crate::check::set_full::{self, SetReport, StaleElement};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
+/// The number of stale elements that a report describes.
+const MAX_WORST_STALE: usize = 8;
+
+/// The maximum number of elements by which an ordered read lags behind.
+const MAX_LAG: usize = 3;
+
+const NANOS_PER_MILLI: i64 = 1_000_000;
+
 /// A set that may lose elements, omit them from reads, or return extra ones.
 struct Set {
-    add: &'static str,
-    next: i64,
-    held: Vec<i64>,
-    /// The probability that a read misses an element.
-    misses: f64,
+    /// The name of the operation that adds an element.
+    add_name: &'static str,
+    add_count: i64,
+    elements: Vec<i64>,
+    /// The probability that an add is lost, or that a read misses an element.
+    miss_rate: f64,
     /// Whether reads list elements in insertion order, like a replica that lags by a few elements.
     in_order: bool,
+}
+
+impl Set {
+    /// Adds an element unless it is lost. Half of the unsuccessful adds take effect nevertheless.
+    fn add(&mut self, element: i64, kind: OpKind, rng: &mut Rng) {
+        if rng.random_bool(self.miss_rate) {
+            return;
+        }
+        let is_dropped = kind != OpKind::Ok && rng.random_bool(0.5);
+        if !is_dropped {
+            self.elements.push(element);
+        }
+    }
+
+    /// Returns the elements that a read by `process` sees.
+    fn read(&self, process: u64, rng: &mut Rng) -> Vec<i64> {
+        let mut seen = self.elements.clone();
+        if self.in_order {
+            let lag = rng.random_range(0..=MAX_LAG);
+            seen.truncate(seen.len().saturating_sub(lag));
+            // Odd processes read from a second replica, which lacks the first element.
+            if process % 2 == 1 && !seen.is_empty() {
+                seen.remove(0);
+            }
+        } else {
+            seen.retain(|_| !rng.random_bool(self.miss_rate));
+        }
+
+        let invents_element = rng.random_bool(0.05);
+        if invents_element {
+            seen.push(rng.random_range(-3..100));
+        }
+        if !self.in_order {
+            seen.shuffle(rng);
+        }
+        seen
+    }
 }
 
 impl Service for Set {
@@ -26,136 +74,208 @@ impl Service for Set {
         if rng.random_bool(0.5) {
             return ("read", Value::Nil);
         }
-        self.next += 1;
-        (self.add, Value::Int(if rng.random_bool(0.1) { rng.random_range(-2..5) } else { self.next }))
+        self.add_count += 1;
+        // A few elements come from a small range, so that some are added twice.
+        let element = if rng.random_bool(0.1) { rng.random_range(-2..5) } else { self.add_count };
+        (self.add_name, Value::Int(element))
     }
 
     fn perform(&mut self, process: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        let kind = one_of(rng, &[OpKind::Ok, OpKind::Ok, OpKind::Ok, OpKind::Ok, OpKind::Fail, OpKind::Info]);
-        if f != "read" {
-            let lost = rng.random_bool(self.misses) || kind != OpKind::Ok && rng.random_bool(0.5);
-            self.held.extend(requested.as_int().filter(|_| !lost));
+        let kind = weighted(rng, &[(OpKind::Ok, 4), (OpKind::Fail, 1), (OpKind::Info, 1)]);
+        if f == self.add_name {
+            self.add(requested.as_int().expect("an element"), kind, rng);
             return (kind, requested.clone());
         }
-        if kind != OpKind::Ok || rng.random_bool(0.02) {
+
+        let returns_nil = kind != OpKind::Ok || rng.random_bool(0.02);
+        if returns_nil {
             return (kind, Value::Nil);
         }
-        let mut seen = self.held.clone();
-        if self.in_order {
-            seen.truncate(seen.len().saturating_sub(rng.random_range(0..4)));
-            seen.drain(..seen.len().min(usize::from(process % 2 == 1)));
+
+        // The checker must accept both representations of a list.
+        let seen = self.read(process, rng);
+        if rng.random_bool(0.5) {
+            (kind, Value::ints(seen))
         } else {
-            seen.retain(|_| !rng.random_bool(self.misses));
+            (kind, Value::List(seen.into_iter().map(Value::Int).collect()))
         }
-        if rng.random_bool(0.05) {
-            seen.push(rng.random_range(-3..100));
-        }
-        if !self.in_order {
-            seen.shuffle(rng);
-        }
-        let list = Value::List(seen.iter().copied().map(Value::Int).collect());
-        (kind, if rng.random_bool(0.5) { Value::ints(seen) } else { list })
     }
 }
 
-/// The outcome of one element.
-struct OracleOutcome<'a> {
-    element: Value,
-    name: &'static str,
-    latency_ms: i64,
+#[derive(PartialEq)]
+enum OracleOutcome {
+    Stable,
+    Lost,
+    NeverRead,
+}
+
+/// The operations that decide the outcome of one element.
+struct OracleElement<'a> {
+    value: Value,
+    /// The first completion that acknowledged or returned the element.
     known: Option<&'a Op>,
+    /// The last invocation of a read that returned the element.
+    last_present: Option<&'a Op>,
+    /// The last invocation of a read that missed the element.
     last_absent: Option<&'a Op>,
 }
 
-fn outcome<'a>(history: &'a History, element: i64, add: &str) -> OracleOutcome<'a> {
-    let (ops, element) = (history.ops(), Value::Int(element));
-    // Adding an element again resets its state.
-    let is_add = |at: &usize| ops[*at].f == add && ops[*at].kind == OpKind::Invoke && ops[*at].value == element;
-    let begin = (0..ops.len()).rfind(is_add).expect("the element was added");
-    let oks: Vec<usize> = (begin..ops.len()).filter(|at| ops[*at].is_client() && ops[*at].kind == OpKind::Ok).collect();
-    let has = |at: &usize| ops[*at].value.items().is_some_and(|mut items| items.any(|item| *item == element));
-    let is_read = |at: &usize| ops[*at].f == "read";
-    let known = oks.iter().copied().find(|at| if is_read(at) { has(at) } else { ops[*at].value == element });
-    let last = |present: bool| {
-        let reads = oks.iter().filter(|at| is_read(at) && has(at) == present);
-        reads.map(|at| history.partner(*at).expect("it completes a read")).max()
-    };
-    let (present, absent) = (last(true), last(false));
-    let name = match (known, present, absent) {
-        (_, Some(_), absent) if absent < present => "stable",
-        (Some(known), present, Some(absent)) if present < Some(absent) && known < absent => "lost",
-        _ => "never-read",
-    };
-    let until = if name == "stable" { absent } else { present };
-    let until = until.map_or(0, |at| ops[at].time + 1);
-    let latency_ms = known.map_or(0, |known| (until - ops[known].time).max(0) / 1_000_000);
-    OracleOutcome { element, name, latency_ms, known: known.map(|at| &ops[at]), last_absent: absent.map(|at| &ops[at]) }
+impl<'a> OracleElement<'a> {
+    /// Follows an element from its last add on, because adding an element again resets its state.
+    fn new(history: &'a History, element: i64) -> Self {
+        let value = Value::Int(element);
+        let last_add = history.ops().iter().rfind(|op| op.is_invocation() && op.value == value).expect("an add");
+
+        let mut confirmations = Vec::new();
+        let mut last_present = None;
+        let mut last_absent = None;
+        for (invocation, completion) in history.pairs() {
+            let Some(completion) = completion else { continue };
+            if completion.kind != OpKind::Ok || completion.index < last_add.index {
+                continue;
+            }
+
+            let has_element = integers(&completion.value).contains(&element);
+            if has_element {
+                confirmations.push(completion);
+            }
+            if invocation.f == "read" {
+                if has_element {
+                    last_present = Some(invocation);
+                } else {
+                    last_absent = Some(invocation);
+                }
+            }
+        }
+
+        let known = confirmations.into_iter().min_by_key(|op| op.index);
+        Self { value, known, last_present, last_absent }
+    }
+
+    /// An element is stable if the last read has it, and lost if the last read misses it although it was known.
+    fn outcome(&self) -> OracleOutcome {
+        if let Some(present) = self.last_present
+            && self.last_absent.is_none_or(|absent| absent.index < present.index)
+        {
+            return OracleOutcome::Stable;
+        }
+        match (self.known, self.last_absent) {
+            (Some(known), Some(absent)) if known.index < absent.index => OracleOutcome::Lost,
+            _ => OracleOutcome::NeverRead,
+        }
+    }
+
+    /// Returns the time from when the element was known until just after the last read that contradicts its outcome.
+    fn latency_ms(&self) -> i64 {
+        let Some(known) = self.known else { return 0 };
+        let last_contrary = if self.outcome() == OracleOutcome::Stable { self.last_absent } else { self.last_present };
+        let settled_at = last_contrary.map_or(0, |read| read.time + 1);
+        (settled_at - known.time).max(0) / NANOS_PER_MILLI
+    }
 }
 
-fn quantiles(outcomes: &[&OracleOutcome<'_>]) -> Option<Quantiles> {
-    let mut all: Vec<i64> = outcomes.iter().map(|outcome| outcome.latency_ms).collect();
-    all.sort_unstable();
+fn latency_quantiles(elements: &[&OracleElement<'_>]) -> Option<Quantiles> {
+    if elements.is_empty() {
+        return None;
+    }
+    let mut latencies: Vec<i64> = elements.iter().map(|element| element.latency_ms()).collect();
+    latencies.sort_unstable();
+
     // Quantile levels are given as percentages to avoid floating-point error. The index is rounded down.
-    let at = |hundredths: usize| all[(all.len() * hundredths / 100).min(all.len() - 1)];
-    (!all.is_empty()).then(|| [0, 50, 95, 99, 100].map(at).into())
+    let count = latencies.len();
+    let percentile = |percent: usize| latencies[(count * percent / 100).min(count - 1)];
+    Some([0, 50, 95, 99, 100].map(percentile).into())
 }
 
-fn oracle(history: &History, add: &str) -> (Verdict, SetReport) {
-    let adds = history.ops().iter().filter(|op| op.f == add && op.kind == OpKind::Invoke);
-    let mut elements: Vec<i64> = adds.filter_map(|op| op.value.as_int()).collect();
-    elements.sort_unstable();
-    elements.dedup();
-    let outcomes: Vec<_> = elements.iter().map(|element| outcome(history, *element, add)).collect();
-    let named = |name: &str| outcomes.iter().filter(|outcome| outcome.name == name).collect::<Vec<_>>();
-    let values = |outcomes: &[&OracleOutcome<'_>]| outcomes.iter().map(|outcome| outcome.element.clone()).collect();
-    let (stable, lost) = (named("stable"), named("lost"));
-    let mut late: Vec<_> = stable.iter().copied().filter(|outcome| outcome.latency_ms > 0).collect();
-    let late_values = values(&late);
+/// Describes the stale elements with the highest latencies.
+fn worst_stale(stale: &[&OracleElement<'_>]) -> Vec<StaleElement> {
     // A stable ascending sort that is then reversed puts ties in descending order.
-    late.sort_by_key(|outcome| outcome.latency_ms);
-    let op = |op: &Op| Op { f: if op.f == "broadcast" { "add".into() } else { op.f.clone() }, ..op.clone() };
-    let worst = late.iter().rev().take(8).map(|outcome| StaleElement {
-        element: outcome.element.clone(),
-        latency_ms: outcome.latency_ms,
-        known: outcome.known.map(op),
-        last_absent: outcome.last_absent.map(op),
-    });
-    let verdict = match (lost.is_empty(), stable.is_empty()) {
-        (false, _) => Verdict::False,
-        (true, true) => Verdict::Unknown,
-        (true, false) => Verdict::True,
-    };
-    let report = SetReport {
-        attempts: outcomes.len(),
+    let mut by_latency = stale.to_vec();
+    by_latency.sort_by_key(|element| element.latency_ms());
+    by_latency
+        .iter()
+        .rev()
+        .take(MAX_WORST_STALE)
+        .map(|element| StaleElement {
+            element: element.value.clone(),
+            latency_ms: element.latency_ms(),
+            known: element.known.map(as_reported),
+            last_absent: element.last_absent.map(as_reported),
+        })
+        .collect()
+}
+
+/// Returns an operation as it appears in a report, which calls a broadcast an add.
+fn as_reported(op: &Op) -> Op {
+    if op.f == "broadcast" { Op { f: "add".into(), ..op.clone() } } else { op.clone() }
+}
+
+fn values(elements: &[&OracleElement<'_>]) -> Vec<Value> {
+    elements.iter().map(|element| element.value.clone()).collect()
+}
+
+/// Returns the expected report, without the extended checks and the explanations of losses.
+fn oracle(history: &History) -> SetReport {
+    let added: BTreeSet<i64> = history.pairs().filter_map(|(invocation, _)| invocation.value.as_int()).collect();
+    let elements: Vec<_> = added.into_iter().map(|element| OracleElement::new(history, element)).collect();
+
+    let with_outcome = |outcome| elements.iter().filter(|it| it.outcome() == outcome).collect::<Vec<_>>();
+    let stable = with_outcome(OracleOutcome::Stable);
+    let lost = with_outcome(OracleOutcome::Lost);
+    let never_read = with_outcome(OracleOutcome::NeverRead);
+    let late: Vec<_> = stable.iter().copied().filter(|it| it.latency_ms() > 0).collect();
+
+    SetReport {
+        attempts: elements.len(),
         stable: stable.len(),
         lost: values(&lost),
-        never_read: values(&named("never-read")),
-        stale: late_values,
-        worst_stale: worst.collect(),
-        stable_latencies: quantiles(&stable),
-        lost_latencies: quantiles(&lost),
+        never_read: values(&never_read),
+        stale: values(&late),
+        worst_stale: worst_stale(&late),
+        stable_latencies: latency_quantiles(&stable),
+        lost_latencies: latency_quantiles(&lost),
         extended: Vec::new(),
         losses: Vec::new(),
+    }
+}
+
+/// Compares the checker's verdict and report with the oracle's.
+fn judge(history: &History) -> Agreement {
+    let expected = oracle(history);
+    let verdict = if !expected.lost.is_empty() {
+        Verdict::False
+    } else if expected.stable == 0 {
+        Verdict::Unknown
+    } else {
+        Verdict::True
     };
-    (verdict, report)
+    let counts = [
+        ("stable", expected.stable),
+        ("lost", expected.lost.len()),
+        ("unread", expected.never_read.len()),
+        ("stale", expected.stale.len()),
+    ];
+
+    // The oracle leaves `extended` and `losses` empty.
+    let found = set_full::check(history).map(|report| SetReport { extended: Vec::new(), losses: Vec::new(), ..report });
+    let mut labels = compare(found, Some((verdict, expected)))?;
+    for (label, count) in counts {
+        if count > 0 {
+            labels.push(label);
+        }
+    }
+    Ok(labels)
 }
 
 #[test]
 fn the_set_checker_agrees_with_the_oracle() {
-    for add in ["broadcast", "add"] {
-        let service = |rng: &mut Rng| {
-            let misses = one_of(rng, &[0.0, 0.05, 0.4]);
-            Set { add, next: 0, held: Vec::new(), misses, in_order: rng.random_bool(0.5) }
-        };
-        let judge = |history: &History| {
-            let expected = oracle(history, add);
-            let SetReport { stable, lost, never_read, stale, .. } = &expected.1;
-            let counts =
-                [(*stable, "stable"), (lost.len(), "lost"), (never_read.len(), "unread"), (stale.len(), "stale")];
-            let found =
-                set_full::check(history).map(|report| SetReport { extended: Vec::new(), losses: Vec::new(), ..report });
-            let named = counts.iter().filter(|(count, _)| *count > 0).map(|(_, name)| *name).collect();
-            Ok([named, compare(found, Some(expected))?].concat())
+    for add_name in ["broadcast", "add"] {
+        let service = |rng: &mut Rng| Set {
+            add_name,
+            add_count: 0,
+            elements: Vec::new(),
+            miss_rate: one_of(rng, &[0.0, 0.05, 0.4]),
+            in_order: rng.random_bool(0.5),
         };
         run_differential(20, service, judge, &["valid", "invalid", "unknown", "stable", "lost", "unread", "stale"]);
     }

@@ -2,132 +2,168 @@
 //! cycle.
 
 mod database;
+mod graph;
 mod guarantees;
 mod lists;
 mod naive;
 mod registers;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use rand::RngExt as _;
 
 use super::generate::{Rng, generate};
-use super::{CheckReport as _, Verdict, run_differential};
+use super::{Agreement, CheckReport as _, Verdict, run_differential};
 use crate::check::txn::{TxnReport, check_append, check_register};
 use crate::check::{CheckError, SearchBudget};
-use crate::history::{History, Op, OpKind};
-use database::{Database, mops, transactions};
-use naive::{MODELS, Model, Naive};
+use crate::history::History;
+use database::{Database, Datatype, Txn, encode_mops, transactions};
+use naive::{AckedMop, MODELS, Model, Naive, OracleHistory};
 
-fn database(is_list: bool, is_buggy: bool) -> Database {
-    Database { is_list, is_buggy, state: BTreeMap::new(), last: BTreeMap::new() }
-}
-
-fn check(history: &History, is_list: bool, model: &str) -> Result<TxnReport, CheckError> {
-    let check = if is_list { check_append } else { check_register };
-    check(history, &[model.to_owned()], &SearchBudget::default())
+fn check(history: &History, datatype: Datatype, model: &str) -> Result<TxnReport, CheckError> {
+    let models = [model.to_owned()];
+    match datatype {
+        Datatype::List => check_append(history, &models, &SearchBudget::default()),
+        Datatype::Register => check_register(history, &models, &SearchBudget::default()),
+    }
 }
 
 /// Returns the cycle classes in `names` that no other class in `names` implies.
 fn most_specific(names: &BTreeSet<&'static str>) -> BTreeSet<&'static str> {
-    names.iter().filter(|name| !names.iter().any(|other| naive::implies(other, name))).copied().collect()
+    names.iter().filter(|name| !names.iter().any(|other| graph::implies(other, name))).copied().collect()
 }
 
-/// Compares the checker with the oracle on the anomalies that both can detect.
-fn judge(history: &History, is_list: bool, model: &Model) -> Result<Option<Verdict>, String> {
-    let Some(naive) = Naive::new(&transactions(history), is_list, model) else { return Ok(None) };
-    let report = check(history, is_list, model.name).ok();
-    let verdict = report.as_ref().map_or(Verdict::Unknown, TxnReport::verdict);
-    if verdict != naive.verdict {
-        return Err(format!("{verdict:?}, but the oracle found {:?}", naive.verdict));
-    }
-    let extended = report.iter().flat_map(TxnReport::extended_violations).map(|violation| violation.anomaly.name());
-    let extended: BTreeSet<_> = extended.filter(|name| ["changed-answer", "invented-value"].contains(name)).collect();
-    if extended != naive.extended {
-        return Err(format!("{extended:?}, but the oracle found {:?}", naive.extended));
-    }
-    let is_invalid = verdict == Verdict::False && !naive.reported.contains("empty-transaction-graph");
-    let is_proven = is_invalid || !extended.is_empty();
-    if is_proven && report.as_ref().and_then(TxnReport::extended_verdict) != Some(Verdict::False) {
+fn is_cycle_class(name: &str) -> bool {
+    ["G0", "G1c", "G-", "G2"].iter().any(|prefix| name.starts_with(prefix))
+}
+
+fn require_equal<T: PartialEq + std::fmt::Debug>(found: &T, expected: &T) -> Result<(), String> {
+    if found == expected { Ok(()) } else { Err(format!("{found:?}, but the oracle found {expected:?}")) }
+}
+
+/// Compares the extended anomalies that the oracle knows, and requires any proven anomaly to fail the extended rules.
+fn compare_extended(report: &TxnReport, oracle: &Naive) -> Result<(), String> {
+    let mut found: BTreeSet<_> = report.extended_violations().iter().map(|it| it.anomaly.name()).collect();
+    found.retain(|name| ["changed-answer", "invented-value"].contains(name));
+    require_equal(&found, &oracle.extended)?;
+
+    // An empty graph can fail Maelstrom's rules, but it proves no anomaly.
+    let is_invalid = oracle.verdict == Verdict::False && !oracle.reported.contains("empty-transaction-graph");
+    let is_proven = is_invalid || !found.is_empty();
+    if is_proven && report.extended_verdict() != Some(Verdict::False) {
         return Err("invalid, but not by the extended rules".to_owned());
     }
-    let Some(report) = report.filter(|_| !naive.is_undecidable) else { return Ok(None) };
-    let names = report.violations().into_iter().map(|violation| violation.anomaly.name());
-    let is_cycle = |name: &&str| ["G0", "G1c", "G-", "G2"].iter().any(|kind| name.starts_with(kind));
-    let (cycles, others): (BTreeSet<_>, BTreeSet<_>) =
-        names.filter(|name| !name.ends_with("-cycle-exists")).partition(is_cycle);
-    if others != naive.reported {
-        return Err(format!("{others:?}, but the oracle found {:?}", naive.reported));
+    Ok(())
+}
+
+/// Compares the anomalies under Maelstrom's rules. The oracle lists all cycles, so their classes are comparable only
+/// if the model forbids them all.
+fn compare_anomalies(report: &TxnReport, oracle: &Naive, model: &Model) -> Result<(), String> {
+    let (cycles, others): (BTreeSet<_>, BTreeSet<_>) = report
+        .violations()
+        .iter()
+        .map(|violation| violation.anomaly.name())
+        .filter(|name| !name.ends_with("-cycle-exists"))
+        .partition(|name| is_cycle_class(name));
+
+    require_equal(&others, &oracle.reported)?;
+    if model.forbids_every_cycle() {
+        require_equal(&most_specific(&cycles), &most_specific(&oracle.cycles))?;
     }
-    if model.forbids_every_cycle() && most_specific(&cycles) != most_specific(&naive.cycles) {
-        return Err(format!("{cycles:?}, but the oracle found {:?}", naive.cycles));
+    Ok(())
+}
+
+/// Compares the checker with the oracle under one model. Returns no label if the history is too ambiguous for a full
+/// comparison.
+fn judge_model(history: &History, datatype: Datatype, model: &Model) -> Agreement {
+    let Some(oracle) = Naive::new(&transactions(history), datatype, model) else { return Ok(Vec::new()) };
+    let report = match check(history, datatype, model.name) {
+        Ok(report) => report,
+        Err(_) if oracle.verdict == Verdict::Unknown && oracle.extended.is_empty() => return Ok(Vec::new()),
+        Err(error) => return Err(error.to_string()),
+    };
+
+    require_equal(&report.verdict(), &oracle.verdict)?;
+    compare_extended(&report, &oracle)?;
+    if oracle.is_undecidable {
+        return Ok(Vec::new());
     }
-    Ok(Some(verdict))
+    compare_anomalies(&report, &oracle, model)?;
+    Ok(vec![oracle.verdict.word()])
+}
+
+/// Compares the checker with the oracle under every model.
+fn judge(history: &History, datatype: Datatype) -> Agreement {
+    let mut labels = Vec::new();
+    for model in &MODELS {
+        let agreement = judge_model(history, datatype, model);
+        labels.extend(agreement.map_err(|mismatch| format!("{}: {mismatch}", model.name))?);
+    }
+    Ok(labels)
 }
 
 #[test]
 fn the_transaction_checkers_agree_with_the_oracle() {
-    for is_list in [true, false] {
-        let of_models = |history: &History| {
-            let mut kinds = Vec::new();
-            for model in &MODELS {
-                let verdict = judge(history, is_list, model).map_err(|why| format!("{}: {why}", model.name))?;
-                kinds.extend(verdict.map(Verdict::word));
-            }
-            Ok(kinds)
-        };
-        run_differential(7, |rng: &mut Rng| database(is_list, rng.random_bool(0.7)), of_models, &["valid", "invalid"]);
+    for datatype in [Datatype::List, Datatype::Register] {
+        let service =
+            |rng: &mut Rng| if rng.random_bool(0.7) { Database::buggy(datatype) } else { Database::correct(datatype) };
+        run_differential(7, service, |history| judge(history, datatype), &["valid", "invalid"]);
     }
 }
 
-/// Returns a copy of the history in which one read misses its last element, although that element's append had already
-/// completed. Returns `None` if no read is suitable.
+/// Returns whether a read is its transaction's only step on its key, and ends with an element whose append had
+/// completed before that transaction began.
+fn can_be_made_stale(txns: &[Txn], read: AckedMop<'_>) -> bool {
+    let key = read.mop.key;
+    let Some(&last) = read.mop.elements().last() else { return false };
+    let is_only_step = read.txn.mops.iter().filter(|mop| mop.key == key).count() == 1;
+    is_only_step && txns.iter().any(|writer| writer.precedes(read.txn) && writer.wrote(key, last))
+}
+
+/// Returns a copy of a list-append history in which one read misses its last element, although that element's append
+/// had already completed. Returns `None` if no read is suitable.
 fn with_stale_read(history: &History) -> Option<History> {
     let txns = transactions(history);
-    let is_late = |key: i64, element: i64, began_at: usize| {
-        let wrote = |mop: &database::Mop| mop.write && mop.key == key && mop.value == Some(vec![element]);
-        txns.iter().any(|txn| txn.kind == OpKind::Ok && txn.ended_at < began_at && txn.ended.iter().any(wrote))
-    };
-    let stale = txns.iter().filter(|txn| txn.kind == OpKind::Ok).find_map(|txn| {
-        let index = txn.ended.iter().position(|read| {
-            let is_alone = txn.ended.iter().filter(|mop| mop.key == read.key).count() == 1;
-            let last = read.value.as_ref().and_then(|list| list.last()).filter(|_| is_alone && !read.write);
-            last.is_some_and(|last| is_late(read.key, *last, txn.began_at))
-        })?;
-        let mut mops = mops(&history.ops()[txn.ended_at].value);
-        mops[index].value.as_mut()?.pop();
-        Some((txn.ended_at, database(true, false).value(&mops)))
-    });
-    let (position, value) = stale?;
-    let mut ops: Vec<Op> = history.ops().to_vec();
-    ops[position].value = value;
+    let read = OracleHistory { txns: &txns }.reads().find(|read| can_be_made_stale(&txns, *read))?;
+
+    let mut mops = read.txn.mops.clone();
+    mops[read.index].value.as_mut().expect("the read has elements").pop();
+
+    let mut ops = history.ops().to_vec();
+    ops[read.txn.ended_at].value = encode_mops(&mops, Datatype::List);
     Some(ops.into_iter().collect())
+}
+
+fn check_strictly(history: &History, datatype: Datatype) -> TxnReport {
+    check(history, datatype, "strict-serializable").expect("the history is well formed")
 }
 
 #[test]
 fn a_correct_database_is_valid_under_every_model_until_one_read_is_stale() {
-    let mut stale = 0;
-    for (seed, is_list) in (0..200).flat_map(|seed| [(seed, true), (seed, false)]) {
-        let history = generate(seed, 80, |_: &mut Rng| database(is_list, false));
-        let report = |history| check(history, is_list, "strict-serializable").expect("the history is well formed");
-        let found = report(&history);
-        let is_valid = found.verdict() == Verdict::True && found.extended_verdict() != Some(Verdict::False);
-        assert!(is_valid || history.invocation_count() < 20, "seed {seed}: {found:?}");
-        // The order of a register's values is not always known.
-        if let Some(history) = with_stale_read(&history).filter(|_| is_list) {
-            assert_eq!(report(&history).verdict(), Verdict::False, "seed {seed}");
-            stale += 1;
+    let mut stale_count = 0;
+    for seed in 0..200 {
+        for datatype in [Datatype::List, Datatype::Register] {
+            let history = generate(seed, 80, |_| Database::correct(datatype));
+            let report = check_strictly(&history, datatype);
+            let is_valid = report.verdict() == Verdict::True && report.extended_verdict() != Some(Verdict::False);
+            let may_have_empty_graph = history.invocation_count() < 20;
+            assert!(is_valid || may_have_empty_graph, "seed {seed}: {report:?}");
+
+            // The order of a register's values is not always known.
+            if datatype == Datatype::List
+                && let Some(stale_history) = with_stale_read(&history)
+            {
+                assert_eq!(check_strictly(&stale_history, datatype).verdict(), Verdict::False, "seed {seed}");
+                stale_count += 1;
+            }
         }
     }
-    assert!(stale > 100, "only {stale} histories had a read that could be made stale");
+    assert!(stale_count > 100, "only {stale_count} histories had a read that could be made stale");
 }
 
 #[test]
 fn a_history_of_up_to_two_thousand_transactions_is_checked_quickly() {
-    let history = generate(11, 2_000, |_: &mut Rng| database(true, false));
+    let history = generate(11, 2_000, |_| Database::correct(Datatype::List));
     assert!(history.invocation_count() > 1_000);
-    assert_eq!(
-        check(&history, true, "strict-serializable").expect("the history is well formed").verdict(),
-        Verdict::True
-    );
+    assert_eq!(check_strictly(&history, Datatype::List).verdict(), Verdict::True);
 }

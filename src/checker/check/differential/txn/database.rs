@@ -1,20 +1,85 @@
 //! A simulated database with optional bugs in its reads, rollbacks and replies.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use rand::RngExt as _;
 
-use crate::check::differential::generate::{Rng, Service};
+use crate::check::differential::generate::{Rng, Service, weighted};
+use crate::check::differential::integers;
 use crate::edn::Value;
-use crate::history::{History, Op, OpKind, Process};
+use crate::history::{History, Op, OpKind, Process, TxnStep, txn_steps};
 
-/// A micro-operation with the value that it read or wrote. `None` is nil. For a register, the vector has at most one
-/// element.
+pub(super) const KEYS: RangeInclusive<i64> = 1..=3;
+const MAX_MOPS: u32 = 4;
+
+/// The probability that a buggy database gets a read wrong, and that it corrupts a reply.
+const MISTAKE_RATE: f64 = 0.2;
+
+/// The data that a database stores under each key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Datatype {
+    List,
+    Register,
+}
+
+/// A value that was read or written: a list, a single element, or `None` for nil.
+pub(super) type Seen = Option<Vec<i64>>;
+
+/// A micro-operation with the value that it read or wrote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Mop {
-    pub(super) write: bool,
+    pub(super) is_write: bool,
     pub(super) key: i64,
-    pub(super) value: Option<Vec<i64>>,
+    pub(super) value: Seen,
+}
+
+impl Mop {
+    fn parse(step: TxnStep<'_>) -> Self {
+        let value = if step.value.is_nil() { None } else { Some(integers(step.value)) };
+        Self { is_write: step.is_write(), key: step.key.as_int().expect("a key"), value }
+    }
+
+    fn encode(&self, datatype: Datatype) -> Value {
+        let f = match datatype {
+            _ if !self.is_write => "r",
+            Datatype::List => "append",
+            Datatype::Register => "w",
+        };
+        let value = match &self.value {
+            None => Value::Nil,
+            Some(list) if datatype == Datatype::List && !self.is_write => Value::ints(list.clone()),
+            Some(single) => Value::Int(single[0]),
+        };
+        Value::Vector(vec![Value::keyword(f), Value::Int(self.key), value])
+    }
+
+    /// Returns the elements that were read or written. Nil has none.
+    pub(super) fn elements(&self) -> &[i64] {
+        self.value.as_deref().unwrap_or_default()
+    }
+
+    pub(super) const fn reads(&self, key: i64) -> bool {
+        !self.is_write && self.key == key
+    }
+
+    pub(super) const fn writes(&self, key: i64) -> bool {
+        self.is_write && self.key == key
+    }
+
+    pub(super) fn is_write_of(&self, key: i64, element: i64) -> bool {
+        self.writes(key) && self.elements() == [element]
+    }
+}
+
+/// Parses the value of a `txn` operation.
+pub(super) fn parse_mops(value: &Value) -> Vec<Mop> {
+    txn_steps(value).map(Mop::parse).collect()
+}
+
+/// Builds the value of a `txn` operation.
+pub(super) fn encode_mops(mops: &[Mop], datatype: Datatype) -> Value {
+    Value::Vector(mops.iter().map(|mop| mop.encode(datatype)).collect())
 }
 
 /// A transaction with the history positions of its invocation and completion.
@@ -22,136 +87,165 @@ pub(super) struct Mop {
 pub(super) struct Txn {
     pub(super) process: Process,
     pub(super) kind: OpKind,
+    /// The micro-operations in the invocation.
     pub(super) requested: Vec<Mop>,
-    pub(super) ended: Vec<Mop>,
+    /// The micro-operations in the completion.
+    pub(super) mops: Vec<Mop>,
     pub(super) began_at: usize,
     pub(super) ended_at: usize,
 }
 
-/// Returns the transactions in completion order, followed by those that never completed.
-pub(super) fn transactions(history: &History) -> Vec<Txn> {
-    let txn = |(begin, end): (&Op, Option<&Op>)| {
-        let [began_at, ended_at] =
-            [begin, end.unwrap_or(begin)].map(|op| usize::try_from(op.index).expect("the index fits in usize"));
-        let kind = end.map_or(OpKind::Info, |end| end.kind);
-        let (requested, ended) = (mops(&begin.value), mops(&end.unwrap_or(begin).value));
-        Txn { process: begin.process, kind, requested, ended, began_at, ended_at }
-    };
-    let mut txns: Vec<_> = history.pairs().map(txn).collect();
-    txns.sort_by_key(|txn| (txn.began_at == txn.ended_at, txn.ended_at));
-    txns
+impl Txn {
+    /// A transaction that never completed is indeterminate, and its invocation stands in for its completion.
+    fn new(invocation: &Op, completion: Option<&Op>) -> Self {
+        let position = |op: &Op| usize::try_from(op.index).expect("the index fits in usize");
+        let last_entry = completion.unwrap_or(invocation);
+        Self {
+            process: invocation.process,
+            kind: completion.map_or(OpKind::Info, |op| op.kind),
+            requested: parse_mops(&invocation.value),
+            mops: parse_mops(&last_entry.value),
+            began_at: position(invocation),
+            ended_at: position(last_entry),
+        }
+    }
+
+    const fn is_pending(&self) -> bool {
+        self.began_at == self.ended_at
+    }
+
+    /// Returns whether this transaction was acknowledged before `other` began.
+    pub(super) fn precedes(&self, other: &Self) -> bool {
+        self.kind == OpKind::Ok && self.ended_at < other.began_at
+    }
+
+    pub(super) fn wrote(&self, key: i64, element: i64) -> bool {
+        self.mops.iter().any(|mop| mop.is_write_of(key, element))
+    }
 }
 
-pub(super) fn mops(value: &Value) -> Vec<Mop> {
-    let mop = |parts: &Value| {
-        let parts: Vec<_> = parts.items().expect("a micro-operation").collect();
-        let value = match parts[2].items() {
-            Some(list) => Some(list.map(|element| element.as_int().expect("an integer")).collect()),
-            None => parts[2].as_int().map(|value| vec![value]),
-        };
-        Mop { write: parts[0].as_keyword() != Some("r"), key: parts[1].as_int().expect("a key"), value }
-    };
-    value.items().expect("micro-operations").map(|parts| mop(&parts)).collect()
+/// Returns the transactions in completion order, followed by those that never completed.
+pub(super) fn transactions(history: &History) -> Vec<Txn> {
+    let mut txns: Vec<_> = history.pairs().map(|(invocation, completion)| Txn::new(invocation, completion)).collect();
+    txns.sort_by_key(|txn| (txn.is_pending(), txn.ended_at));
+    txns
 }
 
 /// A database of three lists or registers.
 pub(super) struct Database {
-    pub(super) is_list: bool,
-    pub(super) is_buggy: bool,
-    pub(super) state: BTreeMap<i64, Vec<i64>>,
+    pub(super) datatype: Datatype,
+    is_buggy: bool,
+    state: BTreeMap<i64, Vec<i64>>,
     /// The last value generated for a write to each key.
-    pub(super) last: BTreeMap<i64, i64>,
+    last_written: BTreeMap<i64, i64>,
 }
 
 impl Service for Database {
     fn request(&mut self, _: u64, rng: &mut Rng) -> (&'static str, Value) {
-        let count = rng.random_range(1..5);
-        let mop = |_| {
-            let (write, key) = (rng.random_bool(0.5), rng.random_range(1..4));
-            let last = self.last.entry(key).or_default();
-            *last += i64::from(write);
-            Mop { write, key, value: write.then(|| vec![*last]) }
-        };
-        let mops: Vec<Mop> = (0..count).map(mop).collect();
-        ("txn", self.value(&mops))
+        let count = rng.random_range(1..=MAX_MOPS);
+        let mops: Vec<Mop> = (0..count).map(|_| self.next_mop(rng)).collect();
+        ("txn", encode_mops(&mops, self.datatype))
     }
 
     fn perform(&mut self, _: u64, _: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
-        let before = self.state.clone();
-        let mut done = mops(requested);
-        for mop in &mut done {
-            if let Some(value) = &mop.value {
-                let values = self.state.entry(mop.key).or_default();
-                if !self.is_list {
-                    values.clear();
-                }
-                values.extend(value);
-            } else if self.is_buggy && rng.random_bool(0.2) {
-                mop.value = self.wrong(mop.key, rng);
-            } else {
-                mop.value = self.state.get(&mop.key).cloned();
+        let snapshot = self.state.clone();
+        let mut mops = parse_mops(requested);
+        for mop in &mut mops {
+            self.execute(mop, rng);
+        }
+
+        let kind = weighted(rng, &[(OpKind::Fail, 1), (OpKind::Info, 1), (OpKind::Ok, 8)]);
+        if kind == OpKind::Ok {
+            if self.is_buggy && rng.random_bool(MISTAKE_RATE) {
+                self.corrupt_reply(&mut mops, rng);
+            }
+            return (kind, encode_mops(&mops, self.datatype));
+        }
+
+        // Half of the indeterminate transactions commit.
+        let is_aborted = kind == OpKind::Fail || rng.random();
+        if is_aborted {
+            let forgets_rollback = self.is_buggy && rng.random_bool(0.5);
+            if !forgets_rollback {
+                self.state = snapshot;
             }
         }
-        let kind = match rng.random_range(0..10) {
-            0 => OpKind::Fail,
-            1 => OpKind::Info,
-            _ => OpKind::Ok,
-        };
-        let is_undone = kind == OpKind::Fail || kind == OpKind::Info && rng.random();
-        if is_undone && !(self.is_buggy && rng.random_bool(0.5)) {
-            self.state = before;
-        }
-        if kind != OpKind::Ok {
-            return (kind, requested.clone());
-        }
-        if self.is_buggy && rng.random_bool(0.2) {
-            self.change(&mut done, rng);
-        }
-        (kind, self.value(&done))
+        (kind, requested.clone())
     }
 }
 
 impl Database {
-    /// Encodes micro-operations in the format of the history.
-    pub(super) fn value(&self, mops: &[Mop]) -> Value {
-        let write = if self.is_list { "append" } else { "w" };
-        let mop = |Mop { write: is_write, key, value }: &Mop| {
-            let list = value.as_ref().map(|values| Value::ints(values.clone()));
-            let first = value.as_ref().and_then(|values| values.first()).copied().map(Value::Int);
-            let value = if self.is_list && !is_write { list } else { first };
-            let f = Value::keyword(if *is_write { write } else { "r" });
-            Value::Vector(vec![f, Value::Int(*key), value.unwrap_or_default()])
-        };
-        Value::Vector(mops.iter().map(mop).collect())
+    pub(super) const fn correct(datatype: Datatype) -> Self {
+        Self { datatype, is_buggy: false, state: BTreeMap::new(), last_written: BTreeMap::new() }
+    }
+
+    pub(super) fn buggy(datatype: Datatype) -> Self {
+        Self { is_buggy: true, ..Self::correct(datatype) }
+    }
+
+    /// Generates a read, or a write of a value that is new for its key.
+    fn next_mop(&mut self, rng: &mut Rng) -> Mop {
+        let is_write = rng.random_bool(0.5);
+        let key = rng.random_range(KEYS);
+        if !is_write {
+            return Mop { is_write, key, value: None };
+        }
+
+        let last_written = self.last_written.entry(key).or_default();
+        *last_written += 1;
+        Mop { is_write, key, value: Some(vec![*last_written]) }
+    }
+
+    /// Applies a write, or fills in the result of a read.
+    fn execute(&mut self, mop: &mut Mop, rng: &mut Rng) {
+        if mop.is_write {
+            let stored = self.state.entry(mop.key).or_default();
+            if self.datatype == Datatype::Register {
+                stored.clear();
+            }
+            stored.extend(mop.elements());
+        } else if self.is_buggy && rng.random_bool(MISTAKE_RATE) {
+            mop.value = self.wrong_read(mop.key, rng);
+        } else {
+            mop.value = self.state.get(&mop.key).cloned();
+        }
     }
 
     /// Returns a random read result for `key`, which is usually incorrect.
-    fn wrong(&self, key: i64, rng: &mut Rng) -> Option<Vec<i64>> {
-        let highest = self.last.get(&key).copied().unwrap_or_default();
-        if rng.random_bool(0.2) {
+    fn wrong_read(&self, key: i64, rng: &mut Rng) -> Seen {
+        let returns_nil = rng.random_bool(0.2);
+        if returns_nil {
             return None;
         }
-        if !self.is_list {
-            return Some(vec![rng.random_range(1..=highest + 1)]);
+        let first_unwritten = self.last_written.get(&key).copied().unwrap_or_default() + 1;
+        if self.datatype == Datatype::Register {
+            return Some(vec![rng.random_range(1..=first_unwritten)]);
         }
+
+        // Make the list stale, or lose, reorder or add an element.
         let mut list = self.state.get(&key).cloned().unwrap_or_default();
         match rng.random_range(0..4) {
             0 => list.truncate(rng.random_range(0..=list.len())),
-            1 if !list.is_empty() => drop(list.remove(rng.random_range(0..list.len()))),
+            1 if !list.is_empty() => {
+                list.remove(rng.random_range(0..list.len()));
+            }
             2 if list.len() > 1 => list.swap(0, 1),
-            _ => list.push(rng.random_range(1..=highest + 1)),
+            _ => list.push(rng.random_range(1..=first_unwritten)),
         }
         Some(list)
     }
 
-    /// Corrupts or removes one micro-operation in a reply.
-    fn change(&self, done: &mut Vec<Mop>, rng: &mut Rng) {
-        let index = rng.random_range(0..done.len());
+    /// Removes one micro-operation from a reply, or changes its written value or its key.
+    fn corrupt_reply(&self, mops: &mut Vec<Mop>, rng: &mut Rng) {
+        let index = rng.random_range(0..mops.len());
+        let mop = &mut mops[index];
         match rng.random_range(0..4) {
-            0 => drop(done.remove(index)),
-            1 if done[index].write && !self.is_list => done[index].value = None,
-            2 if done[index].write => done[index].value = Some(vec![rng.random_range(1..=3)]),
-            _ => done[index].key = rng.random_range(1..4),
+            0 => {
+                mops.remove(index);
+            }
+            1 if mop.is_write && self.datatype == Datatype::Register => mop.value = None,
+            2 if mop.is_write => mop.value = Some(vec![rng.random_range(1..=3)]),
+            _ => mop.key = rng.random_range(KEYS),
         }
     }
 }

@@ -1,17 +1,11 @@
 //! A brute-force oracle that applies Elle's definitions to every pair of transactions and every cycle.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use super::database::{Mop, Txn};
+use super::database::{Datatype, KEYS, Mop, Seen, Txn};
+use super::graph::{Graph, PROCESS, REALTIME, RW, WR, WW};
 use crate::check::Verdict;
-use crate::check::differential::transitive_closure;
 use crate::history::OpKind;
-
-pub(super) const WW: u8 = 1;
-pub(super) const WR: u8 = 2;
-pub(super) const RW: u8 = 4;
-const PROCESS: u8 = 8;
-const REALTIME: u8 = 16;
 
 /// Non-cycle anomalies. Every model prohibits the first two, and most models prohibit all seven. [`INTERNAL`] and
 /// [`LOST_UPDATE`] are kept separate because only some models prohibit them.
@@ -30,23 +24,26 @@ pub(super) struct Model {
     allows_adjacent_rw: bool,
 }
 
-const fn model(name: &'static str, others: &'static [&'static str], edges: u8, allows_adjacent_rw: bool) -> Model {
-    Model { name, forbidden: FORBIDDEN.len(), others, edges, allows_adjacent_rw }
+const fn model(name: &'static str, others: &'static [&'static str], edges: u8) -> Model {
+    Model { name, forbidden: FORBIDDEN.len(), others, edges, allows_adjacent_rw: false }
 }
 
 /// The models as specified in protocol §13.7.
 pub(super) const MODELS: [Model; 11] = [
-    Model { forbidden: 2, ..model("read-uncommitted", &[], WW, false) },
-    model("read-committed", &[], WW | WR, false),
-    model("read-atomic", &[INTERNAL], WW | WR, false),
-    model("cursor-stability", &[LOST_UPDATE], WW | WR, false),
-    model("parallel-snapshot-isolation", &[INTERNAL, LOST_UPDATE], WW | WR, false),
-    model("repeatable-read", &[LOST_UPDATE], WW | WR | RW, false),
-    model("snapshot-isolation", &[INTERNAL, LOST_UPDATE], WW | WR | RW, true),
-    model("serializable", &[INTERNAL, LOST_UPDATE], WW | WR | RW, false),
-    model("strong-session-serializable", &[INTERNAL, LOST_UPDATE], WW | WR | RW | PROCESS, false),
-    model("strong-snapshot-isolation", &[INTERNAL, LOST_UPDATE], WW | WR | RW | REALTIME, true),
-    model("strict-serializable", &[INTERNAL, LOST_UPDATE], WW | WR | RW | REALTIME, false),
+    Model { forbidden: 2, ..model("read-uncommitted", &[], WW) },
+    model("read-committed", &[], WW | WR),
+    model("read-atomic", &[INTERNAL], WW | WR),
+    model("cursor-stability", &[LOST_UPDATE], WW | WR),
+    model("parallel-snapshot-isolation", &[INTERNAL, LOST_UPDATE], WW | WR),
+    model("repeatable-read", &[LOST_UPDATE], WW | WR | RW),
+    Model { allows_adjacent_rw: true, ..model("snapshot-isolation", &[INTERNAL, LOST_UPDATE], WW | WR | RW) },
+    model("serializable", &[INTERNAL, LOST_UPDATE], WW | WR | RW),
+    model("strong-session-serializable", &[INTERNAL, LOST_UPDATE], WW | WR | RW | PROCESS),
+    Model {
+        allows_adjacent_rw: true,
+        ..model("strong-snapshot-isolation", &[INTERNAL, LOST_UPDATE], WW | WR | RW | REALTIME)
+    },
+    model("strict-serializable", &[INTERNAL, LOST_UPDATE], WW | WR | RW | REALTIME),
 ];
 
 impl Model {
@@ -54,33 +51,17 @@ impl Model {
         self.edges & RW != 0 && !self.allows_adjacent_rw && self.others.contains(&INTERNAL)
     }
 
+    fn forbids_a_cycle_in(&self, graph: &Graph) -> bool {
+        if self.allows_adjacent_rw {
+            graph.has_cycle_without_adjacent_rw(self.edges)
+        } else {
+            graph.has_cycle(self.edges)
+        }
+    }
+
     fn forbids(&self, anomaly: &str) -> bool {
         FORBIDDEN[..self.forbidden].iter().chain(self.others).any(|name| *name == anomaly)
     }
-}
-
-/// Cycle classes in two chains: first those without rw edges, then those with rw edges. Within a chain, each class
-/// implies the next. Each class has a plain, a process and a real-time variant.
-const CLASSES: [&[[&str; 3]]; 2] = [
-    &[["G0", "G0-process", "G0-realtime"], ["G1c", "G1c-process", "G1c-realtime"]],
-    &[
-        ["G-single-item", "G-single-item-process", "G-single-item-realtime"],
-        ["G-nonadjacent-item", "G-nonadjacent-item-process", "G-nonadjacent-item-realtime"],
-        ["G2-item", "G2-item-process", "G2-item-realtime"],
-    ],
-];
-
-/// Returns whether the cycle class `case` is a special case of `general`.
-pub(super) fn implies(case: &str, general: &str) -> bool {
-    let order = |names: &[&str; 3], name: &str| names.iter().position(|other| *other == name);
-    let index = |chain: &[[&str; 3]], name: &str| {
-        chain.iter().enumerate().find_map(|(class, names)| Some((class, order(names, name)?)))
-    };
-    let implies = |chain: &&[[&str; 3]]| match (index(chain, case), index(chain, general)) {
-        (Some((class, order)), Some((other_class, other_order))) => class <= other_class && order <= other_order,
-        _ => false,
-    };
-    case != general && CLASSES.iter().any(implies)
 }
 
 /// The oracle's findings for a history.
@@ -99,221 +80,199 @@ pub(super) struct Naive {
 impl Naive {
     /// Analyzes a history. Returns `None` if two different lists tie for a key's longest read, which makes the key's
     /// element order ambiguous.
-    pub(super) fn new(txns: &[Txn], is_list: bool, model: &Model) -> Option<Self> {
-        let history = History { txns };
-        let mut graph = Graph::new(txns.len(), is_list);
-        let mut others = BTreeSet::new();
-        let is_undecidable = if is_list {
-            let orders = history.orders()?;
-            history.list_anomalies(&orders, &mut others);
-            history.list_edges(&orders, &mut graph);
-            history.has_unwritten(&orders)
-        } else {
-            history.register_anomalies(&mut others);
-            history.register_edges(others.contains("cyclic-versions"), &mut graph)
+    pub(super) fn new(txns: &[Txn], datatype: Datatype, model: &Model) -> Option<Self> {
+        let history = OracleHistory { txns };
+        let Inference { mut anomalies, mut graph, is_undecidable } = match datatype {
+            Datatype::List => history.infer_from_lists()?,
+            Datatype::Register => history.infer_from_registers(),
         };
-        history.anomalies(&mut others);
-        history.order_edges(model.edges, &mut graph);
-        others.retain(|name| model.forbids(name));
-        let is_bad = !others.is_empty() || graph.has_cycle(model.edges, model.allows_adjacent_rw);
-        let verdict = match (is_undecidable, is_bad, graph.is_empty) {
-            (false, true, _) => Verdict::False,
-            (false, false, false) => Verdict::True,
-            (false, false, true) if !is_list => Verdict::False,
-            _ => Verdict::Unknown,
-        };
-        others.extend(graph.is_empty.then_some("empty-transaction-graph"));
-        let extended = [("changed-answer", history.is_changed()), ("invented-value", history.is_invented())];
-        let extended = extended.into_iter().filter(|(_, found)| *found).map(|(name, _)| name).collect();
-        Some(Self { verdict, is_undecidable, reported: others, cycles: graph.cycles(), extended })
-    }
-}
-
-pub(super) struct Graph {
-    labels: Vec<Vec<u8>>,
-    preference: [u8; 5],
-    is_empty: bool,
-}
-
-impl Graph {
-    fn new(count: usize, is_list: bool) -> Self {
-        let preference = if is_list { [WW, WR, RW, PROCESS, REALTIME] } else { [WR, WW, RW, PROCESS, REALTIME] };
-        Self { labels: vec![vec![0; count]; count], preference, is_empty: true }
-    }
-
-    pub(super) fn add(&mut self, from: usize, to: usize, label: u8) {
-        self.is_empty = false;
-        if from != to || label == WR {
-            self.labels[from][to] |= label;
+        anomalies.extend(history.common_anomalies());
+        anomalies.retain(|name| model.forbids(name));
+        if model.edges & REALTIME != 0 {
+            history.add_realtime_edges(&mut graph);
         }
-    }
+        if model.edges & PROCESS != 0 {
+            history.add_process_edges(&mut graph);
+        }
 
-    /// Returns whether `vertex` lies on a cycle that includes another vertex.
-    fn is_in_larger_cycle(&self, vertex: usize) -> bool {
-        let count = self.labels.len();
-        let paths = transitive_closure(count, |from, to| self.labels[from][to] != 0);
-        (0..count).any(|other| other != vertex && paths[vertex][other] && paths[other][vertex])
-    }
-
-    fn label(&self, from: usize, to: usize, allowed: u8) -> u8 {
-        let labels = self.labels[from][to] & allowed;
-        if from != to || self.is_in_larger_cycle(from) { labels } else { 0 }
-    }
-
-    fn has_cycle(&self, allowed: u8, allows_adjacent_rw: bool) -> bool {
-        let count = self.labels.len();
-        // State `count + v` is vertex `v` reached by an rw edge, so the next edge must not be rw. State `v` has no such
-        // restriction.
-        let paths = transitive_closure(2 * count, |from, to| {
-            let labels = self.label(from % count, to % count, allowed);
-            if to < count {
-                labels & !(if allows_adjacent_rw { RW } else { 0 }) != 0 && (allows_adjacent_rw || from < count)
-            } else {
-                allows_adjacent_rw && from < count && labels & RW != 0
+        let verdict = if is_undecidable {
+            Verdict::Unknown
+        } else if !anomalies.is_empty() || model.forbids_a_cycle_in(&graph) {
+            Verdict::False
+        } else if graph.is_empty {
+            match datatype {
+                Datatype::List => Verdict::Unknown,
+                Datatype::Register => Verdict::False,
             }
-        });
-        (0..2 * count).any(|state| paths[state][state])
+        } else {
+            Verdict::True
+        };
+
+        // This comes after the verdict, because an empty graph does not always make the history invalid.
+        if graph.is_empty {
+            anomalies.insert("empty-transaction-graph");
+        }
+        Some(Self {
+            verdict,
+            is_undecidable,
+            reported: anomalies,
+            cycles: graph.cycle_classes(),
+            extended: history.extended_anomalies(),
+        })
+    }
+}
+
+/// The findings that depend on whether the keys hold lists or registers.
+pub(super) struct Inference {
+    pub(super) anomalies: BTreeSet<&'static str>,
+    /// The ww, wr and rw edges.
+    pub(super) graph: Graph,
+    /// Whether the writer of some value cannot be determined.
+    pub(super) is_undecidable: bool,
+}
+
+/// A micro-operation, or step, of an acknowledged transaction.
+#[derive(Clone, Copy)]
+pub(super) struct AckedMop<'a> {
+    pub(super) txn: &'a Txn,
+    pub(super) index: usize,
+    pub(super) mop: &'a Mop,
+}
+
+impl AckedMop<'_> {
+    /// Returns the transaction's earlier steps on the same key.
+    pub(super) fn earlier_on_key(&self) -> impl Iterator<Item = &Mop> {
+        self.txn.mops[..self.index].iter().filter(|mop| mop.key == self.mop.key)
+    }
+}
+
+/// The transactions of a history in completion order. The ID of a transaction is its index in that order.
+pub(super) struct OracleHistory<'a> {
+    pub(super) txns: &'a [Txn],
+}
+
+impl<'a> OracleHistory<'a> {
+    /// Returns the acknowledged transactions with their IDs.
+    pub(super) fn acknowledged(&self) -> impl Iterator<Item = (usize, &'a Txn)> {
+        self.txns.iter().enumerate().filter(|(_, txn)| txn.kind == OpKind::Ok)
     }
 
-    fn cycles(&self) -> BTreeSet<&'static str> {
+    /// Returns the transactions that did not fail, with their IDs.
+    pub(super) fn possibly_committed(&self) -> impl Iterator<Item = (usize, &'a Txn)> {
+        self.txns.iter().enumerate().filter(|(_, txn)| txn.kind != OpKind::Fail)
+    }
+
+    /// Returns every step of the acknowledged transactions.
+    pub(super) fn steps(&self) -> impl Iterator<Item = AckedMop<'a>> {
+        self.acknowledged()
+            .flat_map(|(_, txn)| txn.mops.iter().enumerate().map(move |(index, mop)| AckedMop { txn, index, mop }))
+    }
+
+    /// Returns every read of the acknowledged transactions.
+    pub(super) fn reads(&self) -> impl Iterator<Item = AckedMop<'a>> {
+        self.steps().filter(|step| !step.mop.is_write)
+    }
+
+    /// Returns the elements that are written to `key` in any invocation or completion, once for each mention.
+    pub(super) fn mentioned_writes(&self, key: i64) -> Vec<i64> {
+        let mops = self.txns.iter().flat_map(|txn| txn.requested.iter().chain(&txn.mops));
+        mops.filter(|mop| mop.writes(key)).flat_map(Mop::elements).copied().collect()
+    }
+
+    /// Finds the non-cycle anomalies that have the same definition for lists and registers.
+    fn common_anomalies(&self) -> BTreeSet<&'static str> {
         let mut found = BTreeSet::new();
-        for start in 0..self.labels.len() {
-            self.extend(&mut vec![start], &mut Vec::new(), &mut found);
+        if self.reads().any(|read| self.is_aborted_read(read.mop)) {
+            found.insert("G1a");
+        }
+        if self.reads().any(|read| self.is_intermediate_read(read)) {
+            found.insert("G1b");
+        }
+        if KEYS.into_iter().any(|key| self.has_lost_update(key)) {
+            found.insert(LOST_UPDATE);
         }
         found
     }
 
-    /// Adds the class of every simple cycle that starts with `path`.
-    fn extend(&self, path: &mut Vec<usize>, labels: &mut Vec<u8>, found: &mut BTreeSet<&'static str>) {
-        let from = path[path.len() - 1];
-        for to in 0..self.labels.len() {
-            let reasons = self.label(from, to, u8::MAX);
-            let Some(label) = self.preference.into_iter().find(|label| reasons & label != 0) else { continue };
-            labels.push(label);
-            if to == path[0] {
-                found.extend(class(labels));
-            } else if !path.contains(&to) {
-                path.push(to);
-                self.extend(path, labels, found);
-                path.pop();
-            }
-            labels.pop();
-        }
-    }
-}
-
-fn class(labels: &[u8]) -> Option<&'static str> {
-    let count = |wanted: u8| labels.iter().map(|label| usize::from(*label == wanted)).sum::<usize>();
-    let adjacent = (0..labels.len()).any(|at| labels[at] == RW && labels[(at + 1) % labels.len()] == RW);
-    let (chain, class) = match (count(RW), count(WR), count(WW)) {
-        (1, ..) => (1, 0),
-        (2.., ..) => (1, if adjacent { 2 } else { 1 }),
-        (0, 1.., _) => (0, 1),
-        (0, 0, 1..) => (0, 0),
-        (0, 0, 0) => return None,
-    };
-    let order = if count(REALTIME) > 0 { 2 } else { usize::from(count(PROCESS) > 0) };
-    Some(CLASSES[chain][class][order])
-}
-
-/// A value that was read or written: a list, a single register value, or `None` for nil.
-pub(super) type Seen = Option<Vec<i64>>;
-
-/// The elements of each key in append order.
-pub(super) type Orders = BTreeMap<i64, Vec<i64>>;
-
-/// The transactions of a history in completion order.
-pub(super) struct History<'a> {
-    pub(super) txns: &'a [Txn],
-}
-
-pub(super) fn is_write_of(mop: &Mop, key: i64, value: i64) -> bool {
-    mop.write && mop.key == key && mop.value == Some(vec![value])
-}
-
-impl<'a> History<'a> {
-    pub(super) fn ended(&self, kind: OpKind) -> impl Iterator<Item = (usize, &'a Txn)> {
-        self.txns.iter().enumerate().filter(move |(_, txn)| txn.kind == kind)
+    /// Returns whether a read saw an element that a failed transaction wrote.
+    fn is_aborted_read(&self, read: &Mop) -> bool {
+        let mut failed = self.txns.iter().filter(|txn| txn.kind == OpKind::Fail);
+        failed.any(|txn| read.elements().iter().any(|&element| txn.wrote(read.key, element)))
     }
 
-    /// Returns every read in an acknowledged transaction as `(transaction, step index, read)`.
-    pub(super) fn reads(&self) -> impl Iterator<Item = (&'a Txn, usize, &'a Mop)> {
-        self.ended(OpKind::Ok).flat_map(|(_, txn)| {
-            let reads = txn.ended.iter().enumerate().filter(|(_, mop)| !mop.write);
-            reads.map(move |(index, mop)| (txn, index, mop))
-        })
+    /// Returns whether a read ends with an intermediate write of another transaction. If several entries of the history
+    /// have that intermediate write, the last one counts.
+    fn is_intermediate_read(&self, read: AckedMop<'_>) -> bool {
+        let Some(&element) = read.mop.elements().last() else { return false };
+        let entries = self.txns.iter().flat_map(|txn| [(txn.began_at, &txn.requested), (txn.ended_at, &txn.mops)]);
+        let written_at = entries
+            .filter(|(_, mops)| has_intermediate_write(mops, read.mop.key, element))
+            .map(|(position, _)| position)
+            .max();
+        written_at.is_some_and(|position| position != read.txn.ended_at)
     }
 
-    fn anomalies(&self, found: &mut BTreeSet<&'static str>) {
-        for (reader, _, read) in self.reads() {
-            let seen = read.value.as_deref().unwrap_or_default();
-            let failed = |value: &i64| {
-                self.ended(OpKind::Fail).any(|(_, txn)| txn.ended.iter().any(|mop| is_write_of(mop, read.key, *value)))
-            };
-            if seen.iter().any(failed) {
-                found.insert("G1a");
-            }
-            let intermediate = seen.last().and_then(|last| self.last_intermediate(read.key, *last));
-            if intermediate.is_some_and(|index| index != reader.ended_at) {
-                found.insert("G1b");
-            }
-        }
-        for (one, a) in self.ended(OpKind::Ok) {
-            for (other, b) in self.ended(OpKind::Ok) {
-                let update = |key: i64| updated(a, key).is_some() && updated(a, key) == updated(b, key);
-                if one < other && (1..=3).any(update) {
-                    found.insert("lost-update");
-                }
-            }
-        }
+    /// Returns whether two transactions read the same version of `key`, and then both wrote that key.
+    fn has_lost_update(&self, key: i64) -> bool {
+        let versions: Vec<_> = self.acknowledged().filter_map(|(_, txn)| updated_version(txn, key)).collect();
+        has_duplicates(&versions)
     }
 
-    /// Returns the last history position at which a transaction writes `value` to `key` and then writes `key` again.
-    fn last_intermediate(&self, key: i64, value: i64) -> Option<usize> {
-        let attempts = self.txns.iter().flat_map(|txn| [(txn.began_at, &txn.requested), (txn.ended_at, &txn.ended)]);
-        let is_intermediate = |mops: &[Mop]| {
-            let again = |from: usize| mops[from..].iter().any(|mop| mop.write && mop.key == key);
-            mops.iter().enumerate().any(|(index, mop)| is_write_of(mop, key, value) && again(index + 1))
-        };
-        attempts.filter(|(_, mops)| is_intermediate(mops)).map(|(index, _)| index).max()
-    }
-
-    fn order_edges(&self, allowed: u8, graph: &mut Graph) {
-        for (from, a) in self.ended(OpKind::Ok) {
-            for (to, b) in self.txns.iter().enumerate() {
-                let before = |a: &Txn, b: &Txn| a.ended_at < b.began_at;
-                let between = |c: &Txn| before(a, c) && before(c, b);
-                if allowed & REALTIME != 0 && before(a, b) && !self.ended(OpKind::Ok).any(|(_, c)| between(c)) {
+    /// Links each acknowledged transaction to those that began after it, unless a third one lies in between.
+    fn add_realtime_edges(&self, graph: &mut Graph) {
+        for (from, earlier) in self.acknowledged() {
+            for (to, later) in self.txns.iter().enumerate() {
+                let is_between = |txn: &Txn| earlier.precedes(txn) && txn.precedes(later);
+                if earlier.precedes(later) && !self.txns.iter().any(is_between) {
                     graph.add(from, to, REALTIME);
                 }
-                let follows = |b: &Txn| b.process == a.process && b.ended_at > a.ended_at;
-                let next = self.ended(OpKind::Ok).find(|(_, b)| follows(b));
-                if allowed & PROCESS != 0 && next.is_some_and(|(next, _)| next == to) {
-                    graph.add(from, to, PROCESS);
-                }
             }
         }
     }
 
-    fn is_changed(&self) -> bool {
-        let shape = |mops: &[Mop]| -> Vec<(bool, i64, Seen)> {
-            mops.iter().map(|mop| (mop.write, mop.key, mop.value.clone().filter(|_| mop.write))).collect()
-        };
-        self.ended(OpKind::Ok).any(|(_, txn)| shape(&txn.requested) != shape(&txn.ended))
+    /// Links each acknowledged transaction to the next one of its process.
+    fn add_process_edges(&self, graph: &mut Graph) {
+        for (from, earlier) in self.acknowledged() {
+            let next = self.acknowledged().find(|(_, txn)| txn.process == earlier.process && earlier.precedes(txn));
+            if let Some((to, _)) = next {
+                graph.add(from, to, PROCESS);
+            }
+        }
     }
 
-    fn is_invented(&self) -> bool {
-        let mops = || self.txns.iter().flat_map(|txn| txn.requested.iter().chain(&txn.ended));
-        self.reads().any(|(_, _, read)| {
-            let seen = read.value.as_deref().unwrap_or_default();
-            seen.iter().any(|value| !mops().any(|mop| is_write_of(mop, read.key, *value)))
-        })
+    /// Finds the anomalies that Maelstrom does not detect.
+    fn extended_anomalies(&self) -> BTreeSet<&'static str> {
+        let mut found = BTreeSet::new();
+        if self.acknowledged().any(|(_, txn)| without_read_results(&txn.mops) != txn.requested) {
+            found.insert("changed-answer");
+        }
+        for read in self.reads() {
+            let written = self.mentioned_writes(read.mop.key);
+            if read.mop.elements().iter().any(|element| !written.contains(element)) {
+                found.insert("invented-value");
+            }
+        }
+        found
     }
+}
+
+pub(super) fn has_duplicates<T: Ord>(items: &[T]) -> bool {
+    items.iter().collect::<BTreeSet<_>>().len() < items.len()
+}
+
+fn without_read_results(mops: &[Mop]) -> Vec<Mop> {
+    mops.iter().map(|mop| if mop.is_write { mop.clone() } else { Mop { value: None, ..*mop } }).collect()
+}
+
+/// Returns whether `mops` write `element` to `key`, and then write that key again.
+fn has_intermediate_write(mops: &[Mop], key: i64, element: i64) -> bool {
+    let Some(index) = mops.iter().position(|mop| mop.is_write_of(key, element)) else { return false };
+    mops[index + 1..].iter().any(|mop| mop.writes(key))
 }
 
 /// Returns the transaction's first read of `key`, provided that it later writes the key.
-fn updated(txn: &Txn, key: i64) -> Option<Seen> {
-    let read = txn.ended.iter().position(|mop| !mop.write && mop.key == key)?;
-    let written = txn.ended[read..].iter().any(|mop| mop.write && mop.key == key);
-    written.then(|| txn.ended[read].value.clone())
+fn updated_version(txn: &Txn, key: i64) -> Option<&Seen> {
+    let first_read = txn.mops.iter().position(|mop| mop.reads(key))?;
+    let is_written_later = txn.mops[first_read..].iter().any(|mop| mop.writes(key));
+    if is_written_later { Some(&txn.mops[first_read].value) } else { None }
 }

@@ -2,74 +2,108 @@
 
 use std::collections::BTreeSet;
 
-use super::database::Txn;
-use super::naive::{Graph, History, RW, Seen, WR, WW};
+use super::database::{Datatype, KEYS, Seen, Txn};
+use super::graph::{Graph, RW, WR, WW};
+use super::naive::{AckedMop, Inference, OracleHistory};
 use crate::check::differential::transitive_closure;
-use crate::history::OpKind;
 
 /// Returns the transaction's external read of `key`: its first step on the key, if that step is a read.
-fn first_read(txn: &Txn, key: i64) -> Option<Seen> {
-    txn.ended.iter().find(|mop| mop.key == key).filter(|mop| !mop.write).map(|mop| mop.value.clone())
+fn first_read(txn: &Txn, key: i64) -> Option<&Seen> {
+    let first = txn.mops.iter().find(|mop| mop.key == key)?;
+    if first.is_write { None } else { Some(&first.value) }
 }
 
 /// Returns the last value that the transaction wrote to `key`.
-fn last_write(txn: &Txn, key: i64) -> Option<Seen> {
-    txn.ended.iter().rfind(|mop| mop.write && mop.key == key).map(|mop| mop.value.clone())
+fn last_write(txn: &Txn, key: i64) -> Option<&Seen> {
+    txn.mops.iter().rfind(|mop| mop.writes(key)).map(|mop| &mop.value)
 }
 
-impl History<'_> {
-    /// Returns the `(read, written)` version pairs of the transactions that read `key` and then wrote it.
-    fn follows(&self, key: i64) -> BTreeSet<(Seen, Seen)> {
-        let pairs = self.ended(OpKind::Ok).filter_map(|(_, txn)| Some((first_read(txn, key)?, last_write(txn, key)?)));
-        pairs.filter(|(read, written)| read.is_some() && written.is_some()).collect()
+/// Returns whether a read differs from its transaction's previous step on the key. Any value may follow nil.
+fn contradicts_own_past(read: AckedMop<'_>) -> bool {
+    let Some(previous) = read.earlier_on_key().last() else { return false };
+    previous.value.is_some() && previous.value != read.mop.value
+}
+
+/// The known order of one register's versions.
+#[derive(Default)]
+struct KnownVersions<'a> {
+    /// The `(read, written)` pairs of the transactions that read the register and then wrote it, without nil.
+    updates: BTreeSet<(&'a Seen, &'a Seen)>,
+}
+
+impl KnownVersions<'_> {
+    /// Returns whether `earlier` is known to come before `later`. Nil comes before every other version.
+    fn precedes(&self, earlier: &Seen, later: &Seen) -> bool {
+        if earlier.is_none() { later.is_some() } else { self.updates.contains(&(earlier, later)) }
     }
 
-    pub(super) fn register_anomalies(&self, found: &mut BTreeSet<&'static str>) {
-        for (txn, index, read) in self.reads() {
-            let before = txn.ended[..index].iter().rfind(|mop| mop.key == read.key);
-            if before.is_some_and(|before| before.value.is_some() && before.value != read.value) {
-                found.insert("internal");
-            }
+    /// Returns whether two or more versions form a cycle.
+    fn is_cyclic(&self) -> bool {
+        let versions: Vec<&Seen> = self.updates.iter().map(|(read, _)| *read).collect();
+        let paths = transitive_closure(versions.len(), |from, to| {
+            versions[from] != versions[to] && self.precedes(versions[from], versions[to])
+        });
+        (0..versions.len()).any(|index| paths[index][index])
+    }
+}
+
+impl OracleHistory<'_> {
+    /// Applies the rules for registers. If the updates of any key form a cycle, the updates of all keys are ignored.
+    pub(super) fn infer_from_registers(&self) -> Inference {
+        let mut anomalies = BTreeSet::new();
+        if self.reads().any(contradicts_own_past) {
+            anomalies.insert("internal");
         }
-        for key in 1..=3 {
-            let follows = self.follows(key);
-            let values: Vec<&Seen> = follows.iter().flat_map(|(a, b)| [a, b]).collect();
-            let paths = transitive_closure(values.len(), |a, b| {
-                values[a] == values[b] || follows.contains(&(values[a].clone(), values[b].clone()))
-            });
-            let in_cycle = |a: usize, b: usize| values[a] != values[b] && paths[a][b] && paths[b][a];
-            if (0..values.len()).any(|a| (0..values.len()).any(|b| in_cycle(a, b))) {
-                found.insert("cyclic-versions");
-            }
+        let is_cyclic = KEYS.into_iter().any(|key| self.versions(key).is_cyclic());
+        if is_cyclic {
+            anomalies.insert("cyclic-versions");
         }
+
+        let mut graph = Graph::new(self.txns.len(), Datatype::Register);
+        for key in KEYS {
+            let versions = if is_cyclic { KnownVersions::default() } else { self.versions(key) };
+            self.add_register_edges(key, &versions, &mut graph);
+        }
+
+        let is_undecidable = KEYS.into_iter().any(|key| self.has_ambiguous_read(key));
+        Inference { anomalies, graph, is_undecidable }
     }
 
-    /// Adds the dependency edges to `graph`. Returns whether any value that was read has more than one writer.
-    pub(super) fn register_edges(&self, ignore_follows: bool, graph: &mut Graph) -> bool {
-        let mut is_ambiguous = false;
-        for key in 1..=3 {
-            let follows = if ignore_follows { BTreeSet::new() } else { self.follows(key) };
-            let comes_after =
-                |a: &Seen, b: &Seen| b.is_some() && (a.is_none() || follows.contains(&(a.clone(), b.clone())));
-            for (from, a) in self.ended(OpKind::Ok) {
-                for (to, b) in self.ended(OpKind::Ok) {
-                    let (left, left_later) = (last_write(a, key), last_write(b, key));
-                    let (read, read_later) = (first_read(a, key), first_read(b, key));
-                    if left.is_some() && left == read_later {
-                        graph.add(from, to, WR);
-                        let writers = self.ended(OpKind::Ok).filter(|(_, txn)| last_write(txn, key) == left);
-                        is_ambiguous |= writers.count() > 1;
-                    }
-                    let Some(later) = left_later else { continue };
-                    if left.is_some_and(|left| comes_after(&left, &later)) {
-                        graph.add(from, to, WW);
-                    }
-                    if read.is_some_and(|read| comes_after(&read, &later)) {
-                        graph.add(from, to, RW);
-                    }
+    /// Orders the versions of `key` by the rule that a transaction's write follows its read.
+    fn versions(&self, key: i64) -> KnownVersions<'_> {
+        let updates = self
+            .acknowledged()
+            .filter_map(|(_, txn)| first_read(txn, key).zip(last_write(txn, key)))
+            .filter(|(read, written)| read.is_some() && written.is_some())
+            .collect();
+        KnownVersions { updates }
+    }
+
+    /// Returns whether a value that was read from `key` has more than one writer.
+    fn has_ambiguous_read(&self, key: i64) -> bool {
+        let writer_count = |value| self.acknowledged().filter(|(_, txn)| last_write(txn, key) == Some(value)).count();
+        self.acknowledged().filter_map(|(_, txn)| first_read(txn, key)).any(|value| writer_count(value) > 1)
+    }
+
+    /// Adds the wr, ww and rw edges on `key` between every pair of acknowledged transactions.
+    fn add_register_edges(&self, key: i64, versions: &KnownVersions<'_>, graph: &mut Graph) {
+        for (from, source) in self.acknowledged() {
+            for (to, target) in self.acknowledged() {
+                if let Some(written) = last_write(source, key)
+                    && first_read(target, key) == Some(written)
+                {
+                    graph.add(from, to, WR);
+                }
+
+                let Some(new_version) = last_write(target, key) else { continue };
+                let is_overwritten = |version| versions.precedes(version, new_version);
+                if last_write(source, key).is_some_and(is_overwritten) {
+                    graph.add(from, to, WW);
+                }
+                if first_read(source, key).is_some_and(is_overwritten) {
+                    graph.add(from, to, RW);
                 }
             }
         }
-        is_ambiguous
     }
 }
