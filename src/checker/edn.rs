@@ -103,13 +103,13 @@ impl Value {
     /// Looks up a keyword in a map.
     #[must_use]
     pub fn get(&self, keyword: &str) -> Option<&Self> {
-        self.entries()?.iter().find_map(|(key, value)| (key.as_keyword() == Some(keyword)).then_some(value))
+        self.entries()?.iter().find(|(key, _)| key.as_keyword() == Some(keyword)).map(|(_, value)| value)
     }
 
     /// Looks up a key of any type in a map.
     #[must_use]
     pub fn entry(&self, wanted: &Self) -> Option<&Self> {
-        self.entries()?.iter().find_map(|(key, value)| key.same(wanted).then_some(value))
+        self.entries()?.iter().find(|(key, _)| key.same(wanted)).map(|(_, value)| value)
     }
 
     /// Returns the entries of a map, which may be tagged.

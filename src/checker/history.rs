@@ -98,7 +98,7 @@ impl Op {
     /// Looks up one of the extra fields.
     #[must_use]
     pub fn extra(&self, keyword: &str) -> Option<&Value> {
-        self.extra.iter().find_map(|(key, value)| (key.as_keyword() == Some(keyword)).then_some(value))
+        self.extra.iter().find(|(key, _)| key.as_keyword() == Some(keyword)).map(|(_, value)| value)
     }
 }
 
@@ -158,27 +158,23 @@ impl History {
     /// invocation, which is paired with the process's next completion.
     fn pair_next(&mut self) {
         let position = self.partners.len();
-        let op = &self.ops[position];
-        let mut partner = None;
-        if let Process::Client(process) = op.process {
-            let index = op.index;
-            if op.kind == OpKind::Invoke {
-                if let Some(running) = self.open.insert(process, position) {
-                    let running = self.ops[running].index;
-                    self.unpaired.get_or_insert(Unpaired::Busy { index, running, process });
-                }
-            } else {
-                partner = self.open.remove(&process);
-                if partner.is_none() {
-                    let kind = op.kind.name();
-                    self.unpaired.get_or_insert(Unpaired::NoInvocation { index, kind, process });
-                }
+        self.partners.push(None);
+        let Op { index, kind, process: Process::Client(process), .. } = self.ops[position] else { return };
+
+        if kind == OpKind::Invoke {
+            let already_pending = self.open.insert(process, position);
+            if let Some(pending) = already_pending {
+                self.unpaired.get_or_insert(Unpaired::Busy { index, running: self.ops[pending].index, process });
             }
+            return;
         }
-        if let Some(invocation) = partner {
+
+        if let Some(invocation) = self.open.remove(&process) {
             self.partners[invocation] = Some(position);
+            self.partners[position] = Some(invocation);
+        } else {
+            self.unpaired.get_or_insert(Unpaired::NoInvocation { index, kind: kind.name(), process });
         }
-        self.partners.push(partner);
     }
 
     /// Returns all entries.

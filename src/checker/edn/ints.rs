@@ -52,12 +52,14 @@ impl Ints {
     /// Iterates over the elements from index `start` on.
     pub fn iter_from(&self, start: usize) -> Iter<'_> {
         let start = start.min(self.len());
-        let (block, within) = (start / BLOCK, start % BLOCK);
-        let mut full = self.full().get(block..).unwrap_or_default().iter();
-        let first = full.next().unwrap_or(&self.rest);
-        let current = first.get(within..).unwrap_or_default().iter();
-        let rest = if block < self.full().len() { self.rest.iter() } else { [].iter() };
-        Iter { current, full, rest, left: self.len() - start }
+        let left = self.len() - start;
+        let offset = start % BLOCK;
+        match &self.full()[start / BLOCK..] {
+            [first, later @ ..] => {
+                Iter { current: first[offset..].iter(), full: later.iter(), rest: self.rest.iter(), left }
+            }
+            [] => Iter { current: self.rest[offset..].iter(), full: [].iter(), rest: [].iter(), left },
+        }
     }
 
     /// Iterates over all elements.
@@ -71,19 +73,21 @@ impl Ints {
         if keep == self.len() && more.is_empty() {
             return self.clone();
         }
-        let whole = keep / BLOCK;
-        let begun = self.full().get(whole).unwrap_or(&self.rest);
-        let mut rest = begun[..keep % BLOCK].to_vec();
-        rest.extend_from_slice(more);
-        let completes = rest.len() >= BLOCK;
-        let full = if whole == self.full().len() && !completes {
-            self.full.clone()
-        } else {
-            let complete = rest.chunks_exact(BLOCK).map(Block::from);
-            let blocks: Vec<Block> = self.full()[..whole].iter().cloned().chain(complete).collect();
-            (!blocks.is_empty()).then(|| Arc::new(blocks))
-        };
-        Self { full, rest: rest[rest.len() - rest.len() % BLOCK..].into() }
+
+        // Whole blocks are shared. The other elements are copied, and divided into new blocks.
+        let shared_blocks = &self.full()[..keep / BLOCK];
+        let cut_block = self.full().get(shared_blocks.len()).unwrap_or(&self.rest);
+        let tail = [&cut_block[..keep % BLOCK], more].concat();
+        let new_blocks = tail.chunks_exact(BLOCK);
+        let rest = Block::from(new_blocks.remainder());
+
+        let has_same_full_blocks = shared_blocks.len() == self.full().len() && tail.len() < BLOCK;
+        if has_same_full_blocks {
+            return Self { full: self.full.clone(), rest };
+        }
+        let blocks: Vec<Block> = shared_blocks.iter().cloned().chain(new_blocks.map(Block::from)).collect();
+        let full = if blocks.is_empty() { None } else { Some(Arc::new(blocks)) };
+        Self { full, rest }
     }
 
     /// Returns whether this list begins with `start`. Shared blocks are skipped without comparing their elements.
@@ -91,23 +95,29 @@ impl Ints {
         if start.len() > self.len() {
             return false;
         }
+
         let shares_full = match (&self.full, &start.full) {
             (Some(ours), Some(theirs)) => Arc::ptr_eq(ours, theirs),
             _ => false,
         };
-        let mut pairs = self.full().iter().zip(start.full());
-        let begun = self.full().get(start.full().len()).unwrap_or(&self.rest);
-        (shares_full || pairs.all(|(ours, theirs)| same(ours, theirs)))
-            && (Arc::ptr_eq(begun, &start.rest) || begun.starts_with(&start.rest))
+        let full_blocks_match =
+            shares_full || self.full().iter().zip(start.full()).all(|(ours, theirs)| same(ours, theirs));
+        if !full_blocks_match {
+            return false;
+        }
+
+        let next_block = self.full().get(start.full().len()).unwrap_or(&self.rest);
+        Arc::ptr_eq(next_block, &start.rest) || next_block.starts_with(&start.rest)
     }
 
     /// Returns the length of the common prefix of two lists. Shared blocks are skipped without comparing their
     /// elements.
     pub fn common_start(&self, other: &Self) -> usize {
-        let pairs = self.blocks().zip(other.blocks());
-        let blocks: usize = pairs.take_while(|(ours, theirs)| same(ours, theirs)).map(|(ours, _)| ours.len()).sum();
-        let more = self.iter_from(blocks).zip(other.iter_from(blocks));
-        blocks + more.take_while(|(ours, theirs)| ours == theirs).count()
+        let equal_blocks = self.blocks().zip(other.blocks()).take_while(|(ours, theirs)| same(ours, theirs));
+        let skipped: usize = equal_blocks.map(|(block, _)| block.len()).sum();
+
+        let later_elements = self.iter_from(skipped).zip(other.iter_from(skipped));
+        skipped + later_elements.take_while(|(ours, theirs)| ours == theirs).count()
     }
 
     /// Adds the address and length of each block to `count`.

@@ -1,5 +1,7 @@
 //! Parses long lists of integers. A prefix that a list has in common with an earlier list is shared, not parsed again.
 
+use std::cmp::Reverse;
+
 use super::Ints;
 
 /// The minimum length of a cached list's text, in bytes. Shorter lists are not worth sharing.
@@ -20,9 +22,20 @@ pub enum Separator {
     Space,
 }
 
+impl Separator {
+    const fn byte(self) -> u8 {
+        match self {
+            Self::Comma => b',',
+            Self::Space => b' ',
+        }
+    }
+}
+
 /// A cache of recently parsed lists, newest first.
 #[derive(Debug, Default)]
-pub struct ListCache(Vec<CachedList>);
+pub struct ListCache {
+    entries: Vec<CachedList>,
+}
 
 #[derive(Debug)]
 struct CachedList {
@@ -31,76 +44,136 @@ struct CachedList {
     list: Ints,
 }
 
+/// The leading elements that a text has in common with a cached list.
+struct CachedPrefix {
+    /// The position of the list in the cache.
+    index: usize,
+    /// The offset in the text just after the last common element.
+    end: usize,
+    element_count: usize,
+}
+
 impl ListCache {
     /// Parses the list at the start of `text`, and returns the list and the length of its text in bytes. Returns `None`
     /// if the list is short or contains anything but plain integers. A prefix that matches a cached list is only
     /// compared, not parsed again.
     pub fn read(&mut self, text: &str, separator: Separator) -> Option<(Ints, usize)> {
         let text = text.as_bytes();
-        if text.first() != Some(&b'[') || memchr::memchr(b']', text.get(..MIN_TEXT)?).is_some() {
+        if !starts_with_long_list(text) {
             return None;
         }
-        let best = self.0.iter().enumerate().map(|(at, known)| (at, common(&known.text, text)));
-        let (best, shared) = best.max_by_key(|(at, shared)| (*shared, usize::MAX - at)).unwrap_or_default();
-        let known = self.0.get(best);
-        // The whole common prefix is reusable only if it ends on an element boundary in both texts.
-        let is_end = |of: &[u8]| of.get(shared).is_none_or(|byte| !byte.is_ascii_digit());
-        let is_whole = shared > 1 && text[shared - 1].is_ascii_digit() && is_end(text);
-        let known = known.filter(|_| shared > 1);
-        let is_whole = is_whole && known.is_some_and(|known| is_end(&known.text));
-        let grows = known.filter(|known| is_whole && shared == known.text.len());
-        let (mut at, keep) = if let Some(known) = grows {
-            (shared, known.list.len())
-        } else {
-            let between = if separator == Separator::Comma { b',' } else { b' ' };
-            // Otherwise drop the last common element, because it may have more digits in one of the texts.
-            let cut = if is_whole { Some(shared) } else { memchr::memrchr(between, &text[..shared]) };
-            cut.map_or((1, 0), |cut| (cut, memchr::memchr_iter(between, &text[..cut]).count() + 1))
+
+        let Some(prefix) = self.longest_prefix(text, separator) else {
+            let (first, first_end) = parse_integer(text, "[".len())?;
+            let mut elements = vec![first];
+            let end = parse_rest(text, first_end, separator, &mut elements)?;
+            let list = Ints::from(elements);
+            self.insert(CachedList { text: text[..end].to_vec(), list: list.clone() });
+            return Some((list, end + "]".len()));
         };
-        let mut more = Vec::new();
-        let mut is_first = keep == 0;
-        while text.get(at) != Some(&b']') {
-            let (element, end) = element(text, at, separator, is_first)?;
-            more.push(element);
-            (at, is_first) = (end, false);
+
+        let mut added = Vec::new();
+        let end = parse_rest(text, prefix.end, separator, &mut added)?;
+        let list = self.extend_prefix(&prefix, &added, &text[..end]);
+        Some((list, end + "]".len()))
+    }
+
+    /// Finds the cached list that shares the longest prefix with `text`, preferring the newest. Returns `None` if that
+    /// prefix has no whole element.
+    fn longest_prefix(&self, text: &[u8], separator: Separator) -> Option<CachedPrefix> {
+        let (index, shared_len) = self
+            .entries
+            .iter()
+            .enumerate()
+            .map(|(index, cached)| (index, common_prefix_len(&cached.text, text)))
+            .max_by_key(|&(index, shared_len)| (shared_len, Reverse(index)))?;
+        let cached = &self.entries[index];
+
+        let end = if is_element_end(text, shared_len) && is_element_end(&cached.text, shared_len) {
+            shared_len
+        } else {
+            // The texts differ within an element, so drop that element.
+            memchr::memrchr(separator.byte(), &text[..shared_len])?
+        };
+        let element_count = if end == cached.text.len() {
+            cached.list.len()
+        } else {
+            memchr::memchr_iter(separator.byte(), &text[..end]).count() + 1
+        };
+        Some(CachedPrefix { index, end, element_count })
+    }
+
+    /// Returns the list that consists of `prefix` and `added`, and caches it with its `text` unless it is only part of
+    /// a cached list.
+    fn extend_prefix(&mut self, prefix: &CachedPrefix, added: &[i64], text: &[u8]) -> Ints {
+        let cached = &self.entries[prefix.index];
+        let list = cached.list.with(prefix.element_count, added);
+
+        if prefix.end == cached.text.len() {
+            // The new list contains the whole cached list, so it replaces that list.
+            let mut grown = self.entries.remove(prefix.index);
+            grown.text.extend_from_slice(&text[prefix.end..]);
+            grown.list = list.clone();
+            self.insert(grown);
+        } else if !added.is_empty() {
+            self.insert(CachedList { text: text.to_vec(), list: list.clone() });
         }
-        let base = known.map(|known| known.list.clone()).unwrap_or_default();
-        let list = base.with(keep, &more);
-        if grows.is_some() {
-            let mut known = self.0.remove(best);
-            known.text.extend_from_slice(&text[shared..at]);
-            known.list = list.clone();
-            self.0.insert(0, known);
-        } else if !more.is_empty() {
-            self.0.truncate(MAX_LISTS - 1);
-            self.0.insert(0, CachedList { text: text[..at].to_vec(), list: list.clone() });
-        }
-        Some((list, at + 1))
+        list
+    }
+
+    /// Adds the newest list, and evicts the oldest if the cache is full.
+    fn insert(&mut self, list: CachedList) {
+        self.entries.truncate(MAX_LISTS - 1);
+        self.entries.insert(0, list);
     }
 }
 
-/// Parses the separator and the element at `at`. Returns the element and the position after it.
-fn element(text: &[u8], mut at: usize, separator: Separator, is_first: bool) -> Option<(i64, usize)> {
-    if !is_first {
-        if *text.get(at)? != (if separator == Separator::Comma { b',' } else { b' ' }) {
-            return None;
+fn starts_with_long_list(text: &[u8]) -> bool {
+    text.first() == Some(&b'[') && text.len() >= MIN_TEXT && memchr::memchr(b']', &text[..MIN_TEXT]).is_none()
+}
+
+/// Returns whether `offset` is just after the last digit of a number.
+fn is_element_end(text: &[u8], offset: usize) -> bool {
+    let (before, after) = text.split_at(offset);
+    before.last().is_some_and(u8::is_ascii_digit) && !after.first().is_some_and(u8::is_ascii_digit)
+}
+
+/// Parses the rest of a list into `elements`, starting at the `offset` just after an element. Returns the offset of
+/// the closing bracket, or `None` if the rest is not a sequence of plain integers.
+fn parse_rest(text: &[u8], mut offset: usize, separator: Separator, elements: &mut Vec<i64>) -> Option<usize> {
+    while text.get(offset) == Some(&separator.byte()) {
+        offset += 1;
+        if separator == Separator::Comma && text.get(offset) == Some(&b' ') {
+            offset += 1;
         }
-        at += 1;
-        at += usize::from(separator == Separator::Comma && text.get(at) == Some(&b' '));
+
+        let (element, end) = parse_integer(text, offset)?;
+        elements.push(element);
+        offset = end;
     }
-    let is_negative = text.get(at) == Some(&b'-');
-    let start = at + usize::from(is_negative);
-    let digits = text.get(start..)?.iter().take(MAX_DIGITS + 1).take_while(|byte| byte.is_ascii_digit()).count();
-    let is_plain = (1..=MAX_DIGITS).contains(&digits) && (digits == 1 || text[start] != b'0');
-    if !is_plain {
+    if text.get(offset) == Some(&b']') { Some(offset) } else { None }
+}
+
+/// Parses an integer with at most [`MAX_DIGITS`] digits and no leading zero. Returns it with the offset after it.
+#[expect(clippy::inline_always, reason = "runs for every element, and optimizing for size would not inline it")]
+#[inline(always)]
+fn parse_integer(text: &[u8], offset: usize) -> Option<(i64, usize)> {
+    let is_negative = text.get(offset) == Some(&b'-');
+    let start = if is_negative { offset + 1 } else { offset };
+    let length = text.get(start..)?.iter().take(MAX_DIGITS + 1).take_while(|byte| byte.is_ascii_digit()).count();
+
+    let has_leading_zero = length > 1 && text[start] == b'0';
+    if length == 0 || length > MAX_DIGITS || has_leading_zero {
         return None;
     }
-    let number = text[start..start + digits].iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0'));
-    Some((if is_negative { -number } else { number }, start + digits))
+
+    let end = start + length;
+    let magnitude = text[start..end].iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0'));
+    Some((if is_negative { -magnitude } else { magnitude }, end))
 }
 
 /// Returns the length of the common prefix of two texts.
-fn common(ours: &[u8], theirs: &[u8]) -> usize {
+fn common_prefix_len(ours: &[u8], theirs: &[u8]) -> usize {
     let mut length = 0;
     // Slices are compared with `memcmp`, so narrow the first difference down in ever smaller chunks.
     for size in [4096, 64, 1] {

@@ -46,80 +46,91 @@ impl Value {
         Identity(text.into())
     }
 
+    /// Appends a canonical text for the value: lists print as vectors, and sets and maps are sorted.
     fn write_identity(&self, out: &mut String) {
-        if let Self::List(values) | Self::Vector(values) = self {
-            out.push('[');
-            for (i, value) in values.iter().enumerate() {
-                if i > 0 {
-                    out.push(' ');
+        match self {
+            Self::List(values) | Self::Vector(values) => {
+                out.push('[');
+                for (i, value) in values.iter().enumerate() {
+                    if i > 0 {
+                        out.push(' ');
+                    }
+                    value.write_identity(out);
                 }
+                out.push(']');
+            }
+            Self::Set(values) => {
+                out.push('#');
+                push_sorted_in_braces(values.iter().map(|value| value.identity().to_string()).collect(), out);
+            }
+            Self::Map(entries) => {
+                let pairs = entries.iter().map(|(key, value)| format!("{} {}", key.identity(), value.identity()));
+                push_sorted_in_braces(pairs.collect(), out);
+            }
+            Self::Tagged(tag, value) => {
+                out.extend(["#", tag, " "]);
                 value.write_identity(out);
             }
-            out.push(']');
-        } else if let Self::Set(values) = self {
-            out.push_str("#{");
-            push_sorted(values.iter().map(|value| value.identity().to_string()).collect(), out);
-        } else if let Self::Map(entries) = self {
-            out.push('{');
-            push_sorted(entries.iter().map(|(k, v)| format!("{} {}", k.identity().0, v.identity().0)).collect(), out);
-        } else if let Self::Tagged(tag, value) = self {
-            out.push('#');
-            out.push_str(tag);
-            out.push(' ');
-            value.write_identity(out);
-        } else if let Self::Float(0.0) = self {
-            out.push_str("0.0"); // -0.0 equals 0.0
-        } else {
-            self.write(out);
+            // This pattern also matches -0.0, which equals 0.0.
+            Self::Float(0.0) => out.push_str("0.0"),
+            Self::Nil
+            | Self::Bool(_)
+            | Self::Int(_)
+            | Self::Big(_)
+            | Self::Float(_)
+            | Self::Str(_)
+            | Self::Keyword(_)
+            | Self::Symbol(_)
+            | Self::Ints(_) => self.write(out),
         }
     }
 
     /// Orders values like Clojure's `compare`: nil before everything else, numbers by value, strings by UTF-16 code
     /// units, false before true, and shorter vectors before longer ones.
     pub(crate) fn compare(&self, other: &Self) -> Result<Ordering, Incomparable> {
-        if self.is_nil() || other.is_nil() {
-            return Ok(other.is_nil().cmp(&self.is_nil()));
-        }
-        let order = if let (Self::Int(ours), Self::Int(theirs)) = (self, other) {
-            Some(ours.cmp(theirs))
-        } else if let (Some(ours), Some(theirs)) = (self.digits(), other.digits()) {
-            Some(compare_digits(&ours, &theirs))
-        } else if let (Self::Bool(ours), Self::Bool(theirs)) = (self, other) {
-            Some(ours.cmp(theirs))
-        } else if let (Some(ours), Some(theirs)) = (self.text(), other.text()) {
-            let same_kind = std::mem::discriminant(self) == std::mem::discriminant(other);
-            same_kind.then(|| ours.encode_utf16().cmp(theirs.encode_utf16()))
-        } else if let (Some(ours), Some(theirs)) = (self.magnitude(), other.magnitude()) {
-            Some(ours.partial_cmp(&theirs).unwrap_or(Ordering::Equal))
-        } else if self.is_vector() && other.is_vector() {
-            return self.compare_elements(other);
-        } else {
-            None
-        };
-        order.ok_or_else(|| Incomparable(self.to_string().into(), other.to_string().into()))
-    }
-
-    fn compare_elements(&self, other: &Self) -> Result<Ordering, Incomparable> {
-        let (Some(ours), Some(theirs)) = (self.items(), other.items()) else { return Ok(Ordering::Equal) };
-        let mut order = ours.len().cmp(&theirs.len());
-        for (ours, theirs) in ours.zip(theirs) {
-            if order.is_ne() {
-                break;
+        match (self, other) {
+            (Self::Nil, Self::Nil) => Ok(Ordering::Equal),
+            (Self::Nil, _) => Ok(Ordering::Less),
+            (_, Self::Nil) => Ok(Ordering::Greater),
+            (Self::Int(ours), Self::Int(theirs)) => Ok(ours.cmp(theirs)),
+            (Self::Bool(ours), Self::Bool(theirs)) => Ok(ours.cmp(theirs)),
+            (Self::Str(ours), Self::Str(theirs)) | (Self::Symbol(ours), Self::Symbol(theirs)) => {
+                Ok(compare_utf16(ours, theirs))
             }
-            order = ours.compare(&theirs)?;
+            (Self::Keyword(ours), Self::Keyword(theirs)) => Ok(compare_utf16(ours, theirs)),
+            (Self::Vector(_) | Self::Ints(_), Self::Vector(_) | Self::Ints(_)) => self.compare_vectors(other),
+            _ => self
+                .compare_numbers(other)
+                .ok_or_else(|| Incomparable(self.to_string().into(), other.to_string().into())),
         }
-        Ok(order)
     }
 
-    const fn is_vector(&self) -> bool {
-        matches!(self, Self::Vector(_) | Self::Ints(_))
+    /// Orders two integers exactly, and other numbers as floats. Returns `None` unless both values are numbers.
+    fn compare_numbers(&self, other: &Self) -> Option<Ordering> {
+        if let (Some(ours), Some(theirs)) = (self.digits(), other.digits()) {
+            return Some(compare_digits(&ours, &theirs));
+        }
+        let ours = self.nearest_float()?;
+        let theirs = other.nearest_float()?;
+        // NaN is neither less nor greater than any number.
+        Some(ours.partial_cmp(&theirs).unwrap_or(Ordering::Equal))
     }
 
-    fn text(&self) -> Option<&str> {
-        if let Self::Keyword(name) = self {
-            return Some(name);
+    /// Orders two vectors by length, and then by their first differing elements.
+    fn compare_vectors(&self, other: &Self) -> Result<Ordering, Incomparable> {
+        let our_items = self.items().expect("a vector");
+        let their_items = other.items().expect("a vector");
+        if our_items.len() != their_items.len() {
+            return Ok(our_items.len().cmp(&their_items.len()));
         }
-        if let Self::Str(text) | Self::Symbol(text) = self { Some(text) } else { None }
+
+        for (ours, theirs) in our_items.zip(their_items) {
+            let order = ours.compare(&theirs)?;
+            if order.is_ne() {
+                return Ok(order);
+            }
+        }
+        Ok(Ordering::Equal)
     }
 
     /// Returns the decimal digits of an integer of any size.
@@ -131,7 +142,7 @@ impl Value {
         }
     }
 
-    fn magnitude(&self) -> Option<f64> {
+    fn nearest_float(&self) -> Option<f64> {
         if let Self::Big(digits) = self { digits.parse().ok() } else { self.as_float() }
     }
 
@@ -141,13 +152,14 @@ impl Value {
         if values.len() < 2 {
             return Ok(values);
         }
-        let right = Self::sorted(values.split_off(values.len() / 2))?;
-        let left = Self::sorted(values)?;
+        let second_half = values.split_off(values.len() / 2);
+        let mut right = Self::sorted(second_half)?.into_iter().peekable();
+        let mut left = Self::sorted(values)?.into_iter().peekable();
+
         let mut merged = Vec::with_capacity(left.len() + right.len());
-        let (mut left, mut right) = (left.into_iter().peekable(), right.into_iter().peekable());
-        while let (Some(l), Some(r)) = (left.peek(), right.peek()) {
-            let first = if r.compare(l)?.is_lt() { &mut right } else { &mut left };
-            merged.extend(first.next());
+        while let (Some(next_left), Some(next_right)) = (left.peek(), right.peek()) {
+            let smaller = if next_right.compare(next_left)?.is_lt() { right.next() } else { left.next() };
+            merged.extend(smaller);
         }
         merged.extend(left.chain(right));
         Ok(merged)
@@ -159,18 +171,18 @@ fn compare_digits(ours: &str, theirs: &str) -> Ordering {
     match (ours.strip_prefix('-'), theirs.strip_prefix('-')) {
         (Some(ours), Some(theirs)) => compare_digits(theirs, ours),
         (None, None) => ours.len().cmp(&theirs.len()).then_with(|| ours.cmp(theirs)),
-        (ours, _) => {
-            if ours.is_some() {
-                Ordering::Less
-            } else {
-                Ordering::Greater
-            }
-        }
+        (Some(_), None) => Ordering::Less,
+        (None, Some(_)) => Ordering::Greater,
     }
 }
 
-fn push_sorted(mut parts: Vec<String>, out: &mut String) {
+fn compare_utf16(ours: &str, theirs: &str) -> Ordering {
+    ours.encode_utf16().cmp(theirs.encode_utf16())
+}
+
+fn push_sorted_in_braces(mut parts: Vec<String>, out: &mut String) {
     parts.sort_unstable();
+    out.push('{');
     out.push_str(&parts.join(", "));
     out.push('}');
 }

@@ -33,10 +33,12 @@ pub struct ReadError {
 /// Parses a text that consists of exactly one value.
 pub fn read(text: &str) -> Result<Value, ReadError> {
     let mut reader = Reader::new(text);
-    let value = reader.next_value()?.ok_or_else(|| reader.error(reader.at, "expected a value, found nothing"))?;
+    let Some(value) = reader.next_value()? else {
+        return Err(reader.error(reader.offset, "expected a value, found nothing"));
+    };
     reader.skip_blank(0)?;
-    if reader.at < text.len() {
-        return Err(reader.error(reader.at, "expected one value, found more"));
+    if reader.offset < text.len() {
+        return Err(reader.error(reader.offset, "expected one value, found more"));
     }
     Ok(value)
 }
@@ -45,7 +47,7 @@ pub fn read(text: &str) -> Result<Value, ReadError> {
 #[derive(Debug)]
 pub struct Reader<'a> {
     text: &'a str,
-    at: usize,
+    offset: usize,
     lists: ListCache,
     /// The elements of the open vectors, lists and sets, innermost last. A collection is moved from here into an
     /// allocation of its exact size, because a history keeps millions of short vectors.
@@ -58,9 +60,9 @@ impl<'a> Reader<'a> {
         Self::from(text, 0, ListCache::default())
     }
 
-    /// Creates a reader at byte `at` of `text`. Integer lists share their prefixes with the cached `lists`.
-    pub const fn from(text: &'a str, at: usize, lists: ListCache) -> Self {
-        Self { text, at, lists, stack: Vec::new() }
+    /// Creates a reader at byte `offset` of `text`. Integer lists share their prefixes with the cached `lists`.
+    pub const fn from(text: &'a str, offset: usize, lists: ListCache) -> Self {
+        Self { text, offset, lists, stack: Vec::new() }
     }
 
     /// Returns the cache of integer lists, for use by another reader.
@@ -82,33 +84,35 @@ impl<'a> Reader<'a> {
 
     /// Skips a bracket, so that the elements of a collection can be read one by one.
     pub const fn skip_bracket(&mut self) {
-        self.at += 1;
+        self.offset += 1;
     }
 
     /// Consumes and returns the rest of the line.
     pub fn rest_of_line(&mut self) -> &'a str {
-        let rest = &self.text[self.at..];
+        let rest = &self.text[self.offset..];
         let line = &rest[..rest.find('\n').unwrap_or(rest.len())];
-        self.at += line.len();
+        self.offset += line.len();
         line
     }
 
     /// Returns the offset of the next byte.
-    pub const fn at(&self) -> usize {
-        self.at
+    pub const fn offset(&self) -> usize {
+        self.offset
     }
 
     /// Returns the line of the byte at this offset, counted from 1.
-    pub fn line_of(&self, at: usize) -> usize {
-        self.error(at, "").line
+    pub fn line_of(&self, offset: usize) -> usize {
+        self.error(offset, "").line
     }
 
+    /// Creates an error with the line and column of the character that contains the byte at `offset`.
     #[cold]
-    fn error(&self, at: usize, problem: impl Into<Box<str>>) -> ReadError {
-        let mut end = at.min(self.text.len());
+    fn error(&self, offset: usize, problem: impl Into<Box<str>>) -> ReadError {
+        let mut end = offset.min(self.text.len());
         while !self.text.is_char_boundary(end) {
             end -= 1;
         }
+
         let before = &self.text[..end];
         let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
         let line = before.bytes().filter(|byte| *byte == b'\n').count() + 1;
@@ -117,19 +121,23 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
+        self.text.as_bytes().get(self.offset).copied()
     }
 
+    /// Consumes the next byte if it is `byte`, and returns whether it was.
     fn eat(&mut self, byte: u8) -> bool {
         let found = self.peek() == Some(byte);
-        self.at += usize::from(found);
+        self.offset += usize::from(found);
         found
     }
 
     /// Skips whitespace, commas, comments and discarded forms.
     #[inline]
     fn skip_blank(&mut self, depth: usize) -> Result<(), ReadError> {
-        if self.skip_spaces().is_some_and(|next| !may_be_blank(next)) { Ok(()) } else { self.skip_any_blank(depth) }
+        match self.skip_spaces() {
+            Some(next) if !may_be_blank(next) => Ok(()),
+            _ => self.skip_any_blank(depth),
+        }
     }
 
     /// Skips spaces and commas, and returns the next byte.
@@ -138,7 +146,7 @@ impl<'a> Reader<'a> {
     fn skip_spaces(&mut self) -> Option<u8> {
         loop {
             match self.peek() {
-                Some(b' ' | b',') => self.at += 1,
+                Some(b' ' | b',') => self.offset += 1,
                 next => return next,
             }
         }
@@ -149,13 +157,13 @@ impl<'a> Reader<'a> {
     fn skip_any_blank(&mut self, depth: usize) -> Result<(), ReadError> {
         loop {
             match self.peek() {
-                Some(b' ' | b'\t' | b'\n' | b'\r' | 0x0c | b',') => self.at += 1,
+                Some(b' ' | b'\t' | b'\n' | b'\r' | b'\x0c' | b',') => self.offset += 1,
                 Some(b';') => {
-                    let rest = &self.text[self.at..];
-                    self.at += rest.find('\n').unwrap_or(rest.len());
+                    self.rest_of_line();
                 }
-                Some(b'#') if self.text.as_bytes().get(self.at + 1) == Some(&b'_') => {
-                    self.at += 2;
+                Some(b'#') if self.text.as_bytes().get(self.offset + 1) == Some(&b'_') => {
+                    // `#_` discards the next value.
+                    self.offset += 2;
                     self.nested(depth)?;
                 }
                 _ => return Ok(()),
@@ -166,7 +174,7 @@ impl<'a> Reader<'a> {
     /// Skips whitespace and parses a required value, one nesting level deeper.
     fn nested(&mut self, depth: usize) -> Result<Value, ReadError> {
         if depth >= MAX_DEPTH {
-            return Err(self.error(self.at, format!("nested deeper than {MAX_DEPTH} levels")));
+            return Err(self.error(self.offset, format!("nested deeper than {MAX_DEPTH} levels")));
         }
         self.skip_blank(depth + 1)?;
         self.value(depth + 1)
@@ -175,14 +183,17 @@ impl<'a> Reader<'a> {
     /// Parses the next element of the collection that began at `start`. If the collection ends instead, consumes its
     /// closing bracket and returns `None`.
     fn element(&mut self, depth: usize, start: usize, close: u8) -> Result<Option<Value>, ReadError> {
+        // The first two arms are fast paths for elements that are separated only by spaces and commas.
         match self.skip_spaces() {
             Some(next) if next == close => {
-                self.at += 1;
+                self.offset += 1;
                 Ok(None)
             }
             Some(next) if depth < MAX_DEPTH && !may_be_blank(next) => self.value(depth + 1).map(Some),
-            _ if self.closed(depth, start, close)? => Ok(None),
-            _ => self.nested(depth).map(Some),
+            _ => {
+                let is_closed = self.eat_closing_bracket(depth, start, close)?;
+                if is_closed { Ok(None) } else { self.nested(depth).map(Some) }
+            }
         }
     }
 
@@ -196,8 +207,8 @@ impl<'a> Reader<'a> {
                     return Ok(Value::Int(int));
                 }
             }
-            Some(b':') if self.text.as_bytes().get(self.at + 1).is_some_and(u8::is_ascii_alphabetic) => {
-                self.at += 1;
+            Some(b':') if self.text.as_bytes().get(self.offset + 1).is_some_and(u8::is_ascii_alphabetic) => {
+                self.offset += 1;
                 return Ok(Value::Keyword(keyword_name(self.token())));
             }
             _ => {}
@@ -205,9 +216,10 @@ impl<'a> Reader<'a> {
         self.other_value(depth)
     }
 
+    /// Parses the values for which [`Self::value`] has no fast path.
     #[inline(never)]
     fn other_value(&mut self, depth: usize) -> Result<Value, ReadError> {
-        let start = self.at;
+        let start = self.offset;
         match self.peek() {
             None => Err(self.error(start, "expected a value, found the end of the input")),
             Some(b'"') => self.string().map(Value::Str),
@@ -229,15 +241,19 @@ impl<'a> Reader<'a> {
 
     /// Consumes the characters up to the next delimiter.
     fn token(&mut self) -> &'a str {
-        let (bytes, start, mut end) = (self.text.as_bytes(), self.at, self.at);
+        let bytes = self.text.as_bytes();
+        let start = self.offset;
+        let mut end = start;
         while end < bytes.len() && !IS_DELIMITER[usize::from(bytes[end])] {
             end += 1;
         }
-        self.at = end;
+        self.offset = end;
         &self.text[start..end]
     }
 
+    /// Interprets the token that began at `start` as a keyword, a number, a constant or a symbol.
     fn atom(&self, start: usize, token: &str) -> Result<Value, ReadError> {
+        // `nil` is by far the most frequent token here.
         if token == "nil" {
             return Ok(Value::Nil);
         }
@@ -248,9 +264,10 @@ impl<'a> Reader<'a> {
             }
             return Ok(Value::Keyword(keyword_name(name)));
         }
-        let digits = token.strip_prefix(['+', '-']).unwrap_or(token);
-        if digits.starts_with(|first: char| first.is_ascii_digit()) {
-            return Ok(number(token, digits));
+
+        let unsigned = token.strip_prefix(['+', '-']).unwrap_or(token);
+        if unsigned.starts_with(|first: char| first.is_ascii_digit()) {
+            return Ok(number(token));
         }
         Ok(match token {
             "null" => Value::Nil,
@@ -260,18 +277,19 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Parses the string whose opening quote is the next byte.
     fn string(&mut self) -> Result<Box<str>, ReadError> {
-        let start = self.at;
-        self.at += 1;
+        let start = self.offset;
+        self.offset += 1;
         let mut text = String::new();
         loop {
-            let rest = &self.text[self.at..];
-            let Some(plain) = rest.find(['"', '\\']) else {
+            let rest = &self.text[self.offset..];
+            let Some(plain_len) = rest.find(['"', '\\']) else {
                 return Err(self.error(start, "unterminated string"));
             };
-            text.push_str(&rest[..plain]);
-            self.at += plain + 1;
-            if rest.as_bytes()[plain] == b'"' {
+            text.push_str(&rest[..plain_len]);
+            self.offset += plain_len + 1;
+            if rest.as_bytes()[plain_len] == b'"' {
                 return Ok(text.into());
             }
             text.push(self.escape()?);
@@ -280,9 +298,9 @@ impl<'a> Reader<'a> {
 
     /// Parses an escape sequence whose backslash has already been consumed.
     fn escape(&mut self) -> Result<char, ReadError> {
-        let start = self.at - 1;
+        let start = self.offset - 1;
         let letter = self.peek();
-        self.at += 1;
+        self.offset += 1;
         Ok(match letter {
             Some(b'n') => '\n',
             Some(b't') => '\t',
@@ -292,53 +310,67 @@ impl<'a> Reader<'a> {
             Some(b'"') => '"',
             Some(b'\\') => '\\',
             Some(b'/') => '/',
-            Some(b'u') => {
-                let unit = self.code_unit(start)?;
-                if let Some(plain) = char::from_u32(unit) {
-                    return Ok(plain);
-                }
-                let low = if self.eat(b'\\') && self.eat(b'u') { self.code_unit(start)? } else { 0 };
-                let pair = u16::try_from(unit).ok().zip(u16::try_from(low).ok());
-                pair.and_then(|(high, low)| char::decode_utf16([high, low]).next())
-                    .and_then(Result::ok)
-                    .ok_or_else(|| self.error(start, "unpaired surrogate"))?
-            }
+            Some(b'u') => self.unicode_escape(start)?,
             _ => return Err(self.error(start, "unknown escape sequence")),
         })
     }
 
-    fn code_unit(&mut self, start: usize) -> Result<u32, ReadError> {
-        let digits = self.text.get(self.at..self.at + 4).filter(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()));
-        let unit = digits.and_then(|hex| u32::from_str_radix(hex, 16).ok());
-        self.at += 4;
-        unit.ok_or_else(|| self.error(start, "\\u needs four hexadecimal digits"))
+    /// Parses the digits of the `\u` escape that began at `start`. A surrogate needs a second escape to complete it.
+    fn unicode_escape(&mut self, start: usize) -> Result<char, ReadError> {
+        let first = self.code_unit(start)?;
+        if let Some(c) = char::from_u32(first.into()) {
+            return Ok(c);
+        }
+
+        if self.eat(b'\\') && self.eat(b'u') {
+            let second = self.code_unit(start)?;
+            if let Some(Ok(c)) = char::decode_utf16([first, second]).next() {
+                return Ok(c);
+            }
+        }
+        Err(self.error(start, "unpaired surrogate"))
     }
 
+    /// Parses the four hexadecimal digits of a UTF-16 code unit. An error points to `start`.
+    fn code_unit(&mut self, start: usize) -> Result<u16, ReadError> {
+        let digits = self.text.get(self.offset..self.offset + 4);
+        self.offset += 4;
+        match digits {
+            Some(hex) if hex.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+                Ok(u16::from_str_radix(hex, 16).expect("four hexadecimal digits fit in 16 bits"))
+            }
+            _ => Err(self.error(start, "\\u needs four hexadecimal digits")),
+        }
+    }
+
+    /// Parses a character literal, such as `\a`, `\(` or `\newline`, and keeps its text as a symbol.
     fn character(&mut self) -> Result<Value, ReadError> {
-        let start = self.at;
-        self.at += 1;
-        let Some(first) = self.text[self.at..].chars().next() else {
+        let start = self.offset;
+        self.offset += 1;
+        let Some(first) = self.text[self.offset..].chars().next() else {
             return Err(self.error(start, "a backslash without a character"));
         };
-        self.at += first.len_utf8();
+        self.offset += first.len_utf8();
         if !is_delimiter(first) {
+            // Consume the rest of a name.
             self.token();
         }
-        Ok(Value::Symbol(self.text[start..self.at].into()))
+        Ok(Value::Symbol(self.text[start..self.offset].into()))
     }
 
     /// Parses a form that starts with `#`, other than a discarded form.
     fn dispatch(&mut self, depth: usize) -> Result<Value, ReadError> {
-        let start = self.at;
-        self.at += 1;
+        let start = self.offset;
+        self.offset += 1;
         match self.peek() {
             Some(b'{') => self.sequence(depth, b'}').map(Value::Set),
+            // A regular expression is kept as a symbol.
             Some(b'"') => {
                 self.string()?;
-                Ok(Value::Symbol(self.text[start..self.at].into()))
+                Ok(Value::Symbol(self.text[start..self.offset].into()))
             }
             Some(b'#') => {
-                self.at += 1;
+                self.offset += 1;
                 match self.token() {
                     "Inf" => Ok(Value::Float(f64::INFINITY)),
                     "-Inf" => Ok(Value::Float(f64::NEG_INFINITY)),
@@ -346,9 +378,10 @@ impl<'a> Reader<'a> {
                     _ => Err(self.error(start, "expected Inf, -Inf or NaN after ##")),
                 }
             }
+            // A var, such as `#'clojure.core/abs`, is kept as a symbol.
             Some(b'\'') => {
                 self.token();
-                Ok(Value::Symbol(self.text[start..self.at].into()))
+                Ok(Value::Symbol(self.text[start..self.offset].into()))
             }
             _ => {
                 let tag = self.token();
@@ -361,7 +394,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Consumes the closing bracket and returns true if the collection that began at `start` ends here.
-    fn closed(&mut self, depth: usize, start: usize, close: u8) -> Result<bool, ReadError> {
+    fn eat_closing_bracket(&mut self, depth: usize, start: usize, close: u8) -> Result<bool, ReadError> {
         self.skip_blank(depth + 1)?;
         if self.peek().is_none() {
             return Err(self.error(start, "unterminated collection"));
@@ -369,61 +402,67 @@ impl<'a> Reader<'a> {
         Ok(self.eat(close))
     }
 
+    /// Parses the elements between the opening bracket at the next byte and the bracket `close`.
     fn sequence(&mut self, depth: usize, close: u8) -> Result<Vec<Value>, ReadError> {
-        let start = self.at;
-        self.at += 1;
+        let start = self.offset;
+        self.offset += 1;
         self.finish_sequence(depth, start, close, self.stack.len())
     }
 
-    /// Parses the remaining elements of a collection whose earlier elements are on the stack from index `first` on.
+    /// Parses the remaining elements of a collection whose earlier elements are on the stack from `stack_base` on.
     fn finish_sequence(
         &mut self,
         depth: usize,
         start: usize,
         close: u8,
-        first: usize,
+        stack_base: usize,
     ) -> Result<Vec<Value>, ReadError> {
         while let Some(value) = self.element(depth, start, close)? {
             self.stack.push(value);
         }
         // A long outermost collection takes the stack's memory instead of being copied.
-        Ok(if first == 0 && self.stack.len() > STACK_CAPACITY {
+        Ok(if stack_base == 0 && self.stack.len() > STACK_CAPACITY {
             std::mem::take(&mut self.stack).into_boxed_slice().into_vec()
         } else {
-            self.stack.split_off(first)
+            self.stack.split_off(stack_base)
         })
     }
 
+    /// Parses the vector that starts at the next byte, as [`Value::Ints`] if possible.
     fn vector(&mut self, depth: usize) -> Result<Value, ReadError> {
-        let start = self.at;
-        self.at += 1;
+        let start = self.offset;
+        self.offset += 1;
         if self.stack.capacity() == 0 {
             self.stack.reserve(STACK_CAPACITY);
         }
-        let first = self.stack.len();
+
+        // Note the base first, because a failed attempt to read integers leaves its elements on the stack.
+        let stack_base = self.stack.len();
         // A vector that starts like a transaction or one of its steps cannot consist of integers.
-        if !matches!(self.peek(), Some(b'[' | b':'))
-            && let Some(ints) = self.ints(depth, start)?
-        {
+        let may_be_ints = !matches!(self.peek(), Some(b'[' | b':'));
+        if may_be_ints && let Some(ints) = self.ints(depth, start)? {
             return Ok(Value::Ints(ints));
         }
-        self.finish_sequence(depth, start, b']', first).map(Value::Vector)
+        self.finish_sequence(depth, start, b']', stack_base).map(Value::Vector)
     }
 
     /// Parses the vector that began at `start` if it contains only integers. Otherwise, pushes its elements up to the
     /// first other value onto the stack and returns `None`.
     #[inline(never)]
     fn ints(&mut self, depth: usize, start: usize) -> Result<Option<Ints>, ReadError> {
-        let long = [Separator::Space, Separator::Comma].iter().find_map(|by| self.lists.read(&self.text[start..], *by));
-        if let Some((list, length)) = long {
-            self.at = start + length;
-            return Ok(Some(list));
+        for separator in [Separator::Space, Separator::Comma] {
+            if let Some((list, length)) = self.lists.read(&self.text[start..], separator) {
+                self.offset = start + length;
+                return Ok(Some(list));
+            }
         }
+
         let mut ints = SmallVec::<[i64; 32]>::new();
         loop {
             while let Some(int) = self.plain_int() {
                 ints.push(int);
             }
+            // The general parser handles the closing bracket, signed or long integers, and all other values.
             let Some(value) = self.element(depth, start, b']')? else { return Ok(Some(Ints::from_slice(&ints))) };
             let Value::Int(int) = value else {
                 self.stack.extend(ints.iter().copied().map(Value::Int).chain([value]));
@@ -438,31 +477,38 @@ impl<'a> Reader<'a> {
     fn plain_int(&mut self) -> Option<i64> {
         const MAX_DIGITS: usize = 18; // always fits in an i64
         let bytes = self.text.as_bytes();
-        let start = self.at + usize::from(self.peek() == Some(b' '));
-        let (mut end, mut number) = (start, 0);
+        let start = self.offset + usize::from(self.peek() == Some(b' '));
+
+        let mut end = start;
+        let mut number = 0;
         while end - start < MAX_DIGITS
             && let Some(digit @ b'0'..=b'9') = bytes.get(end)
         {
-            (end, number) = (end + 1, number * 10 + i64::from(digit - b'0'));
+            number = number * 10 + i64::from(digit - b'0');
+            end += 1;
         }
+
+        // Without a delimiter, the digits are only the start of a token, such as `1.5`.
         if end == start || !IS_DELIMITER[usize::from(*bytes.get(end)?)] {
             return None;
         }
-        self.at = end;
+        self.offset = end;
         Some(number)
     }
 
+    /// Parses the EDN map or JSON object that starts at the next byte.
     fn map(&mut self, depth: usize) -> Result<Value, ReadError> {
-        let start = self.at;
-        self.at += 1;
+        let start = self.offset;
+        self.offset += 1;
         let mut entries = Vec::with_capacity(if depth == 0 { OUTER_MAP_CAPACITY } else { 1 });
+
         while let Some(key) = self.element(depth, start, b'}')? {
             if matches!(key, Value::Str(_)) {
                 self.skip_colon();
             }
             self.skip_blank(depth + 1)?;
             if self.peek() == Some(b'}') {
-                return Err(self.error(self.at, "a key without a value"));
+                return Err(self.error(self.offset, "a key without a value"));
             }
             entries.push((key, self.value(depth + 1)?));
         }
@@ -471,10 +517,11 @@ impl<'a> Reader<'a> {
 
     /// Skips JSON's colon in `"key":value` or `"key" : value`. In `"key" :value`, the colon starts a keyword instead.
     fn skip_colon(&mut self) {
-        let rest = &self.text[self.at..];
-        let after = rest.trim_start().strip_prefix(':');
-        if let Some(after) = after.filter(|after| rest.starts_with(':') || after.starts_with(char::is_whitespace)) {
-            self.at = self.text.len() - after.len();
+        let rest = &self.text[self.offset..];
+        let Some(after) = rest.trim_start().strip_prefix(':') else { return };
+        let is_separator = rest.starts_with(':') || after.starts_with(char::is_whitespace);
+        if is_separator {
+            self.offset = self.text.len() - after.len();
         }
     }
 }
@@ -487,7 +534,8 @@ const fn may_be_blank(byte: u8) -> bool {
 
 /// [`is_delimiter`] for each byte. All delimiters are ASCII, so no byte of a longer character is a delimiter.
 static IS_DELIMITER: [bool; 256] = {
-    let (mut table, mut byte) = ([false; 256], 0_u8);
+    let mut table = [false; 256];
+    let mut byte = 0_u8;
     while byte.is_ascii() {
         table[byte as usize] = is_delimiter(byte as char);
         byte += 1;
@@ -500,18 +548,26 @@ const fn is_delimiter(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\r' | '\u{c}' | ',' | ';' | '"' | '(' | ')' | '[' | ']' | '{' | '}' | '\\')
 }
 
-fn number(token: &str, digits: &str) -> Value {
+/// Interprets a token that starts with a digit, after an optional sign. Formats that no checker needs, such as ratios,
+/// are kept as symbols.
+fn number(token: &str) -> Value {
     if let Ok(int) = token.parse() {
         return Value::Int(int);
     }
-    let whole = token.strip_suffix('N').unwrap_or(token);
-    if whole.trim_start_matches(['+', '-']).bytes().all(|byte| byte.is_ascii_digit()) {
-        let whole = whole.strip_prefix('+').unwrap_or(whole);
-        return whole.parse().map_or_else(|_| Value::Big(whole.into()), Value::Int);
+
+    // The suffix `N` marks an integer of arbitrary size, which may still fit in an `i64`.
+    let integer = token.strip_suffix('N').unwrap_or(token).trim_start_matches('+');
+    if integer.trim_start_matches('-').bytes().all(|byte| byte.is_ascii_digit()) {
+        return match integer.parse() {
+            Ok(int) => Value::Int(int),
+            Err(_) => Value::Big(integer.into()),
+        };
     }
-    let decimal = digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'));
-    let float = if decimal { token.parse().ok() } else { None };
-    float.map_or_else(|| Value::Symbol(token.into()), Value::Float)
+
+    match token.parse() {
+        Ok(float) => Value::Float(float),
+        Err(_) => Value::Symbol(token.into()),
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 
 use std::fmt::{self, Write};
 
-use super::Value;
+use super::{Items, Value};
 
 /// The last column of a pretty-printed line. Closing brackets and commas of outer collections may extend beyond this
 /// column, as they do in Jepsen's files.
@@ -30,45 +30,37 @@ impl Value {
                 out.write_str(name)
             }
             Self::Symbol(name) => out.write_str(name),
-            Self::List(_) | Self::Vector(_) | Self::Set(_) | Self::Ints(_) => {
-                let (open, close) = self.brackets().unwrap_or_default();
-                out.write_str(open)?;
-                for (i, value) in self.items().into_iter().flatten().enumerate() {
-                    if i > 0 {
-                        out.write_char(' ')?;
-                    }
-                    value.write_to(out)?;
-                }
-                out.write_str(close)
-            }
-            Self::Map(entries) => {
-                out.write_char('{')?;
-                for (i, (key, value)) in entries.iter().enumerate() {
-                    if i > 0 {
-                        out.write_str(", ")?;
-                    }
-                    key.write_to(out)?;
-                    out.write_char(' ')?;
-                    value.write_to(out)?;
-                }
-                out.write_char('}')
-            }
+            Self::List(_) | Self::Vector(_) | Self::Set(_) | Self::Ints(_) => self.write_sequence(out),
+            Self::Map(entries) => write_map(entries, out),
             Self::Tagged(tag, value) => {
-                out.write_str(&head(tag, value))?;
+                out.write_str(&format_tag(tag, value))?;
                 value.write_to(out)
             }
         }
     }
 
+    /// Writes a list, a vector or a set.
+    fn write_sequence(&self, out: &mut impl Write) -> fmt::Result {
+        let (open, close) = self.brackets().expect("a sequence has brackets");
+        out.write_str(open)?;
+        for (i, item) in self.items().expect("a sequence has items").enumerate() {
+            if i > 0 {
+                out.write_char(' ')?;
+            }
+            item.write_to(out)?;
+        }
+        out.write_str(close)
+    }
+
     /// Returns the opening and closing brackets of a collection other than a map.
-    fn brackets(&self) -> Option<(&'static str, &'static str)> {
-        if let Self::List(_) = self {
-            return Some(("(", ")"));
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other values are maps or no collections")]
+    const fn brackets(&self) -> Option<(&'static str, &'static str)> {
+        match self {
+            Self::List(_) => Some(("(", ")")),
+            Self::Set(_) => Some(("#{", "}")),
+            Self::Vector(_) | Self::Ints(_) => Some(("[", "]")),
+            _ => None,
         }
-        if let Self::Set(_) = self {
-            return Some(("#{", "}"));
-        }
-        matches!(self, Self::Vector(_) | Self::Ints(_)).then_some(("[", "]"))
     }
 }
 
@@ -79,8 +71,21 @@ impl fmt::Display for Value {
     }
 }
 
+fn write_map(entries: &[(Value, Value)], out: &mut impl Write) -> fmt::Result {
+    out.write_char('{')?;
+    for (i, (key, value)) in entries.iter().enumerate() {
+        if i > 0 {
+            out.write_str(", ")?;
+        }
+        key.write_to(out)?;
+        out.write_char(' ')?;
+        value.write_to(out)?;
+    }
+    out.write_char('}')
+}
+
 /// Formats a tag. A space follows it unless the tagged value starts with a bracket.
-fn head(tag: &str, value: &Value) -> String {
+fn format_tag(tag: &str, value: &Value) -> String {
     let is_bracketed = matches!(value, Value::List(_) | Value::Vector(_) | Value::Ints(_) | Value::Map(_));
     format!("#{tag}{}", if is_bracketed { "" } else { " " })
 }
@@ -122,7 +127,7 @@ fn write_string(text: &str, out: &mut impl Write) -> fmt::Result {
 #[must_use]
 pub fn pretty(value: &Value) -> String {
     let mut printer = PrettyPrinter::default();
-    printer.put(value);
+    printer.print(value);
     printer.text
 }
 
@@ -145,37 +150,51 @@ impl PrettyPrinter {
         self.column = indent;
     }
 
-    fn put(&mut self, value: &Value) {
+    /// Prints a value on the current line if it fits or cannot be broken, and otherwise on several lines.
+    fn print(&mut self, value: &Value) {
         if fits(value, RIGHT_MARGIN.saturating_sub(self.column)) {
             self.push(&value.to_string());
-        } else if let Value::Map(entries) = value {
+            return;
+        }
+
+        if let Value::Map(entries) = value {
             self.push("{");
-            let indent = self.column;
-            for (i, (key, value)) in entries.iter().enumerate() {
-                if i > 0 {
-                    self.push(",");
-                    self.new_line(indent);
-                }
-                self.put(key);
-                self.push(" ");
-                self.put(value);
-            }
+            self.print_entries(entries);
             self.push("}");
         } else if let Some((open, close)) = value.brackets() {
             self.push(open);
-            let indent = self.column;
-            for (i, value) in value.items().into_iter().flatten().enumerate() {
-                if i > 0 {
-                    self.new_line(indent);
-                }
-                self.put(&value);
-            }
+            self.print_items(value.items().expect("a sequence has items"));
             self.push(close);
-        } else if let Value::Tagged(tag, value) = value {
-            self.push(&head(tag, value));
-            self.put(value);
+        } else if let Value::Tagged(tag, inner) = value {
+            self.push(&format_tag(tag, inner));
+            self.print(inner);
         } else {
             self.push(&value.to_string());
+        }
+    }
+
+    /// Prints one map entry per line, aligned with the current column.
+    fn print_entries(&mut self, entries: &[(Value, Value)]) {
+        let indent = self.column;
+        for (i, (key, value)) in entries.iter().enumerate() {
+            if i > 0 {
+                self.push(",");
+                self.new_line(indent);
+            }
+            self.print(key);
+            self.push(" ");
+            self.print(value);
+        }
+    }
+
+    /// Prints one item per line, aligned with the current column.
+    fn print_items(&mut self, items: Items<'_>) {
+        let indent = self.column;
+        for (i, item) in items.enumerate() {
+            if i > 0 {
+                self.new_line(indent);
+            }
+            self.print(&item);
         }
     }
 }

@@ -10,33 +10,56 @@ pub fn steps_back(history: &History) -> usize {
     times().zip(times().skip(1)).filter(|(time, next)| next < time).count()
 }
 
+/// Orders entries by time, and invocations before completions.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TimeOrder {
+    time: i64,
+    is_completion: bool,
+}
+
+/// The progress of one process of the file.
+struct ProcessClock {
+    /// The process to which its entries are currently assigned.
+    process: Process,
+    /// The sort key of its latest entry.
+    latest: TimeOrder,
+}
+
 /// Returns the entries in time order, with new indices. Returns `None` if a client's entry has no time, or if an
 /// operation ends before it begins.
 ///
 /// At equal times, invocations come first as far as their processes allow, so that the operations overlap. A client
 /// that continues before its operation has ended, as after a timeout with an infinite end, becomes a new process.
 pub fn by_time(history: &History) -> Option<History> {
-    let mut unused = history.client_ops().filter_map(|(_, op)| number(op.process)).max()?;
-    // The current number of each client, and the sort key of its latest entry.
-    let mut clients = BTreeMap::new();
+    let mut highest_id = history.client_ops().filter_map(|(_, op)| client_id(op.process)).max()?;
+    let mut clocks = BTreeMap::new();
     let mut entries = Vec::with_capacity(history.ops().len());
+
     for op in history.ops() {
-        let key = (op.time, op.kind != OpKind::Invoke);
-        let (process, latest) = clients.entry(op.process).or_insert((op.process, key));
-        if op.is_client() && (op.time < 0 || op.time < latest.0 && op.kind != OpKind::Invoke) {
+        let has_time = op.time >= 0;
+        if op.is_client() && !has_time {
             return None;
         }
-        if op.is_client() && op.time < latest.0 {
-            unused += 1;
-            (*process, *latest) = (Process::Client(unused), key);
+
+        let key = TimeOrder { time: op.time, is_completion: op.kind != OpKind::Invoke };
+        let clock = clocks.entry(op.process).or_insert(ProcessClock { process: op.process, latest: key });
+        if op.is_client() && op.time < clock.latest.time {
+            if key.is_completion {
+                return None;
+            }
+            highest_id += 1;
+            *clock = ProcessClock { process: Process::Client(highest_id), latest: key };
         }
-        *latest = key.max(*latest);
-        entries.push((*latest, Op { process: *process, ..op.clone() }));
+
+        // The keys of a process never decrease, so the stable sort keeps its entries in order.
+        clock.latest = clock.latest.max(key);
+        entries.push((clock.latest, Op { process: clock.process, ..op.clone() }));
     }
+
     entries.sort_by_key(|(key, _)| *key);
     Some((0..).zip(entries).map(|(index, (_, op))| Op { index, ..op }).collect())
 }
 
-const fn number(process: Process) -> Option<u64> {
+const fn client_id(process: Process) -> Option<u64> {
     if let Process::Client(number) = process { Some(number) } else { None }
 }

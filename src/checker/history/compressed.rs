@@ -6,6 +6,7 @@
 //! would have to search gigabytes of text for that match. Any `zstd` can decompress the file. The format is defined in
 //! RFC 8878; this module uses only raw blocks and blocks that contain a single match.
 
+use std::cmp::Reverse;
 use std::io::{self, Write};
 
 use super::write::{MAX_LISTS, write_elements};
@@ -23,11 +24,19 @@ const BLOCK: u64 = 128 << 10;
 /// The minimum length of a copy. Shorter copies need a different encoding and save little.
 const MIN_COPY: u64 = 256;
 
+/// The amount of pending text at which a raw block is written. Twice this amount still fits in a block.
+const FLUSH_BYTES: usize = 64 << 10;
+
+/// The first bytes of a frame.
+pub(super) const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+
 /// Writes the same text as [`write`](super::write()), compressed.
 pub fn write_compressed(history: &History, format: Format, to: impl Write) -> io::Result<()> {
     let mut frame = ZstdFrame::begin(to)?;
     let mut lists = WrittenLists::default();
-    let (mut before, mut after) = (String::new(), String::new());
+    let mut before = String::new();
+    let mut after = String::new();
+
     for op in history.ops() {
         before.clear();
         after.clear();
@@ -44,30 +53,89 @@ pub fn write_compressed(history: &History, format: Format, to: impl Write) -> io
     frame.end()
 }
 
-/// A cache of recently written lists, newest first. Each entry has the offset and the length of the list's text.
+/// A cache of recently written lists, newest first.
 #[derive(Default)]
-struct WrittenLists(Vec<(Ints, u64, u64)>);
+struct WrittenLists {
+    entries: Vec<WrittenList>,
+}
+
+/// A list, and the position of its elements in the uncompressed text.
+struct WrittenList {
+    list: Ints,
+    offset: u64,
+    text_len: u64,
+}
+
+impl WrittenList {
+    const fn can_be_copied_to(&self, offset: u64) -> bool {
+        self.text_len >= MIN_COPY && offset - self.offset <= WINDOW
+    }
+}
 
 impl WrittenLists {
+    /// Writes a list, copying as much of it as possible from an earlier list.
     fn write(&mut self, list: &Ints, frame: &mut ZstdFrame<impl Write>) -> io::Result<()> {
         frame.text("[")?;
-        let at = frame.length;
-        let usable = |length: u64, from: u64| length >= MIN_COPY && at - from <= WINDOW;
-        let before = self.0.iter().enumerate();
-        let before = before.filter(|(_, (known, from, length))| usable(*length, *from) && list.starts_with(known));
-        let before = before.max_by_key(|(place, (known, ..))| (known.len(), usize::MAX - place));
-        let mut written = 0;
-        if let Some(place) = before.map(|(place, _)| place) {
-            let (known, from, length) = self.0.remove(place);
-            frame.copy(at - from, length)?;
-            written = known.len();
+        let offset = frame.length;
+        let mut copied_elements = 0;
+        if let Some(prefix) = self.take_longest_prefix(list, offset) {
+            frame.copy(offset - prefix.offset, prefix.text_len)?;
+            copied_elements = prefix.list.len();
         }
-        let mut text = String::new();
-        write_elements(list, written, &mut text);
-        frame.text(&text)?;
-        self.0.truncate(MAX_LISTS - 1);
-        self.0.insert(0, (list.clone(), at, frame.length - at));
+
+        let mut rest = String::new();
+        write_elements(list, copied_elements, &mut rest);
+        frame.text(&rest)?;
+
+        self.entries.truncate(MAX_LISTS - 1);
+        self.entries.insert(0, WrittenList { list: list.clone(), offset, text_len: frame.length - offset });
         frame.text("]")
+    }
+
+    /// Removes and returns the longest cached prefix of `list` that can be copied to `offset`, preferring the newest.
+    fn take_longest_prefix(&mut self, list: &Ints, offset: u64) -> Option<WrittenList> {
+        let (index, _) = self
+            .entries
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| entry.can_be_copied_to(offset) && list.starts_with(&entry.list))
+            .max_by_key(|&(index, entry)| (entry.list.len(), Reverse(index)))?;
+        Some(self.entries.remove(index))
+    }
+}
+
+/// The low three bits of a block header: the block's type, above a flag for the last block of the frame.
+#[derive(Clone, Copy)]
+enum ZstdBlock {
+    Raw = 0b000,
+    LastRaw = 0b001,
+    Compressed = 0b100,
+}
+
+/// A number in a sequence, encoded as a code for its highest bit and the extra bits below that bit.
+struct SequenceField {
+    code: u8,
+    extra_bits: u64,
+    bit_count: u8,
+}
+
+impl SequenceField {
+    fn new(value: u64, code_base: u8) -> Self {
+        let bit_count = u8::try_from(value.ilog2()).expect("the logarithm is below 64");
+        Self { code: code_base + bit_count, extra_bits: value - (1 << bit_count), bit_count }
+    }
+
+    fn offset(distance: u64) -> Self {
+        // The values 1 to 3 mean repeated offsets, so real offsets are shifted by 3.
+        Self::new(distance + 3, 0)
+    }
+
+    /// Encodes a length of at least [`MIN_COPY`].
+    fn match_length(length: u64) -> Self {
+        const MIN_MATCH: u64 = 3;
+        // Code 43 has seven extra bits, and each following code has one more.
+        const CODE_BASE: u8 = 43 - 7;
+        Self::new(length - MIN_MATCH, CODE_BASE)
     }
 }
 
@@ -82,17 +150,22 @@ struct ZstdFrame<W: Write> {
 
 impl<W: Write> ZstdFrame<W> {
     fn begin(mut to: W) -> io::Result<Self> {
-        const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
-        // No content size, checksum or dictionary; the window size is a power of two.
-        to.write_all(&MAGIC)?;
-        to.write_all(&[0, (WINDOW_LOG - 10) << 3])?;
+        const MIN_WINDOW_LOG: u8 = 10;
+        // The frame has no content size, checksum or dictionary.
+        const HEADER_DESCRIPTOR: u8 = 0;
+        // The window size is a power of two, so the three bits of its mantissa are zero.
+        const WINDOW_DESCRIPTOR: u8 = (WINDOW_LOG - MIN_WINDOW_LOG) << 3;
+
+        to.write_all(&ZSTD_MAGIC)?;
+        to.write_all(&[HEADER_DESCRIPTOR, WINDOW_DESCRIPTOR])?;
         Ok(Self { to, pending: Vec::new(), length: 0 })
     }
 
+    /// Appends text without compressing it.
     fn text(&mut self, text: &str) -> io::Result<()> {
-        for chunk in text.as_bytes().chunks(1 << 16) {
+        for chunk in text.as_bytes().chunks(FLUSH_BYTES) {
             self.pending.extend_from_slice(chunk);
-            if self.pending.len() >= 1 << 16 {
+            if self.pending.len() >= FLUSH_BYTES {
                 self.flush()?;
             }
         }
@@ -100,16 +173,17 @@ impl<W: Write> ZstdFrame<W> {
         Ok(())
     }
 
-    /// Writes a block header.
-    fn head(&mut self, is_last: bool, kind: u32, size: usize) -> io::Result<()> {
+    /// Writes the three bytes of a block header.
+    fn block_header(&mut self, kind: ZstdBlock, size: usize) -> io::Result<()> {
         let size = u32::try_from(size).map_err(io::Error::other)?;
-        self.to.write_all(&(u32::from(is_last) | kind << 1 | size << 3).to_le_bytes()[..3])
+        let header = (size << 3) | kind as u32;
+        self.to.write_all(&header.to_le_bytes()[..3])
     }
 
     /// Writes the pending text as a raw block.
     fn flush(&mut self) -> io::Result<()> {
         if !self.pending.is_empty() {
-            self.head(false, 0, self.pending.len())?;
+            self.block_header(ZstdBlock::Raw, self.pending.len())?;
             self.to.write_all(&self.pending)?;
             self.pending.clear();
         }
@@ -133,25 +207,28 @@ impl<W: Write> ZstdFrame<W> {
     /// Writes a block with no literals and one sequence. The sequence's three codes use RLE mode and take no bits, so
     /// the bitstream holds only their extra bits.
     fn copy_block(&mut self, distance: u64, length: u64) -> io::Result<()> {
-        // Offset values 1 to 3 mean repeated offsets, so real offsets are shifted by 3. The minimum match length is 3.
-        let (offset, matched) = (distance + 3, length - 3);
-        let (offset_bits, match_bits) = (offset.ilog2(), matched.ilog2());
-        // Match length code 43 has seven extra bits, and each following code has one more.
-        let [offset_code, match_code] = [offset_bits, match_bits + 43 - 7].map(|code| code.to_le_bytes()[0]);
-        let extra = (matched - (1 << match_bits)) | ((offset - (1 << offset_bits)) << match_bits);
-        let bits = match_bits + offset_bits;
-        let stream = (extra | 1 << bits).to_le_bytes();
-        let stream = &stream[..=bits as usize / 8];
-        let (no_literals, one_sequence, one_code_each) = (0, 1, 0b0101_0100);
-        let block = [no_literals, one_sequence, one_code_each, 0, offset_code, match_code];
-        self.head(false, 2, block.len() + stream.len())?;
-        self.to.write_all(&block)?;
-        self.to.write_all(stream)
+        const NO_LITERALS: u8 = 0;
+        const ONE_SEQUENCE: u8 = 1;
+        const ALL_CODES_RLE: u8 = 0b0101_0100;
+        const ZERO_LITERALS_CODE: u8 = 0;
+
+        let offset = SequenceField::offset(distance);
+        let match_length = SequenceField::match_length(length);
+        let headers = [NO_LITERALS, ONE_SEQUENCE, ALL_CODES_RLE, ZERO_LITERALS_CODE, offset.code, match_length.code];
+
+        // The decoder reads the bitstream from its highest bit down: a marker, the offset, and then the match length.
+        let marker_position = offset.bit_count + match_length.bit_count;
+        let bits = (1 << marker_position) | (offset.extra_bits << match_length.bit_count) | match_length.extra_bits;
+        let byte_count = usize::from(marker_position + 1).div_ceil(8);
+
+        self.block_header(ZstdBlock::Compressed, headers.len() + byte_count)?;
+        self.to.write_all(&headers)?;
+        self.to.write_all(&bits.to_le_bytes()[..byte_count])
     }
 
     fn end(mut self) -> io::Result<()> {
         self.flush()?;
-        self.head(true, 0, 0)?;
+        self.block_header(ZstdBlock::LastRaw, 0)?;
         self.to.flush()
     }
 }

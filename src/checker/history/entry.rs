@@ -7,6 +7,7 @@ use crate::edn::{self, Reader, Value};
 pub const NO_TIME: i64 = -1;
 
 const DUPLICATE_KEY: &str = "has a duplicate key";
+const NOT_AN_ENTRY: &str = "is neither a map, such as {:type :invoke, :f :read}, nor a line of history.txt";
 
 /// A parsed entry. Its index and process are kept separately, because resolving them needs the earlier entries.
 pub(super) struct ParsedEntry {
@@ -24,52 +25,98 @@ pub(super) struct ParsedEntry {
 
 impl ParsedEntry {
     /// Parses an entry from a map.
-    pub(super) fn new(value: Value) -> Result<Self, &'static str> {
-        let value = if let Value::Tagged(tag, inner) = value {
-            if &*tag != "jepsen.history.Op" {
-                return Err("has a tag other than #jepsen.history.Op");
-            }
-            *inner
-        } else {
-            value
-        };
-        let Value::Map(entries) = value else { return Err("is not a map") };
-        let (mut index, mut time, mut kind, mut process, mut f, mut result) = (None, None, None, None, None, None);
-        let (mut error, mut extra) = (None, Vec::new());
-        for (key, value) in entries {
-            let known = match name(&key) {
-                Some("index") => put(&mut index, natural(&value).ok_or("has a negative or non-integer :index")?),
-                Some("time") => put(&mut time, value),
-                Some("type") => {
-                    put(&mut kind, kind_of(&value).ok_or("has a :type other than :invoke, :ok, :fail and :info")?)
-                }
-                Some("process") => put(&mut process, value),
-                Some("f") => put(&mut f, value),
-                Some("value") => put(&mut result, value),
-                Some("error") => put(&mut error, value),
-                _ => {
-                    let key = with_keyword(key);
-                    let is_new = extra.iter().all(|(known, _)| *known != key);
-                    extra.push((key, value));
-                    if is_new { Ok(()) } else { Err(DUPLICATE_KEY) }
-                }
-            };
-            known?;
+    pub(super) fn new(map: Value) -> Result<Self, &'static str> {
+        let mut fields = EntryFields::default();
+        for (key, value) in map_entries(map)? {
+            fields.set(key, value)?;
         }
+        let EntryFields { index, time, kind, process, f, value, error, extra } = fields;
+
         let kind = kind.ok_or("has no :type")?;
-        let (has_value, value) = (result.is_some(), result.unwrap_or_default());
-        let f = match f.as_ref().filter(|f| !f.is_nil()) {
-            Some(f) => name(f).ok_or("has an :f that is neither a keyword nor a string")?,
-            // Histories for Elle often omit `:f`, because a transaction is recognizable by its micro-operations.
-            None if value.items().is_some_and(|mut steps| steps.all(|step| step.items().is_some())) => "txn",
-            None => return Err("has no :f"),
+        let has_value = value.is_some();
+        let value = value.unwrap_or_default();
+        let f = function_name(f.as_ref(), &value)?;
+        let has_unread_time = !matches!(time, None | Some(Value::Nil | Value::Int(_)));
+
+        let op = Op {
+            // The index and the process are placeholders, which the caller replaces.
+            index: 0,
+            process: Process::Nemesis,
+            time: time.as_ref().and_then(Value::as_int).unwrap_or(NO_TIME),
+            kind,
+            f: edn::keyword_name(f),
+            value: restore_keywords(f, kind, value),
+            error,
+            extra,
         };
-        let (f, value) = (edn::keyword_name(f), with_verbs(f, kind, value));
-        let has_unread_time = time.as_ref().is_some_and(|time| !time.is_nil() && time.as_int().is_none());
-        let time = time.as_ref().and_then(Value::as_int).unwrap_or(NO_TIME);
-        let op = Op { index: 0, time, kind, process: Process::Nemesis, f, value, error, extra };
         Ok(Self { index, process, has_value, has_unread_time, op })
     }
+}
+
+/// The fields of an entry that have been read so far.
+#[derive(Default)]
+struct EntryFields {
+    index: Option<u64>,
+    time: Option<Value>,
+    kind: Option<OpKind>,
+    process: Option<Value>,
+    f: Option<Value>,
+    value: Option<Value>,
+    error: Option<Value>,
+    extra: Vec<(Value, Value)>,
+}
+
+impl EntryFields {
+    /// Stores a field. Fails if its key is a duplicate, or if it is an invalid index or type.
+    #[inline]
+    fn set(&mut self, key: Value, value: Value) -> Result<(), &'static str> {
+        match name(&key) {
+            Some("index") => {
+                let index = natural(&value).ok_or("has a negative or non-integer :index")?;
+                set_once(&mut self.index, index)
+            }
+            Some("type") => {
+                let kind = kind_of(&value).ok_or("has a :type other than :invoke, :ok, :fail and :info")?;
+                set_once(&mut self.kind, kind)
+            }
+            Some("time") => set_once(&mut self.time, value),
+            Some("process") => set_once(&mut self.process, value),
+            Some("f") => set_once(&mut self.f, value),
+            Some("value") => set_once(&mut self.value, value),
+            Some("error") => set_once(&mut self.error, value),
+            _ => {
+                let key = with_keyword(key);
+                if self.extra.iter().any(|(known, _)| *known == key) {
+                    return Err(DUPLICATE_KEY);
+                }
+                self.extra.push((key, value));
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Returns the entries of a map, which may be tagged as a Jepsen operation.
+fn map_entries(mut value: Value) -> Result<Vec<(Value, Value)>, &'static str> {
+    if let Value::Tagged(tag, inner) = value {
+        if &*tag != "jepsen.history.Op" {
+            return Err("has a tag other than #jepsen.history.Op");
+        }
+        value = *inner;
+    }
+    if let Value::Map(entries) = value { Ok(entries) } else { Err("is not a map") }
+}
+
+/// Returns the name of an entry's function, given its `:f` and its `:value`.
+fn function_name<'a>(f: Option<&'a Value>, value: &Value) -> Result<&'a str, &'static str> {
+    if let Some(f) = f
+        && !f.is_nil()
+    {
+        return name(f).ok_or("has an :f that is neither a keyword nor a string");
+    }
+    // Histories for Elle often omit `:f`, because a transaction is recognizable by its micro-operations.
+    let is_transaction = value.items().is_some_and(|mut steps| steps.all(|step| step.items().is_some()));
+    if is_transaction { Ok("txn") } else { Err("has no :f") }
 }
 
 /// Parses an entry that has no index, time or process yet. Also returns whether the entry has a value.
@@ -80,46 +127,75 @@ pub fn parse_op(entry: Value) -> Result<(Op, bool), &'static str> {
 /// Converts a line of `history.txt` to a map. The line has a process, a type, a function, a value and an optional
 /// error. A log prefix before the process is skipped.
 pub(super) fn from_txt_line(line: &str) -> Result<Value, &'static str> {
-    const PROBLEM: &str = "is neither a map, such as {:type :invoke, :f :read}, nor a line of history.txt";
     if line.starts_with('\u{feff}') {
         return Err(
             "begins with a byte order mark; if files were concatenated, remove the mark or check them separately",
         );
     }
-    let mut words = Reader::new(line);
-    let mut next = || words.next_value().ok().flatten().ok_or(PROBLEM);
-    let (mut process, mut kind) = (next()?, next()?);
-    while kind_of(&kind).is_none() {
-        (process, kind) = (kind, next()?);
-    }
-    let (f, value) = (next()?, next()?);
-    let rest = words.rest_of_line();
-    let (is_column, rest) = (rest.starts_with('\t'), rest.trim());
-    // If a newline is missing or was not recognized, the rest of the line may hold more operations.
-    let error = match kind_of(&kind) {
-        _ if rest.is_empty() || rest.starts_with(';') => None,
-        Some(OpKind::Invoke) => return Err("is an invocation with more text after its value"),
-        // Some tests turn a failure into an `:ok`, and keep its error.
-        Some(OpKind::Ok) if !is_column => return Err("is an :ok with more text after its value"),
-        _ => match edn::read(rest) {
-            Ok(error) => Some(("error", error)),
-            Err(_) if has_operation(rest) => return Err("is followed by another operation on the same line"),
-            Err(_) => Some(("error", Value::str(rest))),
-        },
+
+    let mut reader = Reader::new(line);
+    let mut process = next_column(&mut reader)?;
+    let mut type_column = next_column(&mut reader)?;
+    // The process is the value just before the first valid type.
+    let kind = loop {
+        if let Some(kind) = kind_of(&type_column) {
+            break kind;
+        }
+        process = type_column;
+        type_column = next_column(&mut reader)?;
     };
-    let entries = [("process", process), ("type", kind), ("f", f), ("value", value)];
-    Ok(Value::record(entries.into_iter().chain(error)))
+
+    let f = next_column(&mut reader)?;
+    let value = next_column(&mut reader)?;
+    let fields = [("process", process), ("type", type_column), ("f", f), ("value", value)];
+    match error_column(reader.rest_of_line(), kind)? {
+        Some(error) => Ok(Value::record(fields.into_iter().chain([("error", error)]))),
+        None => Ok(Value::record(fields)),
+    }
+}
+
+fn next_column(reader: &mut Reader<'_>) -> Result<Value, &'static str> {
+    match reader.next_value() {
+        Ok(Some(value)) => Ok(value),
+        Ok(None) | Err(_) => Err(NOT_AN_ENTRY),
+    }
+}
+
+/// Parses the optional error, in EDN or plain text, that follows the value in a line of `history.txt`. Rejects text
+/// that may hold more operations, as it does if a newline is missing or was not recognized.
+fn error_column(after_value: &str, kind: OpKind) -> Result<Option<Value>, &'static str> {
+    let text = after_value.trim();
+    let is_comment = text.starts_with(';');
+    if text.is_empty() || is_comment {
+        return Ok(None);
+    }
+
+    if kind == OpKind::Invoke {
+        return Err("is an invocation with more text after its value");
+    }
+    // Some tests turn a failure into an `:ok`, and keep its error in a column of its own.
+    if kind == OpKind::Ok && !after_value.starts_with('\t') {
+        return Err("is an :ok with more text after its value");
+    }
+
+    match edn::read(text) {
+        Ok(error) => Ok(Some(error)),
+        Err(_) if has_operation(text) => Err("is followed by another operation on the same line"),
+        Err(_) => Ok(Some(Value::str(text))),
+    }
 }
 
 /// Returns whether the text contains the start of a `history.txt` line: a process ID, a type and a function.
 fn has_operation(text: &str) -> bool {
     let words: Vec<_> = text.split_whitespace().collect();
-    let is_kind = |word: &str| matches!(word, ":invoke" | ":ok" | ":fail" | ":info");
-    words.windows(3).any(|three| three[0].parse::<u64>().is_ok() && is_kind(three[1]) && three[2].starts_with(':'))
+    words.windows(3).any(|window| match *window {
+        [process, ":invoke" | ":ok" | ":fail" | ":info", f] => process.parse::<u64>().is_ok() && f.starts_with(':'),
+        _ => false,
+    })
 }
 
 /// Stores a field's value, or fails if the entry has already set that field.
-fn put<T>(place: &mut Option<T>, value: T) -> Result<(), &'static str> {
+fn set_once<T>(place: &mut Option<T>, value: T) -> Result<(), &'static str> {
     if place.replace(value).is_some() { Err(DUPLICATE_KEY) } else { Ok(()) }
 }
 
@@ -143,7 +219,7 @@ fn with_keyword(value: Value) -> Value {
 
 /// Restores the keywords that Jepsen uses within values: the names of micro-operations, and the field names in an echo
 /// reply.
-fn with_verbs(f: &str, kind: OpKind, value: Value) -> Value {
+fn restore_keywords(f: &str, kind: OpKind, value: Value) -> Value {
     match (f, value) {
         ("echo", Value::Map(body)) if kind == OpKind::Ok => {
             Value::Map(body.into_iter().map(|(key, value)| (with_keyword(key), value)).collect())

@@ -66,8 +66,10 @@ pub enum Excess {
 pub(super) struct Usage {
     pub(super) limits: Limits,
     entries: usize,
-    /// The number of lines, and their length in bytes, since the last text that contained an entry.
-    gap: (usize, usize),
+    /// The number of lines since the last text that contained an entry.
+    gap_lines: usize,
+    /// The length of those lines, in bytes.
+    gap_bytes: usize,
     /// The length of the entries since memory use was last measured, in bytes.
     unmeasured: usize,
 }
@@ -79,11 +81,13 @@ impl Usage {
 
     /// Counts an entry whose text is `bytes` long.
     pub(super) fn add_entry(&mut self, bytes: usize) -> Result<(), Excess> {
-        self.gap = (0, 0);
+        self.gap_lines = 0;
+        self.gap_bytes = 0;
         self.entries += 1;
         if self.entries > self.limits.entries {
             return Err(Excess::Entries(self.limits.entries));
         }
+
         self.unmeasured += bytes;
         if self.unmeasured >= MEASURING_INTERVAL {
             self.unmeasured = 0;
@@ -97,8 +101,9 @@ impl Usage {
     /// Counts text that contains no entry.
     pub(super) fn add_gap(&mut self, lines: usize, bytes: usize) -> Result<(), Excess> {
         let Limits { empty_lines, text_bytes, .. } = self.limits;
-        self.gap = (self.gap.0 + lines, self.gap.1 + bytes);
-        if self.gap.0 > empty_lines || self.gap.1 > text_bytes {
+        self.gap_lines += lines;
+        self.gap_bytes += bytes;
+        if self.gap_lines > empty_lines || self.gap_bytes > text_bytes {
             Err(Excess::Gap(empty_lines, text_bytes))
         } else {
             Ok(())
@@ -109,13 +114,21 @@ impl Usage {
 /// Returns the memory that this process uses, as a percentage of the memory that it could use on this machine or in
 /// this container. Returns `None` on systems without Linux's `/proc`.
 fn memory_percent() -> Option<u64> {
-    let kibibytes = |path: &str, key: &str| -> Option<u64> {
-        let text = std::fs::read_to_string(path).ok()?;
-        text.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse().ok()
-    };
-    let used = kibibytes("/proc/self/status", "VmRSS:")?;
-    let on_machine = used + kibibytes("/proc/meminfo", "MemAvailable:")?;
-    let container = std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok();
-    let in_container = container.and_then(|bytes| bytes.trim().parse().ok()).unwrap_or(u64::MAX) >> 10;
-    (100 * used).checked_div(on_machine.min(in_container))
+    let used = read_kibibytes("/proc/self/status", "VmRSS:")?;
+    let machine_limit = used + read_kibibytes("/proc/meminfo", "MemAvailable:")?;
+    let container_limit = container_limit_kibibytes().unwrap_or(u64::MAX);
+    (100 * used).checked_div(machine_limit.min(container_limit))
+}
+
+/// Reads the number from a line such as `VmRSS: 1024 kB`.
+fn read_kibibytes(path: &str, key: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(path).ok()?;
+    let amount = text.lines().find_map(|line| line.strip_prefix(key))?;
+    amount.split_whitespace().next()?.parse().ok()
+}
+
+fn container_limit_kibibytes() -> Option<u64> {
+    let text = std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok()?;
+    let bytes: u64 = text.trim().parse().ok()?;
+    Some(bytes / 1024)
 }

@@ -28,6 +28,13 @@ pub(super) enum LogLine {
     Other,
 }
 
+/// A message in a log, and the logger that wrote it.
+#[derive(Clone, Copy)]
+pub(super) struct JepsenRecord<'a> {
+    logger: &'a str,
+    message: &'a str,
+}
+
 /// The state of reading a log.
 #[derive(Default)]
 pub(super) struct Log {
@@ -42,61 +49,78 @@ pub(super) struct Log {
 impl Log {
     /// Interprets the next line.
     pub(super) fn read(&mut self, line: &str) -> Result<LogLine, &'static str> {
-        let json = line.starts_with("{\"").then(|| edn::read(line).ok()).flatten();
-        let found = match json.as_ref().and_then(json_record).or_else(|| record(line)) {
-            Some((logger, message)) if OPERATION_LOGGERS.contains(&logger) => {
-                let found = operation(message)?;
-                self.has_operations |= found != LogLine::Other;
-                found
-            }
-            Some((CRASH_LOGGER, message)) => crashed_process(message).map_or(LogLine::Other, LogLine::Crash),
-            Some((_, message)) => {
-                let is_boundary = message.starts_with("Running test") || message.starts_with("Run complete");
-                self.has_test_ended |= is_boundary && self.has_operations;
-                LogLine::Other
-            }
-            None if line.trim().is_empty() => return Ok(LogLine::Other),
+        if line.trim().is_empty() {
+            return Ok(LogLine::Other);
+        }
+
+        let json = if line.starts_with("{\"") { edn::read(line).ok() } else { None };
+        let record = json.as_ref().and_then(json_record).or_else(|| text_record(line));
+        let meaning = match record {
+            Some(record) => self.read_record(record)?,
             // A user may have added operations without a prefix to some lines from a log.
-            None if self.is_after_operation => match edn::read(line) {
-                Ok(map) if map.get("type").and(map.get("f")).is_some() => LogLine::Entry(map),
-                Ok(_) | Err(_) => operation(line)?,
-            },
+            None if self.is_after_operation => unprefixed_operation(line)?,
             None => LogLine::Other,
         };
-        self.is_after_operation = matches!(found, LogLine::Entry(_));
-        if self.is_after_operation && self.has_test_ended {
+
+        let is_operation = matches!(meaning, LogLine::Entry(_));
+        self.is_after_operation = is_operation;
+        if is_operation && self.has_test_ended {
             return Err("belongs to a second test in the same log; check the log of each test separately");
         }
-        Ok(found)
+        Ok(meaning)
+    }
+
+    /// Interprets a record, and notes whether it is an operation or the boundary of a test.
+    fn read_record(&mut self, record: JepsenRecord<'_>) -> Result<LogLine, &'static str> {
+        let JepsenRecord { logger, message } = record;
+        if OPERATION_LOGGERS.contains(&logger) {
+            let meaning = operation(message)?;
+            self.has_operations |= matches!(meaning, LogLine::Entry(_));
+            return Ok(meaning);
+        }
+        if logger == CRASH_LOGGER {
+            return Ok(crashed_process(message).map_or(LogLine::Other, LogLine::Crash));
+        }
+
+        let is_boundary = message.starts_with("Running test") || message.starts_with("Run complete");
+        if is_boundary && self.has_operations {
+            self.has_test_ended = true;
+        }
+        Ok(LogLine::Other)
     }
 }
 
 /// Returns whether the first line of `text` is a record of one of the loggers that matter.
 pub(super) fn is_record(text: &str) -> bool {
-    let start = (0..=MAX_PREFIX_BYTES.min(text.len())).rev().find_map(|end| text.get(..end));
-    start.unwrap_or_default().lines().next().and_then(record).is_some()
+    let mut end = MAX_PREFIX_BYTES.min(text.len());
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    text[..end].lines().next().and_then(text_record).is_some()
 }
 
-/// Returns the logger and the message of a record that Jepsen wrote with `--logging-json`.
-pub(super) fn json_record(value: &Value) -> Option<(&str, &str)> {
-    let text = |key: &str| value.entries()?.iter().find(|(name, _)| entry::name(name) == Some(key))?.1.as_str();
-    text("logger_name").zip(text("message"))
+/// Reads a record that Jepsen wrote with `--logging-json`.
+pub(super) fn json_record(object: &Value) -> Option<JepsenRecord<'_>> {
+    let string_field = |name: &str| {
+        let (_, value) = object.entries()?.iter().find(|(key, _)| entry::name(key) == Some(name))?;
+        value.as_str()
+    };
+    Some(JepsenRecord { logger: string_field("logger_name")?, message: string_field("message")? })
 }
 
-/// Returns the logger and the message of a line, if it is a record of one of the loggers that matter.
-fn record(line: &str) -> Option<(&str, &str)> {
+/// Reads a line as a record, if a word in its prefix names one of the loggers that matter.
+fn text_record(line: &str) -> Option<JepsenRecord<'_>> {
     let mut rest = line;
     while line.len() - rest.len() < MAX_PREFIX_BYTES {
         let (word, after) = rest.trim_start().split_once(char::is_whitespace)?;
-        let name = word.strip_suffix(':').unwrap_or(word);
-        if OPERATION_LOGGERS.contains(&name) || name == CRASH_LOGGER || name == TEST_LOGGER {
+        let logger = word.strip_suffix(':').unwrap_or(word);
+        if OPERATION_LOGGERS.contains(&logger) || logger == CRASH_LOGGER || logger == TEST_LOGGER {
             let message = after.trim_start();
-            return Some((name, message.strip_prefix("- ").unwrap_or(message)));
+            return Some(JepsenRecord { logger, message: message.strip_prefix("- ").unwrap_or(message) });
         }
+
         // A value, or the message of another logger, may quote a record.
-        let is_logger = name != word && name.contains('.') && name.starts_with(char::is_alphabetic);
-        let is_value = word.starts_with(':') && word != ":" || word.contains("{:") || word.contains('"');
-        if is_value || is_logger && !name.contains(".log") {
+        if looks_like_value(word) || looks_like_logger(word) {
             return None;
         }
         rest = after;
@@ -104,27 +128,70 @@ fn record(line: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// Parses a message that begins with a process and a type. Forks of Jepsen put a time before them, as in `[ 120 ]`.
+/// Returns whether a word is a keyword, or part of a map or a string.
+fn looks_like_value(word: &str) -> bool {
+    let is_keyword = word.starts_with(':') && word != ":";
+    is_keyword || word.contains("{:") || word.contains('"')
+}
+
+/// Returns whether a word is like `maelstrom.process:`, but not like the `jepsen.log:` that `grep` adds.
+fn looks_like_logger(word: &str) -> bool {
+    word.ends_with(':') && word.contains('.') && word.starts_with(char::is_alphabetic) && !word.contains(".log")
+}
+
+/// Parses a line that may be an operation, either as a map or as a line of `history.txt`.
+fn unprefixed_operation(line: &str) -> Result<LogLine, &'static str> {
+    match edn::read(line) {
+        Ok(map) if map.get("type").is_some() && map.get("f").is_some() => Ok(LogLine::Entry(map)),
+        Ok(_) | Err(_) => operation(line),
+    }
+}
+
+/// Parses a message as an operation, if it begins with a process and a type.
 fn operation(message: &str) -> Result<LogLine, &'static str> {
-    let after_time = message.strip_prefix('[').and_then(|rest| rest.split_once(']'));
-    let message = after_time.filter(|(time, _)| time.trim().parse::<u64>().is_ok()).map_or(message, |(_, rest)| rest);
+    let message = strip_time(message);
     let mut words = message.split_whitespace();
     let (Some(process), Some(":invoke" | ":ok" | ":fail" | ":info")) = (words.next(), words.next()) else {
         return Ok(LogLine::Other);
     };
-    let parsed = entry::from_txt_line(message);
-    if process != ":nemesis" {
-        return parsed.map(LogLine::Entry).map_err(|_| "is cut off, or has a value that is not EDN");
-    }
-    // A nemesis may log any Java object, and no checker needs its values.
-    let f = Value::str(words.next().unwrap_or_default().trim_start_matches(':'));
-    let plain = || Value::record([("process", Value::keyword("nemesis")), ("type", Value::keyword("info")), ("f", f)]);
-    Ok(LogLine::Entry(parsed.ok().filter(|op| op.get("f").and_then(entry::name).is_some()).unwrap_or_else(plain)))
+
+    let entry = if process == ":nemesis" {
+        let f = words.next().unwrap_or_default();
+        nemesis_entry(message, f)
+    } else {
+        entry::from_txt_line(message).map_err(|_| "is cut off, or has a value that is not EDN")?
+    };
+    Ok(LogLine::Entry(entry))
 }
 
+/// Removes the time that forks of Jepsen put before an operation, as in `[ 120 ]`.
+fn strip_time(message: &str) -> &str {
+    let bracketed = message.strip_prefix('[').and_then(|rest| rest.split_once(']'));
+    match bracketed {
+        Some((time, rest)) if time.trim().parse::<u64>().is_ok() => rest,
+        _ => message,
+    }
+}
+
+/// Parses an operation of the nemesis, or keeps only its function `f` if that fails. A nemesis may log any Java
+/// object, and no checker needs its values.
+fn nemesis_entry(message: &str, f: &str) -> Value {
+    if let Ok(parsed) = entry::from_txt_line(message)
+        && parsed.get("f").and_then(entry::name).is_some()
+    {
+        return parsed;
+    }
+    Value::record([
+        ("process", Value::keyword("nemesis")),
+        ("type", Value::keyword("info")),
+        ("f", Value::str(f.trim_start_matches(':'))),
+    ])
+}
+
+/// Returns the process in a message such as `Process 3 crashed`.
 fn crashed_process(message: &str) -> Option<u64> {
     let (process, rest) = message.strip_prefix("Process ")?.split_once(' ')?;
-    process.parse().ok().filter(|_| rest.starts_with("crashed"))
+    if rest.starts_with("crashed") { process.parse().ok() } else { None }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
+use super::compressed::ZSTD_MAGIC;
 use super::limits::MAX_TEXT_BYTES;
 use crate::text_file::{Encoding, read_at_most};
 
@@ -14,6 +15,9 @@ const BUFFER: usize = 1 << 20;
 
 /// The number of bytes needed to detect the file type. The tar header is the longest signature.
 const START: u64 = 512;
+
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// The file types that the user must convert first, as `(signature offset, signature, description)`.
 const UNSUPPORTED: [(usize, &[u8], &str); 6] = [
@@ -39,10 +43,14 @@ pub fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
 /// Fails if the stream cannot be read or has a known but unsupported type.
 pub fn decoded(source: impl Read + 'static) -> io::Result<Box<dyn BufRead>> {
     let mut source = with_start(source);
-    match source.fill_buf()? {
-        [0x1f, 0x8b, ..] => text(with_start(flate2::bufread::MultiGzDecoder::new(source))),
-        [0x28, 0xb5, 0x2f, 0xfd, ..] => text(with_start(Frames(Some(frame(source)?)))),
-        _ => text(source),
+    let start = source.fill_buf()?;
+    if start.starts_with(GZIP_MAGIC) {
+        to_utf8(with_start(flate2::bufread::MultiGzDecoder::new(source)))
+    } else if start.starts_with(&ZSTD_MAGIC) {
+        let frames = Frames { decoder: Some(frame(source)?) };
+        to_utf8(with_start(frames))
+    } else {
+        to_utf8(source)
     }
 }
 
@@ -63,12 +71,18 @@ struct Rest<R> {
 
 impl<R: Read> Read for Rest<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.error.take().map_or_else(|| self.source.read(buffer), Err)
+        match self.error.take() {
+            Some(error) => Err(error),
+            None => self.source.read(buffer),
+        }
     }
 }
 
 /// Reads all frames of a Zstandard stream. The decoder by itself stops after the first frame.
-struct Frames<R: BufRead>(Option<StreamingDecoder<R, FrameDecoder>>);
+struct Frames<R: BufRead> {
+    /// The decoder of the current frame, or `None` after the last frame.
+    decoder: Option<StreamingDecoder<R, FrameDecoder>>,
+}
 
 fn frame<R: BufRead>(source: R) -> io::Result<StreamingDecoder<R, FrameDecoder>> {
     StreamingDecoder::new(source).map_err(io::Error::other)
@@ -76,14 +90,16 @@ fn frame<R: BufRead>(source: R) -> io::Result<StreamingDecoder<R, FrameDecoder>>
 
 impl<R: BufRead> Read for Frames<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while let Some(decoder) = &mut self.0 {
+        while let Some(decoder) = &mut self.decoder {
             let count = decoder.read(buffer)?;
             if count > 0 || buffer.is_empty() {
                 return Ok(count);
             }
-            let mut source = self.0.take().expect("it was just read").into_inner();
+
+            // The frame has ended. Any further input starts another frame.
+            let mut source = self.decoder.take().expect("it was just read").into_inner();
             if !source.fill_buf()?.is_empty() {
-                self.0 = Some(frame(source)?);
+                self.decoder = Some(frame(source)?);
             }
         }
         Ok(0)
@@ -91,29 +107,37 @@ impl<R: BufRead> Read for Frames<R> {
 }
 
 /// Converts text to UTF-8 and removes its byte order mark.
-fn text(mut from: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
-    let start = from.fill_buf()?;
-    let has = |offset: usize, magic: &[u8]| start.get(offset..).is_some_and(|from| from.starts_with(magic));
-    if let Some((.., kind)) = UNSUPPORTED.iter().find(|(offset, magic, _)| has(*offset, magic)) {
-        return Err(io::Error::other(format!("it is {kind}")));
-    }
+fn to_utf8(mut source: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
+    let start = source.fill_buf()?;
+    reject_unsupported(start)?;
+
     let encoding = Encoding::of(start);
     if encoding == Encoding::Utf8 {
         // Histories can be very long, so UTF-8 is streamed.
-        let mark = if start.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
-        from.consume(mark);
-        return Ok(Box::new(from));
-    }
-    let bytes = read_at_most(from, MAX_TEXT_BYTES as u64).map_err(|error| {
-        let is_too_large = error.kind() == io::ErrorKind::FileTooLarge;
-        if is_too_large {
-            io::Error::other(format!("{error}, the limit for UTF-16; convert it to UTF-8"))
-        } else {
-            error
+        if start.starts_with(BYTE_ORDER_MARK.as_bytes()) {
+            source.consume(BYTE_ORDER_MARK.len());
         }
-    })?;
+        return Ok(Box::new(source));
+    }
+
+    let bytes = match read_at_most(source, MAX_TEXT_BYTES as u64) {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+            return Err(io::Error::other(format!("{error}, the limit for UTF-16; convert it to UTF-8")));
+        }
+        result => result?,
+    };
     let text = encoding.decode(&bytes)?;
-    Ok(Box::new(Cursor::new(text.trim_start_matches('\u{feff}').to_owned())))
+    Ok(Box::new(Cursor::new(text.trim_start_matches(BYTE_ORDER_MARK).to_owned())))
+}
+
+/// Fails if the first bytes of a file show that it has one of the [`UNSUPPORTED`] types.
+fn reject_unsupported(start: &[u8]) -> io::Result<()> {
+    for (offset, signature, description) in UNSUPPORTED {
+        if start.get(offset..).is_some_and(|bytes| bytes.starts_with(signature)) {
+            return Err(io::Error::other(format!("it is {description}")));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

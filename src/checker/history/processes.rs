@@ -22,10 +22,12 @@ pub(super) enum ProcessIds {
 
 impl ProcessIds {
     /// Returns the process of an entry, given its `:process` field.
-    pub(super) fn of(&mut self, process: Option<Value>, op: &Op) -> Result<Process, &'static str> {
+    pub(super) fn resolve(&mut self, process: Option<Value>, op: &Op) -> Result<Process, &'static str> {
         if process.as_ref().and_then(name) == Some("nemesis") {
             return Ok(Process::Nemesis);
         }
+
+        // The first client operation decides how the file identifies processes.
         if let Self::Unknown = self {
             *self = match &process {
                 None => Self::Absent(AnonymousProcesses::default()),
@@ -33,8 +35,9 @@ impl ProcessIds {
                 Some(_) => Self::Named(HashMap::new()),
             };
         }
+
         let number = match (self, process) {
-            (Self::Absent(threads), None) => threads.of(op)?,
+            (Self::Absent(anonymous), None) => anonymous.assign(op)?,
             (_, None) => return Err("has no :process"),
             (Self::Named(numbers), Some(process)) => {
                 let next = numbers.len() as u64;
@@ -56,22 +59,34 @@ pub(super) struct AnonymousProcesses {
 }
 
 impl AnonymousProcesses {
-    fn of(&mut self, op: &Op) -> Result<u64, &'static str> {
-        let busy = self.busy.entry(op.f.to_string()).or_default();
-        if op.kind != OpKind::Invoke {
-            if busy.len() > 1 {
-                return Err("has no :process and matches several pending invocations");
-            }
-            if let Some(thread) = busy.pop() {
-                self.free.push(thread);
-                return Ok(thread);
-            }
-        }
-        let thread = self.free.pop().unwrap_or(self.count);
-        self.count = self.count.max(thread + 1);
+    /// Returns the process of an entry. A completion belongs to the only pending invocation with the same `:f`.
+    fn assign(&mut self, op: &Op) -> Result<u64, &'static str> {
         if op.kind == OpKind::Invoke {
-            busy.push(thread);
+            let process = self.take_idle();
+            self.busy.entry(op.f.to_string()).or_default().push(process);
+            return Ok(process);
         }
-        Ok(thread)
+
+        let pending = self.busy.entry(op.f.to_string()).or_default();
+        match pending[..] {
+            // The history will record this completion as unpaired.
+            [] => Ok(self.take_idle()),
+            [process] => {
+                pending.clear();
+                self.free.push(process);
+                Ok(process)
+            }
+            _ => Err("has no :process and matches several pending invocations"),
+        }
+    }
+
+    /// Takes a process that has no pending operation, or creates one.
+    fn take_idle(&mut self) -> u64 {
+        if let Some(process) = self.free.pop() {
+            return process;
+        }
+        let process = self.count;
+        self.count += 1;
+        process
     }
 }

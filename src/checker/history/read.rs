@@ -70,7 +70,7 @@ pub enum HistoryError {
 
 impl HistoryError {
     /// Shifts the error's line number by the number of preceding lines.
-    const fn below(mut self, lines: usize) -> Self {
+    const fn shifted_by(mut self, lines: usize) -> Self {
         if let Self::Op { line, .. } | Self::TooLarge { line, .. } | Self::Edn(ReadError { line, .. }) = &mut self {
             *line += lines;
         }
@@ -87,24 +87,21 @@ impl FromStr for History {
 }
 
 impl History {
+    /// Reads a history, and fails as soon as it exceeds one of the `limits`.
     fn read_within(from: impl BufRead, limits: Limits) -> Result<Self, HistoryError> {
         let mut parser = HistoryParser { usage: Usage::new(limits), ..HistoryParser::default() };
         let mut reader = ChunkReader::new(from, limits.text_bytes);
-        let mut read_all = || -> Result<(), HistoryError> {
-            while reader.fill()? {
-                reader.parse(&mut parser)?;
-            }
-            Ok(())
-        };
-        let outcome = read_all();
-        if let Some((line, problem)) = parser.unless_log {
-            return Err(HistoryError::Op { line, problem });
+        let outcome = reader.parse_all(&mut parser);
+        // An error in the first line takes precedence over any later error.
+        if let Some(error) = parser.first_line_error {
+            return Err(error);
         }
         outcome?;
+
         if parser.log.is_some() && parser.history.ops.is_empty() {
             return Err(HistoryError::EmptyLog);
         }
-        if parser.list.is_some() {
+        if parser.closing_bracket.is_some() {
             return Err(HistoryError::Unreadable { line: reader.lines + 1, problem: UNFINISHED.to_owned() });
         }
         parser.history.check_functions()
@@ -112,10 +109,15 @@ impl History {
 
     /// Checks that each completion has the same `:f` as its invocation.
     fn check_functions(self) -> Result<Self, HistoryError> {
-        for (begun, ended) in self.pairs() {
-            if let Some(ended) = ended.filter(|ended| ended.f != begun.f) {
-                let (index, begun, ended) = (ended.index, begun.f.to_string(), ended.f.to_string());
-                return Err(HistoryError::FunctionMismatch { index, begun, ended });
+        for (invocation, completion) in self.pairs() {
+            if let Some(completion) = completion
+                && completion.f != invocation.f
+            {
+                return Err(HistoryError::FunctionMismatch {
+                    index: completion.index,
+                    begun: invocation.f.to_string(),
+                    ended: completion.f.to_string(),
+                });
             }
         }
         Ok(self)
@@ -148,48 +150,98 @@ impl<R: BufRead> ChunkReader<R> {
         Self { from, limit, text: String::new(), parsed: 0, lines: 0, error: None }
     }
 
+    fn parse_all(&mut self, parser: &mut HistoryParser) -> Result<(), HistoryError> {
+        while self.fill()? {
+            self.parse(parser)?;
+        }
+        Ok(())
+    }
+
     /// Reads the next line, or a larger chunk if an entry is incomplete. Returns false at the end of the input.
     fn fill(&mut self) -> Result<bool, HistoryError> {
-        let before = self.text.len();
-        // Doubling the text keeps the total time for parsing a long entry linear.
-        let wanted = if self.error.is_some() { MIN_CHUNK.max(2 * before) } else { 1 };
-        let fits = read_lines(&mut self.from, &mut self.text, wanted, self.limit).map_err(|error| {
-            let is_cut = error.kind() == io::ErrorKind::UnexpectedEof;
-            let problem = if is_cut { "the compressed file is truncated".to_owned() } else { error.to_string() };
-            HistoryError::Unreadable { line: self.lines + self.text.matches('\n').count() + 1, problem }
-        })?;
-        match self.error.take() {
-            Some(error) if !fits => Err(self.too_large(Excess::Entry(self.limit, error.to_string()))),
-            None if !fits => Err(self.too_large(Excess::Line(self.limit))),
-            Some(error) if self.text.len() == before => Err(error),
-            Some(_) | None => {
+        let old_len = self.text.len();
+        let fit = self.read_lines().map_err(|error| self.unreadable(&error))?;
+        let has_grown = self.text.len() > old_len;
+
+        match (fit, self.error.take()) {
+            (LineFit::TooLong, Some(syntax_error)) => {
+                Err(self.too_large(Excess::Entry(self.limit, syntax_error.to_string())))
+            }
+            (LineFit::TooLong, None) => Err(self.too_large(Excess::Line(self.limit))),
+            // The input has ended, so nothing can complete the entry.
+            (LineFit::Fits, Some(syntax_error)) if !has_grown => Err(syntax_error),
+            (LineFit::Fits, _) => {
                 unify_line_ends(&mut self.text);
                 Ok(!self.text.is_empty())
             }
         }
     }
 
+    /// Returns the length in bytes that `text` should reach before it is parsed again.
+    fn wanted_len(&self) -> usize {
+        if self.error.is_none() {
+            // No entry is incomplete, so any one line will do.
+            return 1;
+        }
+        // Doubling the text keeps the total time for parsing a long entry linear.
+        let doubled = MIN_CHUNK.max(2 * self.text.len());
+        // Beyond half of the limit the text grows by an eighth, so that an entry that fits is not refused.
+        let slightly_longer = self.text.len() + self.text.len() / 8 + 1;
+        let ceiling = slightly_longer.max(self.limit / 2);
+        doubled.min(ceiling)
+    }
+
+    /// Appends whole lines to `text`. After an error, `text` ends where the unreadable part begins.
+    fn read_lines(&mut self) -> io::Result<LineFit> {
+        let wanted_len = self.wanted_len();
+        let mut bytes = std::mem::take(&mut self.text).into_bytes();
+        let outcome = read_raw_lines(&mut self.from, &mut bytes, wanted_len, self.limit);
+
+        match String::from_utf8(bytes) {
+            Ok(text) => self.text = text,
+            Err(error) => {
+                let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+                self.text = String::from_utf8_lossy(valid).into_owned();
+                // A line that was cut off may end in the middle of a character, so only whole lines count as invalid.
+                if matches!(outcome, Ok(LineFit::Fits)) {
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, "stream did not contain valid UTF-8"));
+                }
+            }
+        }
+        outcome
+    }
+
     /// Passes the complete entries to `parser`, and discards their lines.
     fn parse(&mut self, parser: &mut HistoryParser) -> Result<(), HistoryError> {
-        let entries = parser.history.ops.len();
+        let old_entry_count = parser.history.ops.len();
         parser.lines = self.lines;
-        let done = match parser.take_all(&self.text, &mut self.parsed).map_err(|error| error.below(self.lines)) {
+        let outcome = parser.take_all(&self.text, &mut self.parsed).map_err(|error| error.shifted_by(self.lines));
+        let consumed_bytes = match outcome {
             Ok(()) => self.text.len(),
             Err(error @ HistoryError::Edn(_)) => {
+                // More text may complete the entry. Keep its whole first line, so that an error has the right column.
                 self.error = Some(error);
-                // Keep the entry's whole first line, so that an error has the right column.
-                self.text[..self.parsed].rfind('\n').map_or(0, |end| end + 1)
+                self.text[..self.parsed].rfind('\n').map_or(0, |newline| newline + 1)
             }
             Err(error) => return Err(error),
         };
-        let done_lines = count_lines(&self.text[..done]);
-        if parser.history.ops.len() == entries {
-            parser.usage.add_gap(done_lines, done).map_err(|excess| self.too_large(excess))?;
+
+        let consumed_lines = count_lines(&self.text[..consumed_bytes]);
+        if parser.history.ops.len() == old_entry_count {
+            parser.usage.add_gap(consumed_lines, consumed_bytes).map_err(|excess| self.too_large(excess))?;
         }
-        self.text.drain(..done);
-        self.parsed -= done;
-        self.lines += done_lines;
+
+        self.text.drain(..consumed_bytes);
+        self.parsed -= consumed_bytes;
+        self.lines += consumed_lines;
         Ok(())
+    }
+
+    /// Describes a failure to read the line after `text`.
+    fn unreadable(&self, error: &io::Error) -> HistoryError {
+        let is_truncated = error.kind() == io::ErrorKind::UnexpectedEof;
+        let problem = if is_truncated { "the compressed file is truncated".to_owned() } else { error.to_string() };
+        HistoryError::Unreadable { line: self.lines + self.text.matches('\n').count() + 1, problem }
     }
 
     const fn too_large(&self, excess: Excess) -> HistoryError {
@@ -202,30 +254,29 @@ fn count_lines(text: &str) -> usize {
     memchr::memchr_iter(b'\n', text.as_bytes()).count() + usize::from(!text.is_empty() && !text.ends_with('\n'))
 }
 
-/// Appends whole lines to `text` until it has at least `wanted` bytes or the input ends. Returns false if a line does
-/// not fit within `limit` bytes. After an error, `text` ends where the unreadable part begins.
-fn read_lines(from: &mut impl BufRead, text: &mut String, wanted: usize, limit: usize) -> io::Result<bool> {
-    // Beyond half of the limit the text grows in smaller steps, so that an entry that fits is not refused.
-    let wanted = wanted.min((limit / 2).max(text.len() + text.len() / 8 + 1));
-    let mut bytes = std::mem::take(text).into_bytes();
-    let mut read = || {
-        while bytes.len() < wanted {
-            let count = from.take(limit.saturating_sub(bytes.len()) as u64).read_until(b'\n', &mut bytes)?;
-            if count == 0 || !bytes.ends_with(b"\n") {
-                return Ok(from.fill_buf()?.is_empty());
-            }
+/// Whether the last line that was read ended within the limit on the text's length.
+enum LineFit {
+    Fits,
+    TooLong,
+}
+
+/// Appends whole lines to `bytes` until it reaches `wanted_len` or the input ends. `bytes` never exceeds `limit`.
+fn read_raw_lines(
+    from: &mut impl BufRead,
+    bytes: &mut Vec<u8>,
+    wanted_len: usize,
+    limit: usize,
+) -> io::Result<LineFit> {
+    while bytes.len() < wanted_len {
+        let room = limit.saturating_sub(bytes.len());
+        let count = from.take(room as u64).read_until(b'\n', bytes)?;
+        let is_whole_line = count > 0 && bytes.ends_with(b"\n");
+        if !is_whole_line {
+            let has_input_ended = from.fill_buf()?.is_empty();
+            return Ok(if has_input_ended { LineFit::Fits } else { LineFit::TooLong });
         }
-        Ok(true)
-    };
-    let mut fits = read();
-    *text = String::from_utf8(bytes).unwrap_or_else(|error| {
-        // A line that was cut off may end in the middle of a character.
-        if matches!(fits, Ok(true)) {
-            fits = Err(io::Error::new(io::ErrorKind::InvalidData, "stream did not contain valid UTF-8"));
-        }
-        String::from_utf8_lossy(&error.as_bytes()[..error.utf8_error().valid_up_to()]).into_owned()
-    });
-    fits
+    }
+    Ok(LineFit::Fits)
 }
 
 /// Replaces CRLF and CR with LF. Comments and `history.txt` lines end only at LF, so they would otherwise swallow the
@@ -233,6 +284,15 @@ fn read_lines(from: &mut impl BufRead, text: &mut String, wanted: usize, limit: 
 fn unify_line_ends(text: &mut String) {
     if memchr::memchr(b'\r', text.as_bytes()).is_some() {
         *text = text.replace("\r\n", "\n").replace('\r', "\n");
+    }
+}
+
+/// Returns the bracket that closes a vector or a list, if `byte` opens one.
+const fn closing_bracket_for(byte: u8) -> Option<u8> {
+    match byte {
+        b'[' => Some(b']'),
+        b'(' => Some(b')'),
+        _ => None,
     }
 }
 
@@ -248,89 +308,154 @@ struct HistoryParser {
     lists: ListCache,
     usage: Usage,
     /// The bracket that closes the list around the operations, while that list is open.
-    list: Option<u8>,
+    closing_bracket: Option<u8>,
     /// The number of lines before the text that is being parsed.
     lines: usize,
     /// The state of the log, if the rest of the text is read as one.
     log: Option<Log>,
-    /// The line and the problem of a first line that is no operation. Other output may precede a log, so the problem
-    /// counts only until a record of Jepsen is found.
-    unless_log: Option<(usize, &'static str)>,
+    /// The error for a first line that is no operation. Other output may precede a log, so the error counts only until
+    /// a record of Jepsen is found.
+    first_line_error: Option<HistoryError>,
     /// The processes whose crash a log has recorded, and whose operations have therefore been completed as `:info`.
     crashed: BTreeSet<u64>,
 }
 
 impl HistoryParser {
-    /// Parses the entries in `text` from byte `at` on. After an error, `at` is the start of the entry that failed.
-    fn take_all(&mut self, text: &str, at: &mut usize) -> Result<(), HistoryError> {
-        let mut reader = Reader::from(text, *at, std::mem::take(&mut self.lists));
-        while self.log.is_none()
-            && let Some(next) = reader.next_byte()?
-        {
-            *at = reader.at();
-            if next != b'{' && self.list.is_none() && log::is_record(&text[*at..]) {
-                self.log = Some(Log::default());
-                break;
-            }
-            let is_end = self.list == Some(next);
-            if is_end || self.list.is_none() && matches!(next, b'[' | b'(') {
-                self.list = (!is_end).then_some(if next == b'[' { b']' } else { b')' });
+    /// Parses the entries in `text` from `offset` on. After an error, `offset` is the start of the entry that failed.
+    fn take_all(&mut self, text: &str, offset: &mut usize) -> Result<(), HistoryError> {
+        if self.log.is_none() {
+            self.take_entries(text, offset)?;
+        }
+        // The text may just have turned out to be a log.
+        if self.log.is_some() {
+            self.take_log_lines(text, offset)?;
+        }
+        *offset = text.len();
+        Ok(())
+    }
+
+    /// Parses entries and advances `offset`, until the text ends or turns out to be a log.
+    fn take_entries(&mut self, text: &str, offset: &mut usize) -> Result<(), HistoryError> {
+        let mut reader = Reader::from(text, *offset, std::mem::take(&mut self.lists));
+        while let Some(next) = reader.next_byte()? {
+            *offset = reader.offset();
+            let may_start_log = next != b'{' && self.closing_bracket.is_none();
+            if may_start_log && log::is_record(&text[*offset..]) {
+                self.start_log();
+            } else if self.is_outer_bracket(next) {
+                self.closing_bracket = closing_bracket_for(next);
                 reader.skip_bracket();
-                *at = reader.at();
-                continue;
-            }
-            let is_edn = matches!(next, b'{' | b'}' | b'[' | b']' | b'(' | b')' | b'#');
-            let op = if is_edn {
-                Ok(reader.next_value()?.unwrap_or_default())
             } else {
-                entry::from_txt_line(reader.rest_of_line())
-            };
-            if self.history.ops.is_empty() && op.as_ref().map_or(true, |op| log::json_record(op).is_some()) {
-                self.unless_log = op.err().map(|problem| (self.lines + reader.line_of(*at), problem));
-                (self.log, self.list) = (Some(Log::default()), None);
+                self.take_entry(&mut reader, next)?;
+            }
+
+            if self.log.is_some() {
+                // Leave `offset` where it is, so that this line is read again as part of the log.
                 break;
             }
-            let taken = op.and_then(|op| self.take(op));
-            taken.map_err(|problem| HistoryError::Op { line: reader.line_of(*at), problem })?;
-            let counted = self.usage.add_entry(reader.at() - *at);
-            counted.map_err(|excess| HistoryError::TooLarge { line: reader.line_of(*at), excess })?;
-            *at = reader.at();
+            *offset = reader.offset();
         }
-        while self.log.is_some() && *at < text.len() {
-            let line = first_line(&text[*at..]);
-            if self.take_log_line(line).map_err(|problem| HistoryError::Op { line: reader.line_of(*at), problem })? {
-                let counted = self.usage.add_entry(line.len());
-                counted.map_err(|excess| HistoryError::TooLarge { line: reader.line_of(*at), excess })?;
-            }
-            *at += line.len() + 1;
-        }
-        *at = text.len();
         self.lists = reader.into_lists();
+        Ok(())
+    }
+
+    /// Returns whether `byte` opens or closes the list around the operations.
+    const fn is_outer_bracket(&self, byte: u8) -> bool {
+        match self.closing_bracket {
+            Some(bracket) => byte == bracket,
+            None => closing_bracket_for(byte).is_some(),
+        }
+    }
+
+    fn start_log(&mut self) {
+        self.log = Some(Log::default());
+        self.closing_bracket = None;
+    }
+
+    /// Parses and appends the entry that starts with `first_byte`. If the first entry of the file is a log record in
+    /// JSON or a line of unknown text, switches to reading a log instead.
+    fn take_entry(&mut self, reader: &mut Reader<'_>, first_byte: u8) -> Result<(), HistoryError> {
+        let start = reader.offset();
+        let is_edn = matches!(first_byte, b'{' | b'}' | b'[' | b']' | b'(' | b')' | b'#');
+        let parsed = if is_edn {
+            Ok(reader.next_value()?.expect("the text has not ended"))
+        } else {
+            entry::from_txt_line(reader.rest_of_line())
+        };
+
+        let invalid = |problem| HistoryError::Op { line: reader.line_of(start), problem };
+        let too_large = |excess| HistoryError::TooLarge { line: reader.line_of(start), excess };
+        let is_first = self.history.ops.is_empty();
+
+        match parsed {
+            Ok(map) if is_first && log::json_record(&map).is_some() => self.start_log(),
+            Ok(map) => {
+                self.take(map).map_err(invalid)?;
+                self.usage.add_entry(reader.offset() - start).map_err(too_large)?;
+            }
+            Err(problem) if is_first => {
+                self.first_line_error = Some(invalid(problem).shifted_by(self.lines));
+                self.start_log();
+            }
+            Err(problem) => return Err(invalid(problem)),
+        }
+        Ok(())
+    }
+
+    /// Reads the rest of `text` as lines of a log, and advances `offset` past each line.
+    fn take_log_lines(&mut self, text: &str, offset: &mut usize) -> Result<(), HistoryError> {
+        while *offset < text.len() {
+            let line = first_line(&text[*offset..]);
+            let line_number = || text[..*offset].matches('\n').count() + 1;
+
+            let has_entry =
+                self.take_log_line(line).map_err(|problem| HistoryError::Op { line: line_number(), problem })?;
+            if has_entry {
+                self.usage
+                    .add_entry(line.len())
+                    .map_err(|excess| HistoryError::TooLarge { line: line_number(), excess })?;
+            }
+            *offset += line.len() + 1;
+        }
         Ok(())
     }
 
     /// Appends the entry that a line of a log describes. Returns false if there is none.
     fn take_log_line(&mut self, line: &str) -> Result<bool, &'static str> {
-        self.unless_log = self.unless_log.filter(|_| !log::is_record(line));
-        match self.log.as_mut().expect("the text is a log").read(line)? {
-            LogLine::Entry(entry) => {
-                let is_info = entry.get("type").and_then(Value::as_keyword) == Some(OpKind::Info.name());
-                // Some releases log a completion after the crash.
-                if entry.get("process").and_then(entry::natural).is_some_and(|it| self.crashed.remove(&it)) && is_info {
-                    return Ok(false);
-                }
-                self.take(entry)?;
-            }
-            LogLine::Crash(process) => {
-                let Some(&invocation) = self.history.open.get(&process) else { return Ok(false) };
-                let (invocation, last) = (self.history.ops[invocation].clone(), self.history.ops.len() - 1);
-                let (index, error) = (self.history.ops[last].index + 1, Some(Value::str("indeterminate")));
-                self.history.append(Op { index, kind: OpKind::Info, error, ..invocation });
-                self.crashed.insert(process);
-            }
-            LogLine::Other => return Ok(false),
+        if self.first_line_error.is_some() && log::is_record(line) {
+            self.first_line_error = None;
         }
+
+        match self.log.as_mut().expect("the text is a log").read(line)? {
+            LogLine::Entry(map) => self.take_logged_entry(map),
+            LogLine::Crash(process) => Ok(self.complete_crashed(process)),
+            LogLine::Other => Ok(false),
+        }
+    }
+
+    /// Appends an entry from a log. Returns false instead for the `:info` that some releases of Jepsen log after a
+    /// crash, because the crash has already completed that operation.
+    fn take_logged_entry(&mut self, map: Value) -> Result<bool, &'static str> {
+        if let Some(process) = map.get("process").and_then(entry::natural) {
+            let has_just_crashed = self.crashed.remove(&process);
+            let is_info = map.get("type").and_then(Value::as_keyword) == Some(OpKind::Info.name());
+            if has_just_crashed && is_info {
+                return Ok(false);
+            }
+        }
+        self.take(map)?;
         Ok(true)
+    }
+
+    /// Completes the pending operation of a crashed process as `:info`. Returns false if the process has none.
+    fn complete_crashed(&mut self, process: u64) -> bool {
+        let Some(&position) = self.history.open.get(&process) else { return false };
+        let invocation = self.history.ops[position].clone();
+        let index = self.history.ops.last().expect("the history has an invocation").index + 1;
+
+        self.history.append(Op { index, kind: OpKind::Info, error: Some(Value::str("indeterminate")), ..invocation });
+        self.crashed.insert(process);
+        true
     }
 
     /// Appends the entry that `value` describes. Indices must increase, and an entry without an index uses its position
@@ -339,11 +464,12 @@ impl HistoryParser {
     fn take(&mut self, value: Value) -> Result<(), &'static str> {
         let ParsedEntry { index, process, has_value, has_unread_time, mut op } = ParsedEntry::new(value)?;
         self.history.has_unread_time |= has_unread_time;
-        op.process = self.processes.of(process, &op)?;
+        op.process = self.processes.resolve(process, &op)?;
         op.index = index.unwrap_or(self.history.ops.len() as u64);
         if self.history.ops.last().is_some_and(|last| op.index <= last.index) {
             return Err("has an :index that is not greater than the previous one");
         }
+
         if !has_value {
             self.history.without_value.push(self.history.ops.len());
         }
@@ -353,198 +479,4 @@ impl HistoryParser {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::history::Process;
-
-    fn read(text: &str) -> History {
-        text.parse().unwrap_or_else(|error| panic!("{text}: {error}"))
-    }
-
-    fn problem(text: &str) -> String {
-        text.parse::<History>().expect_err(text).to_string()
-    }
-
-    #[test]
-    fn an_operation_is_the_same_in_every_form() {
-        let map = "{:index 4, :time -1, :type :ok, :process 3, :f :txn, :value [[:r 1 2]], :final? true, :error :late}";
-        let strings = r#"{"index" 4 "time" -1 "type" "ok" "process" 3 "f" "txn" "value" [["r" 1 2]] "final?" true}"#;
-        let json = r#"{"index":4,"time":-1,"type":"ok","process":3,"f":"txn","value":[["r",1,2]],"final?":true}"#;
-        let spaced = json.replace(':', " : ").replace(',', " ,\n\t");
-        for text in [map, strings, json, &spaced] {
-            let record = format!("#jepsen.history.Op{text}");
-            for text in [text, &record, &format!("[{text},]"), &format!("\r\n(\n{text}\r\n)"), &format!("[\n{text}\n]")]
-            {
-                let history = read(text);
-                let [op] = history.ops() else { panic!("{text}: one operation") };
-                assert_eq!((op.index, op.time, op.kind, op.process), (4, -1, OpKind::Ok, Process::Client(3)));
-                assert_eq!((&*op.f, op.value.to_string()), ("txn", "[[:r 1 2]]".to_owned()), "{text}");
-                assert!(op.is_final(), "{text}");
-            }
-        }
-    }
-
-    #[test]
-    fn lines_of_history_txt_are_read_as_they_are_written_pasted_or_logged() {
-        let text = "0\t:invoke\t:read\tnil\n0\t:fail\t:read\tnil\tkey does not exist: (x\n\
-                    :nemesis  :info  :start-partition  :one\nINFO [2026-01-02 03:04] jepsen.util - 1 :invoke :read nil";
-        let history = read(text);
-        let processes: Vec<_> = history.ops().iter().map(|op| op.process).collect();
-        assert_eq!(processes, [Process::Client(0), Process::Client(0), Process::Nemesis, Process::Client(1)]);
-        assert_eq!(history.ops()[1].error, Some(Value::str("key does not exist: (x")));
-    }
-
-    #[test]
-    fn every_kind_of_line_end_gives_the_same_history_or_an_error() {
-        let txt = "; a comment\n0\t:invoke\t:read\tnil\n0\t:ok\t:read\t3\n";
-        let edn = "; a comment\n{:type :invoke,\n:f :read} ; another\n{:type :ok, :f :read, :value 3}";
-        for (text, end) in [txt, edn].into_iter().flat_map(|text| [(text, "\r"), (text, "\r\n")]) {
-            assert_eq!(read(&text.replace('\n', end)), read(text), "{end:?}");
-            assert_eq!(read(text).ops().len(), 2);
-        }
-        assert!(problem("0 :invoke :read nil\r7").starts_with("the operation on line 2 "));
-        assert!(problem("0 :invoke :read nil \u{2028}0 :ok :read 3").ends_with("with more text after its value"));
-    }
-
-    #[test]
-    fn a_line_of_history_txt_does_not_swallow_further_operations() {
-        for kind in ["invoke", "ok", "fail", "info"] {
-            let problem = problem(&format!("0 :{kind} :read 1 0 :invoke :read nil 0 :ok :read 2"));
-            assert!(problem.ends_with("more text after its value") || problem.ends_with("the same line"), "{problem}");
-        }
-        assert!(problem("0 :ok :read 1 2").ends_with("more text after its value"));
-        assert_eq!(read("0 :ok :read 1 ; a comment\n0 :fail :read nil [11 :info :busy]").ops().len(), 2);
-    }
-
-    #[test]
-    fn a_byte_order_mark_between_operations_is_named() {
-        for op in ["{:type :invoke, :f :read}", "0 :invoke :read nil"] {
-            let problem = problem(&format!("{op}\n\u{feff}{op}"));
-            assert!(problem.contains("line 2 of the history begins with a byte order mark"), "{problem}");
-        }
-    }
-
-    #[test]
-    fn an_invalid_entry_is_rejected_with_its_line() {
-        for (text, expected) in [
-            ("\n7", "the operation on line 2 of the history is neither a map, such as"),
-            ("[\n{:type :ok, :process 0, :f :a}\n {:type :ok}]", "the operation on line 3 of the history has no :f"),
-            (
-                "{:type :ok, :f :a, :process 0}\n{:type :ok, :f :a}",
-                "the operation on line 2 of the history has no :process",
-            ),
-            ("{:type :ok", "the history is neither EDN nor JSON: line 1, column 1: unterminated collection"),
-            ("{}\n{:type\n:ok", "the operation on line 1 of the history has no :type"),
-            ("\n[{:type :ok, :f :a}", "line 3 of the history cannot be read: the file ends before the list"),
-            ("{:type :maybe}", "the operation on line 1 of the history has a :type other than"),
-            ("{:index -1}", "the operation on line 1 of the history has a negative or non-integer :index"),
-            ("{:type :ok, :f 1}", "the operation on line 1 of the history has an :f that is neither a keyword"),
-            ("{:type :ok, :f :a, :type :ok}", "the operation on line 1 of the history has a duplicate key"),
-            ("{:key 1, \"key\" 2}", "the operation on line 1 of the history has a duplicate key"),
-            ("#inst{:type :ok}", "the operation on line 1 of the history has a tag other than"),
-        ] {
-            assert!(problem(text).starts_with(expected), "{text}: {}", problem(text));
-        }
-    }
-
-    /// A stream that repeats a text forever.
-    struct Endless(Vec<u8>, usize);
-
-    impl io::Read for Endless {
-        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-            let count = (&self.0[self.1..]).read(buffer)?;
-            self.1 = (self.1 + count) % self.0.len();
-            Ok(count)
-        }
-    }
-
-    const SMALL: Limits = Limits { text_bytes: 1 << 18, entries: 20_000, empty_lines: 1_000, memory_percent: 100 };
-
-    fn excess_of_endless(text: &str, limits: Limits) -> Excess {
-        match History::read_within(io::BufReader::new(Endless(text.into(), 0)), limits) {
-            Err(HistoryError::TooLarge { excess, .. }) => excess,
-            other => panic!("{text}: {other:?}"),
-        }
-    }
-
-    #[test]
-    fn every_kind_of_endless_input_is_refused() {
-        let excess = |text: &str| excess_of_endless(text, SMALL);
-        for text in ["\0", " ", "\r", "é", "{:type :invoke, :f :read} "] {
-            assert_eq!(excess(text), Excess::Line(SMALL.text_bytes), "{text:?}");
-        }
-        for text in ["\n", "[]\n", "#_\n1\n", &format!(";{}\n", "x".repeat(10_000))] {
-            assert_eq!(excess(text), Excess::Gap(SMALL.empty_lines, SMALL.text_bytes), "{text:?}");
-        }
-        for text in ["0 :invoke :read nil\n", "{:type :invoke,\n:process 0, :f :read}\n"] {
-            assert_eq!(excess(text), Excess::Entries(SMALL.entries), "{text:?}");
-        }
-        assert!(matches!(excess("{:value\n"), Excess::Entry(..)));
-    }
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn entries_may_not_fill_the_memory() {
-        let entry = op(&format!(":f :read, :value \"{}\"", "x".repeat(100_000)));
-        assert_eq!(excess_of_endless(&entry, Limits { memory_percent: 0, ..SMALL }), Excess::Memory(0));
-    }
-
-    #[test]
-    fn a_history_may_be_longer_than_the_text_that_is_held_in_memory() {
-        let entries = " {\"type\": \"invoke\",\r\n  \"process\": 0,\n  \"f\": \"read\"},\n".repeat(SMALL.entries);
-        let history = History::read_within(format!("[\n{entries}]").as_bytes(), SMALL).expect("within the limits");
-        assert_eq!(history.ops().len(), SMALL.entries);
-        let line = 3 * SMALL.entries + 2;
-        let expected = format!("line {line}, column 2: unterminated collection");
-        assert!(problem(&format!("[\n{entries} {{\n")).ends_with(&expected));
-    }
-
-    fn op(rest: &str) -> String {
-        format!("{{:type :invoke, :process 0, {rest}}}\n")
-    }
-
-    #[test]
-    fn missing_indices_default_to_positions_and_time_may_decrease() {
-        let indices = |text: &str| read(text).ops().iter().map(|op| op.index).collect::<Vec<_>>();
-        assert_eq!(indices(&[op(":f :read, :time 5"), op(":f :read, :time 4")].concat()), [0, 1]);
-        assert_eq!(indices(&[op(":f :read, :index 3"), op(":f :read, :index 7")].concat()), [3, 7]);
-    }
-
-    #[test]
-    fn indices_must_increase_and_a_completion_must_match_its_invocation() {
-        let again = [op(":f :read, :index 3"), op(":f :read, :index 3")].concat();
-        assert!(
-            problem(&again).ends_with("line 2 of the history has an :index that is not greater than the previous one")
-        );
-        let turned = op(":f :read") + "{:type :ok, :process 0, :f :write}";
-        assert_eq!(
-            problem(&turned),
-            "the :write at index 1 of the history completes an operation that was invoked as :read"
-        );
-    }
-
-    #[test]
-    fn process_ids_come_from_names_or_from_pending_operations() {
-        let op = |kind: &str, f: &str, process: &str| format!("{{:type :{kind}, :f :{f}{process}}}\n");
-        let numbers = |ops: &[String]| {
-            let history = read(&ops.concat());
-            assert_eq!(history.unpaired(), None);
-            history.ops().iter().map(|op| op.process).collect::<Vec<_>>()
-        };
-        let [zero, one] = [0, 1].map(Process::Client);
-        let [ann, bob] = [", :process \"ann\"", ", :process :bob"];
-        let named = [op("invoke", "a", ann), op("invoke", "a", bob), op("ok", "a", ann), op("ok", "a", bob)];
-        assert_eq!(numbers(&named), [zero, one, zero, one]);
-        let absent = [op("invoke", "a", ""), op("invoke", "b", ""), op("ok", "a", ""), op("ok", "b", "")];
-        assert_eq!(numbers(&absent), [zero, one, zero, one]);
-        let unclear = [op("invoke", "a", ""), op("invoke", "a", ""), op("ok", "a", "")].concat();
-        assert!(
-            problem(&unclear)
-                .ends_with("line 3 of the history has no :process and matches several pending invocations")
-        );
-        let mixed = [op("invoke", "a", ", :process 0"), op("invoke", "a", ann)].concat();
-        assert!(
-            problem(&mixed).ends_with("line 2 of the history has a non-numeric :process, unlike earlier operations")
-        );
-    }
-}
+mod tests;

@@ -66,25 +66,27 @@ impl Op {
         Value::Tagged("jepsen.history.Op".into(), Box::new(Value::Map(entries)))
     }
 
-    /// Appends the part of the line before the value to `out`, and the part after the value to `after`.
-    pub(super) fn write_around_value(&self, format: Format, out: &mut String, after: &mut String) {
+    /// Appends the part of the line before the value to `before`, and the part after the value to `after`.
+    pub(super) fn write_around_value(&self, format: Format, before: &mut String, after: &mut String) {
         match format {
-            Format::Edn => self.edn_around_value(out, after),
-            Format::Txt => self.txt_around_value(out, after),
+            Format::Edn => self.edn_around_value(before, after),
+            Format::Txt => self.txt_around_value(before, after),
         }
         after.push('\n');
     }
 
-    fn edn_around_value(&self, out: &mut String, after: &mut String) {
-        out.push('{');
+    /// Appends the EDN map up to the key `:value` to `before`, and its remaining fields to `after`.
+    fn edn_around_value(&self, before: &mut String, after: &mut String) {
+        before.push('{');
         for (key, value) in self.head() {
-            out.push(':');
-            out.push_str(key);
-            out.push(' ');
-            value.write(out);
-            out.push_str(", ");
+            before.push(':');
+            before.push_str(key);
+            before.push(' ');
+            value.write(before);
+            before.push_str(", ");
         }
-        out.push_str(":value ");
+        before.push_str(":value ");
+
         for (key, value) in &self.extra {
             after.push_str(", ");
             key.write(after);
@@ -98,11 +100,12 @@ impl Op {
         after.push('}');
     }
 
-    fn txt_around_value(&self, out: &mut String, after: &mut String) {
-        let [_, _, kind, process, f] = self.head();
+    /// Appends the columns that precede the value to `before`, and the error column, if any, to `after`.
+    fn txt_around_value(&self, before: &mut String, after: &mut String) {
+        let [_index, _time, kind, process, f] = self.head();
         for (_, value) in [process, kind, f] {
-            value.write(out);
-            out.push('\t');
+            value.write(before);
+            before.push('\t');
         }
         if let Some(error) = &self.error {
             after.push('\t');
@@ -123,11 +126,14 @@ impl History {
 
 /// Writes one line per entry.
 pub fn write(history: &History, format: Format, mut to: impl Write) -> io::Result<()> {
-    let (mut line, mut after, mut lists) = (String::new(), String::new(), FormattedLists::default());
+    let mut lists = FormattedLists::default();
+    let mut line = String::new();
+    let mut after = String::new();
     for op in history.ops() {
         line.clear();
         after.clear();
         op.write_around_value(format, &mut line, &mut after);
+
         if let Value::Ints(list) = &op.value
             && list.len() >= MIN_CACHED_ELEMENTS
         {
@@ -137,6 +143,7 @@ pub fn write(history: &History, format: Format, mut to: impl Write) -> io::Resul
         } else {
             op.value.write(&mut line);
         }
+
         line.push_str(&after);
         to.write_all(line.as_bytes())?;
     }
@@ -146,19 +153,31 @@ pub fn write(history: &History, format: Format, mut to: impl Write) -> io::Resul
 /// A cache of recently written lists and the text of their elements, newest last. A read of a growing set usually
 /// starts with an earlier read, so only its new elements have to be formatted.
 #[derive(Default)]
-struct FormattedLists(Vec<(Ints, String)>);
+struct FormattedLists {
+    entries: Vec<FormattedList>,
+}
+
+#[derive(Default)]
+struct FormattedList {
+    list: Ints,
+    text: String,
+}
 
 impl FormattedLists {
-    /// Returns the elements of a list, separated by spaces.
+    /// Returns the elements of a list, separated by spaces. The list replaces its newest cached prefix, if it has one.
     fn elements_of(&mut self, list: &Ints) -> &str {
-        let prefix = self.0.iter().rposition(|(known, _)| list.starts_with(known));
-        let (known, mut text) = prefix.map(|index| self.0.remove(index)).unwrap_or_default();
-        write_elements(list, known.len(), &mut text);
-        if self.0.len() == MAX_LISTS {
-            self.0.remove(0);
+        let mut entry = match self.entries.iter().rposition(|entry| list.starts_with(&entry.list)) {
+            Some(index) => self.entries.remove(index),
+            None => FormattedList::default(),
+        };
+        write_elements(list, entry.list.len(), &mut entry.text);
+        entry.list = list.clone();
+
+        if self.entries.len() == MAX_LISTS {
+            self.entries.remove(0);
         }
-        self.0.push((list.clone(), text));
-        &self.0[self.0.len() - 1].1
+        self.entries.push(entry);
+        &self.entries.last().expect("an entry was just added").text
     }
 }
 
@@ -212,7 +231,7 @@ mod tests {
         let mut lists = FormattedLists::default();
         for list in growing.into_iter().chain(of_replicas(40)).chain(of_replicas(50).rev()) {
             assert_eq!(format!("[{}]", lists.elements_of(&list)), Value::Ints(list).to_string());
-            assert!(lists.0.len() <= MAX_LISTS);
+            assert!(lists.entries.len() <= MAX_LISTS);
         }
     }
 
