@@ -49,29 +49,32 @@ impl<'de, const NEWEST: u64> Deserialize<'de> for Version<NEWEST> {
 /// there are no such keys.
 pub fn unknown_keys_note(file: &Value, read: &impl Serialize) -> Option<String> {
     let mut keys = Vec::new();
-    collect(file, &serde_json::to_value(read).ok()?, "", &mut keys);
+    collect_unknown_keys(file, &serde_json::to_value(read).ok()?, "", &mut keys);
     ignored_keys_note(&keys)
 }
 
 /// Returns the note that lists these unknown keys, if there are any.
 pub fn ignored_keys_note(keys: &[String]) -> Option<String> {
-    (!keys.is_empty())
-        .then(|| format!("ignoring keys unknown to this version of gloomers: {}", quote(&keys.join(", "))))
+    if keys.is_empty() {
+        return None;
+    }
+    Some(format!("ignoring keys unknown to this version of gloomers: {}", quote(&keys.join(", "))))
 }
 
-fn collect(file: &Value, read: &Value, prefix: &str, keys: &mut Vec<String>) {
-    match (file, read) {
-        (Value::Object(file), Value::Object(read)) => {
-            for (key, value) in file {
-                match read.get(key) {
-                    Some(read) => collect(value, read, &format!("{prefix}{key}."), keys),
-                    None => keys.push(format!("{prefix}{key}")),
+/// Adds the path of each key that `file` has and `known` lacks, such as `steps.2.by`. Array elements count from 1.
+fn collect_unknown_keys(file: &Value, known: &Value, prefix: &str, paths: &mut Vec<String>) {
+    match (file, known) {
+        (Value::Object(members), Value::Object(known_members)) => {
+            for (key, value) in members {
+                match known_members.get(key) {
+                    Some(known_value) => collect_unknown_keys(value, known_value, &format!("{prefix}{key}."), paths),
+                    None => paths.push(format!("{prefix}{key}")),
                 }
             }
         }
-        (Value::Array(file), Value::Array(read)) => {
-            for (number, (value, read)) in (1..).zip(file.iter().zip(read)) {
-                collect(value, read, &format!("{prefix}{number}."), keys);
+        (Value::Array(items), Value::Array(known_items)) => {
+            for (number, (item, known_item)) in (1..).zip(items.iter().zip(known_items)) {
+                collect_unknown_keys(item, known_item, &format!("{prefix}{number}."), paths);
             }
         }
         _ => {}

@@ -51,11 +51,13 @@ impl<'de> Deserialize<'de> for Object<'de> {
 
 /// Removes duplicate keys. Each key keeps its first position and its last value.
 fn deduplicate(members: Members<'_>) -> Members<'_> {
-    let has_table = members.len() > MAX_LINEAR;
+    let uses_hash_map = members.len() > MAX_LINEAR;
     let mut indices: HashMap<Cow<'_, str>, usize> = HashMap::new();
     let mut kept: Members<'_> = Vec::with_capacity(members.len());
+
     for (key, value) in members {
-        let index = if has_table {
+        // A new key gets the index just past the end of `kept`.
+        let index = if uses_hash_map {
             *indices.entry(key.clone()).or_insert(kept.len())
         } else {
             kept.iter().position(|(other, _)| *other == key).unwrap_or(kept.len())
@@ -89,39 +91,50 @@ pub fn is_integer(text: &str) -> bool {
 /// Parses JSON into a history value. Strings remain strings, even as object keys, and an array that contains only
 /// integers becomes [`Value::Ints`].
 pub fn value(text: &str) -> Result<Value, serde_json::Error> {
-    nested(text, 0)
+    parse_value(text, 0)
 }
 
-fn nested(text: &str, depth: usize) -> Result<Value, serde_json::Error> {
+/// Parses a value that is nested in `depth` arrays and objects.
+fn parse_value(text: &str, depth: usize) -> Result<Value, serde_json::Error> {
     if depth > MAX_DEPTH {
         return Err(serde_json::Error::custom("nested too deeply"));
     }
+
     let text = text.trim();
     match text.as_bytes().first() {
-        Some(b'{') => {
-            let members = members(text)?;
-            let pairs = members
-                .into_iter()
-                .map(|(key, member)| Ok((Value::Str(key.into_owned().into()), nested(member.get(), depth + 1)?)));
-            Ok(Value::Map(pairs.collect::<Result<_, serde_json::Error>>()?))
-        }
-        Some(b'[') => {
-            if let Some(ints) = integers(text) {
-                return Ok(Value::ints(ints));
-            }
-            let elements: Vec<&RawValue> = serde_json::from_str(text)?;
-            let values = elements.into_iter().map(|element| nested(element.get(), depth + 1));
-            Ok(Value::Vector(values.collect::<Result<_, _>>()?))
-        }
+        Some(b'{') => parse_object(text, depth),
+        Some(b'[') => parse_array(text, depth),
         Some(b'"') => Ok(Value::Str(serde_json::from_str(text)?)),
         Some(b't' | b'f') => Ok(Value::Bool(serde_json::from_str(text)?)),
         Some(b'n') => serde_json::from_str::<()>(text).map(|()| Value::Nil),
         _ if is_integer(text) => {
+            // JSON forbids leading zeros, which `str::parse` would accept.
             serde_json::from_str::<serde_json::Number>(text)?;
-            Ok(text.parse().map_or_else(|_| Value::Big(text.into()), Value::Int))
+            match text.parse() {
+                Ok(int) => Ok(Value::Int(int)),
+                Err(_) => Ok(Value::Big(text.into())),
+            }
         }
         _ => Ok(Value::Float(serde_json::from_str(text)?)),
     }
+}
+
+fn parse_object(text: &str, depth: usize) -> Result<Value, serde_json::Error> {
+    let members = members(text)?;
+    let mut entries = Vec::with_capacity(members.len());
+    for (key, member) in members {
+        entries.push((Value::str(key), parse_value(member.get(), depth + 1)?));
+    }
+    Ok(Value::Map(entries))
+}
+
+fn parse_array(text: &str, depth: usize) -> Result<Value, serde_json::Error> {
+    if let Some(ints) = integers(text) {
+        return Ok(Value::ints(ints));
+    }
+    let elements: Vec<&RawValue> = serde_json::from_str(text)?;
+    let values = elements.into_iter().map(|element| parse_value(element.get(), depth + 1));
+    Ok(Value::Vector(values.collect::<Result<_, _>>()?))
 }
 
 /// Parses an array such as `[1, 2, 3]`. Returns `None` if any element is not an integer.
@@ -134,8 +147,8 @@ fn integers(text: &str) -> Option<Vec<i64>> {
         .split(',')
         .map(|element| {
             let element = element.trim();
-            let plain = is_integer(element) && !element.starts_with("00") && !element.starts_with("-00");
-            if plain { element.parse().ok() } else { None }
+            let is_zero_padded = element.starts_with("00") || element.starts_with("-00");
+            if is_integer(element) && !is_zero_padded { element.parse().ok() } else { None }
         })
         .collect()
 }

@@ -27,13 +27,13 @@ pub fn quote(text: &str) -> String {
 /// already quoted or escaped is returned unchanged.
 #[must_use]
 pub fn one_line(text: &str) -> Cow<'_, str> {
-    let stays = |c: char| is_visible(c) || c == '\t';
-    if text.chars().all(stays) {
+    let is_kept = |c: char| is_visible(c) || c == '\t';
+    if text.chars().all(is_kept) {
         return Cow::Borrowed(text);
     }
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {
-        if stays(c) { line.push(c) } else { line.extend(c.escape_default()) }
+        if is_kept(c) { line.push(c) } else { line.extend(c.escape_default()) }
     }
     Cow::Owned(line)
 }
@@ -48,13 +48,17 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
     if !word.is_empty() && word.bytes().all(is_plain) {
         return Cow::Borrowed(word);
     }
+
     if word.chars().all(is_visible) {
         // Split `##[`, which starts a GitHub Actions workflow command, so that the output filter does not escape it.
         return Cow::Owned(format!("'{}'", word.replace('\'', r"'\''").replace("##[", "##''[")));
     }
+
     let mut quoted = "$'".to_owned();
     for byte in word.bytes() {
-        if (b' '..=b'~').contains(&byte) && !br"'\#".contains(&byte) {
+        let is_printable = (b' '..=b'~').contains(&byte);
+        let is_special = matches!(byte, b'\'' | b'\\' | b'#');
+        if is_printable && !is_special {
             quoted.push(char::from(byte));
         } else {
             write!(quoted, "\\{byte:03o}").expect("writing to a String cannot fail");

@@ -29,6 +29,25 @@ enum CommandMatch {
     Other,
 }
 
+impl CommandMatch {
+    /// Returns whether `c` would complete the marker of a workflow command.
+    const fn is_completed_by(self, c: char) -> bool {
+        matches!((self, c), (Self::LeadingColon, ':') | (Self::TwoHashes, '['))
+    }
+
+    /// Returns the state after `c` has been printed.
+    const fn after(self, c: char) -> Self {
+        match (self, c) {
+            (_, '\n') => Self::Indentation,
+            (Self::Indentation, c) if c.is_whitespace() => Self::Indentation,
+            (Self::Indentation, ':') => Self::LeadingColon,
+            (Self::Hash | Self::TwoHashes, '#') => Self::TwoHashes,
+            (_, '#') => Self::Hash,
+            _ => Self::Other,
+        }
+    }
+}
+
 impl Filter {
     /// Creates a filter. If `keeps_styles` is true, color and link sequences are left unchanged.
     #[must_use]
@@ -38,30 +57,26 @@ impl Filter {
 
     /// Filters the next chunk of the stream.
     pub fn apply(&mut self, text: &str) -> String {
-        let (mut filtered, mut rest) = (String::with_capacity(text.len()), text);
+        let mut filtered = String::with_capacity(text.len());
+        let mut rest = text;
         while let Some(c) = rest.chars().next() {
-            if let Some(length) = style_length(rest).filter(|_| self.keeps_styles) {
+            if self.keeps_styles
+                && let Some(length) = style_length(rest)
+            {
                 filtered.push_str(&rest[..length]);
                 rest = &rest[length..];
                 continue;
             }
-            rest = &rest[c.len_utf8()..];
-            let is_command =
-                matches!((self.matched, c), (CommandMatch::LeadingColon, ':') | (CommandMatch::TwoHashes, '['));
-            if is_command || !is_visible(c) && c != '\n' && c != '\t' {
+
+            let is_printable = is_visible(c) || c == '\n' || c == '\t';
+            if is_printable && !self.matched.is_completed_by(c) {
+                filtered.push(c);
+                self.matched = self.matched.after(c);
+            } else {
                 write!(filtered, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail");
                 self.matched = CommandMatch::Other;
-                continue;
             }
-            filtered.push(c);
-            self.matched = match (self.matched, c) {
-                (_, '\n') => CommandMatch::Indentation,
-                (CommandMatch::Indentation, c) if c.is_whitespace() => CommandMatch::Indentation,
-                (CommandMatch::Indentation, ':') => CommandMatch::LeadingColon,
-                (CommandMatch::Hash | CommandMatch::TwoHashes, '#') => CommandMatch::TwoHashes,
-                (_, '#') => CommandMatch::Hash,
-                _ => CommandMatch::Other,
-            };
+            rest = &rest[c.len_utf8()..];
         }
         filtered
     }
@@ -74,8 +89,12 @@ fn style_length(text: &str) -> Option<usize> {
         parameters.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m')?
     } else {
         let target = text.strip_prefix("\x1b]8;;")?;
-        let path = target.strip_prefix("file://");
-        path.map_or(target, |path| path.trim_start_matches(|c: char| c.is_ascii_graphic())).strip_prefix("\x1b\\")?
+        let after_target = match target.strip_prefix("file://") {
+            Some(path) => path.trim_start_matches(|c: char| c.is_ascii_graphic()),
+            // The sequence that closes a link has no target.
+            None => target,
+        };
+        after_target.strip_prefix("\x1b\\")?
     };
     Some(text.len() - rest.len())
 }

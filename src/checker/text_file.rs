@@ -40,30 +40,36 @@ impl Encoding {
     /// # Errors
     /// Fails if the bytes are not valid text in this encoding. The message gives the line number.
     pub fn decode(self, bytes: &[u8]) -> io::Result<String> {
-        let (mut text, mut is_valid) = match self {
-            Self::Utf8 => {
-                let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-                (valid.to_owned(), valid.len() == bytes.len())
-            }
-            Self::Utf16Le | Self::Utf16Be => {
-                let unit = if self == Self::Utf16Le { u16::from_le_bytes } else { u16::from_be_bytes };
-                let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-                let text: String = char::decode_utf16(units).map_while(Result::ok).collect();
-                let is_valid = 2 * text.encode_utf16().count() == bytes.len();
-                (text, is_valid)
-            }
-        };
+        let mut text = self.decode_valid_prefix(bytes);
         // Binary files and UTF-32 often decode without an error, but they contain NUL characters.
-        if let Some(zero) = text.find('\0') {
-            text.truncate(zero);
-            is_valid = false;
+        if let Some(nul) = text.find('\0') {
+            text.truncate(nul);
         }
-        if is_valid {
+        if self.encoded_len(&text) == bytes.len() {
             return Ok(text);
         }
+
         let line = normalize(&text).matches('\n').count() + 1;
         let why = format!("line {line} is not valid UTF-8 or UTF-16 text; save the file as UTF-8");
         Err(io::Error::new(io::ErrorKind::InvalidData, why))
+    }
+
+    /// Decodes the bytes before the first invalid sequence.
+    fn decode_valid_prefix(self, bytes: &[u8]) -> String {
+        let to_code_unit = match self {
+            Self::Utf8 => return bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid()).to_owned(),
+            Self::Utf16Le => u16::from_le_bytes,
+            Self::Utf16Be => u16::from_be_bytes,
+        };
+        let units = bytes.chunks_exact(2).map(|pair| to_code_unit([pair[0], pair[1]]));
+        char::decode_utf16(units).map_while(Result::ok).collect()
+    }
+
+    fn encoded_len(self, text: &str) -> usize {
+        match self {
+            Self::Utf8 => text.len(),
+            Self::Utf16Le | Self::Utf16Be => size_of::<u16>() * text.encode_utf16().count(),
+        }
     }
 
     fn encode(self, text: &str) -> Vec<u8> {
@@ -102,14 +108,20 @@ pub fn append(path: &Path, header: &str, lines: &str) -> io::Result<()> {
     let bytes = read_at_most(&file, MAX_BYTES)?;
     let encoding = Encoding::of(&bytes);
     let text = encoding.decode(&bytes)?;
-    let before = match text.chars().next_back() {
-        _ if text.trim_start_matches(BYTE_ORDER_MARK).is_empty() => header,
-        Some('\n' | '\r') => "",
-        _ => "\n",
+
+    let is_empty = text.trim_start_matches(BYTE_ORDER_MARK).is_empty();
+    let prefix = if is_empty {
+        header
+    } else if text.ends_with(['\n', '\r']) {
+        ""
+    } else {
+        "\n"
     };
     let line_end = ["\r\n", "\r"].into_iter().find(|end| text.contains(end)).unwrap_or("\n");
+    let addition = format!("{prefix}{lines}").replace('\n', line_end);
+
     // Use a single write because other processes may append at the same time.
-    file.write_all(&encoding.encode(&format!("{before}{lines}").replace('\n', line_end)))
+    file.write_all(&encoding.encode(&addition))
 }
 
 /// Reads a stream to its end.
@@ -119,7 +131,10 @@ pub fn append(path: &Path, header: &str, lines: &str) -> io::Result<()> {
 pub fn read_at_most(mut from: impl Read, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.by_ref().take(limit).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 == limit && from.read(&mut [0])? > 0 {
+
+    // One more byte distinguishes a stream of exactly `limit` bytes from a longer one.
+    let is_too_long = bytes.len() as u64 == limit && from.read(&mut [0])? > 0;
+    if is_too_long {
         return Err(io::Error::new(
             io::ErrorKind::FileTooLarge,
             format!("the file is larger than {} MiB", limit >> 20),
