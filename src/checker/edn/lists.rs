@@ -41,6 +41,7 @@ pub struct ListCache {
 struct CachedList {
     /// The list's text, from the opening bracket to the end of the last element.
     text: Vec<u8>,
+    separator: Separator,
     list: Ints,
 }
 
@@ -68,7 +69,7 @@ impl ListCache {
             let mut elements = vec![first];
             let end = parse_rest(text, first_end, separator, &mut elements)?;
             let list = Ints::from(elements);
-            self.insert(CachedList { text: text[..end].to_vec(), list: list.clone() });
+            self.insert(CachedList { text: text[..end].to_vec(), separator, list: list.clone() });
             return Some((list, end + "]".len()));
         };
 
@@ -79,12 +80,13 @@ impl ListCache {
     }
 
     /// Finds the cached list that shares the longest prefix with `text`, preferring the newest. Returns `None` if that
-    /// prefix has no whole element.
+    /// prefix has no whole element. Elements are counted by their separator, so only lists with `separator` qualify.
     fn longest_prefix(&self, text: &[u8], separator: Separator) -> Option<CachedPrefix> {
         let (index, shared_len) = self
             .entries
             .iter()
             .enumerate()
+            .filter(|(_, cached)| cached.separator == separator)
             .map(|(index, cached)| (index, common_prefix_len(&cached.text, text)))
             .max_by_key(|&(index, shared_len)| (shared_len, Reverse(index)))?;
         let cached = &self.entries[index];
@@ -116,7 +118,7 @@ impl ListCache {
             grown.list = list.clone();
             self.insert(grown);
         } else if !added.is_empty() {
-            self.insert(CachedList { text: text.to_vec(), list: list.clone() });
+            self.insert(CachedList { text: text.to_vec(), separator: cached.separator, list: list.clone() });
         }
         list
     }

@@ -100,3 +100,12 @@ proptest! {
         drop(read(&text));
     }
 }
+
+#[test]
+fn a_long_list_may_be_a_prefix_of_an_earlier_one_with_any_separator() {
+    let list = |length: i64| Value::ints((0..length).collect::<Ints>());
+    let lists = Value::Vector(vec![list(300), list(200)]);
+    for separator in [" ", ", ", ","] {
+        assert_eq!(good(&lists.to_string().replace(' ', separator)), lists, "{separator:?}");
+    }
+}
