@@ -29,7 +29,7 @@ pub use draw::{Hosts, host_name};
 pub use effect::{Family, FaultEffect};
 pub use partition::{Grudges, Partition};
 pub use spans::{FaultSpan, FaultSpans, HistoryPoint, SpanEnd, SpanKind};
-pub use table::{Fault, FaultSpec, Prerequisite};
+pub use table::{Fault, FaultSpec, Prerequisite, TransitionNames};
 pub use target::Target;
 pub(super) use timing_faults::{back_value, lag_value, skew_back_value, skew_value};
 
@@ -55,6 +55,13 @@ pub struct NemesisAction {
     pub effect: FaultEffect,
 }
 
+impl NemesisAction {
+    /// Returns an operation that starts a fault, with no value for its invocation in the history.
+    pub(crate) const fn start(fault: Fault, effect: FaultEffect) -> Self {
+        Self { transition: FaultTransition::Begins(fault), invocation_value: Value::Nil, effect }
+    }
+}
+
 impl Fault {
     /// Formats faults as the value of `--nemesis`.
     pub fn list(faults: &[Self]) -> String {
@@ -69,10 +76,15 @@ impl Fault {
         Self::ALL.into_iter().find(|fault| fault.name() == name)
     }
 
-    /// Returns the first fault that a step with this command starts, preferring one that suits the step's victims.
-    pub fn of_command(command: &str, are_clients: bool) -> Option<Self> {
-        let faults = Self::ALL.into_iter().filter(|fault| fault.spec().commands.0 == command);
-        faults.min_by_key(|fault| fault.is_of_clients() != are_clients)
+    /// Returns the first fault in the table that a step with this command starts.
+    pub fn of_command(command: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|fault| fault.spec().commands.start == command)
+    }
+
+    /// Returns the fault that the same command starts on client programs, if there is one.
+    pub fn client_variant(self) -> Option<Self> {
+        let command = self.spec().commands.start;
+        Self::ALL.into_iter().find(|fault| fault.is_of_clients() && fault.spec().commands.start == command)
     }
 
     /// Returns the name used on the command line.
@@ -82,7 +94,8 @@ impl Fault {
 
     /// Returns the names in the history of the operations that start and stop this fault.
     pub const fn operations(self) -> (&'static str, &'static str) {
-        self.spec().operations
+        let TransitionNames { start, end } = self.spec().operations;
+        (start, end)
     }
 
     pub const fn family(self) -> Family {
@@ -116,6 +129,7 @@ impl Fault {
         matches!(self.family(), Family::Partition)
     }
 
+    /// Draws an operation that starts this fault.
     fn begin(self, draw: &mut Draw<'_>) -> NemesisAction {
         let (invocation_value, effect) = (self.spec().draw)(draw);
         NemesisAction { transition: FaultTransition::Begins(self), invocation_value, effect }
@@ -123,8 +137,9 @@ impl Fault {
 
     /// Returns the operation that heals this fault on all nodes.
     pub fn end(self) -> NemesisAction {
+        // Several faults can share an end, which counts as the end of the first of them in the table.
         NemesisAction {
-            transition: FaultTransition::of(self.operations().1).expect("the name comes from the table"),
+            transition: FaultTransition::of(self.spec().operations.end).expect("the name comes from the table"),
             invocation_value: if self.family().is_of_links() { Value::Nil } else { Value::keyword("all") },
             effect: FaultEffect::End,
         }
@@ -147,17 +162,21 @@ pub enum FaultTransition {
 
 impl FaultTransition {
     /// Parses the name of a nemesis operation in the history.
-    pub fn of(f: &str) -> Option<Self> {
-        let turns = Fault::ALL.into_iter().flat_map(|fault| [Self::Begins(fault), Self::Ends(fault)]);
-        turns.into_iter().find(|turn| turn.name() == f)
+    pub fn of(name: &str) -> Option<Self> {
+        let mut transitions = Fault::ALL.into_iter().flat_map(|fault| [Self::Begins(fault), Self::Ends(fault)]);
+        transitions.find(|transition| transition.name() == name)
     }
 
     /// Returns the name of the nemesis operation in the history.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Begins(fault) => fault.operations().0,
-            Self::Ends(fault) => fault.operations().1,
+            Self::Begins(fault) => fault.spec().operations.start,
+            Self::Ends(fault) => fault.spec().operations.end,
         }
+    }
+
+    pub const fn is_start(self) -> bool {
+        matches!(self, Self::Begins(_))
     }
 
     /// Returns the fault that starts or ends.
@@ -186,12 +205,18 @@ struct FaultState {
 impl Nemesis {
     /// Creates a nemesis that injects the given kinds of fault. With an empty list, it does nothing.
     pub fn new(faults: &[Fault], max_drift_ppm: i32) -> Self {
-        let stream = |first: Fault| -> Vec<FaultState> {
-            let wanted = Fault::ALL.into_iter().filter(|fault| fault.spec().stream == first && faults.contains(fault));
-            wanted.map(|fault| FaultState { fault, victims: None }).collect()
-        };
-        let mut streams = Fault::ALL.map(stream).to_vec();
-        streams.retain(|states| !states.is_empty());
+        // The streams and their faults are in the order of the table, whatever the order of `faults`.
+        let mut streams = Vec::new();
+        for first_of_stream in Fault::ALL {
+            let states: Vec<_> = Fault::ALL
+                .into_iter()
+                .filter(|fault| fault.spec().stream == first_of_stream && faults.contains(fault))
+                .map(|fault| FaultState { fault, victims: None })
+                .collect();
+            if !states.is_empty() {
+                streams.push(states);
+            }
+        }
         Self { streams, max_drift_ppm }
     }
 
@@ -203,22 +228,31 @@ impl Nemesis {
     /// Returns the next operation of a stream, which starts a fault or ends an active one.
     pub fn next_action(&mut self, stream: usize, hosts: Hosts, rng: &mut ChaCha8Rng) -> NemesisAction {
         let states = &mut self.streams[stream];
-        let chosen = rng.random_range(0..states.len());
-        let must_end = |state: &FaultState| state.victims.is_some() && state.fault.spec().is_exclusive;
-        let chosen = states.iter().position(must_end).unwrap_or(chosen);
-        let state = &mut states[chosen];
+        // An active exclusive fault must end next. The index is drawn even then, because stored seeds depend on it.
+        let random_index = rng.random_range(0..states.len());
+        let exclusive_index = states.iter().position(|it| it.victims.is_some() && it.fault.spec().is_exclusive);
+        let state = &mut states[exclusive_index.unwrap_or(random_index)];
+
         let fault = state.fault;
-        let Some(mut victims) = state.victims.take() else {
-            let action = fault.begin(&mut Draw { hosts, max_drift_ppm: self.max_drift_ppm, rng });
-            state.victims = Some(action.effect.hosts());
-            return action;
-        };
-        // Another stream may have an active fault of the same family, which has its own end.
-        let relatives = self.streams.iter().flatten().filter(|other| other.fault.family() == fault.family());
-        let spared: Vec<_> = relatives.filter_map(|other| other.victims.as_ref()).flatten().collect();
-        victims.retain(|victim| !spared.contains(&victim));
+        if let Some(victims) = state.victims.take() {
+            return self.end_action(fault, victims);
+        }
+        let action = fault.begin(&mut Draw { hosts, max_drift_ppm: self.max_drift_ppm, rng });
+        state.victims = Some(action.effect.hosts());
+        action
+    }
+
+    /// Returns the operation that ends a fault on its victims. Another stream may have an active fault of the same
+    /// family, whose victims must stay affected until that fault's own end.
+    fn end_action(&self, fault: Fault, mut victims: Vec<usize>) -> NemesisAction {
+        let same_family = self.streams.iter().flatten().filter(|other| other.fault.family() == fault.family());
+        let still_affected: Vec<_> = same_family.filter_map(|other| other.victims.as_ref()).flatten().collect();
+        if still_affected.is_empty() {
+            return fault.end();
+        }
+        victims.retain(|victim| !still_affected.contains(&victim));
         victims.sort_unstable();
-        if spared.is_empty() { fault.end() } else { fault.end_on(victims) }
+        fault.end_on(victims)
     }
 
     /// Returns whether the nemesis injects this kind of fault.
@@ -235,11 +269,12 @@ pub fn isolated(grudges: &[Vec<usize>], nodes: &[String]) -> Value {
 /// Returns a history value that maps each node to the senders listed at its index.
 pub fn senders_by_node(grudges: &[Vec<usize>], nodes: &[String]) -> Value {
     let name = |index: usize| Value::Str(host_name(nodes, index).into());
-    // The sets are sorted, so that the value does not depend on how the partition was written or drawn.
-    let refused =
-        |senders: &Vec<usize>| Value::Set(BTreeSet::from_iter(senders).into_iter().map(|&it| name(it)).collect());
-    let refusals = grudges.iter().enumerate().map(|(node, senders)| (name(node), refused(senders)));
-    Value::Map(refusals.collect())
+    let entries = grudges.iter().enumerate().map(|(receiver, senders)| {
+        // The senders are sorted, so that the value does not depend on how the partition was written or drawn.
+        let sorted_senders: BTreeSet<usize> = senders.iter().copied().collect();
+        (name(receiver), Value::Set(sorted_senders.into_iter().map(name).collect()))
+    });
+    Value::Map(entries.collect())
 }
 
 #[cfg(test)]
@@ -270,7 +305,7 @@ mod tests {
                 ),
                 Some(FaultTransition::Begins(fault))
             );
-            assert_eq!(FaultTransition::of(fault.operations().1), Some(fault.end().transition));
+            assert_eq!(FaultTransition::of(fault.spec().operations.end), Some(fault.end().transition));
         }
         assert_eq!(FaultTransition::of("start-nothing"), None);
     }
@@ -331,7 +366,7 @@ mod tests {
         for action in actions.chunks(2) {
             assert_eq!(action[1].transition, FaultTransition::Ends(action[0].transition.fault()));
         }
-        assert!(faults.iter().all(|fault| names(&actions).contains(&fault.operations().0)));
+        assert!(faults.iter().all(|fault| names(&actions).contains(&fault.spec().operations.start)));
     }
 
     #[test]

@@ -2,31 +2,54 @@
 
 use super::{Family, FaultEffect, FaultTransition, NemesisAction};
 
-/// The active faults. Each has its host, unless it names none.
+/// The faults that have started and not ended.
 #[derive(Debug, Default)]
-pub struct ActiveFaults(Vec<(Family, Option<usize>)>);
+pub struct ActiveFaults {
+    faults: Vec<StartedFault>,
+}
+
+#[derive(Debug)]
+struct StartedFault {
+    family: Family,
+    /// `None` if the fault names no host.
+    host: Option<usize>,
+}
 
 impl ActiveFaults {
+    /// Adds the faults that the action starts, or removes those that it ends.
     pub fn apply(&mut self, action: &NemesisAction) {
-        let FaultTransition::Begins(fault) = action.transition else {
-            return self.0.retain(|active| !ends(action, *active));
-        };
-        let hosts = action.effect.hosts();
-        self.0.extend(hosts.is_empty().then_some((fault.family(), None)));
-        self.0.extend(hosts.into_iter().map(|host| (fault.family(), Some(host))));
+        match action.transition {
+            FaultTransition::Begins(fault) => {
+                let family = fault.family();
+                let hosts = action.effect.hosts();
+                if hosts.is_empty() {
+                    self.faults.push(StartedFault { family, host: None });
+                } else {
+                    self.faults.extend(hosts.into_iter().map(|host| StartedFault { family, host: Some(host) }));
+                }
+            }
+            FaultTransition::Ends(_) => self.faults.retain(|fault| !fault.is_ended_by(action)),
+        }
     }
 
     pub fn has(&self, family: Family) -> bool {
-        self.0.iter().any(|(active, _)| *active == family)
+        self.faults.iter().any(|fault| fault.family == family)
     }
 
     /// Returns whether the action would end any of the faults.
     pub fn has_any_ended_by(&self, action: &NemesisAction) -> bool {
-        self.0.iter().any(|active| ends(action, *active))
+        self.faults.iter().any(|fault| fault.is_ended_by(action))
     }
 }
 
-fn ends(action: &NemesisAction, (family, host): (Family, Option<usize>)) -> bool {
-    action.transition.fault().family() == family
-        && host.map_or(action.effect == FaultEffect::End, |host| action.effect.ends_on(host))
+impl StartedFault {
+    fn is_ended_by(&self, action: &NemesisAction) -> bool {
+        if action.transition.fault().family() != self.family {
+            return false;
+        }
+        match self.host {
+            Some(host) => action.effect.ends_on(host),
+            None => action.effect == FaultEffect::End,
+        }
+    }
 }

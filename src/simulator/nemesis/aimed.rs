@@ -9,6 +9,9 @@ mod schedule;
 mod strike;
 mod traffic;
 
+use std::iter::repeat_n;
+use std::ops::{Range, RangeInclusive};
+
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
@@ -18,8 +21,8 @@ use super::{Fault, FaultEffect, Hosts, NemesisAction};
 use crate::network::log_uniform_ms;
 use chase::Chase;
 use schedule::Schedule;
-use strike::{Strike, StrikeTargets};
-use traffic::ObservedTraffic;
+use strike::{Strike, StrikeFault, StrikeTargets};
+use traffic::{ObservedKind, ObservedTraffic};
 
 pub use traffic::{Recipient, Sent};
 
@@ -29,6 +32,19 @@ pub const INSTANT: Duration = Duration::from_micros(1);
 
 /// The limit of [`Scale::short`] in a test with a long interval.
 const MAX_SHORT: Duration = Duration::from_secs(10);
+
+/// Each test multiplies the weight of each fault by one of these factors.
+const WEIGHT_FACTORS: RangeInclusive<usize> = 1..=3;
+/// Each test gives each trigger a weight from zero to this maximum.
+const MAX_TRIGGER_WEIGHTS: [(Trigger, usize); 4] =
+    [(Trigger::Timer, 3), (Trigger::Change, 8), (Trigger::Send, 2), (Trigger::Reply, 2)];
+
+/// The window of a test's [`ObservedTraffic`], in intervals.
+const TRAFFIC_WINDOW: Range<f64> = 0.2..0.6;
+/// The usual time between a strike and the next ambush, in intervals.
+const USUAL_REST: Range<f64> = 0.2..1.8;
+/// The time after which an ambush strikes without its message, in intervals.
+const PATIENCE: f64 = 1.5;
 
 /// The facts about a test that the nemesis scales its faults to.
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +61,21 @@ pub struct Scale {
 }
 
 impl Scale {
+    /// Draws a time from a range that is given in intervals.
+    fn intervals(&self, range: Range<f64>, rng: &mut ChaCha8Rng) -> Duration {
+        self.interval.mul_f64(rng.random_range(range))
+    }
+
+    /// Draws the time from a message to its strike: an instant (40%), a few round trips (40%), or else up to half an
+    /// interval.
+    fn reaction_time(&self, rng: &mut ChaCha8Rng) -> Duration {
+        match rng.random_range(0..5) {
+            0 | 1 => INSTANT,
+            2 | 3 => self.round_trips(rng),
+            _ => INSTANT + self.intervals(0.0..0.5, rng),
+        }
+    }
+
     /// Draws a time within which a few messages travel back and forth.
     fn round_trips(&self, rng: &mut ChaCha8Rng) -> Duration {
         INSTANT + (self.latency + Duration::from_millis(1)).mul_f64(rng.random_range(0.0..4.0))
@@ -52,8 +83,8 @@ impl Scale {
 
     /// Draws a time from a millisecond to the interval, with the same chance for each order of magnitude.
     fn short(&self, rng: &mut ChaCha8Rng) -> Duration {
-        let most = self.interval.min(MAX_SHORT).as_millis().max(1);
-        log_uniform_ms([1, u32::try_from(most).expect("the time is bounded")], rng)
+        let max_ms = self.interval.min(MAX_SHORT).as_millis().max(1);
+        log_uniform_ms([1, u32::try_from(max_ms).expect("the time is bounded")], rng)
     }
 }
 
@@ -80,8 +111,32 @@ struct Ambush {
     from: Time,
     /// When the nemesis strikes. A message that it waits for moves this time forward.
     at: Time,
-    /// The sender and the receiver of that message.
-    found: Option<(usize, Option<usize>)>,
+    /// That message, once it has been sent.
+    found: Option<AwaitedMessage>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct AwaitedMessage {
+    sender: usize,
+    /// The receiver, if it is a node.
+    peer: Option<usize>,
+}
+
+impl Ambush {
+    /// Returns whether this message is the first one that sets off the ambush.
+    fn awaits(&self, sent: &Sent, kind: Option<ObservedKind>) -> bool {
+        if self.found.is_some() || sent.at < self.from {
+            return false;
+        }
+        match (self.trigger, sent.to) {
+            (Trigger::Reply, Recipient::Client) | (Trigger::Send, Recipient::Node(_)) => true,
+            (Trigger::Change, Recipient::Node(_)) => {
+                let Some(kind) = kind else { return false };
+                kind.is_change && self.kind.is_none_or(|wanted| wanted == kind.index)
+            }
+            _ => false,
+        }
+    }
 }
 
 /// The aimed nemesis of one test.
@@ -109,27 +164,32 @@ impl AimedNemesis {
     /// Creates a nemesis that injects these faults, of which there must be at least one.
     pub fn new(faults: &[Fault], scale: Scale, mut rng: ChaCha8Rng) -> Self {
         assert!(!faults.is_empty(), "a nemesis has a fault to inject");
-        let mut listed = Vec::new();
+
+        // Each test draws its own preferences. An entry is listed as many times as its weight.
+        let mut weighted_faults = Vec::new();
         for fault in Fault::ALL.into_iter().filter(|fault| faults.contains(fault)) {
-            listed.extend(std::iter::repeat_n(fault, fault.spec().weight * rng.random_range(1..=3)));
+            let weight = fault.spec().weight * rng.random_range(WEIGHT_FACTORS);
+            weighted_faults.extend(repeat_n(fault, weight));
         }
+        // The timer remains even if all weights are zero.
         let mut triggers = vec![Trigger::Timer];
-        for (trigger, most) in [(Trigger::Timer, 3), (Trigger::Change, 8), (Trigger::Send, 2), (Trigger::Reply, 2)] {
-            triggers.extend(std::iter::repeat_n(trigger, rng.random_range(0..=most)));
+        for (trigger, max_weight) in MAX_TRIGGER_WEIGHTS {
+            let weight = rng.random_range(0..=max_weight);
+            triggers.extend(repeat_n(trigger, weight));
         }
-        let traffic = ObservedTraffic::new(scale.hosts.nodes, scale.interval.mul_f64(rng.random_range(0.2..0.6)));
-        let (killed, scheduled) = Default::default();
+        let window = scale.intervals(TRAFFIC_WINDOW, &mut rng);
+
         Self {
             scale,
             rng,
-            faults: listed,
+            faults: weighted_faults,
             triggers,
             favorite: None,
-            traffic,
-            killed,
+            traffic: ObservedTraffic::new(scale.hosts.nodes, window),
+            killed: Vec::new(),
             chase: None,
             ambush: None,
-            scheduled,
+            scheduled: Schedule::default(),
         }
     }
 
@@ -137,9 +197,9 @@ impl AimedNemesis {
         self.ambush.is_some() || self.chase.is_some()
     }
 
-    /// Starts to wait for the first moment.
+    /// Starts to wait for the first moment. The nemesis must not have started yet.
     pub fn start(&mut self, now: Time) {
-        self.ambush = Some(self.draw_ambush(now, true));
+        self.ambush = Some(self.draw_ambush(now));
     }
 
     /// Starts a chase in place of the usual strikes. Returns whether the faults and the traffic so far allow one.
@@ -150,97 +210,136 @@ impl AimedNemesis {
 
     /// Takes note of a message. If it is the awaited one, the strike becomes due shortly after `now`.
     pub fn observe(&mut self, sent: &Sent, now: Time) {
-        let (kind, is_change) = self.traffic.record(sent);
-        if let (Some(chase), Some(kind)) = (&mut self.chase, kind) {
-            chase.observe(sent, kind, is_change, now, &mut self.rng);
+        let kind = self.traffic.record(sent);
+        if let Some(chase) = &mut self.chase
+            && let Some(kind) = kind
+        {
+            chase.observe(sent, kind, now, &mut self.rng);
         }
-        let Some(ambush) = self.ambush.as_mut().filter(|it| it.found.is_none() && it.from <= sent.at) else { return };
-        let is_awaited = match (ambush.trigger, sent.to) {
-            (Trigger::Reply, Recipient::Client) | (Trigger::Send, Recipient::Node(_)) => true,
-            (Trigger::Change, Recipient::Node(_)) => is_change && ambush.kind.is_none_or(|wanted| Some(wanted) == kind),
-            _ => false,
-        };
-        if is_awaited {
+
+        if let Some(ambush) = &mut self.ambush
+            && ambush.awaits(sent, kind)
+        {
             let peer = if let Recipient::Node(node) = sent.to { Some(node) } else { None };
-            ambush.found = Some((sent.from, peer));
-            ambush.at = now
-                + match self.rng.random_range(0..5) {
-                    0 | 1 => INSTANT,
-                    2 | 3 => self.scale.round_trips(&mut self.rng),
-                    _ => INSTANT + self.scale.interval.mul_f64(self.rng.random_range(0.0..0.5)),
-                };
+            ambush.found = Some(AwaitedMessage { sender: sent.from, peer });
+            ambush.at = now + self.scale.reaction_time(&mut self.rng);
         }
     }
 
     /// Returns when the next action is due.
     pub fn due(&self) -> Option<Time> {
-        self.scheduled
-            .due()
-            .into_iter()
-            .chain(self.ambush.as_ref().map(|it| it.at))
-            .chain(self.chase.as_ref().map(|it| it.due))
-            .min()
+        let ambush_due = self.ambush.as_ref().map(|ambush| ambush.at);
+        let chase_due = self.chase.as_ref().map(|chase| chase.due);
+        [self.scheduled.due(), ambush_due, chase_due].iter().flatten().min().copied()
     }
 
     /// Returns the next action that is due by `now`. `roles` lists the nodes of each role that they have reported.
     pub fn next_action(&mut self, now: Time, roles: impl FnOnce() -> Vec<Vec<usize>>) -> Option<NemesisAction> {
-        if let Some(ambush) = self.ambush.take_if(|ambush| ambush.at <= now) {
-            let undisturbed = self.strike(now, ambush.found, &roles());
-            self.ambush = Some(self.draw_ambush(now + undisturbed, false));
+        if let Some(ambush) = &self.ambush
+            && ambush.at <= now
+        {
+            let targets = self.draw_targets(now, ambush.found, &roles());
+            let undisturbed = self.strike(now, targets);
+            self.ambush = Some(self.draw_ambush(now + undisturbed));
         }
-        if let Some(chase) = self.chase.as_mut().filter(|chase| chase.due <= now) {
+        if let Some(chase) = &mut self.chase
+            && chase.due <= now
+        {
             let (cut, length) = chase.cut(&self.traffic, now);
             self.scheduled.add(now, cut, length);
         }
         self.scheduled.take(now)
     }
 
-    fn draw_ambush(&mut self, now: Time, is_first: bool) -> Ambush {
-        let Self { scale, rng, .. } = self;
-        let trigger = *self.triggers.choose(rng).expect("the timer is always listed");
-        // The changes that a strike causes are the interesting ones.
-        let rest = if trigger == Trigger::Change && rng.random_ratio(3, 4) {
-            INSTANT
-        } else if is_first || rng.random_ratio(1, 4) {
-            scale.short(rng)
-        } else {
-            INSTANT + scale.interval.mul_f64(rng.random_range(0.2..1.8))
-        };
-        let any = (self.traffic.kinds() > 0).then(|| rng.random_range(0..self.traffic.kinds()));
-        let kind = if rng.random() { any } else { self.favorite.or(any) };
-        self.favorite = self.favorite.or(kind);
-        let patience = if trigger == Trigger::Timer { Duration::ZERO } else { scale.interval.mul_f64(1.5) };
-        Ambush { trigger, kind, from: now + rest, at: now + rest + patience, found: None }
+    /// Draws the next moment to wait for, which comes after `earliest`.
+    fn draw_ambush(&mut self, earliest: Time) -> Ambush {
+        let trigger = *self.triggers.choose(&mut self.rng).expect("the timer is always listed");
+        let from = earliest + self.draw_rest(trigger);
+        let kind = self.draw_kind();
+        let patience = if trigger == Trigger::Timer { Duration::ZERO } else { self.scale.interval.mul_f64(PATIENCE) };
+        Ambush { trigger, kind, from, at: from + patience, found: None }
     }
 
+    /// Draws the time before the next ambush begins. It is short for the first ambush, and for one in four of the rest.
+    fn draw_rest(&mut self, trigger: Trigger) -> Duration {
+        // The changes that a strike causes are the interesting ones, so the wait for a change mostly begins at once.
+        if trigger == Trigger::Change && self.rng.random_ratio(3, 4) {
+            return INSTANT;
+        }
+
+        let is_first_ambush = self.ambush.is_none();
+        if is_first_ambush || self.rng.random_ratio(1, 4) {
+            self.scale.short(&mut self.rng)
+        } else {
+            INSTANT + self.scale.intervals(USUAL_REST, &mut self.rng)
+        }
+    }
+
+    /// Draws the type of message to wait for, unless none has been seen. The first type that is drawn becomes the
+    /// test's favorite, which replaces half of the later draws.
+    fn draw_kind(&mut self) -> Option<usize> {
+        let random_kind = match self.traffic.kinds() {
+            0 => None,
+            count => Some(self.rng.random_range(0..count)),
+        };
+        if self.favorite.is_none() {
+            self.favorite = random_kind;
+        }
+        if self.rng.random() { random_kind } else { self.favorite }
+    }
+
+    /// Returns whether a host may be killed, and remembers a node that joins the minority of killed nodes.
+    ///
     /// Without disks, a kill excuses the loss of what its node knew, so the same minority takes all the kills.
-    fn may_kill(&mut self, host: usize) -> bool {
+    fn admit_kill(&mut self, host: usize) -> bool {
         let nodes = self.scale.hosts.nodes;
-        if self.scale.is_durable || host >= nodes || self.killed.contains(&host) {
+        let is_client = host >= nodes;
+        if self.scale.is_durable || is_client || self.killed.contains(&host) {
             return true;
         }
-        let has_room = self.killed.len() < ((nodes - 1) / 2).max(1);
-        self.killed.extend(has_room.then_some(host));
-        has_room
+
+        // A cluster that is too small to have a minority still gets one victim.
+        let largest_minority = (nodes - 1) / 2;
+        if self.killed.len() >= largest_minority.max(1) {
+            return false;
+        }
+        self.killed.push(host);
+        true
+    }
+
+    /// Draws the nodes that a strike aims at. `found` is the message that set it off, and `roles` lists the nodes of
+    /// each role.
+    fn draw_targets(&mut self, now: Time, found: Option<AwaitedMessage>, roles: &[Vec<usize>]) -> StrikeTargets {
+        let rng = &mut self.rng;
+        let role_holder = roles.choose(rng).and_then(|nodes| nodes.choose(rng));
+        // Half of the time, a node with a role takes the place of the busiest node.
+        let central = if let Some(&node) = role_holder
+            && rng.random()
+        {
+            node
+        } else if let Some(busiest) = self.traffic.busiest(now) {
+            busiest
+        } else {
+            rng.random_range(0..self.scale.hosts.nodes)
+        };
+
+        match found {
+            Some(message) => StrikeTargets { subject: message.sender, peer: message.peer, central },
+            None => StrikeTargets { subject: central, peer: None, central },
+        }
     }
 
     /// Schedules the actions of a strike. Returns the time for which no other strike may follow.
-    fn strike(&mut self, now: Time, found: Option<(usize, Option<usize>)>, roles: &[Vec<usize>]) -> Duration {
-        let Self { scale, rng, .. } = self;
-        let holder = roles.choose(rng).and_then(|nodes| nodes.choose(rng)).filter(|_| rng.random());
-        let central = holder.copied().or_else(|| self.traffic.busiest(now));
-        let central = central.unwrap_or_else(|| rng.random_range(0..scale.hosts.nodes));
-        let (subject, peer) = found.unwrap_or((central, None));
-        let Strike { actions, undisturbed, .. } =
-            Strike::draw(&self.faults, StrikeTargets { subject, peer, central }, scale, rng);
-        for (after, mut action, length) in actions {
+    fn strike(&mut self, now: Time, targets: StrikeTargets) -> Duration {
+        let Strike { faults, undisturbed, .. } = Strike::draw(&self.faults, targets, &self.scale, &mut self.rng);
+        for StrikeFault { delay, mut action, length } in faults {
             if let FaultEffect::Kill(victims) = &mut action.effect {
-                victims.retain(|victim| self.may_kill(*victim));
+                victims.retain(|victim| self.admit_kill(*victim));
                 if victims.is_empty() {
                     continue;
                 }
             }
-            self.scheduled.add(now + after, action, length);
+            self.scheduled.add(now + delay, action, length);
         }
         undisturbed
     }

@@ -7,7 +7,7 @@ use rand::seq::SliceRandom as _;
 
 use super::effect::FaultEffect;
 use super::links::random_links;
-use super::partition::{Grudges, Partition};
+use super::partition::{BlockedDirections, Grudges, Partition, block};
 use super::target::Target;
 use crate::cluster::{Damage, DamageKind};
 use crate::network::client_name;
@@ -25,11 +25,15 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Chooses the nodes whose files are damaged.
+    /// Chooses the nodes whose files are damaged. Returns the name of the choice in the history, and the sorted nodes.
     fn draw_damaged(self, rng: &mut ChaCha8Rng) -> (Value, Vec<usize>) {
-        let (first, count) = self.damaged_minority.map_or((0, self.nodes), |first| (first, (self.nodes - 1) / 2));
-        let (target, victims) = one_or_any(count, rng);
-        let mut victims: Vec<_> = victims.into_iter().map(|offset| (first + offset) % self.nodes).collect();
+        let largest_minority = (self.nodes - 1) / 2;
+        let candidates = if self.damaged_minority.is_some() { largest_minority } else { self.nodes };
+        let (target, offsets) = one_or_any(candidates, rng);
+
+        // The candidates are consecutive nodes, which may wrap around.
+        let first = self.damaged_minority.unwrap_or(0);
+        let mut victims: Vec<_> = offsets.into_iter().map(|offset| (first + offset) % self.nodes).collect();
         victims.sort_unstable();
         (target.to_value(), victims)
     }
@@ -51,51 +55,58 @@ pub(super) struct Draw<'a> {
 }
 
 impl Draw<'_> {
+    /// Chooses some nodes, and passes them to `effect`.
     pub(super) fn nodes(&mut self, effect: fn(&mut Self, Vec<usize>) -> FaultEffect) -> (Value, FaultEffect) {
         let target = Target::random(self.rng);
         let victims = target.victims(self.hosts.nodes, self.rng);
         (target.to_value(), effect(self, victims))
     }
 
+    /// Chooses some client programs, and passes them to `effect`.
     pub(super) fn clients(&mut self, effect: fn(Vec<usize>) -> FaultEffect) -> (Value, FaultEffect) {
         let (target, victims) = self.hosts.draw_clients(self.rng);
         (target, effect(victims))
     }
 
+    /// Chooses some links between nodes, and passes them to `effect`.
     pub(super) fn links(&mut self, effect: fn(&mut Self, Grudges) -> FaultEffect) -> (Value, FaultEffect) {
         let (shape, links) = random_links(self.hosts.nodes, self.rng);
         (shape, effect(self, links))
     }
 
-    pub(super) fn partition(&mut self, shape: fn(&mut ChaCha8Rng) -> Partition) -> (Value, FaultEffect) {
-        let shape = shape(self.rng);
+    pub(super) fn partition(&mut self, draw_shape: fn(&mut ChaCha8Rng) -> Partition) -> (Value, FaultEffect) {
+        let shape = draw_shape(self.rng);
         (Value::keyword(shape.name()), FaultEffect::Partition(shape.grudges(self.hosts.nodes, self.rng)))
     }
 
     /// Chooses a partition that separates some client programs from one node or from all nodes.
     pub(super) fn client_partition(&mut self) -> (Value, FaultEffect) {
         let (_, clients) = self.hosts.draw_clients(self.rng);
-        let nodes = if self.rng.random() { Target::One } else { Target::All }.victims(self.hosts.nodes, self.rng);
-        let mut grudges = vec![Vec::new(); clients.last().map_or(self.hosts.nodes, |last| last + 1)];
-        for (side, other) in [(&nodes, &clients), (&clients, &nodes)] {
-            for host in side {
-                grudges[*host].clone_from(other);
-            }
-        }
+        let target = if self.rng.random() { Target::One } else { Target::All };
+        let nodes = target.victims(self.hosts.nodes, self.rng);
+
+        // The clients are sorted, and their indices follow those of the nodes.
+        let host_count = clients.last().map_or(self.hosts.nodes, |last| last + 1);
+        let mut grudges = vec![Vec::new(); host_count];
+        block(&mut grudges, &clients, &nodes);
+        block(&mut grudges, &nodes, &clients);
         (Value::keyword("clients"), FaultEffect::Partition(grudges))
     }
 
     pub(super) fn damage(&mut self, kind: DamageKind) -> (Value, FaultEffect) {
         let (target, victims) = self.hosts.draw_damaged(self.rng);
+        // A wipe makes no random choice.
         let seed = if kind == DamageKind::Wipe { 0 } else { self.rng.random() };
         (target, FaultEffect::Damage(Damage { kind, seed, path: None }, victims))
     }
 
+    /// Returns all nodes except the victim.
     pub(super) fn others(&self, victim: usize) -> Vec<usize> {
         (0..self.hosts.nodes).filter(|node| *node != victim).collect()
     }
 
-    /// Draws the victims of a process fault, in ascending order: mostly the victim alone.
+    /// Draws the victims of a process fault, in ascending order. All nodes, all other nodes and a minority with the
+    /// victim each have a chance of one in ten. Otherwise the victim is alone.
     pub(super) fn group_around(&mut self, victim: usize) -> Vec<usize> {
         match self.rng.random_range(0..10) {
             0 => (0..self.hosts.nodes).collect(),
@@ -105,7 +116,7 @@ impl Draw<'_> {
         }
     }
 
-    /// Returns the victim and as many other nodes as make the largest minority, in ascending order.
+    /// Returns the victim and as many other nodes as make half of the cluster, rounded down, in ascending order.
     fn minority(&mut self, victim: usize) -> Vec<usize> {
         let mut nodes = self.others(victim);
         nodes.shuffle(self.rng);
@@ -116,7 +127,7 @@ impl Draw<'_> {
     }
 
     /// Draws the links between the victim's side and some or all of the other nodes.
-    pub(super) fn links_around(&mut self, victim: usize, is_symmetric: bool) -> Grudges {
+    pub(super) fn links_around(&mut self, victim: usize, directions: BlockedDirections) -> Grudges {
         let side = if self.rng.random() { self.minority(victim) } else { vec![victim] };
         let mut others: Vec<_> = (0..self.hosts.nodes).filter(|node| !side.contains(node)).collect();
         if others.len() > 1 && self.rng.random_ratio(1, 3) {
@@ -125,12 +136,15 @@ impl Draw<'_> {
             others.truncate(self.rng.random_range(1..others.len()));
             others.sort_unstable();
         }
+
+        // The direction is drawn even if both are blocked, because stored seeds depend on the draw.
         let is_outgoing = self.rng.random_ratio(2, 3);
         let mut grudges = vec![Vec::new(); self.hosts.nodes];
-        for (senders, receivers, is_affected) in [(&side, &others, is_outgoing), (&others, &side, !is_outgoing)] {
-            for receiver in receivers.iter().filter(|_| is_affected || is_symmetric) {
-                grudges[*receiver].clone_from(senders);
-            }
+        if is_outgoing || directions == BlockedDirections::Both {
+            block(&mut grudges, &side, &others);
+        }
+        if !is_outgoing || directions == BlockedDirections::Both {
+            block(&mut grudges, &others, &side);
         }
         grudges
     }
@@ -139,7 +153,8 @@ impl Draw<'_> {
 /// Chooses one of `count` hosts, or any non-empty subset of them.
 fn one_or_any(count: usize, rng: &mut ChaCha8Rng) -> (Target, Vec<usize>) {
     let target = if rng.random() { Target::One } else { Target::Any };
-    (target, if count == 0 { Vec::new() } else { target.victims(count, rng) })
+    let victims = if count == 0 { Vec::new() } else { target.victims(count, rng) };
+    (target, victims)
 }
 
 /// Returns the name of the node or the client program with this index.

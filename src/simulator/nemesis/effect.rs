@@ -91,44 +91,60 @@ impl FaultEffect {
 
     /// Returns the number of client programs that a test with this many nodes needs for the effect.
     pub fn needed_clients(&self, nodes: usize) -> usize {
-        let last = if let Self::Partition(grudges) = self {
-            grudges.len().checked_sub(1)
+        let needed_hosts = if let Self::Partition(grudges) = self {
+            grudges.len()
         } else {
-            self.hosts().into_iter().max()
+            self.hosts().into_iter().max().map_or(0, |highest| highest + 1)
         };
-        last.map_or(0, |last| (last + 1).saturating_sub(nodes))
+        needed_hosts.saturating_sub(nodes)
     }
 
-    /// Returns the effect on a cluster of `count` nodes whose indices `index` gives, or `None` if no victim is left.
-    pub fn renumbered(&self, count: usize, index: &dyn Fn(usize) -> Option<usize>) -> Option<Self> {
-        fn pairs<T: Copy>(pairs: &[(usize, T)], index: &dyn Fn(usize) -> Option<usize>) -> Option<Vec<(usize, T)>> {
-            let left: Vec<_> = pairs.iter().filter_map(|(node, value)| Some((index(*node)?, *value))).collect();
-            (!left.is_empty()).then_some(left)
-        }
-        let all = |nodes: &[usize]| nodes.iter().filter_map(|node| index(*node)).collect::<Vec<_>>();
-        let some = |nodes: &[usize]| Some(all(nodes)).filter(|left| !left.is_empty());
-        let links = |grudges: &[Vec<usize>]| {
-            let mut left = vec![Vec::new(); count];
-            for (node, senders) in grudges.iter().enumerate().filter_map(|(node, it)| Some((index(node)?, it))) {
-                left.resize(left.len().max(node + 1), Vec::new());
-                left[node] = all(senders);
-            }
-            left.iter().any(|senders| !senders.is_empty()).then_some(left)
-        };
+    /// Returns the effect on a cluster of `count` nodes, or `None` if no victim is left. `new_index` returns `None`
+    /// for a host that the cluster no longer has.
+    pub fn renumbered(&self, count: usize, new_index: &dyn Fn(usize) -> Option<usize>) -> Option<Self> {
         Some(match self {
-            Self::Partition(grudges) => Self::Partition(links(grudges)?),
-            Self::Hold(grudges) => Self::Hold(links(grudges)?),
-            Self::Lag(grudges, lag) => Self::Lag(links(grudges)?, *lag),
-            Self::Pause(victims) => Self::Pause(some(victims)?),
-            Self::Kill(victims) => Self::Kill(some(victims)?),
-            Self::Disk(fault, victims) => Self::Disk(*fault, some(victims)?),
-            Self::Damage(damage, victims) => Self::Damage(damage.clone(), some(victims)?),
-            Self::Slow(lags) => Self::Slow(pairs(lags, index)?),
-            Self::Skew(skews) => Self::Skew(pairs(skews, index)?),
-            Self::ClockBack(jumps) => Self::ClockBack(pairs(jumps, index)?),
-            &Self::SkewBack { node, faster_ppm, back } => Self::SkewBack { node: index(node)?, faster_ppm, back },
+            Self::Partition(grudges) => Self::Partition(renumber_links(grudges, count, new_index)?),
+            Self::Hold(grudges) => Self::Hold(renumber_links(grudges, count, new_index)?),
+            Self::Lag(grudges, lag) => Self::Lag(renumber_links(grudges, count, new_index)?, *lag),
+            Self::Pause(victims) => Self::Pause(renumber_hosts(victims, new_index)?),
+            Self::Kill(victims) => Self::Kill(renumber_hosts(victims, new_index)?),
+            Self::Disk(fault, victims) => Self::Disk(*fault, renumber_hosts(victims, new_index)?),
+            Self::Damage(damage, victims) => Self::Damage(damage.clone(), renumber_hosts(victims, new_index)?),
+            Self::Slow(lags) => Self::Slow(renumber_amounts(lags, new_index)?),
+            Self::Skew(skews) => Self::Skew(renumber_amounts(skews, new_index)?),
+            Self::ClockBack(jumps) => Self::ClockBack(renumber_amounts(jumps, new_index)?),
+            &Self::SkewBack { node, faster_ppm, back } => Self::SkewBack { node: new_index(node)?, faster_ppm, back },
             Self::End => Self::End,
-            Self::EndOn(hosts) => Self::EndOn(some(hosts)?),
+            Self::EndOn(hosts) => Self::EndOn(renumber_hosts(hosts, new_index)?),
         })
     }
+}
+
+/// Returns the new indices of the hosts that have one, or `None` if no host is left.
+fn renumber_hosts(hosts: &[usize], new_index: &dyn Fn(usize) -> Option<usize>) -> Option<Vec<usize>> {
+    let remaining: Vec<_> = hosts.iter().copied().filter_map(new_index).collect();
+    if remaining.is_empty() { None } else { Some(remaining) }
+}
+
+/// Like [`renumber_hosts`], for nodes that each have an amount, such as a lag.
+fn renumber_amounts<T: Copy>(
+    amounts: &[(usize, T)],
+    new_index: &dyn Fn(usize) -> Option<usize>,
+) -> Option<Vec<(usize, T)>> {
+    let remaining: Vec<_> = amounts.iter().filter_map(|&(node, amount)| Some((new_index(node)?, amount))).collect();
+    if remaining.is_empty() { None } else { Some(remaining) }
+}
+
+/// Renumbers both ends of each link for a cluster of `count` nodes. Returns `None` if no link is left.
+fn renumber_links(grudges: &Grudges, count: usize, new_index: &dyn Fn(usize) -> Option<usize>) -> Option<Grudges> {
+    let mut remaining = vec![Vec::new(); count];
+    for (old_receiver, senders) in grudges.iter().enumerate() {
+        let Some(receiver) = new_index(old_receiver) else { continue };
+        // The indices of client programs follow those of the nodes.
+        if receiver >= remaining.len() {
+            remaining.resize(receiver + 1, Vec::new());
+        }
+        remaining[receiver] = senders.iter().copied().filter_map(new_index).collect();
+    }
+    if remaining.iter().all(Vec::is_empty) { None } else { Some(remaining) }
 }

@@ -18,17 +18,21 @@ const SHAPES: [Option<Partition>; 5] =
 
 /// Picks some links among `count` nodes. Returns the name of their shape in the history, and the links.
 pub(super) fn random_links(count: usize, rng: &mut ChaCha8Rng) -> (Value, Grudges) {
-    if let Some(shape) = SHAPES.choose(rng).copied().flatten() {
+    let partition_shape = *SHAPES.choose(rng).expect("there are shapes");
+    if let Some(shape) = partition_shape {
         let mut grudges = shape.grudges(count, rng);
         for senders in &mut grudges {
             senders.sort_unstable();
         }
         return (Value::keyword(shape.name()), grudges);
     }
+
     let mut grudges = vec![Vec::new(); count];
     if count > 1 {
-        let to = rng.random_range(0..count);
-        grudges[to].push((to + rng.random_range(1..count)) % count);
+        let receiver = rng.random_range(0..count);
+        // An offset of at least 1 keeps the sender distinct from the receiver.
+        let sender = (receiver + rng.random_range(1..count)) % count;
+        grudges[receiver].push(sender);
     }
     (Value::keyword("one-link"), grudges)
 }

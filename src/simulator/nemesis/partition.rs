@@ -10,6 +10,13 @@ pub type Grudges = Vec<Vec<usize>>;
 /// The largest cluster in which `MajoritiesRing` is an exact ring. Larger clusters use a random graph.
 const MAX_RING_SIZE: usize = 5;
 
+/// The directions in which a fault affects the links between two sides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BlockedDirections {
+    One,
+    Both,
+}
+
 /// A kind of partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Partition {
@@ -56,27 +63,58 @@ impl Partition {
         let mut order: Vec<usize> = (0..count).collect();
         order.shuffle(rng);
         match self {
-            Self::One => split(&order, 1, true, true),
-            Self::Majority => split(&order, count / 2, true, true),
-            Self::MinorityThird => split(&order, (count - 1) / 3, true, true),
-            Self::Deaf => split(&order, rng.random_range(1..count.max(2)), true, false),
-            Self::Mute => split(&order, rng.random_range(1..count.max(2)), false, true),
+            Self::One => split(&order, 1),
+            Self::Majority => split(&order, count / 2),
+            Self::MinorityThird => split(&order, (count - 1) / 3),
+            Self::Deaf => {
+                let (deaf, others) = random_sides(&order, rng);
+                one_way(others, deaf)
+            }
+            Self::Mute => {
+                let (mute, others) = random_sides(&order, rng);
+                one_way(mute, others)
+            }
             Self::MajoritiesRing if count <= MAX_RING_SIZE => ring(&order),
             Self::MajoritiesRing => graph(count, rng),
         }
     }
 }
 
-/// Separates the first `size` nodes in `order` from the others. The flags select which sides drop incoming messages.
-fn split(order: &[usize], size: usize, first_refuse: bool, others_refuse: bool) -> Grudges {
-    let mut grudges = vec![Vec::new(); order.len()];
-    let (first, others) = order.split_at(size);
-    for (refuses, side, other) in [(first_refuse, first, others), (others_refuse, others, first)] {
-        for &node in side.iter().filter(|_| refuses) {
-            other.clone_into(&mut grudges[node]);
-        }
+/// Makes each of the `receivers` drop the messages of exactly these `senders`.
+pub(super) fn block(grudges: &mut Grudges, senders: &[usize], receivers: &[usize]) {
+    for &receiver in receivers {
+        senders.clone_into(&mut grudges[receiver]);
     }
+}
+
+/// Cuts one of `count` nodes off from all others. If only one direction is blocked, that node still receives.
+pub(super) fn isolation(count: usize, node: usize, directions: BlockedDirections) -> Grudges {
+    let mut grudges = vec![vec![node]; count];
+    grudges[node] = match directions {
+        BlockedDirections::One => Vec::new(),
+        BlockedDirections::Both => (0..count).filter(|other| *other != node).collect(),
+    };
     grudges
+}
+
+/// Separates the first `size` nodes in `order` from the others, in both directions.
+fn split(order: &[usize], size: usize) -> Grudges {
+    let (first, others) = order.split_at(size);
+    let mut grudges = one_way(first, others);
+    block(&mut grudges, others, first);
+    grudges
+}
+
+/// Drops the messages from `senders` to `receivers`, which together are all the nodes.
+fn one_way(senders: &[usize], receivers: &[usize]) -> Grudges {
+    let mut grudges = vec![Vec::new(); senders.len() + receivers.len()];
+    block(&mut grudges, senders, receivers);
+    grudges
+}
+
+/// Splits the nodes at a random place. Neither side is empty, except for the second side of a single node.
+fn random_sides<'a>(order: &'a [usize], rng: &mut ChaCha8Rng) -> (&'a [usize], &'a [usize]) {
+    order.split_at(rng.random_range(1..order.len().max(2)))
 }
 
 /// Arranges the nodes in a ring. Each node receives from the majority around it and drops messages from the rest.
@@ -86,6 +124,7 @@ fn ring(order: &[usize]) -> Grudges {
     let majority = count / 2 + 1;
     let mut grudges = vec![Vec::new(); count];
     for start in 0..count {
+        // The node in the middle of the majority that begins at `start` drops the nodes after that majority.
         let node = order[(start + majority / 2) % count];
         grudges[node] = (majority..count).map(|offset| order[(start + offset) % count]).collect();
     }
@@ -95,24 +134,28 @@ fn ring(order: &[usize]) -> Grudges {
 /// Adds bidirectional links between nodes of the lowest degree until every node is connected to a majority.
 fn graph(count: usize, rng: &mut ChaCha8Rng) -> Grudges {
     let majority = count / 2 + 1;
-    let mut linked: Vec<Vec<bool>> = (0..count).map(|a| (0..count).map(|b| a == b).collect()).collect();
+    let all_nodes: Vec<usize> = (0..count).collect();
+    // At first, each node is connected only to itself.
+    let mut grudges: Grudges = (0..count).map(|node| (0..count).filter(|&other| other != node).collect()).collect();
     let mut degree = vec![1_usize; count];
-    let everyone: Vec<usize> = (0..count).collect();
-    while let Some(a) = lowest_degree(&degree, &everyone, rng).filter(|&node| degree[node] < majority) {
-        let unlinked: Vec<usize> = (0..count).filter(|&node| !linked[a][node]).collect();
-        let Some(b) = lowest_degree(&degree, &unlinked, rng) else { break };
-        (linked[a][b], linked[b][a]) = (true, true);
-        degree[a] += 1;
-        degree[b] += 1;
+
+    while let Some(node) = lowest_degree(&degree, &all_nodes, rng)
+        && degree[node] < majority
+    {
+        let peer = lowest_degree(&degree, &grudges[node], rng).expect("a node without a majority lacks a link");
+        grudges[node].retain(|&sender| sender != peer);
+        grudges[peer].retain(|&sender| sender != node);
+        degree[node] += 1;
+        degree[peer] += 1;
     }
-    linked.iter().map(|row| (0..count).filter(|&node| !row[node]).collect()).collect()
+    grudges
 }
 
 /// Picks a random candidate among those with the lowest degree.
 fn lowest_degree(degree: &[usize], candidates: &[usize], rng: &mut ChaCha8Rng) -> Option<usize> {
-    let smallest = candidates.iter().map(|&node| degree[node]).min()?;
-    let smallest: Vec<usize> = candidates.iter().copied().filter(|&node| degree[node] == smallest).collect();
-    smallest.choose(rng).copied()
+    let min_degree = candidates.iter().map(|&node| degree[node]).min()?;
+    let tied: Vec<usize> = candidates.iter().copied().filter(|&node| degree[node] == min_degree).collect();
+    tied.choose(rng).copied()
 }
 
 #[cfg(test)]
@@ -122,7 +165,7 @@ mod tests {
     use super::*;
 
     /// Checks that a property holds for many random partitions of one kind.
-    fn all(kind: Partition, count: usize, holds: impl Fn(&Grudges) -> bool) {
+    fn assert_always(kind: Partition, count: usize, holds: impl Fn(&Grudges) -> bool) {
         let mut rng = ChaCha8Rng::seed_from_u64(11);
         for _ in 0..200 {
             let grudges = kind.grudges(count, &mut rng);
@@ -169,7 +212,7 @@ mod tests {
             ),
         ] {
             for (count, expected) in sizes {
-                all(kind, count, |grudges| symmetric(grudges) && sides(grudges) == expected);
+                assert_always(kind, count, |grudges| symmetric(grudges) && sides(grudges) == expected);
             }
         }
     }
@@ -177,7 +220,7 @@ mod tests {
     #[test]
     fn in_a_ring_every_node_receives_from_a_majority_that_includes_itself() {
         for count in [1, 2, 3, 4, 5, 6, 7, 25] {
-            all(Partition::MajoritiesRing, count, |grudges| {
+            assert_always(Partition::MajoritiesRing, count, |grudges| {
                 let majority = count / 2 + 1;
                 (0..count).all(|node| {
                     let reachable = count - grudges[node].len();
@@ -190,7 +233,7 @@ mod tests {
     #[test]
     fn a_small_ring_gives_no_two_nodes_the_same_majority() {
         for count in [3, 4, 5] {
-            all(Partition::MajoritiesRing, count, |grudges| {
+            assert_always(Partition::MajoritiesRing, count, |grudges| {
                 let mut refused: Vec<Vec<usize>> = grudges.clone();
                 for senders in &mut refused {
                     senders.sort_unstable();
@@ -204,7 +247,7 @@ mod tests {
 
     #[test]
     fn with_three_nodes_every_link_is_cut_in_one_direction() {
-        all(Partition::MajoritiesRing, 3, |grudges| {
+        assert_always(Partition::MajoritiesRing, 3, |grudges| {
             grudges.iter().all(|refused| refused.len() == 1)
                 && (0..3).all(|a| grudges[a].iter().all(|&b| !grudges[b].contains(&a)))
         });
@@ -212,7 +255,7 @@ mod tests {
 
     #[test]
     fn with_four_nodes_opposite_nodes_are_partitioned() {
-        all(Partition::MajoritiesRing, 4, |grudges| {
+        assert_always(Partition::MajoritiesRing, 4, |grudges| {
             symmetric(grudges) && grudges.iter().all(|refused| refused.len() == 1)
         });
     }
@@ -220,13 +263,13 @@ mod tests {
     #[test]
     fn five_or_more_nodes_are_linked_both_ways() {
         for count in [5, 6, 25] {
-            all(Partition::MajoritiesRing, count, symmetric);
+            assert_always(Partition::MajoritiesRing, count, symmetric);
         }
     }
 
     #[test]
     fn a_ring_of_two_nodes_blocks_nothing() {
-        all(Partition::MajoritiesRing, 2, |grudges| grudges.iter().all(Vec::is_empty));
+        assert_always(Partition::MajoritiesRing, 2, |grudges| grudges.iter().all(Vec::is_empty));
     }
 
     #[test]

@@ -86,11 +86,41 @@ pub struct FaultSpan {
 }
 
 impl FaultSpan {
+    /// Creates a span that affects no host and no link yet. `target` is the value of the invocation.
+    fn new(kind: SpanKind, target: &Value, start: HistoryPoint) -> Self {
+        let target = match target.as_keyword() {
+            Some(keyword) => keyword.to_owned(),
+            None => target.to_string(),
+        };
+        Self {
+            kind,
+            target,
+            start,
+            end: None,
+            host: None,
+            links: Vec::new(),
+            amount: None,
+            is_kill: false,
+            undone: Vec::new(),
+            damage: None,
+        }
+    }
+
+    /// Returns each receiver that has any affected senders, with those senders.
+    fn affected_links(&self) -> impl Iterator<Item = &(String, Vec<String>)> {
+        self.links.iter().filter(|(_, senders)| !senders.is_empty())
+    }
+
     /// Returns the host, or the hosts at either end of an affected link.
     pub fn hosts(&self) -> Vec<&str> {
-        let links = self.links.iter().filter(|(_, senders)| !senders.is_empty());
-        let ends = links.flat_map(|(receiver, senders)| senders.iter().chain([receiver]));
-        let mut hosts: Vec<_> = self.host.iter().chain(ends).map(String::as_str).collect();
+        let mut hosts = Vec::new();
+        if let Some(host) = &self.host {
+            hosts.push(host.as_str());
+        }
+        for (receiver, senders) in self.affected_links() {
+            hosts.extend(senders.iter().map(String::as_str));
+            hosts.push(receiver);
+        }
         hosts.sort_unstable();
         hosts.dedup();
         hosts
@@ -108,14 +138,20 @@ impl FaultSpan {
 
     /// Returns how far the fault set the host's wall clock back, in microseconds.
     pub fn back_us(&self) -> Option<i64> {
-        self.amount.as_ref()?.entries()?.iter().find(|(key, _)| key.as_keyword() == Some("back-us"))?.1.as_int()
+        let fields = self.amount.as_ref()?.entries()?;
+        let (_, back_us) = fields.iter().find(|(key, _)| key.as_keyword() == Some("back-us"))?;
+        back_us.as_int()
     }
 
     /// Names the host, or the links as in `n0 > n1, n1 n2 > n0`.
     pub fn place(&self) -> String {
-        let links = self.links.iter().filter(|(_, senders)| !senders.is_empty());
-        let links = links.map(|(receiver, senders)| format!("{} > {receiver}", senders.join(" ")));
-        let places: Vec<_> = self.host.iter().cloned().chain(links).collect();
+        let mut places = Vec::new();
+        if let Some(host) = &self.host {
+            places.push(host.clone());
+        }
+        for (receiver, senders) in self.affected_links() {
+            places.push(format!("{} > {receiver}", senders.join(" ")));
+        }
         if places.is_empty() { "no link".to_owned() } else { places.join(", ") }
     }
 }
@@ -123,14 +159,20 @@ impl FaultSpan {
 /// Describes the span as in `the kill of n1 from 1.00 s to 3.00 s`, or `the partition from 2.00 s on`.
 impl fmt::Display for FaultSpan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let noun = match self.kind {
-            SpanKind::Injected(Fault::Partition | Fault::Kill | Fault::Pause) => self.kind.name().to_owned(),
-            SpanKind::Injected(fault) => format!("{} fault", fault.name()),
-            SpanKind::FailStop | SpanKind::Departure => "exit".to_owned(),
-        };
-        let host = self.host.as_ref().map(|host| format!(" of {host}")).unwrap_or_default();
-        let end = self.over().map_or_else(|| "on".to_owned(), |over| format!("to {:.2} s", over.at.as_secs_f64()));
-        write!(f, "the {noun}{host} from {:.2} s {end}", self.start.at.as_secs_f64())
+        match self.kind {
+            SpanKind::Injected(Fault::Partition | Fault::Kill | Fault::Pause) => write!(f, "the {}", self.kind.name())?,
+            SpanKind::Injected(fault) => write!(f, "the {} fault", fault.name())?,
+            SpanKind::FailStop | SpanKind::Departure => f.write_str("the exit")?,
+        }
+        if let Some(host) = &self.host {
+            write!(f, " of {host}")?;
+        }
+
+        let start = self.start.at.as_secs_f64();
+        match self.over() {
+            Some(end) => write!(f, " from {start:.2} s to {:.2} s", end.at.as_secs_f64()),
+            None => write!(f, " from {start:.2} s on"),
+        }
     }
 }
 
@@ -164,9 +206,12 @@ impl FaultSpans {
 
     /// Returns each injected fault, with its spans.
     pub fn injections(&self) -> impl Iterator<Item = (Fault, &[FaultSpan])> {
+        // The spans of one operation have the same start and the same kind.
         let operations = self.spans.chunk_by(|a, b| a.start == b.start);
-        operations
-            .filter_map(|spans| if let SpanKind::Injected(fault) = spans[0].kind { Some((fault, spans)) } else { None })
+        operations.filter_map(|spans| match spans[0].kind {
+            SpanKind::Injected(fault) => Some((fault, spans)),
+            SpanKind::FailStop | SpanKind::Departure => None,
+        })
     }
 
     /// Returns the spans that have not ended, ordered by their start.
@@ -191,6 +236,8 @@ impl FaultSpans {
         if op.is_client() {
             return;
         }
+
+        // Both entries of a nemesis operation have the same name, so the second one is the completion.
         if let Some(index) = self.pending.iter().position(|(_, invocation)| invocation.f == op.f) {
             let (invoked, invocation) = self.pending.remove(index);
             self.complete(op, &invocation.value, invoked, point);
@@ -202,6 +249,7 @@ impl FaultSpans {
         }
     }
 
+    /// Starts or ends the spans that the completion `op` describes. `target` is the value of its invocation.
     fn complete(&mut self, op: &Op, target: &Value, invoked: HistoryPoint, completed: HistoryPoint) {
         let end = SpanEnd { invoked, completed, is_implicit: false };
         let kind = match (FaultTransition::of(&op.f), &*op.f) {
@@ -212,72 +260,75 @@ impl FaultSpans {
             (None, LEAVE) => SpanKind::Departure,
             (None, _) => return,
         };
-        let blank = FaultSpan {
-            kind,
-            target: target.as_keyword().map_or_else(|| target.to_string(), str::to_owned),
-            start: invoked,
-            end: None,
-            host: None,
-            links: Vec::new(),
-            amount: None,
-            is_kill: false,
-            undone: Vec::new(),
-            damage: None,
-        };
+        self.begin_spans(op, FaultSpan::new(kind, target, invoked), completed);
+    }
+
+    /// Starts one span for the links in the completion `op`, or one for each host that the operation affected.
+    /// `template` has the fields that all these spans share.
+    fn begin_spans(&mut self, op: &Op, template: FaultSpan, completed: HistoryPoint) {
         if let Some(links) = links(&op.value) {
-            let amount = op.value.items().and_then(|mut parts| parts.nth(2)).map(|amount| Value::clone(&amount));
-            return self.begin(FaultSpan { links, amount, ..blank }, completed);
+            self.begin(FaultSpan { links, amount: link_amount(&op.value), ..template }, completed);
+            return;
         }
+
         for (host, outcome) in by_host(&op.value) {
-            let detail = |key| by_host(op.extra(key)?).find(|(name, _)| *name == host).map(|(_, detail)| detail);
+            let damage = host_detail(op, DAMAGED, host).and_then(Value::as_str);
+            // Files can also be damaged on a node that is already down.
+            if !is_change(outcome) && damage.is_none() {
+                continue;
+            }
+            let is_amount = outcome.entries().is_some();
             let span = FaultSpan {
                 host: Some(host.to_owned()),
-                amount: outcome.entries().map(|_| outcome.clone()),
+                amount: if is_amount { Some(outcome.clone()) } else { None },
                 is_kill: matches!(outcome.as_keyword(), Some("killed" | "exited")),
-                undone: detail(UNDONE).map(strings).unwrap_or_default(),
-                damage: detail(DAMAGED).and_then(Value::as_str).map(str::to_owned),
-                ..blank.clone()
+                undone: host_detail(op, UNDONE, host).map(strings).unwrap_or_default(),
+                damage: damage.map(str::to_owned),
+                ..template.clone()
             };
-            if is_change(outcome) || span.damage.is_some() {
-                self.begin(span, completed);
-            }
+            self.begin(span, completed);
         }
     }
 
+    /// Starts a span, and ends the spans that it replaces. A second pause of a paused host changes nothing.
     fn begin(&mut self, span: FaultSpan, completed: HistoryPoint) {
         let family = span.kind.family();
         if family == Family::Pause && self.active().any(|it| it.kind.family() == family && it.host == span.host) {
             return;
         }
-        let end = SpanEnd { invoked: span.start, completed, is_implicit: true };
-        self.close(span.host.as_deref(), end, |kind| family.replaces(kind.family()));
+
+        let implicit_end = SpanEnd { invoked: span.start, completed, is_implicit: true };
+        self.close(span.host.as_deref(), implicit_end, |kind| family.replaces(kind.family()));
         self.active.push(self.spans.len());
         self.spans.push(span);
     }
 
+    /// Ends the spans of a family on all links, and on the hosts that the completion `op` reports as changed.
     fn end(&mut self, family: Family, op: &Op, end: SpanEnd) {
+        // A node that has left the test never returns.
         let is_ended = |kind: SpanKind| kind.family() == family && kind != SpanKind::Departure;
         self.close(None, end, is_ended);
+
         for (host, _) in by_host(&op.value).filter(|(_, outcome)| is_change(outcome)) {
             self.close(Some(host), end, is_ended);
             if family == Family::Kill {
                 // A node restarts on a working disk.
-                self.close(Some(host), SpanEnd { is_implicit: true, ..end }, |it| {
-                    matches!(it.family(), Family::Disk(_))
-                });
+                let implicit_end = SpanEnd { is_implicit: true, ..end };
+                self.close(Some(host), implicit_end, |kind| matches!(kind.family(), Family::Disk(_)));
             }
         }
     }
 
+    /// Ends the active spans whose kind `is_ended`, either those of one host or, with `None`, those of links.
     fn close(&mut self, host: Option<&str>, end: SpanEnd, is_ended: impl Fn(SpanKind) -> bool) {
-        self.active.retain(|index| {
-            let span = &mut self.spans[*index];
+        for &index in &self.active {
+            let span = &mut self.spans[index];
             if span.host.as_deref() == host && is_ended(span.kind) {
                 span.end = Some(end);
-                self.ended.push(*index);
+                self.ended.push(index);
             }
-            span.end.is_none()
-        });
+        }
+        self.active.retain(|&index| self.spans[index].end.is_none());
     }
 }
 
@@ -291,10 +342,22 @@ fn by_host(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
     value.entries().unwrap_or_default().iter().filter_map(|(host, value)| Some((host.as_str()?, value)))
 }
 
-/// Decodes an outcome such as `[:isolated {"n0" #{"n1"}}]`.
+/// Returns a host's entry in the map that an operation has under the extra key `key`.
+fn host_detail<'a>(op: &'a Op, key: &str, host: &str) -> Option<&'a Value> {
+    let (_, detail) = by_host(op.extra(key)?).find(|(name, _)| *name == host)?;
+    Some(detail)
+}
+
+/// Decodes the senders of each receiver from an outcome such as `[:isolated {"n0" #{"n1"}}]`.
 fn links(outcome: &Value) -> Option<Vec<(String, Vec<String>)>> {
     let links = outcome.items()?.nth(1).filter(|links| links.entries().is_some())?;
     Some(by_host(&links).map(|(receiver, senders)| (receiver.to_owned(), strings(senders))).collect())
+}
+
+/// Returns the amount from an outcome of the form `[name links amount]`.
+fn link_amount(outcome: &Value) -> Option<Value> {
+    let amount = outcome.items()?.nth(2)?;
+    Some(Value::clone(&amount))
 }
 
 fn strings(list: &Value) -> Vec<String> {
@@ -307,11 +370,18 @@ mod tests {
 
     /// Reads operations, each given as the second of the invocation, the name and the outcome. Each takes 0.5 s.
     fn spans(operations: &[(u64, &str, &str)]) -> FaultSpans {
-        let entries = operations.iter().flat_map(|&(at, f, outcome)| [(at * 10, f, "nil"), (at * 10 + 5, f, outcome)]);
-        let line = |(index, (at, f, value))| {
-            format!("{{:index {index}, :time {at}00000000, :type :info, :process :nemesis, :f :{f}, :value {value}}}\n")
-        };
-        FaultSpans::of(&entries.enumerate().map(line).collect::<Vec<_>>().concat().parse().expect("a history"))
+        let mut lines = Vec::new();
+        for &(second, name, outcome) in operations {
+            let invoked = Duration::from_secs(second);
+            for (time, value) in [(invoked, "nil"), (invoked + Duration::from_millis(500), outcome)] {
+                let index = lines.len();
+                let ns = time.as_nanos();
+                lines.push(format!(
+                    "{{:index {index}, :time {ns}, :type :info, :process :nemesis, :f :{name}, :value {value}}}\n"
+                ));
+            }
+        }
+        FaultSpans::of(&lines.concat().parse().expect("a history"))
     }
 
     fn described(spans: &FaultSpans) -> Vec<String> {

@@ -7,7 +7,7 @@ use gossip_gloomers_checker::edn::Value;
 
 use super::draw::Draw;
 use super::effect::{Family, FaultEffect};
-use super::partition::Partition;
+use super::partition::{BlockedDirections, Partition};
 use super::{links, timing_faults};
 use crate::cluster::{DamageKind, DiskFault};
 
@@ -56,15 +56,22 @@ pub enum Prerequisite {
     ClientPrograms,
 }
 
+/// The names for the start and for the end of a fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TransitionNames {
+    pub start: &'static str,
+    pub end: &'static str,
+}
+
 /// A row of the table.
 #[derive(Debug, Clone, Copy)]
 pub struct FaultSpec {
     /// The name in `--nemesis`.
     pub name: &'static str,
     /// The names in the history of the operations that start and end the fault.
-    pub operations: (&'static str, &'static str),
+    pub operations: TransitionNames,
     /// The commands of the steps that start and end the fault. Several faults can share a command.
-    pub commands: (&'static str, &'static str),
+    pub commands: TransitionNames,
     /// The syntax and the meaning of those steps, for the prompt's help.
     pub usage: &'static [(&'static str, &'static str)],
     pub family: Family,
@@ -108,8 +115,8 @@ macro_rules! table {
 table! {
     Partition => FaultSpec {
         name: "partition",
-        operations: ("start-partition", "stop-partition"),
-        commands: ("cut", "heal"),
+        operations: TransitionNames { start: "start-partition", end: "stop-partition" },
+        commands: TransitionNames { start: "cut", end: "heal" },
         usage: &[
             ("cut A B | C", "partition the network; nodes that are not listed can still reach all nodes"),
             ("heal", "end the partition"),
@@ -123,7 +130,7 @@ table! {
             (1, 1..) => draw.client_partition(),
             _ => draw.partition(Partition::random),
         },
-        aim: Some(|draw, node| FaultEffect::Partition(draw.links_around(node, true))),
+        aim: Some(|draw, node| FaultEffect::Partition(draw.links_around(node, BlockedDirections::Both))),
         // Most deep bugs need several changes of leader.
         weight: 5,
         swarm_fifths: 4,
@@ -132,21 +139,21 @@ table! {
     },
     OneWay => FaultSpec {
         name: "one-way",
-        operations: ("start-one-way", "stop-one-way"),
+        operations: TransitionNames { start: "start-one-way", end: "stop-one-way" },
         usage: &[(
             "cut A > B C",
             "drop messages from A to B and C, but not the reverse; separate multiple one-way cuts with commas",
         )],
         draw: |draw| draw.partition(Partition::random_one_way),
-        aim: Some(|draw, node| FaultEffect::Partition(draw.links_around(node, false))),
+        aim: Some(|draw, node| FaultEffect::Partition(draw.links_around(node, BlockedDirections::One))),
         weight: 2,
         swarm_fifths: 3,
         ..like(Fault::Partition)
     },
     Pause => FaultSpec {
         name: "pause",
-        operations: ("pause", "resume"),
-        commands: ("pause", "resume"),
+        operations: TransitionNames { start: "pause", end: "resume" },
+        commands: TransitionNames { start: "pause", end: "resume" },
         usage: &[("pause A B", "pause these nodes"), ("resume", "resume all paused nodes")],
         family: Family::Pause,
         needs: Prerequisite::Nothing,
@@ -161,8 +168,8 @@ table! {
     },
     Kill => FaultSpec {
         name: "kill",
-        operations: ("kill", "start"),
-        commands: ("kill", "start"),
+        operations: TransitionNames { start: "kill", end: "start" },
+        commands: TransitionNames { start: "kill", end: "start" },
         usage: &[
             ("kill A B", "kill these nodes; cut, kill and pause also take client programs, such as c0"),
             ("start", "restart all killed nodes"),
@@ -177,8 +184,8 @@ table! {
     },
     Slow => FaultSpec {
         name: "slow",
-        operations: ("start-slow", "stop-slow"),
-        commands: ("slow", "end-slow"),
+        operations: TransitionNames { start: "start-slow", end: "stop-slow" },
+        commands: TransitionNames { start: "slow", end: "end-slow" },
         usage: &[("slow A 200ms", "delay this node's input and timers"), ("end-slow", "end all slowdowns")],
         family: Family::Slow,
         needs: Prerequisite::VirtualTime,
@@ -190,8 +197,8 @@ table! {
     },
     Skew => FaultSpec {
         name: "skew",
-        operations: ("start-skew", "stop-skew"),
-        commands: ("skew", "end-skew"),
+        operations: TransitionNames { start: "start-skew", end: "stop-skew" },
+        commands: TransitionNames { start: "skew", end: "end-skew" },
         usage: &[
             ("skew A 1.05 +60s", "run this node's clock at this rate and move its wall clock, + or -"),
             ("end-skew", "run all clocks at their normal rate"),
@@ -209,8 +216,8 @@ table! {
     },
     ClockBack => FaultSpec {
         name: "clock-back",
-        operations: ("start-clock-back", "stop-clock-back"),
-        commands: ("clock-back", "end-clock-back"),
+        operations: TransitionNames { start: "start-clock-back", end: "stop-clock-back" },
+        commands: TransitionNames { start: "clock-back", end: "end-clock-back" },
         usage: &[
             ("clock-back A 1s", "set this node's wall clock back"),
             ("end-clock-back", "set those clocks forward again"),
@@ -222,8 +229,8 @@ table! {
     },
     Disk(DiskFault::Error) => FaultSpec {
         name: "disk-error",
-        operations: ("start-disk-error", "stop-disk-error"),
-        commands: ("disk-error", "end-disk-error"),
+        operations: TransitionNames { start: "start-disk-error", end: "stop-disk-error" },
+        commands: TransitionNames { start: "disk-error", end: "end-disk-error" },
         usage: &[
             ("disk-error A B", "fail reads and writes of these nodes' files with EIO"),
             ("end-disk-error", "end that fault; likewise end-disk-full, end-fsync-error and end-disk-stall"),
@@ -239,8 +246,8 @@ table! {
     },
     Disk(DiskFault::Full) => FaultSpec {
         name: "disk-full",
-        operations: ("start-disk-full", "stop-disk-full"),
-        commands: ("disk-full", "end-disk-full"),
+        operations: TransitionNames { start: "start-disk-full", end: "stop-disk-full" },
+        commands: TransitionNames { start: "disk-full", end: "end-disk-full" },
         usage: &[("disk-full A B", "fail these nodes' writes with ENOSPC")],
         family: Family::Disk(DiskFault::Full),
         draw: |draw| draw.nodes(|_, nodes| FaultEffect::Disk(DiskFault::Full, nodes)),
@@ -248,8 +255,8 @@ table! {
     },
     Disk(DiskFault::SyncError) => FaultSpec {
         name: "fsync-error",
-        operations: ("start-fsync-error", "stop-fsync-error"),
-        commands: ("fsync-error", "end-fsync-error"),
+        operations: TransitionNames { start: "start-fsync-error", end: "stop-fsync-error" },
+        commands: TransitionNames { start: "fsync-error", end: "end-fsync-error" },
         usage: &[("fsync-error A B", "fail their syncs with EIO")],
         family: Family::Disk(DiskFault::SyncError),
         draw: |draw| draw.nodes(|_, nodes| FaultEffect::Disk(DiskFault::SyncError, nodes)),
@@ -257,8 +264,8 @@ table! {
     },
     Disk(DiskFault::Stall) => FaultSpec {
         name: "disk-stall",
-        operations: ("start-disk-stall", "stop-disk-stall"),
-        commands: ("disk-stall", "end-disk-stall"),
+        operations: TransitionNames { start: "start-disk-stall", end: "stop-disk-stall" },
+        commands: TransitionNames { start: "disk-stall", end: "end-disk-stall" },
         usage: &[("disk-stall A B", "block their writes and syncs")],
         family: Family::Disk(DiskFault::Stall),
         draw: |draw| draw.nodes(|_, nodes| FaultEffect::Disk(DiskFault::Stall, nodes)),
@@ -268,8 +275,8 @@ table! {
     },
     Hold => FaultSpec {
         name: "hold",
-        operations: ("start-hold", "stop-hold"),
-        commands: ("hold", "release"),
+        operations: TransitionNames { start: "start-hold", end: "stop-hold" },
+        commands: TransitionNames { start: "hold", end: "release" },
         usage: &[
             ("hold A > B C", "keep the messages on these links, which are written as for cut; release all other links"),
             ("release", "let all held messages enter the network, in order"),
@@ -277,14 +284,14 @@ table! {
         family: Family::Hold,
         stream: Fault::Hold,
         draw: |draw| draw.links(|_, held| FaultEffect::Hold(held)),
-        aim: Some(|draw, node| FaultEffect::Hold(draw.links_around(node, false))),
+        aim: Some(|draw, node| FaultEffect::Hold(draw.links_around(node, BlockedDirections::One))),
         why_idle: "it held no message",
         ..like(Fault::Partition)
     },
     Lag => FaultSpec {
         name: "lag",
-        operations: ("start-lag", "stop-lag"),
-        commands: ("lag", "end-lag"),
+        operations: TransitionNames { start: "start-lag", end: "stop-lag" },
+        commands: TransitionNames { start: "lag", end: "end-lag" },
         usage: &[
             ("lag A > B C by 200ms", "add this time to the latency of these links, which are written as for cut"),
             ("end-lag", "end the lag"),
@@ -292,14 +299,16 @@ table! {
         family: Family::Lag,
         stream: Fault::Lag,
         draw: |draw| draw.links(|draw, lagging| FaultEffect::Lag(lagging, links::random_lag(draw.rng))),
-        aim: Some(|draw, node| FaultEffect::Lag(draw.links_around(node, false), links::random_lag(draw.rng))),
+        aim: Some(|draw, node| {
+            FaultEffect::Lag(draw.links_around(node, BlockedDirections::One), links::random_lag(draw.rng))
+        }),
         why_idle: "it delayed no message",
         ..like(Fault::Partition)
     },
     Damage(DamageKind::BitFlip) => FaultSpec {
         name: "bit-flip",
-        operations: ("bit-flip", "start"),
-        commands: ("bit-flip", "start"),
+        operations: TransitionNames { start: "bit-flip", end: "start" },
+        commands: TransitionNames { start: "bit-flip", end: "start" },
         usage: &[("bit-flip A seed 7", "kill these nodes and flip one bit of a file; the seed is optional")],
         needs: Prerequisite::Files,
         stream: Fault::Damage(DamageKind::BitFlip),
@@ -311,30 +320,30 @@ table! {
     },
     Damage(DamageKind::Truncate) => FaultSpec {
         name: "truncate",
-        operations: ("truncate", "start"),
-        commands: ("truncate", "start"),
+        operations: TransitionNames { start: "truncate", end: "start" },
+        commands: TransitionNames { start: "truncate", end: "start" },
         usage: &[("truncate A in PATH", "likewise, but cut off a file's end; `in PATH` limits any damage to PATH")],
         draw: |draw| draw.damage(DamageKind::Truncate),
         ..like(Fault::Damage(DamageKind::BitFlip))
     },
     Damage(DamageKind::Wipe) => FaultSpec {
         name: "wipe",
-        operations: ("wipe", "start"),
-        commands: ("wipe", "start"),
+        operations: TransitionNames { start: "wipe", end: "start" },
+        commands: TransitionNames { start: "wipe", end: "start" },
         usage: &[("wipe A B", "kill these nodes and remove their files; `start` restarts them")],
         draw: |draw| draw.damage(DamageKind::Wipe),
         ..like(Fault::Damage(DamageKind::BitFlip))
     },
     ClientPartition => FaultSpec {
         name: "client-partition",
-        operations: ("start-client-partition", "stop-partition"),
+        operations: TransitionNames { start: "start-client-partition", end: "stop-partition" },
         needs: Prerequisite::ClientPrograms,
         draw: |draw| draw.client_partition(),
         ..like(Fault::Partition)
     },
     ClientPause => FaultSpec {
         name: "client-pause",
-        operations: ("client-pause", "resume"),
+        operations: TransitionNames { start: "client-pause", end: "resume" },
         needs: Prerequisite::ClientPrograms,
         stream: Fault::ClientPause,
         draw: |draw| draw.clients(FaultEffect::Pause),
@@ -343,7 +352,7 @@ table! {
     },
     ClientKill => FaultSpec {
         name: "client-kill",
-        operations: ("client-kill", "start"),
+        operations: TransitionNames { start: "client-kill", end: "start" },
         needs: Prerequisite::ClientPrograms,
         stream: Fault::ClientPause,
         draw: |draw| draw.clients(FaultEffect::Kill),

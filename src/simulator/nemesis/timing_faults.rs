@@ -20,8 +20,7 @@ const BACK_MS: [std::ops::RangeInclusive<u64>; 4] = [10..=1_000, 1_000..=3_000, 
 
 /// Picks a random lag for each affected node.
 pub(super) fn lags(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Duration)> {
-    let mut lag = |_| Duration::from_millis(rng.random_range(LAG_MS));
-    victims.into_iter().map(|victim| (victim, lag(victim))).collect()
+    victims.into_iter().map(|victim| (victim, Duration::from_millis(rng.random_range(LAG_MS)))).collect()
 }
 
 /// Picks a random skew for each affected node, which changes the clock's rate, its time of day, or both.
@@ -42,9 +41,11 @@ pub(super) fn skews(victims: Vec<usize>, max_ppm: i32, rng: &mut ChaCha8Rng) -> 
 pub(super) fn opposed_skews(victim: usize, nodes: usize, max_ppm: i32, rng: &mut ChaCha8Rng) -> Vec<(usize, Skew)> {
     // A slow clock is the more dangerous one, because it lengthens a lease.
     let faster_ppm = if rng.random_ratio(1, 4) { max_ppm } else { -max_ppm };
-    let ahead = Duration::from_secs(if rng.random_ratio(1, 3) { rng.random_range(1..=MAX_JUMP_SECS) } else { 0 });
-    let others = Skew { faster_ppm: -faster_ppm, ahead: Duration::ZERO };
-    (0..nodes).map(|node| (node, if node == victim { Skew { faster_ppm, ahead } } else { others })).collect()
+    let jump_secs = if rng.random_ratio(1, 3) { rng.random_range(1..=MAX_JUMP_SECS) } else { 0 };
+
+    let victim_skew = Skew { faster_ppm, ahead: Duration::from_secs(jump_secs) };
+    let opposite_skew = Skew { faster_ppm: -faster_ppm, ahead: Duration::ZERO };
+    (0..nodes).map(|node| (node, if node == victim { victim_skew } else { opposite_skew })).collect()
 }
 
 /// Picks a random backward jump for each affected node.

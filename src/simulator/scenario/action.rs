@@ -70,10 +70,17 @@ pub enum MessageChoice {
 impl ScenarioAction {
     /// Returns the fault that this action starts or ends.
     pub const fn fault(&self) -> Option<Fault> {
-        if let Self::Aimed(aimed) = self {
-            return Some(aimed.fault);
+        match self {
+            Self::Fault(action) => Some(action.transition.fault()),
+            Self::Aimed(aimed) => Some(aimed.fault),
+            Self::Message { .. }
+            | Self::Loss(_)
+            | Self::Send { .. }
+            | Self::Invoke { .. }
+            | Self::Turn { .. }
+            | Self::Preempt { .. }
+            | Self::Wait => None,
         }
-        if let Self::Fault(action) = self { Some(action.transition.fault()) } else { None }
     }
 
     /// Returns whether the action takes the place of one of the generator's operations.
@@ -83,10 +90,17 @@ impl ScenarioAction {
 
     /// Returns the number of client programs that a test with this many nodes needs for the action.
     pub fn needed_clients(&self, nodes: usize) -> usize {
-        if let Self::Aimed(fault) = self {
-            return fault.needed_clients;
+        match self {
+            Self::Fault(action) => action.effect.needed_clients(nodes),
+            Self::Aimed(aimed) => aimed.needed_clients,
+            Self::Message { .. }
+            | Self::Loss(_)
+            | Self::Send { .. }
+            | Self::Invoke { .. }
+            | Self::Turn { .. }
+            | Self::Preempt { .. }
+            | Self::Wait => 0,
         }
-        if let Self::Fault(action) = self { action.effect.needed_clients(nodes) } else { 0 }
     }
 
     /// Returns whether the action starts a fault of this kind.

@@ -27,10 +27,15 @@ const fn is_separator(letter: char) -> bool {
     letter.is_whitespace() || matches!(letter, '|' | '>' | ',')
 }
 
-/// Returns the words among the arguments that stand for sets of nodes. The name of a node is never such a word.
-fn placeholders<'a>(arguments: &'a str, nodes: &'a [String]) -> impl Iterator<Item = &'a str> {
-    let words = arguments.split(is_separator).filter(|word| *word == REST || word.starts_with(ROLE_PREFIX));
-    words.filter(|word| !nodes.iter().any(|node| node == word))
+/// Returns whether a word stands for a set of nodes. The name of a node is never such a word.
+fn is_placeholder(word: &str, nodes: &[String]) -> bool {
+    let is_reserved = word == REST || word.starts_with(ROLE_PREFIX);
+    is_reserved && !nodes.iter().any(|node| node == word)
+}
+
+/// Returns whether a command takes lists of nodes that may have placeholders.
+fn accepts_placeholders(command: &str) -> bool {
+    matches!(command, "kill" | "pause" | "cut") || Fault::named(command).is_some_and(Fault::is_of_disks)
 }
 
 impl AimedFault {
@@ -39,28 +44,34 @@ impl AimedFault {
         command: &str,
         arguments: &str,
         nodes: &[String],
-        parse: FaultParser,
+        parse_fault: FaultParser,
     ) -> Result<Option<Self>, ActionError> {
-        let takes_lists =
-            matches!(command, "kill" | "pause" | "cut") || Fault::named(command).is_some_and(Fault::is_of_disks);
-        let words: Vec<_> = placeholders(arguments, nodes).filter(|_| takes_lists).map(str::to_owned).collect();
-        if words.is_empty() {
+        if !accepts_placeholders(command) {
             return Ok(None);
         }
-        if !words.iter().filter_map(|word| word.strip_prefix(ROLE_PREFIX)).all(is_role_name) {
+        let placeholders: Vec<_> =
+            arguments.split(is_separator).filter(|word| is_placeholder(word, nodes)).map(str::to_owned).collect();
+        if placeholders.is_empty() {
+            return Ok(None);
+        }
+
+        let mut roles = placeholders.iter().filter_map(|word| word.strip_prefix(ROLE_PREFIX));
+        if !roles.all(is_role_name) {
             return Err(ActionError::usage("the name of a role after `role:`", "kill role:leader"));
         }
-        // The syntax is checked by treating each placeholder as one more node.
-        let action = parse(command, arguments, &[nodes, &words].concat()).map_err(|error| {
-            if let ActionError::UnknownNode { name, .. } = error {
-                ActionError::UnknownNode { name, known: nodes.to_vec() }
-            } else {
-                error
+
+        // The syntax is checked by treating each placeholder as one more node. An error lists only the real nodes.
+        let extended_nodes = [nodes, &placeholders].concat();
+        let action = match parse_fault(command, arguments, &extended_nodes) {
+            Ok(action) => action,
+            Err(ActionError::UnknownNode { name, .. }) => {
+                return Err(ActionError::UnknownNode { name, known: nodes.to_vec() });
             }
-        })?;
+            Err(error) => return Err(error),
+        };
         Ok(Some(Self {
             fault: action.transition.fault(),
-            needed_clients: action.effect.needed_clients(nodes.len() + words.len()),
+            needed_clients: action.effect.needed_clients(extended_nodes.len()),
             command: command.to_owned(),
             arguments: arguments.to_owned(),
         }))
@@ -73,37 +84,66 @@ impl AimedFault {
     /// Returns the action's text with the names of nodes in place of the placeholders. `roles` has an entry for each
     /// node. An error is the reason why the step has no effect.
     pub fn resolve(&self, nodes: &[String], roles: &[Option<Rc<str>>]) -> Result<String, String> {
-        let is_placeholder = |word: &str| placeholders(word, nodes).next().is_some();
-        let means = |word: &str, node: usize| {
-            let role = roles[node].as_deref();
-            word == nodes[node] || is_placeholder(word) && role.is_some() && word.strip_prefix(ROLE_PREFIX) == role
-        };
-        let is_named = |node| self.arguments.split(is_separator).any(|word| means(word, node));
-        let expand = |word: &str| {
-            let chosen =
-                (0..nodes.len()).filter(|node| if word == REST { !is_named(*node) } else { means(word, *node) });
-            let names: Vec<_> = chosen.map(|node| nodes[node].as_str()).collect();
-            match word.strip_prefix(ROLE_PREFIX) {
-                _ if !names.is_empty() => Ok(names.join(" ")),
-                Some(role) => Err(format!("no running node had the role {role}{}", describe(nodes, roles))),
-                None => Err(format!("no node was left for `{REST}`")),
-            }
-        };
         let mut text = format!("{} ", self.command);
         for piece in self.arguments.split_inclusive(is_separator) {
             let word = piece.trim_end_matches(is_separator);
-            text += &if is_placeholder(word) { expand(word)? } else { word.to_owned() };
-            text += &piece[word.len()..];
+            if !is_placeholder(word, nodes) {
+                text += piece;
+                continue;
+            }
+            let names = match word.strip_prefix(ROLE_PREFIX) {
+                Some(role) => nodes_with_role(role, nodes, roles)?,
+                None => self.unnamed_nodes(nodes, roles)?,
+            };
+            let separator = &piece[word.len()..];
+            text += &names.join(" ");
+            text += separator;
         }
         Ok(text)
     }
+
+    /// Returns the nodes that the arguments name neither directly nor by their role. Fails if there are none.
+    fn unnamed_nodes<'a>(&self, nodes: &'a [String], roles: &[Option<Rc<str>>]) -> Result<Vec<&'a str>, String> {
+        let (placeholders, named_nodes): (Vec<_>, Vec<_>) =
+            self.arguments.split(is_separator).partition(|word| is_placeholder(word, nodes));
+        let named_roles: Vec<_> = placeholders.iter().filter_map(|word| word.strip_prefix(ROLE_PREFIX)).collect();
+
+        let mut unnamed = Vec::new();
+        for (node, role) in nodes.iter().zip(roles) {
+            let has_named_role = role.as_deref().is_some_and(|role| named_roles.contains(&role));
+            if !has_named_role && !named_nodes.contains(&node.as_str()) {
+                unnamed.push(node.as_str());
+            }
+        }
+        if unnamed.is_empty() {
+            return Err(format!("no node was left for `{REST}`"));
+        }
+        Ok(unnamed)
+    }
 }
 
-/// Returns a remark in parentheses on the roles that the nodes do have.
-fn describe(nodes: &[String], roles: &[Option<Rc<str>>]) -> String {
-    let known = nodes.iter().zip(roles).filter_map(|(node, role)| Some(format!("{node}: {}", role.as_ref()?)));
-    let known = known.collect::<Vec<_>>().join(", ");
-    format!(" ({})", if known.is_empty() { "none had a role; see `@fact role` in docs/facts.md" } else { &known })
+/// Returns the nodes that have the `wanted` role. Fails if there are none.
+fn nodes_with_role<'a>(wanted: &str, nodes: &'a [String], roles: &[Option<Rc<str>>]) -> Result<Vec<&'a str>, String> {
+    let holders = nodes.iter().zip(roles).filter(|(_, role)| role.as_deref() == Some(wanted));
+    let names: Vec<_> = holders.map(|(node, _)| node.as_str()).collect();
+    if names.is_empty() {
+        return Err(format!("no running node had the role {wanted} ({})", describe_roles(nodes, roles)));
+    }
+    Ok(names)
+}
+
+/// Lists the roles that the nodes have, as in `n0: follower, n1: leader`.
+fn describe_roles(nodes: &[String], roles: &[Option<Rc<str>>]) -> String {
+    let mut entries = Vec::new();
+    for (node, role) in nodes.iter().zip(roles) {
+        if let Some(role) = role {
+            entries.push(format!("{node}: {role}"));
+        }
+    }
+    if entries.is_empty() {
+        return "none had a role; see `@fact role` in docs/facts.md".to_owned();
+    }
+    entries.join(", ")
 }
 
 #[cfg(test)]

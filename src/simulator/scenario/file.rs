@@ -1,11 +1,13 @@
 //! Reads and writes scenario files.
 
+use std::fmt::Write as _;
 use std::ops::Range;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::format::{self, Version};
 use gossip_gloomers_checker::quote::is_visible;
 use gossip_gloomers_checker::terminal::Filter;
+use gossip_gloomers_runtime::time::Duration;
 use memchr::memmem;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IntoDeserializer as _};
@@ -24,6 +26,8 @@ const VERSION: u64 = 2;
 /// The version that the file of a [regression test](crate::regression) states. Version 3 added two tables before the
 /// steps, and version 4 the needs `write`, `fault` and `limits`.
 pub(crate) const SAVED_VERSION: u64 = 4;
+/// The earliest version of a regression test.
+const FIRST_SAVED_VERSION: u64 = 3;
 
 /// The maximum number of bytes that are parsed at once. The TOML parser needs many times as much memory, so a longer
 /// file is split between its steps.
@@ -33,11 +37,12 @@ pub(super) const MAX_PART_BYTES: usize = 4 << 20;
 pub(super) const MAX_STEPS: usize = 1_000_000;
 
 const STEP_HEADER: &[u8] = b"\n[[step]]";
-/// The start of a run's `cause.toml`. In version 1, that file had no steps if the failure needed no fault.
+/// The start of a run's `cause.toml`.
 const CAUSE_HEADER: &str = "# cause";
 const FILE_KEYS: &[&str] = &["version", "plan", "step"];
 const SAVED_KEYS: &[&str] = &["version", "test", "options", "plan", "step"];
-const STEP_KEYS: &[&str] = &["at", "do", "until", "as", "optional"];
+const ACTION_KEY: &str = "do";
+const STEP_KEYS: &[&str] = &["at", ACTION_KEY, "until", "as", "optional"];
 
 #[derive(Deserialize)]
 struct File {
@@ -67,74 +72,121 @@ struct FileStep {
 }
 
 /// A problem of a step, with the place of the value that caused it.
-type StepProblem = (Range<usize>, ActionError);
+struct StepProblem {
+    span: Range<usize>,
+    error: ActionError,
+}
+
+impl StepProblem {
+    fn at<T>(value: &Spanned<T>, error: ActionError) -> Self {
+        Self { span: value.span(), error }
+    }
+}
+
+impl FileSettings {
+    /// Converts the table. Fails if `heals` names an unknown fault.
+    fn read(&self, part: &FilePart<'_>) -> Result<PlanSettings, ScenarioError> {
+        let mut heals = Vec::new();
+        for name in &self.heals {
+            let fault = Fault::named(name.get_ref()).ok_or_else(|| ScenarioError::Heals(part.line_of(name.span())))?;
+            heals.push(fault);
+        }
+        Ok(PlanSettings { has_fresh_reads: self.fresh_reads, heals, recovers: self.recovers })
+    }
+}
 
 impl FileStep {
     /// Converts the step. Also returns the problems of the keys that it ignored. Version 1 ignored all keys other than
     /// `at` and `do`, so its files may use them for anything.
     fn read(&self, nodes: &[String]) -> Result<(ScenarioStep, Vec<StepProblem>), StepProblem> {
-        let at = parse_duration(self.at.get_ref()).map_err(|error| (self.at.span(), error))?;
+        let at = parse_duration(self.at.get_ref()).map_err(|error| StepProblem::at(&self.at, error))?;
         let text = self.action.get_ref();
-        let action = ScenarioAction::parse(text, nodes).map_err(|error| (self.action.span(), error))?;
-        let (mut step, mut ignored) = (ScenarioStep::new(at, text.clone(), action), Vec::new());
-        if let Some(label) = &self.label
-            && label.get_ref().as_str().and_then(|label| relabel(&mut step.action, label)).is_none()
-        {
-            ignored.push((label.span(), ActionError::Label));
+        let action = ScenarioAction::parse(text, nodes).map_err(|error| StepProblem::at(&self.action, error))?;
+        let mut step = ScenarioStep::new(at, text.clone(), action);
+
+        let mut ignored = Vec::new();
+        if let Some(label) = &self.label {
+            match relabeled(&step.action, label.get_ref()) {
+                Some(fault) => step.action = ScenarioAction::Fault(fault),
+                None => ignored.push(StepProblem::at(label, ActionError::Label)),
+            }
         }
+
         if let Some(optional) = &self.optional {
-            step.is_optional = optional.get_ref().as_bool() == Some(true);
-            ignored.extend((!optional.get_ref().is_bool()).then(|| (optional.span(), ActionError::Optional)));
+            match optional.get_ref().as_bool() {
+                Some(is_optional) => step.is_optional = is_optional,
+                None => ignored.push(StepProblem::at(optional, ActionError::Optional)),
+            }
         }
+
         if let Some(until) = &self.until {
-            let problem = |error| (until.span(), error);
             if matches!(step.action, ScenarioAction::Message { choice: MessageChoice::OfType(..), .. }) {
-                step.until = Some(parse_duration(until.get_ref().as_str().unwrap_or_default()).map_err(problem)?);
-                if step.until <= Some(at) {
-                    return Err(problem(ActionError::EarlyUntil));
-                }
+                let end = parse_until(until.get_ref(), at).map_err(|error| StepProblem::at(until, error))?;
+                step.until = Some(end);
             } else {
-                ignored.push(problem(ActionError::Until));
+                ignored.push(StepProblem::at(until, ActionError::Until));
             }
         }
         Ok((step, ignored))
     }
 }
 
-/// Gives a fault the name and the value in `label`, such as `start-partition majority`. Only faults with the same
-/// commands can stand for each other.
-fn relabel(action: &mut ScenarioAction, label: &str) -> Option<()> {
-    let ScenarioAction::Fault(action) = action else { return None };
+/// Parses the end of a step's period, which must be later than its `start`.
+fn parse_until(value: &toml::Value, start: Duration) -> Result<Duration, ActionError> {
+    let text = value.as_str().ok_or(ActionError::MissingDuration)?;
+    let until = parse_duration(text)?;
+    if until > start { Ok(until) } else { Err(ActionError::EarlyUntil) }
+}
+
+/// Returns a fault with the name and the value in `label`, such as `start-partition majority`, or `None` if the label
+/// does not suit the action. Only faults with the same commands can stand for each other.
+fn relabeled(action: &ScenarioAction, label: &toml::Value) -> Option<NemesisAction> {
+    let ScenarioAction::Fault(original) = action else { return None };
+    let label = label.as_str()?;
     let (name, value) = label.split_once(' ').unwrap_or((label, ""));
-    let (own, given) = (action.transition, FaultTransition::of(name)?);
-    let is_same_direction = matches!(own, FaultTransition::Begins(_)) == matches!(given, FaultTransition::Begins(_));
+    let transition = FaultTransition::of(name)?;
+
+    let is_same_direction = transition.is_start() == original.transition.is_start();
+    let has_same_commands = transition.fault().spec().commands == original.transition.fault().spec().commands;
     let is_keyword = value.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-    (is_keyword && is_same_direction && own.fault().spec().commands == given.fault().spec().commands).then(|| {
-        action.transition = given;
-        action.invocation_value = if value.is_empty() { Value::Nil } else { Value::Keyword(value.to_owned().into()) };
-    })
+    if !is_same_direction || !has_same_commands || !is_keyword {
+        return None;
+    }
+
+    let invocation_value = if value.is_empty() { Value::Nil } else { Value::Keyword(value.to_owned().into()) };
+    Some(NemesisAction { transition, invocation_value, effect: original.effect.clone() })
 }
 
 /// Returns the label of a fault whose operation in the history does not follow from its text.
 fn label(step: &ScenarioStep) -> Option<String> {
     let ScenarioAction::Fault(NemesisAction { transition, invocation_value, .. }) = &step.action else { return None };
+    // The parser tells the kinds of partition apart only by their separator. Any other fault follows from its text.
     let fault = transition.fault();
-    let implied = if fault.cuts() && step.text.contains('>') {
-        Fault::OneWay
-    } else {
-        Fault::of_command(fault.spec().commands.0, fault.is_of_clients() && !fault.cuts())?
-    };
-    let has_target = *transition == FaultTransition::Begins(fault) && !invocation_value.is_nil();
-    let label = format!("{} {}", transition.name(), invocation_value.as_keyword().unwrap_or_default());
-    (has_target || fault != implied).then(|| label.trim_end().to_owned())
+    let parsed_partition = if step.text.contains('>') { Fault::OneWay } else { Fault::Partition };
+    let parses_as_other_fault = fault.cuts() && fault != parsed_partition;
+    let has_target = transition.is_start() && !invocation_value.is_nil();
+    if !parses_as_other_fault && !has_target {
+        return None;
+    }
+
+    match invocation_value.as_keyword() {
+        Some(target) => Some(format!("{} {target}", transition.name())),
+        None => Some(transition.name().to_owned()),
+    }
+}
+
+/// The kinds of file that have steps.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum StepFileKind {
+    #[default]
+    Scenario,
+    RegressionTest,
 }
 
 /// The contents of the parts of a file that have been read.
 #[derive(Default)]
 struct Reader {
-    /// Whether the text is that of a regression test.
-    is_saved: bool,
-    lines: usize,
+    kind: StepFileKind,
     steps: Vec<ScenarioStep>,
     settings: Option<PlanSettings>,
     /// The paths of the unknown keys.
@@ -146,48 +198,82 @@ struct Reader {
     first_misused: Option<ScenarioError>,
 }
 
-/// Describes an error in a part of a file that starts at `first_line`.
-fn toml_error(part: &str, first_line: usize, error: &toml::de::Error) -> ScenarioError {
-    let index = memchr::memchr_iter(b'\n', part.as_bytes())
-        .take_while(|at| *at < error.span().unwrap_or_default().start)
-        .count();
-    let text = part.lines().nth(index).unwrap_or_default().to_owned();
-    ScenarioError::Toml { line: first_line + index, problem: error.message().to_owned(), text }
+/// A part of a file that is parsed at once.
+struct FilePart<'a> {
+    text: &'a str,
+    /// The number that its first line has in the file, counted from 1.
+    first_line: usize,
+    /// The offsets of the line breaks in `text`.
+    newlines: Vec<usize>,
 }
 
-/// Parses a part of a file, and checks its version first, because a later version may have a different structure.
-fn parse_part(part: &str, first_line: usize, is_saved: bool) -> Result<Spanned<DeTable<'_>>, ScenarioError> {
-    let invalid = |error| toml_error(part, first_line, &error);
-    let table = DeTable::parse(part).map_err(invalid)?;
-    let Some(version) = table.get_ref().get("version") else { return Ok(table) };
-    match u64::deserialize(version.clone().into_deserializer()).map_err(invalid)? {
-        version if is_saved => _ = Version::<SAVED_VERSION>::check(version)?,
-        3..=SAVED_VERSION if table.get_ref().contains_key("options") => return Err(ScenarioError::RegressionTest),
-        version => _ = Version::<VERSION>::check(version)?,
+impl<'a> FilePart<'a> {
+    /// Returns the longest part at the start of `rest`, which is a file's text from `first_line` on.
+    fn at_start_of(rest: &'a str, first_line: usize) -> Result<Self, ScenarioError> {
+        let length = part_length(rest).ok_or(ScenarioError::LongPart { line: first_line, limit: MAX_PART_BYTES })?;
+        let text = &rest[..length];
+        let newlines = memchr::memchr_iter(b'\n', text.as_bytes()).collect();
+        Ok(Self { text, first_line, newlines })
     }
-    Ok(table)
+
+    /// Returns the line of the file on which a span of this part starts.
+    fn line_of(&self, span: Range<usize>) -> usize {
+        self.first_line + self.newlines.partition_point(|newline| *newline < span.start)
+    }
+
+    /// Adds the number and the text of its line to an error.
+    fn locate(&self, error: &toml::de::Error) -> ScenarioError {
+        let line = self.line_of(error.span().unwrap_or_default());
+        let text = self.text.lines().nth(line - self.first_line).unwrap_or_default();
+        ScenarioError::Toml { line, problem: error.message().to_owned(), text: text.to_owned() }
+    }
+
+    /// Parses the TOML, and checks its version first, because a later version may have a different structure.
+    fn parse(&self, expected: StepFileKind) -> Result<Spanned<DeTable<'a>>, ScenarioError> {
+        let table = DeTable::parse(self.text).map_err(|error| self.locate(&error))?;
+        let Some(version) = table.get_ref().get("version") else { return Ok(table) };
+        let version = u64::deserialize(version.clone().into_deserializer()).map_err(|error| self.locate(&error))?;
+
+        let looks_like_regression_test =
+            (FIRST_SAVED_VERSION..=SAVED_VERSION).contains(&version) && table.get_ref().contains_key("options");
+        match expected {
+            StepFileKind::RegressionTest => {
+                Version::<SAVED_VERSION>::check(version)?;
+            }
+            StepFileKind::Scenario if looks_like_regression_test => return Err(ScenarioError::RegressionTest),
+            StepFileKind::Scenario => {
+                Version::<VERSION>::check(version)?;
+            }
+        }
+        Ok(table)
+    }
 }
 
 /// Reads the tables at the start of a regression test, which are needed before its steps can be parsed.
 pub(crate) fn read_saved_header<T: DeserializeOwned>(text: &str) -> Result<T, ScenarioError> {
-    let part = &text[..part_length(text).ok_or(ScenarioError::LongPart { line: 1, limit: MAX_PART_BYTES })?];
-    T::deserialize(parse_part(part, 1, true)?.into_deserializer()).map_err(|error| toml_error(part, 1, &error))
+    let part = FilePart::at_start_of(text, 1)?;
+    let table = part.parse(StepFileKind::RegressionTest)?;
+    T::deserialize(table.into_deserializer()).map_err(|error| part.locate(&error))
 }
 
 impl Reader {
     /// Reads a whole text. The problems that need not be errors are left in the reader.
     fn read_all(&mut self, text: &str, nodes: &[String]) -> Result<Scenario, ScenarioError> {
-        if memmem::find_iter(text.as_bytes(), STEP_HEADER.trim_ascii()).count() > MAX_STEPS && !text.contains("[plan]")
-        {
+        // The steps are counted before parsing, to bound their memory. Only a plan may have any number of them.
+        let step_count = memmem::find_iter(text.as_bytes(), STEP_HEADER.trim_ascii()).count();
+        if step_count > MAX_STEPS && !text.contains("[plan]") {
             return Err(ScenarioError::TooManySteps(MAX_STEPS));
         }
+
         let mut rest = text;
+        let mut line = 1;
         while !rest.is_empty() {
-            let too_long = ScenarioError::LongPart { line: self.lines + 1, limit: MAX_PART_BYTES };
-            let (part, after) = rest.split_at(part_length(rest).ok_or(too_long)?);
-            self.read(part, nodes)?;
-            rest = after;
+            let part = FilePart::at_start_of(rest, line)?;
+            self.read_part(&part, nodes)?;
+            rest = &rest[part.text.len()..];
+            line += part.newlines.len();
         }
+
         let steps = std::mem::take(&mut self.steps);
         Ok(match self.settings.take() {
             Some(settings) => Scenario::plan_of(steps, settings),
@@ -195,62 +281,114 @@ impl Reader {
         })
     }
 
-    fn read(&mut self, part: &str, nodes: &[String]) -> Result<(), ScenarioError> {
-        let newlines: Vec<usize> = memchr::memchr_iter(b'\n', part.as_bytes()).collect();
-        let first_line = self.lines + 1;
-        self.lines += newlines.len();
-        let line_of = |span: Range<usize>| first_line + newlines.partition_point(|at| *at < span.start);
-        let table = parse_part(part, first_line, self.is_saved)?;
-        let steps = table.get_ref().get("step").and_then(|steps| steps.get_ref().as_array());
-        let steps = steps.into_iter().flatten().filter_map(|step| step.get_ref().as_table());
-        for (number, step) in (self.steps.len() + 1..).zip(steps) {
-            self.check_keys(step, &format!("step.{number}."), STEP_KEYS, &line_of)?;
-        }
-        self.check_keys(table.get_ref(), "", if self.is_saved { SAVED_KEYS } else { FILE_KEYS }, &line_of)?;
+    /// Adds the steps and the settings in one part of the file.
+    fn read_part(&mut self, part: &FilePart<'_>, nodes: &[String]) -> Result<(), ScenarioError> {
+        let table = part.parse(self.kind)?;
+        self.check_all_keys(table.get_ref(), part)?;
 
-        let file =
-            File::deserialize(table.into_deserializer()).map_err(|error| toml_error(part, first_line, &error))?;
+        let file = File::deserialize(table.into_deserializer()).map_err(|error| part.locate(&error))?;
         for fields in &file.step {
-            let number = self.steps.len() + 1;
-            let locate = |(span, error)| ScenarioError::Step { line: line_of(span), number, error };
-            let (step, ignored) = fields.read(nodes).map_err(locate)?;
-            self.misused += ignored.len();
-            self.first_misused = self.first_misused.take().or_else(|| ignored.into_iter().next().map(locate));
-            self.steps.push(ScenarioStep { line: Some(line_of(fields.action.span())), ..step });
+            self.add_step(fields, part, nodes)?;
         }
-        let Some(FileSettings { fresh_reads, heals, recovers }) = file.plan else { return Ok(()) };
-        let fault =
-            |name: &Spanned<String>| Fault::named(name.get_ref()).ok_or(ScenarioError::Heals(line_of(name.span())));
-        let heals = heals.iter().map(fault).collect::<Result<_, _>>()?;
-        let earlier = self.settings.replace(PlanSettings { has_fresh_reads: fresh_reads, heals, recovers });
-        earlier.map_or(Ok(()), |_| Err(ScenarioError::TwoPlans))
+        if let Some(plan) = file.plan {
+            let settings = plan.read(part)?;
+            if self.settings.is_some() {
+                return Err(ScenarioError::TwoPlans);
+            }
+            self.settings = Some(settings);
+        }
+        Ok(())
     }
 
-    /// Collects the keys of a table that are not `known`. Fails if one of them hides a step.
+    /// Adds a step, and counts the keys that do not suit it.
+    fn add_step(&mut self, fields: &FileStep, part: &FilePart<'_>, nodes: &[String]) -> Result<(), ScenarioError> {
+        let number = self.steps.len() + 1;
+        let locate = |StepProblem { span, error }| ScenarioError::Step { line: part.line_of(span), number, error };
+        let (mut step, ignored) = fields.read(nodes).map_err(locate)?;
+        step.line = Some(part.line_of(fields.action.span()));
+        self.steps.push(step);
+
+        self.misused += ignored.len();
+        if self.first_misused.is_none() {
+            self.first_misused = ignored.into_iter().next().map(locate);
+        }
+        Ok(())
+    }
+
+    /// Collects the unknown keys of a part whose steps have not been added yet: those of its steps, and then its own.
+    fn check_all_keys(&mut self, table: &DeTable<'_>, part: &FilePart<'_>) -> Result<(), ScenarioError> {
+        if let Some(steps) = table.get("step").and_then(|steps| steps.get_ref().as_array()) {
+            let first_number = self.steps.len() + 1;
+            let step_tables = steps.iter().filter_map(|step| step.get_ref().as_table());
+            for (number, step) in (first_number..).zip(step_tables) {
+                self.check_keys(step, &format!("step.{number}."), STEP_KEYS, part)?;
+            }
+        }
+
+        let known = match self.kind {
+            StepFileKind::Scenario => FILE_KEYS,
+            StepFileKind::RegressionTest => SAVED_KEYS,
+        };
+        self.check_keys(table, "", known, part)
+    }
+
+    /// Collects the keys of a table that are not `known`, each with `prefix`. Fails if one of them hides a step.
     fn check_keys(
         &mut self,
         table: &DeTable<'_>,
         prefix: &str,
         known: &'static [&'static str],
-        line_of: &dyn Fn(Range<usize>) -> usize,
+        part: &FilePart<'_>,
     ) -> Result<(), ScenarioError> {
-        for (key, value) in table.iter().filter(|(key, _)| !known.contains(&&**key.get_ref())) {
-            let (line, key) = (line_of(key.span()), key.get_ref().to_string());
-            if has_action(&key, value.get_ref()) {
-                return Err(ScenarioError::UnreadStep { line, key });
+        for (key, value) in table {
+            let name: &str = key.get_ref();
+            if known.contains(&name) {
+                continue;
             }
-            self.unknown.push(format!("{prefix}{key}"));
-            self.first_unknown.get_or_insert(ScenarioError::UnknownKey { line, key, known });
+
+            let line = part.line_of(key.span());
+            if name == ACTION_KEY || contains_action(value.get_ref()) {
+                return Err(ScenarioError::UnreadStep { line, key: name.to_owned() });
+            }
+            self.unknown.push(format!("{prefix}{name}"));
+            if self.first_unknown.is_none() {
+                self.first_unknown = Some(ScenarioError::UnknownKey { line, key: name.to_owned(), known });
+            }
         }
         Ok(())
     }
+
+    /// Describes the unknown keys and the misused keys, if there are any.
+    fn ignored_keys_warning(&self) -> Option<String> {
+        let mut notes = Vec::new();
+        if let Some(note) = format::ignored_keys_note(&self.unknown) {
+            notes.push(note);
+        }
+        if let Some(error) = &self.first_misused {
+            notes.push(match self.misused - 1 {
+                0 => format!("ignoring a key in {error}"),
+                more => format!("ignoring a key in {error} (and {more} more)"),
+            });
+        }
+        if notes.is_empty() { None } else { Some(notes.join("; ")) }
+    }
+
+    /// Fails if a key was unknown or misused.
+    fn deny_ignored_keys(&self) -> Result<(), ScenarioError> {
+        match self.first_unknown.as_ref().or(self.first_misused.as_ref()) {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        }
+    }
 }
 
-/// Returns whether this key, or a key within its value, is that of a step's action.
-fn has_action(key: &str, value: &DeValue<'_>) -> bool {
-    key == "do"
-        || value.as_array().into_iter().flatten().any(|item| has_action("", item.get_ref()))
-        || value.as_table().into_iter().flatten().any(|(key, value)| has_action(key.get_ref(), value.get_ref()))
+/// Returns whether a value has the key of a step's action, at any depth.
+fn contains_action(value: &DeValue<'_>) -> bool {
+    if let Some(items) = value.as_array() {
+        return items.iter().any(|item| contains_action(item.get_ref()));
+    }
+    let Some(table) = value.as_table() else { return false };
+    table.contains_key(ACTION_KEY) || table.values().any(|member| contains_action(member.get_ref()))
 }
 
 /// Returns the length of the longest part at the start of `text` that ends before a step or with the text.
@@ -258,8 +396,9 @@ fn part_length(text: &str) -> Option<usize> {
     if text.len() <= MAX_PART_BYTES {
         return Some(text.len());
     }
-    let start = &text.as_bytes()[..text.len().min(MAX_PART_BYTES - 1 + STEP_HEADER.len())];
-    memmem::rfind(start, STEP_HEADER).map(|newline| newline + 1)
+    // A header starts with a line break, which is the last byte of the part before it.
+    let search_end = text.len().min(MAX_PART_BYTES - 1 + STEP_HEADER.len());
+    memmem::rfind(&text.as_bytes()[..search_end], STEP_HEADER).map(|newline| newline + 1)
 }
 
 impl Scenario {
@@ -268,52 +407,75 @@ impl Scenario {
     pub fn parse(text: &str, nodes: &[String]) -> Result<(Self, Option<String>), ScenarioError> {
         let mut reader = Reader::default();
         let scenario = reader.read_all(text, nodes)?;
-        let misused = reader.first_misused.as_ref().map(|error| match reader.misused - 1 {
-            0 => format!("ignoring a key in {error}"),
-            more => format!("ignoring a key in {error} (and {more} more)"),
-        });
-        let warning = format::ignored_keys_note(&reader.unknown)
-            .into_iter()
-            .chain(misused)
-            .reduce(|all, next| all + "; " + &next);
-        match reader.first_unknown.or(reader.first_misused) {
-            Some(error) if scenario.plan().is_some() || scenario.is_empty() => Err(error),
-            _ if !scenario.is_empty() => Ok((scenario, warning)),
-            _ if text.starts_with(CAUSE_HEADER) => Ok((scenario, Some(ScenarioError::NoSteps.to_string()))),
-            _ => Err(ScenarioError::NoSteps),
+        if scenario.plan().is_some() || scenario.is_empty() {
+            reader.deny_ignored_keys()?;
+        }
+
+        if !scenario.is_empty() {
+            Ok((scenario, reader.ignored_keys_warning()))
+        } else if text.starts_with(CAUSE_HEADER) {
+            // In version 1, a run's `cause.toml` had no steps if the failure needed no fault.
+            Ok((scenario, Some(ScenarioError::NoSteps.to_string())))
+        } else {
+            Err(ScenarioError::NoSteps)
         }
     }
 
     /// Parses the steps of a regression test. It may have none, and no key is ignored.
     pub(crate) fn parse_saved(text: &str, nodes: &[String]) -> Result<Self, ScenarioError> {
-        let mut reader = Reader { is_saved: true, ..Reader::default() };
+        let mut reader = Reader { kind: StepFileKind::RegressionTest, ..Reader::default() };
         let scenario = reader.read_all(text, nodes)?;
-        reader.first_unknown.or(reader.first_misused).map_or(Ok(scenario), Err)
+        reader.deny_ignored_keys()?;
+        Ok(scenario)
     }
 
     /// Returns the scenario in the file format that [`Scenario::parse`] reads.
     pub fn to_toml(&self) -> String {
-        self.plan().map(|_| format!("version = {VERSION}\n\n")).unwrap_or_default() + &self.to_tables()
+        let tables = self.to_tables();
+        if self.plan().is_some() { format!("version = {VERSION}\n\n{tables}") } else { tables }
     }
 
     /// Returns the tables of the scenario's file, without its version.
     pub(crate) fn to_tables(&self) -> String {
-        let header = self.plan().map(|PlanSettings { has_fresh_reads, heals, recovers }| {
-            let fresh_reads = if *has_fresh_reads { "fresh-reads = true\n" } else { "" };
-            let names: Vec<_> = heals.iter().map(|fault| fault.name()).collect();
-            let heals = if names.is_empty() { String::new() } else { format!("heals = {names:?}\n") };
-            let recovers = if *recovers { "recovers = true\n" } else { "" };
-            format!("[plan]\n{fresh_reads}{heals}{recovers}")
-        });
-        let step = |step: &ScenarioStep| {
-            let until = step.until.map(|until| format!("until = \"{}\"\n", format_duration(until)));
-            let label = label(step).map(|label| format!("as = \"{label}\"\n"));
-            let optional = step.is_optional.then(|| "optional = true\n".to_owned());
-            let start = format!("[[step]]\nat = \"{}\"\ndo = {}\n", format_duration(step.at), quoted(&step.text));
-            [Some(start), until, label, optional].into_iter().flatten().collect()
-        };
-        header.into_iter().chain(self.steps().iter().map(step)).collect::<Vec<_>>().join("\n")
+        let mut tables = Vec::new();
+        if let Some(settings) = self.plan() {
+            tables.push(plan_table(settings));
+        }
+        tables.extend(self.steps().iter().map(step_table));
+        tables.join("\n")
     }
+}
+
+/// Formats the `[plan]` table, without the settings that have their defaults.
+fn plan_table(settings: &PlanSettings) -> String {
+    let PlanSettings { has_fresh_reads, heals, recovers } = settings;
+    let mut lines = vec!["[plan]\n".to_owned()];
+    if *has_fresh_reads {
+        lines.push("fresh-reads = true\n".to_owned());
+    }
+    if !heals.is_empty() {
+        let names: Vec<_> = heals.iter().map(|fault| fault.name()).collect();
+        lines.push(format!("heals = {names:?}\n"));
+    }
+    if *recovers {
+        lines.push("recovers = true\n".to_owned());
+    }
+    lines.concat()
+}
+
+/// Formats a `[[step]]` table, without the keys that have their defaults.
+fn step_table(step: &ScenarioStep) -> String {
+    let mut table = format!("[[step]]\nat = \"{}\"\ndo = {}\n", format_duration(step.at), quoted(&step.text));
+    if let Some(until) = step.until {
+        let _ = writeln!(table, "until = \"{}\"", format_duration(until));
+    }
+    if let Some(label) = label(step) {
+        let _ = writeln!(table, "as = \"{label}\"");
+    }
+    if step.is_optional {
+        table.push_str("optional = true\n");
+    }
+    table
 }
 
 /// Formats text as a TOML string.

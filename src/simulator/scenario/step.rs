@@ -74,7 +74,8 @@ impl Scenario {
     pub fn of(steps: impl IntoIterator<Item = ScenarioStep>) -> Self {
         let mut steps: Vec<_> = steps.into_iter().collect();
         steps.sort_by_key(|step| step.at);
-        let plan = steps.iter().any(|step| step.action.is_operation()).then(PlanSettings::default);
+        let has_operations = steps.iter().any(|step| step.action.is_operation());
+        let plan = if has_operations { Some(PlanSettings::default()) } else { None };
         Self { steps, plan }
     }
 
@@ -100,9 +101,9 @@ impl Scenario {
 
     /// Returns whether a step sets the latency of a message.
     pub(crate) fn has_delays(&self) -> bool {
-        let is_delay =
-            |action: &_| matches!(action, &ScenarioAction::Message { message_fault: MessageFault::Delayed(_), .. });
-        self.steps().iter().any(|step| is_delay(&step.action))
+        self.steps
+            .iter()
+            .any(|step| matches!(step.action, ScenarioAction::Message { message_fault: MessageFault::Delayed(_), .. }))
     }
 
     /// Returns the number of operations, or of turns, that the scenario lists.

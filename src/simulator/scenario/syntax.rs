@@ -15,7 +15,8 @@ impl fmt::Display for ActionSyntax {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for fault in Fault::ALL {
             for (index, (syntax, meaning)) in fault.spec().usage.iter().enumerate() {
-                let limit = if index == 0 && fault.is_virtual() { " (virtual time only)" } else { "" };
+                let starts_fault = index == 0;
+                let limit = if starts_fault && fault.is_virtual() { " (virtual time only)" } else { "" };
                 writeln!(f, "{syntax:22} {meaning}{limit}")?;
             }
         }

@@ -1,7 +1,5 @@
 //! Formats an action as the text that parses back to it.
 
-use gossip_gloomers_runtime::time::Duration;
-
 use super::action::{MessageChoice, ScenarioAction};
 use super::damage;
 use super::duration::format_duration;
@@ -17,17 +15,8 @@ impl ScenarioAction {
             Self::Fault(action) => fault(action, nodes),
             Self::Aimed(aimed) => aimed.text(),
             Self::Message { ends, choice, message_fault } => {
-                let [from, to] =
-                    ends.map(|end| nodes.get(end).map_or_else(|| Services::NAMES[end - nodes.len()], String::as_str));
-                let amount = match message_fault {
-                    MessageFault::Dropped | MessageFault::Duplicated => String::new(),
-                    MessageFault::Delayed(time) | MessageFault::Postponed(time) => {
-                        format!(" by {}", format_duration(*time))
-                    }
-                    MessageFault::RepeatedAfter(time) => format!(" after {}", format_duration(*time)),
-                    MessageFault::Stale(writes) => format!(" by {writes}"),
-                };
-                format!("{} {from} > {to}{}{amount}", message_fault.name(), message(choice))
+                let [from, to] = ends.map(|end| server_name(nodes, end));
+                format!("{} {from} > {to}{}{}", message_fault.name(), message_choice(choice), amount(*message_fault))
             }
             Self::Loss(share) => format!("loss {share}"),
             Self::Send { node, body } => format!("send {} {body}", nodes[*node]),
@@ -44,12 +33,31 @@ impl ScenarioAction {
     }
 }
 
+/// Returns the name of a node, or of a service, whose index follows those of the nodes.
+fn server_name(nodes: &[String], index: usize) -> &str {
+    match nodes.get(index) {
+        Some(node) => node,
+        None => Services::NAMES[index - nodes.len()],
+    }
+}
+
+/// Formats the amount of a fault, with a leading space unless the result is empty.
+fn amount(fault: MessageFault) -> String {
+    match fault {
+        MessageFault::Dropped | MessageFault::Duplicated => String::new(),
+        MessageFault::Delayed(time) | MessageFault::Postponed(time) => format!(" by {}", format_duration(time)),
+        MessageFault::RepeatedAfter(time) => format!(" after {}", format_duration(time)),
+        MessageFault::Stale(writes) => format!(" by {writes}"),
+    }
+}
+
 /// Formats the choice of a message, with a leading space unless the result is empty.
-fn message(choice: &MessageChoice) -> String {
+fn message_choice(choice: &MessageChoice) -> String {
     match choice {
         MessageChoice::Next => String::new(),
         MessageChoice::Position(number) => format!(" {number}"),
         MessageChoice::OfType(kind, nth) => {
+            // The parser would take a bare `by` for the start of the amount.
             let is_word = kind.starts_with(char::is_alphabetic)
                 && kind.chars().all(|letter| letter.is_alphanumeric() || "_-.".contains(letter))
                 && kind != "by";
@@ -59,63 +67,89 @@ fn message(choice: &MessageChoice) -> String {
     }
 }
 
+/// Formats the start or the end of a fault as its command and its arguments.
 fn fault(action: &NemesisAction, nodes: &[String]) -> String {
-    let names = |indices: &[usize]| indices.iter().map(|index| host_name(nodes, *index)).collect::<Vec<_>>().join(" ");
-    let times = |times: &[(usize, Duration)]| {
-        times.iter().map(|(node, time)| format!("{} {}", nodes[*node], format_duration(*time))).collect::<Vec<_>>()
-    };
-    let or_none = |victims: String| if victims.is_empty() { "none".to_owned() } else { victims };
-    let (start, end) = action.transition.fault().spec().commands;
+    let commands = action.transition.fault().spec().commands;
     let arguments = match &action.effect {
-        FaultEffect::Partition(links) | FaultEffect::Hold(links) => cut(links, names),
-        FaultEffect::Lag(links, lag) => format!("{} by {}", or_none(cut(links, names)), format_duration(*lag)),
-        FaultEffect::Kill(victims) | FaultEffect::Pause(victims) | FaultEffect::Disk(_, victims) => names(victims),
-        FaultEffect::Slow(each) | FaultEffect::ClockBack(each) => times(each).join(", "),
-        FaultEffect::Skew(skews) => {
-            let each = skews.iter().map(|(node, skew)| format!("{} {}", nodes[*node], rate(*skew)));
-            each.collect::<Vec<_>>().join(", ")
+        FaultEffect::End => return commands.end.to_owned(),
+        FaultEffect::EndOn(hosts) => return format!("{} {}", commands.end, host_names(hosts, nodes)),
+
+        FaultEffect::Partition(links) | FaultEffect::Hold(links) => partition(links, nodes),
+        FaultEffect::Lag(links, lag) => format!("{} by {}", partition(links, nodes), format_duration(*lag)),
+        FaultEffect::Kill(victims) | FaultEffect::Pause(victims) | FaultEffect::Disk(_, victims) => {
+            host_names(victims, nodes)
         }
+        FaultEffect::Damage(damage, victims) => host_names(victims, nodes) + &damage::format(damage),
+        FaultEffect::Slow(times) | FaultEffect::ClockBack(times) => node_values(times, nodes, format_duration),
+        FaultEffect::Skew(skews) => node_values(skews, nodes, format_skew),
         FaultEffect::SkewBack { node, faster_ppm, back } => {
-            let rate = rate(Skew { faster_ppm: *faster_ppm, ..Skew::default() });
+            let rate = format_skew(Skew { faster_ppm: *faster_ppm, ..Skew::default() });
             format!("{} {rate} -{}", nodes[*node], format_duration(*back))
         }
-        FaultEffect::Damage(how, victims) => or_none(names(victims)) + &damage::format(how),
-        FaultEffect::End => return end.to_owned(),
-        FaultEffect::EndOn(hosts) => return format!("{end} {}", or_none(names(hosts))),
     };
-    format!("{start} {}", or_none(arguments))
+    format!("{} {arguments}", commands.start)
+}
+
+/// Joins the parts of a list of victims. The empty list is `none`.
+fn join_or_none(parts: impl Iterator<Item = String>, separator: &str) -> String {
+    let text = parts.collect::<Vec<_>>().join(separator);
+    if text.is_empty() { "none".to_owned() } else { text }
+}
+
+fn host_names(hosts: &[usize], nodes: &[String]) -> String {
+    join_or_none(hosts.iter().map(|host| host_name(nodes, *host)), " ")
+}
+
+/// Formats a list such as `n0 0.2s, n1 1s`.
+fn node_values<T: Copy>(values: &[(usize, T)], nodes: &[String], format_value: fn(T) -> String) -> String {
+    let entries = values.iter().map(|&(node, value)| format!("{} {}", nodes[node], format_value(value)));
+    join_or_none(entries, ", ")
 }
 
 /// Formats a clock skew, for example `1.05 +3600s`.
-fn rate(Skew { faster_ppm, ahead }: Skew) -> String {
+fn format_skew(Skew { faster_ppm, ahead }: Skew) -> String {
     let rate = 1.0 + f64::from(faster_ppm) / 1e6;
     if ahead.is_zero() { format!("{rate:.6}") } else { format!("{rate:.6} +{}", format_duration(ahead)) }
 }
 
-/// Formats a partition by its sides if it is symmetric, and as one-way partitions otherwise. The result is empty
-/// if no messages are dropped.
-fn cut(grudges: &Grudges, names: impl Fn(&[usize]) -> String) -> String {
-    // Group the nodes that drop messages from the same senders. Each entry is (senders, nodes).
-    let mut groups: Vec<(Vec<usize>, Vec<usize>)> = Vec::new();
-    for (node, refused) in grudges.iter().enumerate().filter(|(_, refused)| !refused.is_empty()) {
-        let mut refused = refused.clone();
-        refused.sort_unstable();
-        match groups.iter_mut().find(|(other, _)| *other == refused) {
-            Some((_, group)) => group.push(node),
-            None => groups.push((refused, vec![node])),
+/// The hosts that drop the messages of the same senders. Both lists are sorted.
+struct GrudgeGroup {
+    senders: Vec<usize>,
+    receivers: Vec<usize>,
+}
+
+/// Formats a partition by its sides if it is symmetric, and as one-way partitions otherwise.
+fn partition(grudges: &Grudges, nodes: &[String]) -> String {
+    let groups = group_by_senders(grudges);
+    if groups.iter().all(|group| is_side(group, &groups)) {
+        let sides = groups.iter().map(|group| host_names(&group.receivers, nodes));
+        return join_or_none(sides, " | ");
+    }
+
+    let one_way_cuts = groups
+        .iter()
+        .map(|group| format!("{} > {}", host_names(&group.senders, nodes), host_names(&group.receivers, nodes)));
+    join_or_none(one_way_cuts, ", ")
+}
+
+/// Groups the hosts that drop any messages, in the order of each group's first host.
+fn group_by_senders(grudges: &Grudges) -> Vec<GrudgeGroup> {
+    let mut groups: Vec<GrudgeGroup> = Vec::new();
+    for (receiver, senders) in grudges.iter().enumerate().filter(|(_, senders)| !senders.is_empty()) {
+        let mut senders = senders.clone();
+        senders.sort_unstable();
+        match groups.iter_mut().find(|group| group.senders == senders) {
+            Some(group) => group.receivers.push(receiver),
+            None => groups.push(GrudgeGroup { senders, receivers: vec![receiver] }),
         }
     }
-    let refuses_all_others = |(refused, group): &(Vec<usize>, Vec<usize>)| {
-        let mut others: Vec<_> =
-            groups.iter().flat_map(|(_, other)| other).filter(|node| !group.contains(node)).collect();
-        others.sort_unstable();
-        refused.iter().eq(others)
-    };
-    let (mark, parts): (_, Vec<_>) = if groups.iter().all(refuses_all_others) {
-        (" | ", groups.iter().map(|(_, group)| names(group)).collect())
-    } else {
-        let one_way = |(refused, group): &(Vec<usize>, Vec<usize>)| format!("{} > {}", names(refused), names(group));
-        (", ", groups.iter().map(one_way).collect())
-    };
-    parts.join(mark)
+    groups
+}
+
+/// Returns whether a group drops the messages of exactly the hosts in the other groups.
+fn is_side(group: &GrudgeGroup, groups: &[GrudgeGroup]) -> bool {
+    let hosts = groups.iter().flat_map(|other| &other.receivers);
+    let mut outsiders: Vec<usize> = hosts.copied().filter(|host| !group.receivers.contains(host)).collect();
+    outsiders.sort_unstable();
+    group.senders == outsiders
 }

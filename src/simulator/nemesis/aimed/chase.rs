@@ -6,14 +6,13 @@
 use std::ops::RangeInclusive;
 
 use chacha20::ChaCha8Rng;
-use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 
-use super::strike::isolation;
-use super::traffic::{ObservedTraffic, Recipient, Sent};
+use super::traffic::{ObservedKind, ObservedTraffic, Recipient, Sent};
 use super::{INSTANT, Scale};
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
+use crate::nemesis::partition::{BlockedDirections, isolation};
+use crate::nemesis::{Fault, FaultEffect, NemesisAction};
 
 /// One in this many leaders may serve clients for an interval, so that they see the damage.
 const SPARED_ONE_IN: u32 = 6;
@@ -24,19 +23,27 @@ const ANSWERS: RangeInclusive<u32> = 2..=3;
 /// The number of intervals for which a leader is cut off if no other node takes over.
 const MAX_INTERVALS: u32 = 4;
 
+/// The answers that a new leader may get before it is cut off.
+#[derive(Debug)]
+struct AllowedAnswers {
+    /// The index of their type, which is that of the first message to the leader.
+    kind: Option<usize>,
+    remaining: u32,
+}
+
 #[derive(Debug)]
 pub(super) struct Chase {
     scale: Scale,
     /// A one-way partition is preferred, because the leader then gets the answers that are in flight.
     fault: Fault,
     /// The index of the type of message that a leader sends.
-    kind: usize,
+    leader_kind: usize,
     /// The node that was cut off last.
     previous: usize,
     /// Its successor, once that is known.
     next: Option<usize>,
-    /// The type of the first message to the successor, and the number of such answers that it may still get.
-    answers: Option<(Option<usize>, u32)>,
+    /// `None` unless the successor is cut off after a number of answers.
+    answers: Option<AllowedAnswers>,
     /// When the successor is cut off, or else the busiest node.
     pub(super) due: Time,
 }
@@ -46,45 +53,76 @@ impl Chase {
     pub(super) fn start(faults: &[Fault], scale: Scale, traffic: &ObservedTraffic, now: Time) -> Option<Self> {
         let fault = [Fault::OneWay, Fault::Partition].into_iter().find(|fault| faults.contains(fault))?;
         let leader = traffic.busiest(now)?;
-        let kind = traffic.most_frequent_kind(leader)?;
-        Some(Self { scale, fault, kind, previous: leader, next: Some(leader), answers: None, due: now + INSTANT })
+        let leader_kind = traffic.most_frequent_kind(leader)?;
+        Some(Self {
+            scale,
+            fault,
+            leader_kind,
+            previous: leader,
+            next: Some(leader),
+            answers: None,
+            due: now + INSTANT,
+        })
     }
 
-    /// Takes note of a message. `is_change` is whether its sender had not sent this `kind` for a while.
-    pub(super) fn observe(&mut self, sent: &Sent, kind: usize, is_change: bool, now: Time, rng: &mut ChaCha8Rng) {
-        if is_change && kind == self.kind && self.next.is_none() && sent.from != self.previous {
-            self.on_new_leader(sent.from, now, rng);
-        } else if let Some((wanted, left)) = &mut self.answers
-            && self.next.map(Recipient::Node) == Some(sent.to)
-            && !sent.is_cut
-            && *wanted.get_or_insert(kind) == kind
-        {
-            *left -= 1;
-            if *left == 0 {
-                (self.answers, self.due) = (None, now + INSTANT);
+    /// Takes note of a message, which may reveal the next leader or be an answer to it.
+    pub(super) fn observe(&mut self, sent: &Sent, kind: ObservedKind, now: Time, rng: &mut ChaCha8Rng) {
+        if let Some(leader) = self.next {
+            if sent.to == Recipient::Node(leader) && !sent.is_cut {
+                self.count_answer(kind.index, now);
             }
+            return;
+        }
+
+        let starts_to_lead = kind.is_change && kind.index == self.leader_kind;
+        if starts_to_lead && sent.from != self.previous {
+            self.on_new_leader(sent.from, now, rng);
         }
     }
 
+    /// Counts a message to the new leader. The cut becomes due with the last allowed answer.
+    fn count_answer(&mut self, kind: usize, now: Time) {
+        let Some(answers) = &mut self.answers else { return };
+        if answers.kind.is_some_and(|answer_kind| answer_kind != kind) {
+            return;
+        }
+        answers.kind = Some(kind);
+        answers.remaining -= 1;
+        if answers.remaining == 0 {
+            self.answers = None;
+            self.due = now + INSTANT;
+        }
+    }
+
+    /// Draws when a new leader is cut off: at once, after a few answers, or at the latest after an interval.
     fn on_new_leader(&mut self, leader: usize, now: Time, rng: &mut ChaCha8Rng) {
-        (self.next, self.due) = (Some(leader), now + INSTANT + self.scale.interval);
+        self.next = Some(leader);
+        self.due = now + INSTANT + self.scale.interval;
         if rng.random_ratio(1, SPARED_ONE_IN) {
             return;
         }
-        if rng.random_ratio(3, 5) {
+
+        let is_cut_at_once = rng.random_ratio(3, 5);
+        if is_cut_at_once {
             self.due = now + INSTANT;
         } else {
-            self.answers = Some((None, rng.random_range(ANSWERS)));
+            self.answers = Some(AllowedAnswers { kind: None, remaining: rng.random_range(ANSWERS) });
         }
     }
 
     /// Returns the partition that is due and its longest duration, and starts to wait for the next leader.
     pub(super) fn cut(&mut self, traffic: &ObservedTraffic, now: Time) -> (NemesisAction, Duration) {
-        self.previous = self.next.take().or_else(|| traffic.busiest(now)).unwrap_or(self.previous);
+        let victim = self.next.or_else(|| traffic.busiest(now)).unwrap_or(self.previous);
         let length = self.scale.interval * MAX_INTERVALS;
-        (self.answers, self.due) = (None, now + INSTANT + length + self.scale.interval);
-        let grudges = isolation(self.scale.hosts.nodes, self.previous, self.fault == Fault::OneWay);
-        let transition = FaultTransition::Begins(self.fault);
-        (NemesisAction { transition, invocation_value: Value::Nil, effect: FaultEffect::Partition(grudges) }, length)
+
+        self.previous = victim;
+        self.next = None;
+        self.answers = None;
+        // If no node takes over, the next cut follows one interval after the end of this one.
+        self.due = now + INSTANT + length + self.scale.interval;
+
+        let directions = if self.fault == Fault::OneWay { BlockedDirections::One } else { BlockedDirections::Both };
+        let grudges = isolation(self.scale.hosts.nodes, victim, directions);
+        (NemesisAction::start(self.fault, FaultEffect::Partition(grudges)), length)
     }
 }

@@ -2,7 +2,7 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use crate::nemesis::{Fault, NemesisAction};
+use crate::nemesis::{Family, Fault, NemesisAction};
 
 #[derive(Debug)]
 enum Scheduled {
@@ -14,7 +14,9 @@ enum Scheduled {
 
 /// The entries are in time order. A host has at most one end for each family of faults.
 #[derive(Debug, Default)]
-pub(super) struct Schedule(Vec<(Time, Scheduled)>);
+pub(super) struct Schedule {
+    entries: Vec<(Time, Scheduled)>,
+}
 
 impl Schedule {
     pub(super) fn add(&mut self, at: Time, start: NemesisAction, length: Duration) {
@@ -22,48 +24,67 @@ impl Schedule {
     }
 
     pub(super) fn due(&self) -> Option<Time> {
-        self.0.first().map(|(at, _)| *at)
+        self.entries.first().map(|(at, _)| *at)
     }
 
-    /// Removes the next action that is due by `now`.
+    /// Removes the next action that is due by `now`. Taking the start of a fault schedules its end.
     pub(super) fn take(&mut self, now: Time) -> Option<NemesisAction> {
-        self.due().filter(|due| *due <= now)?;
-        Some(match self.0.remove(0).1 {
+        if self.due()? > now {
+            return None;
+        }
+
+        let (_, entry) = self.entries.remove(0);
+        match entry {
             Scheduled::Start(action, length) => {
                 self.add_end(now + length, action.transition.fault(), action.effect.hosts());
-                action
+                Some(action)
             }
-            Scheduled::End(fault, hosts) => {
-                let is_related =
-                    |entry: &Scheduled| matches!(entry, Scheduled::End(it, _) if it.family() == fault.family());
-                if self.0.iter().any(|(_, entry)| is_related(entry)) { fault.end_on(hosts) } else { fault.end() }
-            }
-        })
+            // An end on all hosts would cut the other faults of the family short.
+            Scheduled::End(fault, hosts) if self.has_end_of(fault.family()) => Some(fault.end_on(hosts)),
+            Scheduled::End(fault, _) => Some(fault.end()),
+        }
     }
 
+    fn has_end_of(&self, family: Family) -> bool {
+        self.entries.iter().any(|(_, entry)| matches!(entry, Scheduled::End(fault, _) if fault.family() == family))
+    }
+
+    /// Schedules the end of a fault on `hosts`, which is empty for a fault of links.
+    ///
     /// A fault that replaces an earlier one also replaces its end. Otherwise a host with two faults gets the later end.
     fn add_end(&mut self, at: Time, fault: Fault, mut hosts: Vec<usize>) {
-        let (family, has_hosts) = (fault.family(), !hosts.is_empty());
-        self.0.retain_mut(|(other_at, entry)| match entry {
-            Scheduled::End(other, other_hosts) if other.family() == family => {
-                if family.replaces(family) || *other_at <= at {
+        let family = fault.family();
+        let replaces_earlier = family.replaces(family);
+        let had_hosts = !hosts.is_empty();
+
+        for (other_at, entry) in &mut self.entries {
+            if let Scheduled::End(other, other_hosts) = entry
+                && other.family() == family
+            {
+                if replaces_earlier || *other_at <= at {
                     other_hosts.retain(|host| !hosts.contains(host));
                 } else {
                     hosts.retain(|host| !other_hosts.contains(host));
                 }
-                !other_hosts.is_empty()
             }
-            Scheduled::Start(..) | Scheduled::End(..) => true,
+        }
+        // An end of this family is obsolete if it has lost all its hosts, or belongs to an earlier fault of links.
+        self.entries.retain(|(_, entry)| match entry {
+            Scheduled::End(other, other_hosts) => other.family() != family || !other_hosts.is_empty(),
+            Scheduled::Start(..) => true,
         });
-        let is_covered = has_hosts && hosts.is_empty();
-        if !is_covered {
+
+        let all_hosts_end_later = had_hosts && hosts.is_empty();
+        if !all_hosts_end_later {
             hosts.sort_unstable();
             self.insert(at, Scheduled::End(fault, hosts));
         }
     }
 
+    /// Inserts an entry after all entries that are due at the same time or earlier.
     fn insert(&mut self, at: Time, entry: Scheduled) {
-        self.0.insert(self.0.partition_point(|(other, _)| *other <= at), (at, entry));
+        let index = self.entries.partition_point(|(other_at, _)| *other_at <= at);
+        self.entries.insert(index, (at, entry));
     }
 }
 
@@ -74,14 +95,22 @@ mod tests {
 
     /// Returns the ends of two faults, each of which has a start and a length in milliseconds.
     fn ends(faults: [(u64, &str, u64); 2]) -> Vec<String> {
-        let (mut schedule, nodes) = (Schedule::default(), ["n0", "n1"].map(str::to_owned));
+        let nodes = ["n0", "n1"].map(str::to_owned);
+        let mut schedule = Schedule::default();
         for (at, text, length) in faults {
             let Ok(ScenarioAction::Fault(action)) = ScenarioAction::parse(text, &nodes) else { panic!("{text}") };
             schedule.add(Time::from_millis(at), action, Duration::from_millis(length));
         }
-        let step =
-            |ms| Some(format!("{ms} {}", ScenarioAction::Fault(schedule.take(Time::from_millis(ms))?).to_text(&nodes)));
-        (0..20).filter_map(step).skip(2).collect()
+
+        let mut ends = Vec::new();
+        for ms in 0..20 {
+            if let Some(action) = schedule.take(Time::from_millis(ms))
+                && !action.transition.is_start()
+            {
+                ends.push(format!("{ms} {}", ScenarioAction::Fault(action).to_text(&nodes)));
+            }
+        }
+        ends
     }
 
     #[test]

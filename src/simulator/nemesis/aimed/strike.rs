@@ -1,7 +1,8 @@
 //! Draws a strike: the few faults that the aimed nemesis injects at one moment, with their victims and their ends.
 
+use std::ops::Range;
+
 use chacha20::ChaCha8Rng;
-use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
@@ -9,7 +10,8 @@ use rand::seq::IndexedRandom as _;
 use super::Scale;
 use crate::cluster::DiskFault;
 use crate::nemesis::draw::Draw;
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
+use crate::nemesis::partition::{BlockedDirections, isolation};
+use crate::nemesis::{Fault, FaultEffect, NemesisAction};
 
 /// The maximum number of faults that are drawn for one strike.
 const MAX_FAULTS: usize = 3;
@@ -18,6 +20,30 @@ const STALL: Fault = Fault::Disk(DiskFault::Stall);
 
 /// The time for which a node stays down if it is to be back at once.
 const RESTART_DELAY: Duration = Duration::from_millis(1);
+
+/// The length of most faults, in intervals.
+const USUAL_LENGTH: Range<f64> = 0.5..3.0;
+/// The time for which a node is cut off from all others, in intervals.
+const ISOLATION_LENGTH: Range<f64> = 1.0..3.0;
+/// The time for which disks stall before a kill, in intervals. A few round trips are added.
+const STALL_LENGTH: Range<f64> = 0.0..0.5;
+
+/// A way to combine the faults of a strike.
+#[derive(Clone, Copy)]
+enum StrikePattern {
+    RestartAfterMessage,
+    IsolateWithSkew,
+    KillDuringSync,
+    RandomFaults,
+}
+
+/// The patterns, which are equally likely. Stored seeds depend on their order.
+const PATTERNS: [StrikePattern; 4] = [
+    StrikePattern::RestartAfterMessage,
+    StrikePattern::IsolateWithSkew,
+    StrikePattern::KillDuringSync,
+    StrikePattern::RandomFaults,
+];
 
 /// The nodes that a strike may aim at.
 #[derive(Debug, Clone, Copy)]
@@ -30,72 +56,117 @@ pub(super) struct StrikeTargets {
     pub(super) central: usize,
 }
 
-/// Returns the senders that each node drops if `node` is cut off. With `is_mute`, that node still receives.
-pub(super) fn isolation(nodes: usize, node: usize, is_mute: bool) -> Vec<Vec<usize>> {
-    let mut grudges = vec![vec![node]; nodes];
-    grudges[node] = (0..nodes).filter(|other| *other != node && !is_mute).collect();
-    grudges
+/// One fault of a strike.
+pub(super) struct StrikeFault {
+    /// The time from the start of the strike.
+    pub(super) delay: Duration,
+    pub(super) action: NemesisAction,
+    pub(super) length: Duration,
 }
 
 pub(super) struct Strike<'a> {
-    faults: &'a [Fault],
+    allowed: &'a [Fault],
     scale: &'a Scale,
     rng: &'a mut ChaCha8Rng,
-    /// The faults, each with its time from the start of the strike and its length.
-    pub(super) actions: Vec<(Duration, NemesisAction, Duration)>,
+    pub(super) faults: Vec<StrikeFault>,
     /// The time for which no other strike may disturb this one.
     pub(super) undisturbed: Duration,
 }
 
 impl<'a> Strike<'a> {
-    pub(super) fn draw(faults: &'a [Fault], focus: StrikeTargets, scale: &'a Scale, rng: &'a mut ChaCha8Rng) -> Self {
-        let mut strike = Self { faults, scale, rng, actions: Vec::new(), undisturbed: Duration::ZERO };
-        match (strike.rng.random_range(0..4), focus.peer) {
-            (0, Some(peer)) if strike.allows(Fault::Kill) => strike.break_promise(focus.subject, peer),
-            (1, _) if strike.allows(Fault::Skew) => strike.strand(focus.central),
-            (2, _) if strike.allows(Fault::Kill) && strike.allows(STALL) && strike.rng.random() => {
-                strike.kill_during_sync(focus.central);
+    /// Draws a strike from the `allowed` faults.
+    ///
+    /// Random faults replace a pattern that is impossible, and half of the kills during a sync.
+    pub(super) fn draw(
+        allowed: &'a [Fault],
+        targets: StrikeTargets,
+        scale: &'a Scale,
+        rng: &'a mut ChaCha8Rng,
+    ) -> Self {
+        let mut strike = Self { allowed, scale, rng, faults: Vec::new(), undisturbed: Duration::ZERO };
+        let can_kill = strike.allows(Fault::Kill);
+
+        let pattern = PATTERNS[strike.rng.random_range(0..PATTERNS.len())];
+        match (pattern, targets.peer) {
+            (StrikePattern::RestartAfterMessage, Some(peer)) if can_kill => {
+                strike.restart_after_message(targets.subject, peer);
             }
-            _ => strike.add_random_faults(focus),
+            (StrikePattern::IsolateWithSkew, _) if strike.allows(Fault::Skew) => {
+                strike.isolate_with_skew(targets.central);
+            }
+            (StrikePattern::KillDuringSync, _) if can_kill && strike.allows(STALL) => {
+                if strike.rng.random() {
+                    strike.kill_during_sync(targets.central);
+                } else {
+                    strike.add_random_faults(targets);
+                }
+            }
+            _ => strike.add_random_faults(targets),
         }
         strike
     }
 
-    fn add_random_faults(&mut self, focus: StrikeTargets) {
-        let (mut at, mut drawn) = (Duration::ZERO, Vec::<Fault>::new());
-        for _ in 0..self.rng.random_range(1..=MAX_FAULTS) {
-            let fault = *self.faults.choose(self.rng).expect("a nemesis has a fault");
-            if drawn.iter().any(|other| *other == fault || other.cuts() && fault.cuts()) {
+    /// Adds up to [`MAX_FAULTS`] different faults, of which at most one is a partition.
+    fn add_random_faults(&mut self, targets: StrikeTargets) {
+        let mut delay = Duration::ZERO;
+        let mut added: Vec<Fault> = Vec::new();
+        let attempts = self.rng.random_range(1..=MAX_FAULTS);
+        for _ in 0..attempts {
+            let fault = *self.allowed.choose(self.rng).expect("a nemesis has a fault");
+            let is_second_partition = fault.cuts() && added.iter().any(|other| other.cuts());
+            if added.contains(&fault) || is_second_partition {
                 continue;
             }
-            drawn.push(fault);
-            let victim = match self.rng.random_range(0..10) {
-                0 => self.rng.random_range(0..self.scale.hosts.nodes),
-                1 | 2 => focus.peer.unwrap_or(focus.subject),
-                3 => focus.central,
-                _ => focus.subject,
-            };
-            self.add(fault, victim, at);
+            added.push(fault);
+            let victim = self.draw_victim(targets);
+            self.add(fault, victim, delay);
+
+            // Most faults start together. One in three follows a few round trips after the previous one.
             if self.rng.random_ratio(1, 3) {
-                at += self.scale.round_trips(self.rng);
+                delay += self.scale.round_trips(self.rng);
             }
         }
     }
 
-    fn add(&mut self, fault: Fault, victim: usize, at: Duration) {
-        let mut length = self.length();
-        let effect = match fault.spec().aim {
-            _ if fault == Fault::Kill && !self.scale.is_durable => FaultEffect::Kill(vec![victim]),
-            // With a single node, a partition cuts off the client programs.
-            Some(aim) if !fault.cuts() || self.scale.hosts.nodes > 1 => aim(&mut self.choices(), victim),
-            Some(_) | None => fault.begin(&mut self.choices()).effect,
-        };
-        if fault == Fault::Kill {
-            length = self.downtime();
-        } else if fault == Fault::Skew {
-            length += self.scale.interval;
+    /// Draws any node (10%), the subject's peer (20%), the central node (10%), or else the subject.
+    fn draw_victim(&mut self, targets: StrikeTargets) -> usize {
+        match self.rng.random_range(0..10) {
+            0 => self.rng.random_range(0..self.scale.hosts.nodes),
+            1 | 2 => targets.peer.unwrap_or(targets.subject),
+            3 => targets.central,
+            _ => targets.subject,
         }
-        self.inject(fault, effect, at, length);
+    }
+
+    /// Adds a fault around `victim`, with a random effect and length. A kill has its own distribution of lengths, and a
+    /// skew lasts one interval longer than other faults.
+    fn add(&mut self, fault: Fault, victim: usize, delay: Duration) {
+        // Stored seeds depend on the order of the draws, so this one is made even for a kill.
+        let usual_length = self.draw_length();
+        let effect = self.draw_effect(fault, victim);
+        let length = if fault == Fault::Kill {
+            self.draw_downtime()
+        } else if fault == Fault::Skew {
+            usual_length + self.scale.interval
+        } else {
+            usual_length
+        };
+        self.inject(fault, effect, delay, length);
+    }
+
+    /// Draws an effect around `victim`, or anywhere if the fault cannot be aimed.
+    fn draw_effect(&mut self, fault: Fault, victim: usize) -> FaultEffect {
+        // Killing a whole group can test something only if the nodes keep their data.
+        if fault == Fault::Kill && !self.scale.is_durable {
+            return FaultEffect::Kill(vec![victim]);
+        }
+
+        // With a single node, a partition cuts off the client programs.
+        let cuts_off_clients = fault.cuts() && self.scale.hosts.nodes <= 1;
+        match fault.spec().aim {
+            Some(aim) if !cuts_off_clients => aim(&mut self.choices(), victim),
+            Some(_) | None => fault.begin(&mut self.choices()).effect,
+        }
     }
 
     fn choices(&mut self) -> Draw<'_> {
@@ -103,75 +174,85 @@ impl<'a> Strike<'a> {
     }
 
     fn allows(&self, fault: Fault) -> bool {
-        self.faults.contains(&fault)
+        self.allowed.contains(&fault)
     }
 
-    /// Cuts a node off from all others, if the test has partitions. With `is_mute`, it still receives, if possible.
-    fn isolate(&mut self, node: usize, is_mute: bool, at: Duration) {
-        let is_mute = self.allows(Fault::OneWay) && (is_mute || !self.allows(Fault::Partition));
-        let fault = if is_mute { Fault::OneWay } else { Fault::Partition };
-        let grudges = isolation(self.scale.hosts.nodes, node, is_mute);
-        if self.allows(fault) {
-            let length = self.scale.interval.mul_f64(self.rng.random_range(1.0..3.0));
-            self.inject(fault, FaultEffect::Partition(grudges), at, length);
-        }
+    /// Cuts a node off from all others, if the test has partitions. `preferred` decides if the test has both kinds.
+    fn isolate(&mut self, node: usize, preferred: BlockedDirections, delay: Duration) {
+        let directions = match (self.allows(Fault::OneWay), self.allows(Fault::Partition)) {
+            (true, true) => preferred,
+            (true, false) => BlockedDirections::One,
+            (false, true) => BlockedDirections::Both,
+            (false, false) => return,
+        };
+        let fault = match directions {
+            BlockedDirections::One => Fault::OneWay,
+            BlockedDirections::Both => Fault::Partition,
+        };
+
+        let grudges = isolation(self.scale.hosts.nodes, node, directions);
+        let length = self.scale.intervals(ISOLATION_LENGTH, self.rng);
+        self.inject(fault, FaultEffect::Partition(grudges), delay, length);
     }
 
     /// Restarts a node right after it has told `peer` something, and silences the peer, which could remind it.
-    fn break_promise(&mut self, node: usize, peer: usize) {
-        let at = if self.allows(Fault::OneWay) { Duration::ZERO } else { self.scale.round_trips(self.rng) };
-        self.isolate(peer, true, at);
-        self.inject(Fault::Kill, FaultEffect::Kill(vec![node]), at, RESTART_DELAY);
+    fn restart_after_message(&mut self, node: usize, peer: usize) {
+        // A one-way partition lets the node's message arrive, whereas a full one must wait for it.
+        let delay = if self.allows(Fault::OneWay) { Duration::ZERO } else { self.scale.round_trips(self.rng) };
+        self.isolate(peer, BlockedDirections::One, delay);
+        self.inject(Fault::Kill, FaultEffect::Kill(vec![node]), delay, RESTART_DELAY);
         self.undisturbed = self.scale.interval;
     }
 
     /// Cuts off a node whose clock drifts, so that it and the others disagree about how long it has been silent.
-    fn strand(&mut self, node: usize) {
+    fn isolate_with_skew(&mut self, node: usize) {
         self.add(Fault::Skew, node, Duration::ZERO);
-        self.isolate(node, false, Duration::ZERO);
+        self.isolate(node, BlockedDirections::Both, Duration::ZERO);
         self.undisturbed = self.scale.interval;
     }
 
-    fn inject(&mut self, fault: Fault, effect: FaultEffect, at: Duration, length: Duration) {
-        let transition = FaultTransition::Begins(fault);
-        self.actions.push((at, NemesisAction { transition, invocation_value: Value::Nil, effect }, length));
+    fn inject(&mut self, fault: Fault, effect: FaultEffect, delay: Duration, length: Duration) {
+        self.faults.push(StrikeFault { delay, action: NemesisAction::start(fault, effect), length });
     }
 
     /// Draws the length of a fault. Most outlast the next strike, whose partition then replaces this one directly.
-    fn length(&mut self) -> Duration {
+    fn draw_length(&mut self) -> Duration {
         if self.rng.random_ratio(1, 5) {
             self.scale.short(self.rng)
         } else {
-            self.scale.interval.mul_f64(self.rng.random_range(0.5..3.0))
+            self.scale.intervals(USUAL_LENGTH, self.rng)
         }
     }
 
-    /// Most nodes are back at once, while the others still act on what those nodes have said.
-    fn downtime(&mut self) -> Duration {
+    /// Draws the length of a kill. Half of the time the nodes are back at once, while the others still act on what
+    /// those nodes have said.
+    fn draw_downtime(&mut self) -> Duration {
         match self.rng.random_range(0..4) {
-            0 => self.length(),
+            0 => self.draw_length(),
             1 => self.scale.short(self.rng),
             _ => RESTART_DELAY,
         }
     }
 
-    /// A sync takes too little time to be hit by chance, so the disks stall until the nodes are killed.
+    /// Kills nodes while they wait for a sync. A sync takes too little time to be hit by chance, so the disks stall
+    /// until the nodes are killed.
     fn kill_during_sync(&mut self, victim: usize) {
-        let stalled = if self.scale.hosts.nodes > 1 && self.rng.random_ratio(3, 4) {
-            self.choices().others(victim)
-        } else {
-            self.choices().group_around(victim)
-        };
-        let length = self.scale.interval.mul_f64(self.rng.random_range(0.0..0.5)) + self.scale.round_trips(self.rng);
-        let everyone = self.scale.is_durable && self.rng.random_ratio(1, 3);
-        if !everyone && !stalled.contains(&victim) {
-            // The victim still has what the others lose.
-            self.isolate(victim, false, length);
+        let nodes = self.scale.hosts.nodes;
+        let stalls_all_others = nodes > 1 && self.rng.random_ratio(3, 4);
+        let stalled =
+            if stalls_all_others { self.choices().others(victim) } else { self.choices().group_around(victim) };
+        let stall_length = self.scale.intervals(STALL_LENGTH, self.rng) + self.scale.round_trips(self.rng);
+
+        let kills_all = self.scale.is_durable && self.rng.random_ratio(1, 3);
+        let killed = if kills_all { (0..nodes).collect() } else { stalled.clone() };
+        if !killed.contains(&victim) {
+            // The victim still has the data that the others lose.
+            self.isolate(victim, BlockedDirections::Both, stall_length);
         }
-        let killed = if everyone { (0..self.scale.hosts.nodes).collect() } else { stalled.clone() };
-        let downtime = self.downtime();
-        self.inject(Fault::Kill, FaultEffect::Kill(killed), length, downtime);
-        self.inject(STALL, FaultEffect::Disk(DiskFault::Stall, stalled), Duration::ZERO, length);
-        self.undisturbed = length + self.scale.interval / 2;
+
+        let downtime = self.draw_downtime();
+        self.inject(Fault::Kill, FaultEffect::Kill(killed), stall_length, downtime);
+        self.inject(STALL, FaultEffect::Disk(DiskFault::Stall, stalled), Duration::ZERO, stall_length);
+        self.undisturbed = stall_length + self.scale.interval / 2;
     }
 }

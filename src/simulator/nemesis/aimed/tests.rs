@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::traffic::MAX_KINDS;
 use super::*;
+use crate::nemesis::partition::{BlockedDirections, isolation};
 use crate::network::jitter::stream;
 
 const SCALE: Scale = Scale {
@@ -24,12 +25,15 @@ fn sent(at: Time, from: usize, kind: &str) -> Sent {
 /// Returns the actions of 20 nemeses in 30 s each. One node sends all the time, and another one now and then.
 fn actions(faults: &[Fault], scale: Scale, roles: &[Vec<usize>]) -> Vec<Vec<(Time, NemesisAction)>> {
     let run = |seed| {
-        let (mut nemesis, mut actions) = (AimedNemesis::new(faults, scale, stream(seed, 0)), Vec::new());
+        let mut actions = Vec::new();
+        let mut nemesis = AimedNemesis::new(faults, scale, stream(seed, 0));
         nemesis.start(Time::ZERO);
         for ms in (0..30_000).step_by(50) {
             let now = Time::ZERO + Duration::from_millis(ms);
             while let Some(due) = nemesis.due().filter(|due| *due <= now) {
-                actions.extend(nemesis.next_action(due, || roles.to_vec()).map(|action| (due, action)));
+                if let Some(action) = nemesis.next_action(due, || roles.to_vec()) {
+                    actions.push((due, action));
+                }
             }
             if ms % RARE_PERIOD_MS == 0 {
                 nemesis.observe(&sent(now, RARE_SENDER, "rare"), now);
@@ -102,7 +106,7 @@ fn without_disks_only_a_minority_is_ever_killed() {
 #[test]
 fn the_number_of_message_types_is_bounded() {
     let mut traffic = ObservedTraffic::new(2, Duration::from_secs(1));
-    let is_known = |number: &usize| traffic.record(&sent(Time::ZERO, 1, &number.to_string())).0.is_some();
+    let is_known = |number: &usize| traffic.record(&sent(Time::ZERO, 1, &number.to_string())).is_some();
     assert_eq!((0..2 * MAX_KINDS).filter(is_known).count(), MAX_KINDS);
 }
 
@@ -122,7 +126,7 @@ fn a_chase_cuts_off_each_node_that_takes_over_the_heartbeats_and_ends_a_cut_with
         nemesis.observe(&sent(elected, 4, "vote"), elected);
         nemesis.observe(&sent(elected, leader, "heartbeat"), elected);
         let (at, cut) = next(&mut nemesis);
-        assert_eq!(cut.effect, FaultEffect::Partition(strike::isolation(5, leader, false)));
+        assert_eq!(cut.effect, FaultEffect::Partition(isolation(5, leader, BlockedDirections::Both)));
         (now, at_once) = (at, at_once + usize::from(at == elected + INSTANT));
     }
     assert!((20..70).contains(&at_once), "{at_once}");

@@ -27,22 +27,51 @@ pub struct Sent {
     pub is_cut: bool,
 }
 
+/// The type of a message, in the light of its sender's earlier messages.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ObservedKind {
+    /// The index of the type.
+    pub(super) index: usize,
+    /// Whether the sender had not sent this type for a while.
+    pub(super) is_change: bool,
+}
+
+/// The messages of one type that one node has sent.
+#[derive(Debug)]
+struct KindUsage {
+    count: u64,
+    last_sent: Time,
+}
+
+/// A count of a node's messages that decays with time.
+#[derive(Debug, Clone, Copy, Default)]
+struct DecayingCount {
+    count: f64,
+    counted_at: Time,
+}
+
 #[derive(Debug)]
 pub(super) struct ObservedTraffic {
     /// The time after which a silence counts as a change, and over which a node's activity is averaged.
     window: Duration,
     /// The index of each type of message between nodes, in the order of first use.
     kinds: HashMap<String, usize>,
-    /// How often each node has sent each of those types, and when it last did.
-    by_sender: HashMap<(usize, usize), (u64, Time)>,
-    /// For each node, a count of its messages that decays with time, and the time of that count.
-    activity: Vec<(f64, Time)>,
+    /// The use of those types, by the index of the sender and that of the type.
+    by_sender: HashMap<(usize, usize), KindUsage>,
+    /// The recent messages of each node.
+    activity: Vec<DecayingCount>,
 }
 
 impl ObservedTraffic {
     pub(super) fn new(nodes: usize, window: Duration) -> Self {
+        // The decay divides by the window.
         let window = window.max(Duration::from_micros(1));
-        Self { window, kinds: HashMap::new(), by_sender: HashMap::new(), activity: vec![(0.0, Time::ZERO); nodes] }
+        Self {
+            window,
+            kinds: HashMap::new(),
+            by_sender: HashMap::new(),
+            activity: vec![DecayingCount::default(); nodes],
+        }
     }
 
     /// Returns the number of types that nodes have sent to each other.
@@ -50,31 +79,38 @@ impl ObservedTraffic {
         self.kinds.len()
     }
 
-    /// Counts a message. Returns the index of its type, and whether its sender had not sent that type for a while.
-    pub(super) fn record(&mut self, sent: &Sent) -> (Option<usize>, bool) {
+    /// Counts a message. Returns its type, unless the message goes to a client or the type has no index.
+    pub(super) fn record(&mut self, sent: &Sent) -> Option<ObservedKind> {
         if sent.to == Recipient::Client {
-            return (None, false);
+            return None;
         }
+
         // A leader that is cut off goes on sending, but it no longer matters to the others.
-        self.activity[sent.from] = (self.activity_of(sent.from, sent.at) + f64::from(!sent.is_cut), sent.at);
-        if sent.to != Recipient::Service && self.kinds.len() < MAX_KINDS && !self.kinds.contains_key(&sent.kind) {
+        let weight = if sent.is_cut { 0.0 } else { 1.0 };
+        let count = self.activity_of(sent.from, sent.at) + weight;
+        self.activity[sent.from] = DecayingCount { count, counted_at: sent.at };
+
+        let may_add_kind = sent.to != Recipient::Service && self.kinds.len() < MAX_KINDS;
+        if may_add_kind && !self.kinds.contains_key(&sent.kind) {
             self.kinds.insert(sent.kind.clone(), self.kinds.len());
         }
-        let Some(&kind) = self.kinds.get(&sent.kind) else { return (None, false) };
-        let (count, last) = self.by_sender.entry((sent.from, kind)).or_insert((0, sent.at));
-        let is_change = *count == 0 || sent.at.since(*last) >= self.window;
-        (*count, *last) = (*count + 1, sent.at);
-        (Some(kind), is_change)
+        let index = *self.kinds.get(&sent.kind)?;
+
+        let usage = self.by_sender.entry((sent.from, index)).or_insert(KindUsage { count: 0, last_sent: sent.at });
+        let is_change = usage.count == 0 || sent.at.since(usage.last_sent) >= self.window;
+        usage.count += 1;
+        usage.last_sent = sent.at;
+        Some(ObservedKind { index, is_change })
     }
 
     /// Returns the index of the type that a node has sent most often, unless the nodes have sent each other nothing.
     pub(super) fn most_frequent_kind(&self, node: usize) -> Option<usize> {
-        (0..self.kinds()).max_by_key(|kind| self.by_sender.get(&(node, *kind)).map(|(count, _)| count))
+        (0..self.kinds()).max_by_key(|kind| self.by_sender.get(&(node, *kind)).map(|usage| usage.count))
     }
 
     fn activity_of(&self, node: usize, now: Time) -> f64 {
-        let (count, counted_at) = self.activity[node];
-        // This is close to an exponential decay, and unlike `exp` it is the same on every platform.
+        let DecayingCount { count, counted_at } = self.activity[node];
+        // (1 + x/4)^4 is close to e^x, and unlike `exp` it is the same on every platform.
         let divisor = 1.0 + now.since(counted_at).div_duration_f64(self.window) / 4.0;
         count / (divisor * divisor * divisor * divisor)
     }
@@ -82,6 +118,7 @@ impl ObservedTraffic {
     /// Returns the node that has lately sent the most messages to other servers, unless none has sent any.
     pub(super) fn busiest(&self, now: Time) -> Option<usize> {
         let counts = (0..self.activity.len()).map(|node| (node, self.activity_of(node, now)));
-        counts.filter(|(_, count)| *count > 0.0).max_by(|a, b| a.1.total_cmp(&b.1)).map(|(node, _)| node)
+        let (busiest, _) = counts.filter(|(_, count)| *count > 0.0).max_by(|(_, a), (_, b)| a.total_cmp(b))?;
+        Some(busiest)
     }
 }
