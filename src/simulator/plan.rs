@@ -6,13 +6,13 @@
 
 mod messages;
 
-use gossip_gloomers_checker::history::{OpKind, Process};
+use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_runtime::time::Duration;
 
 use crate::nemesis::{Fault, FaultTransition};
 use crate::network::Shape;
 use crate::runner::{Outcome, PerformedStep, RequestResult, TestConfig};
-use crate::scenario::{MessageChoice, Scenario, ScenarioAction, ScenarioStep};
+use crate::scenario::{MessageChoice, PlanSettings, Scenario, ScenarioAction, ScenarioStep};
 use crate::services::Services;
 
 /// The way in which a plan describes what happened to single messages.
@@ -47,113 +47,215 @@ impl FinishedRun<'_> {
 
     /// Returns the test that replays the run.
     pub fn to_plan(self, messages: Messages) -> TestConfig {
-        let length = self.outcome.recording.main_phase_end.map_or(usize::MAX, |(_, length)| length);
+        let length = match self.outcome.recording.main_phase_end {
+            Some((_, length)) => length,
+            None => self.outcome.history.ops().len(),
+        };
         self.plan_up_to(length, messages)
     }
 
     /// Returns a test whose plan also lists the operations of the fault-free period, if the history ends with one.
     pub fn with_fault_free_period(self, messages: Messages) -> Option<TestConfig> {
         let Self { config, outcome } = self;
-        let (end, length) = outcome.recording.main_phase_end?;
+        let (main_phase_end, main_phase_length) = outcome.recording.main_phase_end?;
         let has_period = config.rules.checks_progress
             && config.guarantees().obeys_generator
             && !config.workload.descriptor().data.has_final_state();
-        let mut test = has_period.then(|| self.plan_up_to(usize::MAX, messages))?;
-        (test.rules.checks_progress, test.has_short_recovery, test.reads_back) = (false, false, false);
-        let ends = outcome.history.ops()[length..].iter().filter_map(|op| FaultTransition::of(&op.f));
-        let mut faults: Vec<_> = ends.map(FaultTransition::fault).collect();
-        faults.dedup();
-        for fault in faults {
-            test.scenario.add(ScenarioStep::of(end, ScenarioAction::Fault(fault.end()), &config.nodes));
+        if !has_period {
+            return None;
+        }
+
+        // The period becomes a part of the plan's main phase, so no such period follows the plan.
+        let entries = outcome.history.ops();
+        let mut test = self.plan_up_to(entries.len(), messages);
+        test.rules.checks_progress = false;
+        test.has_short_recovery = false;
+        test.reads_back = false;
+
+        // Steps now heal the faults that the run healed after its main phase.
+        let transitions = entries[main_phase_length..].iter().filter_map(|op| FaultTransition::of(&op.f));
+        let mut healed: Vec<_> = transitions.map(FaultTransition::fault).collect();
+        // The history has two entries for each operation.
+        healed.dedup();
+        for fault in healed {
+            test.scenario.add(ScenarioStep::of(main_phase_end, ScenarioAction::Fault(fault.end()), &config.nodes));
         }
         Some(test)
     }
 
     /// Returns a test whose plan has the operations among the first `length` entries of the history.
-    fn plan_up_to(self, length: usize, messages: Messages) -> TestConfig {
-        let config = self.config;
-        let messages = if self.can_list_messages() { messages } else { Messages::Seeded };
-        let mut test = TestConfig { nemesis: Vec::new(), warm_up: Duration::ZERO, limits: None, ..config.clone() };
-        (test.aims_faults, test.chases_leaders) = (false, false);
-        test.max_clock_drift = TestConfig::default().max_clock_drift;
-        test.finds_leader &= self.outcome.requests.requests.iter().any(|it| it.result == RequestResult::Refused);
+    fn plan_up_to(self, length: usize, preferred_style: Messages) -> TestConfig {
+        let style = if self.can_list_messages() { preferred_style } else { Messages::Seeded };
         let mut steps = self.timed_steps(length);
-        let is_injected = |fault: &Fault| steps.iter().any(|step| step.action.begins(*fault));
-        let mut settings = config.scenario.plan().cloned().unwrap_or_default();
-        settings.heals.extend(config.nemesis.iter().filter(|fault| !is_injected(fault)));
-        if messages == Messages::Seeded {
-            steps.extend(config.scenario.steps().iter().filter(|step| !step.action.is_timed()).cloned());
+        // The settings depend on the injected faults, including those that steps for messages replace below.
+        let settings = self.plan_settings(&steps, style);
+
+        if style == Messages::Seeded {
+            let untimed_steps = self.config.scenario.steps().iter().filter(|step| !step.action.is_timed());
+            steps.extend(untimed_steps.cloned());
         } else {
-            (test.loss, test.duplication, test.late, test.latency.shape) = (0.0, 0.0, 0.0, Shape::Constant);
-            steps.retain(|step| {
-                let is_replaced_cut =
-                    messages == Messages::WithoutPartitions && step.action.fault().is_some_and(Fault::cuts);
-                !is_replaced_cut && !matches!(step.action, ScenarioAction::Message { .. } | ScenarioAction::Loss(_))
-            });
+            steps.retain(|step| !is_replaced_by_listed_messages(&step.action, style));
+            let operation_times: Vec<_> = steps.iter().filter(|it| it.action.is_operation()).map(|it| it.at).collect();
+            steps.extend(messages::steps(self, style, &operation_times, &settings));
+        }
+        TestConfig { scenario: Scenario::plan_of(steps, settings), ..self.options_for_plan(style) }
+    }
+
+    /// Returns the run's configuration without the options that its plan replaces or does not need.
+    fn options_for_plan(self, style: Messages) -> TestConfig {
+        let defaults = TestConfig::default();
+        let was_any_refused = self.outcome.requests.requests.iter().any(|it| it.result == RequestResult::Refused);
+        let mut test = TestConfig {
+            nemesis: Vec::new(),
+            aims_faults: false,
+            chases_leaders: false,
+            warm_up: Duration::ZERO,
+            max_clock_drift: defaults.max_clock_drift,
+            limits: None,
+            finds_leader: self.config.finds_leader && was_any_refused,
+            ..self.config.clone()
+        };
+
+        let lists_messages = style != Messages::Seeded;
+        if lists_messages {
+            test.loss = 0.0;
+            test.duplication = 0.0;
+            test.late = 0.0;
+            test.latency.shape = Shape::Constant;
+        }
+
+        let lists_operations = self.config.guarantees().obeys_generator;
+        if lists_operations {
+            test.rate = defaults.rate;
+            test.time_limit = defaults.time_limit;
+        }
+        test
+    }
+
+    /// Returns the settings of a plan that has these timed steps. They extend those of the run's own plan.
+    fn plan_settings(self, steps: &[ScenarioStep], style: Messages) -> PlanSettings {
+        let mut settings = self.config.scenario.plan().cloned().unwrap_or_default();
+        // After the main phase, a nemesis also heals the faults that it never injected.
+        for &fault in &self.config.nemesis {
+            if !steps.iter().any(|step| step.action.begins(fault)) {
+                settings.heals.push(fault);
+            }
+        }
+        if style != Messages::Seeded {
             settings.recovers |= self.outcome.recording.has_recovered_for_check;
             settings.has_fresh_reads |= self.can_list_stale_reads();
-            let operations: Vec<_> = steps.iter().filter(|it| it.action.is_operation()).map(|it| it.at).collect();
-            steps.extend(messages::steps(self, messages, &operations, settings.has_fresh_reads));
         }
-        if config.guarantees().obeys_generator {
-            let TestConfig { rate, time_limit, .. } = TestConfig::default();
-            (test.rate, test.time_limit) = (rate, time_limit);
-        }
-        TestConfig { scenario: Scenario::plan_of(steps, settings), ..test }
+        settings
     }
 
     /// Returns whether seq-kv is the only service that made random choices, and made at most one for each message.
     fn can_list_stale_reads(self) -> bool {
-        let to = |service: &'static str| {
-            self.outcome.journal.records().iter().filter(move |record| *record.dest == *service)
-        };
-        to(Services::SEQUENTIAL).next().is_some()
-            && !to(Services::SEQUENTIAL).any(|record| record.is_duplicated)
-            && to(Services::LAST_WRITE).next().is_none()
+        let mut uses_seq_kv = false;
+        for record in self.outcome.journal.records() {
+            match &*record.dest {
+                Services::LAST_WRITE => return false,
+                Services::SEQUENTIAL if record.is_duplicated => return false,
+                Services::SEQUENTIAL => uses_seq_kv = true,
+                _ => {}
+            }
+        }
+        uses_seq_kv
     }
 
-    /// Returns the operations and the other steps that the run performed at a time, in their order.
+    /// Returns the operations among the first `length` entries of the history, and the other steps that the run
+    /// performed at a time, in their order.
     fn timed_steps(self, length: usize) -> Vec<ScenarioStep> {
-        let Self { config, outcome } = self;
-        let is_timed = |step: &&PerformedStep| {
-            !matches!(step.action, ScenarioAction::Message { choice: MessageChoice::Position(_), .. })
-        };
-        // A step comes before the entry of the history that follows it.
-        let performed = outcome.recording.steps.iter().filter(is_timed).map(|performed| {
-            let step = ScenarioStep::of(performed.at, performed.action.clone(), &config.nodes);
-            let is_ending =
-                matches!(&step.action, ScenarioAction::Fault(it) if matches!(it.transition, FaultTransition::Ends(_)));
-            ((performed.history_length, false), ScenarioStep { is_optional: performed.is_idle && !is_ending, ..step })
-        });
-        let entries = outcome.history.ops().iter().enumerate().take(length);
-        let invoked = entries.filter(|_| config.guarantees().obeys_generator).filter_map(|(index, op)| {
-            let (Process::Client(process), OpKind::Invoke) = (op.process, op.kind) else { return None };
-            let thread = usize::try_from(process % config.concurrency as u64).expect("the thread is below a usize");
-            let (node, client) = (thread % config.nodes.len(), thread / config.nodes.len());
-            let client = (config.concurrency > config.nodes.len()).then_some(client);
-            let request = config.workload.descriptor().request(&op.f, &op.value);
-            let at = Duration::from_nanos(op.time.unsigned_abs());
-            Some(((index, true), ScenarioStep::of(at, ScenarioAction::Invoke { node, client, request }, &config.nodes)))
-        });
-        let mut steps: Vec<_> = performed.chain(invoked).collect();
-        steps.sort_by_key(|(order, _)| *order);
-        // Without operations, only the time limit ends the main phase, and an aimed nemesis may prolong it without
-        // injecting a fault. A run that ended early must last until its failure.
-        let end = if let Some((end, entries)) = outcome.recording.main_phase_end {
-            let last = outcome.history.ops()[..entries].last();
-            let is_prolonged = last.is_none_or(|op| Duration::from_nanos(op.time.unsigned_abs()) < end);
-            ((config.rate == 0.0 || config.aims_faults && is_prolonged) && config.scenario.plan().is_none())
-                .then_some(end)
-        } else {
-            let crashes = outcome.journal.crashes().iter().map(|crash| crash.at.since(outcome.journal.zero()));
-            let last_step = config.scenario.plan().and(config.scenario.steps().last());
-            let last_entry = outcome.history.ops().last().map(|op| Duration::from_nanos(op.time.unsigned_abs()));
-            let settled = outcome.extended.settled_at.filter(|at| last_entry < Some(*at));
-            crashes.chain(settled).max().filter(|end| last_step.is_none_or(|step| step.at > *end))
-        };
-        let wait = end.map(|end| ScenarioStep::of(end, ScenarioAction::Wait, &config.nodes));
-        steps.into_iter().map(|(_, step)| step).chain(wait).collect()
+        let mut by_history_position = Vec::new();
+        for performed in &self.outcome.recording.steps {
+            if let Some(step) = self.performed_step(performed) {
+                by_history_position.push((performed.history_length, step));
+            }
+        }
+        if self.config.guarantees().obeys_generator {
+            for (position, op) in self.outcome.history.ops().iter().enumerate().take(length) {
+                if let Some(step) = self.invoke_step(op) {
+                    by_history_position.push((position, step));
+                }
+            }
+        }
+
+        // The sort is stable, so a performed step stays before the entry of the history that followed it.
+        by_history_position.sort_by_key(|(position, _)| *position);
+        let mut steps: Vec<_> = by_history_position.into_iter().map(|(_, step)| step).collect();
+        if let Some(end) = self.final_wait() {
+            steps.push(ScenarioStep::of(end, ScenarioAction::Wait, &self.config.nodes));
+        }
+        steps
     }
+
+    /// Returns the step that repeats a performed one, unless that step chose its message regardless of the time.
+    /// A fault that had no effect in the run need not have one in the plan.
+    fn performed_step(self, performed: &PerformedStep) -> Option<ScenarioStep> {
+        if matches!(performed.action, ScenarioAction::Message { choice: MessageChoice::Position(_), .. }) {
+            return None;
+        }
+
+        let ends_fault = matches!(&performed.action, ScenarioAction::Fault(fault) if !fault.transition.is_start());
+        let mut step = ScenarioStep::of(performed.at, performed.action.clone(), &self.config.nodes);
+        step.is_optional = performed.is_idle && !ends_fault;
+        Some(step)
+    }
+
+    /// Returns the step that repeats an entry of the history, if the entry is a client's invocation.
+    fn invoke_step(self, op: &Op) -> Option<ScenarioStep> {
+        let (Process::Client(process), OpKind::Invoke) = (op.process, op.kind) else { return None };
+        let TestConfig { nodes, concurrency, workload, .. } = self.config;
+
+        // Processes are assigned to threads in turn, and so are threads to nodes.
+        let thread = usize::try_from(process % *concurrency as u64).expect("the thread is below a usize");
+        let node = thread % nodes.len();
+        let clients_share_nodes = *concurrency > nodes.len();
+        let client = if clients_share_nodes { Some(thread / nodes.len()) } else { None };
+
+        let request = workload.descriptor().request(&op.f, &op.value);
+        Some(ScenarioStep::of(time_of(op), ScenarioAction::Invoke { node, client, request }, nodes))
+    }
+
+    /// Returns the time until which the plan must wait, if its other steps would end it earlier than the run.
+    fn final_wait(self) -> Option<Duration> {
+        let Some((end, length)) = self.outcome.recording.main_phase_end else { return self.wait_for_failure() };
+        if self.config.scenario.plan().is_some() {
+            return None;
+        }
+
+        // Without operations, only the time limit ends the main phase.
+        let has_no_operations = self.config.rate == 0.0;
+        // An aimed nemesis may prolong the main phase without injecting a fault.
+        let last_entry = self.outcome.history.ops()[..length].last();
+        let is_prolonged = self.config.aims_faults && last_entry.is_none_or(|op| time_of(op) < end);
+        if has_no_operations || is_prolonged { Some(end) } else { None }
+    }
+
+    /// Returns the time until which the plan of a run that ended early must wait for the run's failure: the last crash,
+    /// or a verdict that was settled after the last entry of the history.
+    fn wait_for_failure(self) -> Option<Duration> {
+        let Outcome { journal, history, extended, .. } = self.outcome;
+        let last_crash = journal.crashes().iter().map(|crash| crash.at.since(journal.zero())).max();
+        let last_entry = history.ops().last().map(time_of);
+        let late_verdict = extended.settled_at.filter(|settled| last_entry.is_none_or(|entry| entry < *settled));
+        let failed_at = last_crash.max(late_verdict)?;
+
+        // If the run had a plan and reached all its steps, the same steps last until the failure again.
+        let scenario = &self.config.scenario;
+        let has_finished_plan =
+            scenario.plan().is_some() && scenario.steps().last().is_some_and(|step| step.at <= failed_at);
+        if has_finished_plan { None } else { Some(failed_at) }
+    }
+}
+
+/// Returns whether the steps for single messages take the place of this action, in a plan that lists them.
+fn is_replaced_by_listed_messages(action: &ScenarioAction, style: Messages) -> bool {
+    let is_replaced_partition = style == Messages::WithoutPartitions && action.fault().is_some_and(Fault::cuts);
+    is_replaced_partition || matches!(action, ScenarioAction::Message { .. } | ScenarioAction::Loss(_))
+}
+
+const fn time_of(op: &Op) -> Duration {
+    Duration::from_nanos(op.time.unsigned_abs())
 }
 
 #[cfg(test)]

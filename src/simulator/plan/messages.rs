@@ -6,7 +6,8 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::{FinishedRun, Messages};
 use crate::network::{Fate, MessageFault, MessageRecord};
-use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
+use crate::runner::Outcome;
+use crate::scenario::{MessageChoice, PlanSettings, ScenarioAction, ScenarioStep};
 use crate::services::Services;
 
 /// The farthest that a step's period reaches before and after its message.
@@ -22,84 +23,178 @@ struct ServerMessage {
     faults: Vec<MessageFault>,
 }
 
-/// Returns the steps for a run's messages. `operations` are the times of its operations, in order.
+/// The messages between servers, in the series within which a step counts them. A link is a sender and a receiver.
+#[derive(Default)]
+struct MessageSeries {
+    /// The messages of the setup, by link. They cannot be selected by their time.
+    setup: BTreeMap<[usize; 2], Vec<ServerMessage>>,
+    /// The later messages, by link and type.
+    timed: BTreeMap<([usize; 2], String), Vec<ServerMessage>>,
+}
+
+/// The way in which a step finds its message on a link.
+struct MessageSelector {
+    at: Duration,
+    until: Option<Duration>,
+    choice: MessageChoice,
+}
+
+impl MessageSelector {
+    /// Selects the message at `index` among all messages on its link.
+    fn by_position(index: usize) -> Self {
+        Self { at: Duration::ZERO, until: None, choice: MessageChoice::Position(message_number(index)) }
+    }
+
+    /// Selects the message at `index` of a `series`, whose messages all have the type `kind`.
+    fn by_type(
+        kind: &str,
+        series: &[ServerMessage],
+        index: usize,
+        style: Messages,
+        operation_times: &[Duration],
+    ) -> Self {
+        let sent = series[index].at;
+        let (at, until) = if style == Messages::InPeriods {
+            (period_start(series, sent), Some(period_end(series, sent)))
+        } else {
+            (open_start(series, sent, operation_times), None)
+        };
+        // A step counts messages from its own time.
+        let number = message_number(index - sent_before(series, at).len());
+        Self { at, until, choice: MessageChoice::OfType(kind.to_owned(), number) }
+    }
+
+    /// Returns the step that applies a fault to the selected message on a link.
+    fn into_step(self, link: [usize; 2], message_fault: MessageFault, nodes: &[String]) -> ScenarioStep {
+        let action = ScenarioAction::Message { ends: link, choice: self.choice, message_fault };
+        // Latencies and stale reads are no faults, and a changed program need not have each of them.
+        let is_optional = matches!(message_fault, MessageFault::Delayed(_) | MessageFault::Stale(_));
+        ScenarioStep { until: self.until, is_optional, ..ScenarioStep::of(self.at, action, nodes) }
+    }
+}
+
+/// Returns one step for each fault of each message of a run, in the order of the messages. `operation_times` is sorted.
 pub(super) fn steps(
     run: FinishedRun<'_>,
     style: Messages,
-    operations: &[Duration],
-    lists_stale: bool,
+    operation_times: &[Duration],
+    settings: &PlanSettings,
 ) -> Vec<ScenarioStep> {
-    let (nodes, journal) = (&run.config.nodes, &run.outcome.journal);
-    let indices: HashMap<_, _> = nodes.iter().map(String::as_str).chain(Services::NAMES).zip(0..).collect();
-    let mut choices: HashMap<u64, Vec<MessageFault>> = HashMap::new();
-    for (id, choice) in journal.choices.iter().filter(|(_, it)| lists_stale || !matches!(it, MessageFault::Stale(_))) {
-        choices.entry(*id).or_default().push(*choice);
+    let nodes = &run.config.nodes;
+    let MessageSeries { setup, timed } = collect_series(run, style, settings);
+
+    let mut steps_by_id = Vec::new();
+    for (link, series) in &setup {
+        for (index, message) in series.iter().enumerate() {
+            for &fault in &message.faults {
+                let selector = MessageSelector::by_position(index);
+                steps_by_id.push((message.id, selector.into_step(*link, fault, nodes)));
+            }
+        }
     }
-    let step = |at, ends, choice, message_fault| {
-        let step = ScenarioStep::of(at, ScenarioAction::Message { ends, choice, message_fault }, nodes);
-        // Latencies and stale reads are no faults, and a changed program need not have each of them.
-        ScenarioStep { is_optional: matches!(message_fault, MessageFault::Delayed(_) | MessageFault::Stale(_)), ..step }
-    };
-    let mut steps = Vec::new();
-    let mut positions: HashMap<[usize; 2], u32> = HashMap::new();
-    let mut series: BTreeMap<([usize; 2], String), Vec<ServerMessage>> = BTreeMap::new();
-    let history_end = journal.zero() + run.outcome.recording.closed_at;
-    let has_post_checks = run.outcome.whole_history.is_some();
-    for record in journal.records().iter().filter(|it| !has_post_checks || it.sent <= history_end) {
-        let (Some(from), Some(to)) = (indices.get(&*record.src), indices.get(&*record.dest)) else { continue };
-        let (id, ends) = (record.id, [*from, *to]);
-        let faults = faults_of(record, choices.remove(&id).unwrap_or_default(), style);
-        if id < run.outcome.recording.first_timed_message {
-            let position = *positions.entry(ends).and_modify(|position| *position += 1).or_insert(1);
-            steps.extend(
-                faults.into_iter().map(|it| (id, step(Duration::ZERO, ends, MessageChoice::Position(position), it))),
-            );
+
+    for ((link, kind), series) in &timed {
+        for (index, message) in series.iter().enumerate() {
+            for &fault in &message.faults {
+                let selector = MessageSelector::by_type(kind, series, index, style, operation_times);
+                steps_by_id.push((message.id, selector.into_step(*link, fault, nodes)));
+            }
+        }
+    }
+
+    steps_by_id.sort_by_key(|(id, _)| *id);
+    steps_by_id.into_iter().map(|(_, step)| step).collect()
+}
+
+/// Sorts the run's messages between servers into their series. Omits those of the checks after the history.
+fn collect_series(run: FinishedRun<'_>, style: Messages, settings: &PlanSettings) -> MessageSeries {
+    let Outcome { journal, recording, whole_history, .. } = run.outcome;
+    let server_names = run.config.nodes.iter().map(String::as_str).chain(Services::NAMES);
+    let server_indices: HashMap<&str, usize> = server_names.zip(0..).collect();
+    let mut choices = choices_by_message(run, settings);
+    let covers_post_checks = whole_history.is_some();
+    let history_end = journal.zero() + recording.closed_at;
+
+    let mut series = MessageSeries::default();
+    for record in journal.records() {
+        if covers_post_checks && record.sent > history_end {
+            continue;
+        }
+        let Some(&sender) = server_indices.get(&*record.src) else { continue };
+        let Some(&receiver) = server_indices.get(&*record.dest) else { continue };
+        let link = [sender, receiver];
+
+        let message_choices = choices.remove(&record.id).unwrap_or_default();
+        let faults = faults_of(record, message_choices, style);
+        let message = ServerMessage { id: record.id, at: record.sent.since(journal.zero()), faults };
+        if record.id < recording.first_timed_message {
+            series.setup.entry(link).or_default().push(message);
         } else {
-            let sent = ServerMessage { id, at: record.sent.since(journal.zero()), faults };
-            series.entry((ends, record.kind().unwrap_or_default())).or_default().push(sent);
+            series.timed.entry((link, record.kind().unwrap_or_default())).or_default().push(message);
         }
     }
-    for ((ends, kind), series) in &series {
-        for (index, sent) in series.iter().enumerate().filter(|(_, sent)| !sent.faults.is_empty()) {
-            let (at, until) = period(series, sent.at, style, operations);
-            let nth = 1 + index - series.partition_point(|other| other.at < at);
-            let choice = MessageChoice::OfType(kind.clone(), nth.try_into().expect("the journal is bounded"));
-            let each =
-                sent.faults.iter().map(|fault| ScenarioStep { until, ..step(at, *ends, choice.clone(), *fault) });
-            steps.extend(each.map(|step| (sent.id, step)));
+    series
+}
+
+/// Returns the run's random choices that the plan must list, by the ID of their message.
+fn choices_by_message(run: FinishedRun<'_>, settings: &PlanSettings) -> HashMap<u64, Vec<MessageFault>> {
+    let mut choices: HashMap<_, Vec<_>> = HashMap::new();
+    for &(id, choice) in &run.outcome.journal.choices {
+        let is_left_to_seed = matches!(choice, MessageFault::Stale(_)) && !settings.has_fresh_reads;
+        if !is_left_to_seed {
+            choices.entry(id).or_default().push(choice);
         }
     }
-    steps.sort_by_key(|(id, _)| *id);
-    steps.into_iter().map(|(_, step)| step).collect()
+    choices
 }
 
 /// Returns everything that distinguishes a message from one that is delivered once, after the mean latency.
 fn faults_of(record: &MessageRecord, mut choices: Vec<MessageFault>, style: Messages) -> Vec<MessageFault> {
-    let is_dropped = |fate| fate == Fate::Lost || fate == Fate::Partitioned && style == Messages::WithoutPartitions;
+    let replaces_partitions = style == Messages::WithoutPartitions;
+    let is_dropped = |fate| fate == Fate::Lost || (replaces_partitions && fate == Fate::Partitioned);
     if !record.fates.is_empty() && record.fates.iter().all(|(_, fate)| is_dropped(*fate)) {
         return vec![MessageFault::Dropped];
     }
+
     let has_late_copy = choices.iter().any(|choice| matches!(choice, MessageFault::RepeatedAfter(_)));
-    choices.extend((record.is_duplicated && !has_late_copy).then_some(MessageFault::Duplicated));
+    if record.is_duplicated && !has_late_copy {
+        choices.push(MessageFault::Duplicated);
+    }
     choices
 }
 
-/// Returns the start and the end of the period for the message of a `series` that was sent at `sent`.
-fn period(
-    series: &[ServerMessage],
-    sent: Duration,
-    style: Messages,
-    operations: &[Duration],
-) -> (Duration, Option<Duration>) {
-    let (earlier, later) = (series.partition_point(|it| it.at < sent), series.partition_point(|it| it.at <= sent));
-    let before = series[..earlier].last().map_or(sent, |previous| sent.saturating_sub(previous.at) / 2);
-    let start = sent.saturating_sub(before.min(MAX_MARGIN));
-    if style == Messages::InPeriods {
-        let after =
-            series.get(later).map_or(MAX_MARGIN, |next| (next.at.saturating_sub(sent) + Duration::from_nanos(1)) / 2);
-        return (start, Some(sent + after.min(MAX_MARGIN)));
-    }
-    let latest = operations[..operations.partition_point(|at| *at <= sent)].last().copied().unwrap_or_default();
-    let counted = earlier - series.partition_point(|it| it.at < latest);
-    (if counted < MAX_COUNTED { latest } else { start }, None)
+/// Converts an index to the number in a step, which counts from 1.
+fn message_number(index: usize) -> u32 {
+    u32::try_from(index + 1).expect("the journal is bounded")
+}
+
+fn sent_before(series: &[ServerMessage], time: Duration) -> &[ServerMessage] {
+    &series[..series.partition_point(|message| message.at < time)]
+}
+
+/// Returns the start of the period around `sent`: halfway to the previous message, but within [`MAX_MARGIN`].
+fn period_start(series: &[ServerMessage], sent: Duration) -> Duration {
+    let margin = match sent_before(series, sent).last() {
+        Some(previous) => MAX_MARGIN.min(sent.saturating_sub(previous.at) / 2),
+        None => MAX_MARGIN,
+    };
+    sent.saturating_sub(margin)
+}
+
+/// Returns the end of the period around `sent`: halfway to the next message, but within [`MAX_MARGIN`].
+fn period_end(series: &[ServerMessage], sent: Duration) -> Duration {
+    let next_index = series.partition_point(|message| message.at <= sent);
+    let Some(next) = series.get(next_index) else { return sent + MAX_MARGIN };
+    // A period excludes its end, so the half is rounded up.
+    let half_gap = (next.at.saturating_sub(sent) + Duration::from_nanos(1)) / 2;
+    sent + half_gap.min(MAX_MARGIN)
+}
+
+/// Returns the start of an open step for the message at `sent`. That is the latest operation, unless the step would
+/// have to count too many messages from there.
+fn open_start(series: &[ServerMessage], sent: Duration, operation_times: &[Duration]) -> Duration {
+    let operations_so_far = operation_times.partition_point(|time| *time <= sent);
+    let latest_operation = operation_times[..operations_so_far].last().copied().unwrap_or_default();
+    let messages_between = sent_before(series, sent).len() - sent_before(series, latest_operation).len();
+    if messages_between < MAX_COUNTED { latest_operation } else { period_start(series, sent) }
 }
