@@ -32,33 +32,43 @@ impl SavedTest {
     /// Reads the text of a file. The options and the steps are checked later, by [`Self::bind`].
     pub(super) fn parse(text: String) -> Result<Self, String> {
         let header = read_saved_header(&text).map_err(|error| error.to_string())?;
-        let SavedHeader { test: Some(TestTable { finding, repetitions, needs }), options: Some(options) } = header
-        else {
+        let SavedHeader { test: Some(test_table), options: Some(options_table) } = header else {
             return Err("this is not a regression test, which has the tables [test] and [options]; a plan or a \
                         scenario runs with `gloomers test --scenario FILE`"
                 .to_owned());
         };
-        let option = |(name, value): (String, Value)| {
-            let expected = || format!("the option `{}` must be a string, a number, a boolean or a list", quote(&name));
-            texts(&name, &value).ok_or_else(expected).map(|texts| (name, texts))
-        };
-        let options = options.into_iter().map(option).collect::<Result<_, _>>()?;
+
+        let mut options = BTreeMap::new();
+        for (name, value) in options_table {
+            let Some(texts) = occurrences(&name, &value) else {
+                return Err(format!("the option `{}` must be a string, a number, a boolean or a list", quote(&name)));
+            };
+            options.insert(name, texts);
+        }
+        let TestTable { finding, repetitions, needs } = test_table;
         Ok(Self { options, plan: text, finding, repetitions, needs })
     }
 }
 
-/// Returns the text of each occurrence of an option.
-fn texts(name: &str, value: &Value) -> Option<Vec<String>> {
-    let text = |value: &Value| match value {
+/// Returns the text of each occurrence of an option, or `None` unless the value is a scalar or a list of scalars.
+/// For an option that cannot be repeated, a list is one value with commas.
+fn occurrences(name: &str, value: &Value) -> Option<Vec<String>> {
+    let texts = match value.as_array() {
+        Some(items) => items.iter().map(scalar_text).collect::<Option<_>>()?,
+        None => vec![scalar_text(value)?],
+    };
+    let is_repeatable = options::named(name).is_some_and(|option| option.is_repeatable);
+    if is_repeatable { Some(texts) } else { Some(vec![texts.join(",")]) }
+}
+
+fn scalar_text(value: &Value) -> Option<String> {
+    match value {
         Value::String(text) => Some(text.clone()),
         Value::Integer(number) => Some(number.to_string()),
         Value::Float(number) => Some(number.to_string()),
         Value::Boolean(switch) => Some(switch.to_string()),
         Value::Datetime(_) | Value::Array(_) | Value::Table(_) => None,
-    };
-    let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-    let texts: Vec<_> = values.iter().map(text).collect::<Option<_>>()?;
-    Some(if options::named(name).is_some_and(|option| option.is_repeatable) { texts } else { vec![texts.join(",")] })
+    }
 }
 
 /// Formats a value as TOML, without quotes if it is a boolean or an integer.
@@ -76,15 +86,28 @@ impl RegressionTest {
     pub fn to_toml(&self) -> String {
         let Self { config, finding, repetitions, needs } = self;
         let mut lines = vec![
-            format!("# A test for `gloomers regress`.\nversion = {SAVED_VERSION}\n\n[test]"),
-            format!("finding = {}\nrepetitions = {repetitions}", quoted(finding)),
-            format!("needs = {}\n\n[options]", list(needs.iter().cloned().map(String::from))),
+            "# A test for `gloomers regress`.".to_owned(),
+            format!("version = {SAVED_VERSION}"),
+            String::new(),
+            "[test]".to_owned(),
+            format!("finding = {}", quoted(finding)),
+            format!("repetitions = {repetitions}"),
+            format!("needs = {}", list(needs.iter().cloned().map(String::from))),
+            String::new(),
+            "[options]".to_owned(),
         ];
-        lines.extend(self.options().filter(|(name, _)| *name != "virtual-time").map(|(name, values)| match &*values {
-            [value] => format!("{name} = {}", scalar(value)),
-            _ => format!("{name} = {}", list(values.into_iter())),
-        }));
-        lines.extend([String::new(), config.scenario.to_tables()]);
+
+        // A saved test does not choose its clock.
+        for (name, values) in self.options().filter(|(name, _)| *name != "virtual-time") {
+            let value = match values.as_slice() {
+                [only] => scalar(only),
+                _ => list(values.into_iter()),
+            };
+            lines.push(format!("{name} = {value}"));
+        }
+
+        lines.push(String::new());
+        lines.push(config.scenario.to_tables());
         lines.join("\n").trim_end().to_owned() + "\n"
     }
 }

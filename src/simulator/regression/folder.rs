@@ -28,39 +28,65 @@ impl NamedTest {
 /// test is left out silently.
 pub fn read_all(path: &Path) -> Result<Vec<NamedTest>, String> {
     let mut tests = Vec::new();
-    read_into(path, &mut Vec::new(), &mut tests).map(|()| tests)
+    read_into(path, &mut Vec::new(), &mut tests)?;
+    Ok(tests)
 }
 
-/// `folders` are those that have been entered, because links may form a cycle.
-fn read_into(path: &Path, folders: &mut Vec<PathBuf>, tests: &mut Vec<NamedTest>) -> Result<(), String> {
+/// Adds the tests in a file or a folder to `tests`. Skips the `visited` folders, because links may form a cycle.
+fn read_into(path: &Path, visited: &mut Vec<PathBuf>, tests: &mut Vec<NamedTest>) -> Result<(), String> {
     let unreadable = |error: io::Error| format!("Cannot read {}: {error}", path.display());
     if !path.is_dir() {
-        tests.extend(parse(path, text_file::read(path).map_err(unreadable)?)?);
+        let content = text_file::read(path).map_err(unreadable)?;
+        tests.extend(parse(path, content)?);
         return Ok(());
     }
+
     let folder = path.canonicalize().map_err(unreadable)?;
-    if folders.contains(&folder) {
+    if visited.contains(&folder) {
         return Ok(());
     }
-    folders.push(folder);
-    let mut entries: Vec<_> = fs::read_dir(path).and_then(Iterator::collect).map_err(unreadable)?;
-    entries.sort_by_key(fs::DirEntry::file_name);
-    let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-    let is_read = |path: &PathBuf| path.is_dir() || path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"));
-    visible.map(fs::DirEntry::path).filter(is_read).try_for_each(|path| read_into(&path, folders, tests))
+    visited.push(folder);
+    for child in children_to_read(path).map_err(unreadable)? {
+        read_into(&child, visited, tests)?;
+    }
+    Ok(())
 }
 
-fn parse(path: &Path, content: String) -> Result<Vec<NamedTest>, String> {
-    let entries = corpus::parse(path, &content);
-    // A corpus that a user has started has no header.
-    if !content.starts_with(corpus::HEADER) && !entries.as_ref().is_ok_and(|entries| !entries.is_empty()) {
-        let name = path.display().to_string();
-        let test = SavedTest::parse(content).map_err(|reason| format!("{name}: {reason}"))?;
-        return Ok(vec![NamedTest { name, test }]);
+/// Returns the visible subfolders and `.toml` files of a folder, sorted by name.
+fn children_to_read(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut children = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            continue;
+        }
+        let path = entry.path();
+        let is_toml = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
+        if is_toml || path.is_dir() {
+            children.push(path);
+        }
     }
-    let named = |CorpusEntry { place, test, .. }| match test {
+    children.sort();
+    Ok(children)
+}
+
+/// Parses a file that is either a corpus or a single test.
+fn parse(path: &Path, content: String) -> Result<Vec<NamedTest>, String> {
+    let corpus_entries = corpus::parse(path, &content);
+    // A corpus that a user has started has no header.
+    let has_entries = corpus_entries.as_ref().is_ok_and(|entries| !entries.is_empty());
+    if content.starts_with(corpus::HEADER) || has_entries {
+        return corpus_entries?.into_iter().map(test_of_entry).collect();
+    }
+
+    let name = path.display().to_string();
+    let test = SavedTest::parse(content).map_err(|reason| format!("{name}: {reason}"))?;
+    Ok(vec![NamedTest { name, test }])
+}
+
+fn test_of_entry(CorpusEntry { place, test, .. }: CorpusEntry) -> Result<NamedTest, String> {
+    match test {
         Some(test) => Ok(NamedTest { name: place, test }),
         None => Err(format!("{place}: a seed without a plan runs only in `gloomers swarm --corpus`")),
-    };
-    entries?.into_iter().map(named).collect()
+    }
 }

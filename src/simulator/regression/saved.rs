@@ -19,7 +19,11 @@ const MAX_ROTATIONS: u32 = 6;
 /// Returns whether a saved test may have an option. It names no program and no file, so running someone else's test
 /// cannot run or read anything else.
 fn is_saved(option: &TestOption) -> bool {
-    option.name == "workload" || option.group != Group::Subject && option.name != "checker" && !option.reads_file
+    if option.name == "workload" {
+        return true;
+    }
+    let concerns_program = option.group == Group::Subject || option.name == "checker";
+    !concerns_program && !option.reads_file
 }
 
 /// A regression test that is bound to its programs.
@@ -61,16 +65,26 @@ impl RegressionTest {
 
     /// Returns the configuration of each run: the repetitions, followed by the [rotations](Self::rotations).
     pub fn runs(&self) -> impl Iterator<Item = TestConfig> {
-        (0..self.repetitions + self.rotations()).map(|index| self.run(self.config.seed.wrapping_add(index.into())))
+        (0..self.repetitions + self.rotations()).map(|index| self.run(self.seed_of(index)))
+    }
+
+    /// Returns the seed of the run at this index.
+    pub(super) fn seed_of(&self, index: u32) -> u64 {
+        self.config.seed.wrapping_add(index.into())
     }
 
     /// Returns the configuration of the run that has this seed.
     pub fn run(&self, seed: u64) -> TestConfig {
-        let saved = self.needs.iter().find_map(|it| if let Need::Limits(limits) = it { Some(*limits) } else { None });
-        let mut config = TestConfig { seed, limits: saved.or(self.config.limits), ..self.config.clone() };
-        let rotation = seed.wrapping_sub(self.config.seed).checked_sub(self.repetitions.into());
-        if let Some(rotation) = rotation.and_then(|it| usize::try_from(it).ok()) {
-            config.scenario = config.scenario.rotated(&config.nodes, rotation + 1);
+        let saved_limits =
+            self.needs.iter().find_map(|need| if let Need::Limits(limits) = need { Some(*limits) } else { None });
+        let mut config = TestConfig { seed, limits: saved_limits.or(self.config.limits), ..self.config.clone() };
+
+        // The seeds are consecutive. The first run after the repetitions rotates the nodes by one place, and so on.
+        let run_index = seed.wrapping_sub(self.config.seed);
+        if let Some(rotation_index) = run_index.checked_sub(self.repetitions.into())
+            && let Ok(distance) = usize::try_from(rotation_index + 1)
+        {
+            config.scenario = config.scenario.rotated(&config.nodes, distance);
         }
         config
     }
@@ -80,17 +94,22 @@ impl RegressionTest {
     pub(super) fn rotations(&self) -> u32 {
         let TestConfig { nodes, concurrency, scenario, .. } = &self.config;
         let is_symmetric = self.config.guarantees().obeys_generator && concurrency.is_multiple_of(nodes.len());
-        let has_rotations = scenario.plan().is_some() && is_symmetric && self.repetitions > 1;
-        u32::try_from(nodes.len() - 1).ok().filter(|_| has_rotations).map_or(0, |count| count.min(MAX_ROTATIONS))
+        if scenario.plan().is_none() || !is_symmetric || self.repetitions <= 1 {
+            return 0;
+        }
+        let other_nodes = u32::try_from(nodes.len() - 1).expect("the number of nodes is bounded");
+        other_nodes.min(MAX_ROTATIONS)
     }
 
     /// Returns the values of the options that are saved, in the order of their table.
     pub(super) fn options(&self) -> impl Iterator<Item = (&'static str, Vec<String>)> {
         let printed: Vec<_> = self.config.printed_options().map(|(option, _)| option.name).collect();
-        // The default jitter depends on the kind of node, and a test may run with another kind.
-        let saved =
-            options::all().filter(move |it| is_saved(it) && (it.name == "jitter" || printed.contains(&it.name)));
-        saved.map(|option| (option.name, (option.show)(&self.config))).filter(|(_, values)| !values.is_empty())
+        options::all()
+            .filter(|option| is_saved(option))
+            // Even the default jitter is saved. It depends on the kind of node, and a test may run with another kind.
+            .filter(move |option| printed.contains(&option.name) || option.name == "jitter")
+            .map(|option| (option.name, (option.show)(&self.config)))
+            .filter(|(_, values)| !values.is_empty())
     }
 
     pub(super) fn to_saved(&self) -> SavedTest {
@@ -121,28 +140,49 @@ impl SavedTest {
         if let Some(option) = self.needs.iter().find_map(|need| need.missing_option(programs)) {
             return Err(format!("this test was saved with {option}, so it cannot run without that option"));
         }
+        self.check_option_names()?;
+
         let mut config = self.read_options(programs)?;
         config.scenario = Scenario::parse_saved(&self.plan, &config.nodes).map_err(|error| error.to_string())?;
-        let Self { finding, repetitions, needs, .. } = self;
-        match config.problems().into_iter().next().or_else(|| config.workload_problems().into_iter().next()) {
-            // A file that has lost its plan must not turn into a test with the default load.
-            None if config.scenario.is_empty() && !self.options.contains_key("time-limit") => {
-                Err("the test has no steps; a test without a plan needs the option time-limit".to_owned())
+        self.check_config(&config)?;
+
+        let mut needs = self.needs.clone();
+        if !programs.virtual_time {
+            config = config.in_real_time();
+            // An older test could not list virtual time as a need, but its finding may imply it.
+            if let Some(implied) = Need::of_stored_finding(&self.finding, &self.needs) {
+                needs.push(implied);
             }
-            None if !config.virtual_time => Err("a saved test cannot choose its clock; use --real".to_owned()),
-            None => {
-                let config = if programs.virtual_time { config } else { config.in_real_time() };
-                let implied = Need::of_stored_finding(finding, needs).filter(|_| !config.virtual_time);
-                let needs = needs.iter().cloned().chain(implied).collect();
-                Ok(RegressionTest { config, finding: finding.clone(), repetitions: *repetitions, needs })
-            }
-            Some(ConfigProblem::Value(name, requirement)) => Err(format!("--{name} must {requirement}")),
-            Some(ConfigProblem::Models(reason) | ConfigProblem::Conflict(reason)) => Err(reason),
-            Some(ConfigProblem::NoLatency) => Err("--latency-dist needs a --latency above 0".to_owned()),
         }
+        Ok(RegressionTest { config, finding: self.finding.clone(), repetitions: self.repetitions, needs })
     }
 
-    fn read_options(&self, programs: &TestConfig) -> Result<TestConfig, String> {
+    /// Fails with the first reason why the configuration that was read from this test cannot run.
+    fn check_config(&self, config: &TestConfig) -> Result<(), String> {
+        let mut problems = config.problems();
+        if problems.is_empty() {
+            problems = config.workload_problems();
+        }
+        if let Some(problem) = problems.into_iter().next() {
+            return Err(match problem {
+                ConfigProblem::Value(name, requirement) => format!("--{name} must {requirement}"),
+                ConfigProblem::Models(reason) | ConfigProblem::Conflict(reason) => reason,
+                ConfigProblem::NoLatency => "--latency-dist needs a --latency above 0".to_owned(),
+            });
+        }
+
+        // A file that has lost its plan must not turn into a test with the default load.
+        if config.scenario.is_empty() && !self.options.contains_key("time-limit") {
+            return Err("the test has no steps; a test without a plan needs the option time-limit".to_owned());
+        }
+        if !config.virtual_time {
+            return Err("a saved test cannot choose its clock; use --real".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Fails if an option is unknown, forbidden or given too often, or if the workload is missing.
+    fn check_option_names(&self) -> Result<(), String> {
         for (name, values) in &self.options {
             let option = options::named(name).ok_or_else(|| format!("there is no option `{}`", quote(name)))?;
             if !is_saved(option) {
@@ -152,15 +192,27 @@ impl SavedTest {
                 return Err(format!("{name} takes one value"));
             }
         }
-        self.workload().ok_or("the options must include the workload")?;
+        if self.workload().is_none() {
+            return Err("the options must include the workload".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Applies the saved options to a default test of `programs` in virtual time. Fails with the first invalid value.
+    fn read_options(&self, programs: &TestConfig) -> Result<TestConfig, String> {
         let TestConfig { subject, arguments, client, checker, assertions, .. } = programs.clone();
-        let base = TestConfig { subject, arguments, client, checker, assertions, ..TestConfig::default() };
-        let base = TestConfig { virtual_time: true, ..base };
-        let (given, invalid) = Overrides::read(base, |it| self.options.get(it.name).cloned().unwrap_or_default());
-        let Some(InvalidValue { option, refusal, .. }) = invalid.first() else { return Ok(given.with_defaults(true)) };
-        Err(match &refusal.reason {
-            Some(reason) => format!("--{}: {reason}", option.name),
-            None => format!("--{} must {}", option.name, (option.must)()),
-        })
+        let base =
+            TestConfig { subject, arguments, client, checker, assertions, virtual_time: true, ..TestConfig::default() };
+
+        let (overrides, invalid) =
+            Overrides::read(base, |option| self.options.get(option.name).cloned().unwrap_or_default());
+        if let Some(InvalidValue { option, refusal, .. }) = invalid.first() {
+            return Err(match &refusal.reason {
+                Some(reason) => format!("--{}: {reason}", option.name),
+                None => format!("--{} must {}", option.name, (option.must)()),
+            });
+        }
+        let names_workload = self.workload().is_some();
+        Ok(overrides.with_defaults(names_workload))
     }
 }

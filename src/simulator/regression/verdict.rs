@@ -30,29 +30,48 @@ impl RegressionTest {
     /// Combines the verdicts of the [runs](Self::runs), in their order, and takes no further verdict after a failure.
     /// Returns `None` if the verdicts end before the result is known.
     pub fn decide<T>(&self, verdicts: impl IntoIterator<Item = (RunVerdict, T)>) -> Option<RegressionResult<T>> {
-        let (mut verdicts, mut passed, mut first_passed, mut first_undecided) = (verdicts.into_iter(), 0, None, None);
-        for index in 0..self.repetitions {
+        let mut verdicts = verdicts.into_iter();
+        let mut passed = 0;
+        let mut first_passed = None;
+        let mut first_undecided = None;
+        for index in 0..self.repetitions + self.rotations() {
             let (run_verdict, data) = verdicts.next()?;
-            let seed = self.config.seed.wrapping_add(index.into());
-            let result = RegressionResult { run_verdict, seed, data, runs: index + 1, passed };
+            let result = RegressionResult { run_verdict, seed: self.seed_of(index), data, runs: index + 1, passed };
+
+            // A rotation can fail the test, but does not count towards a pass.
+            let is_rotation = index >= self.repetitions;
+            if is_rotation {
+                if fails_in_rotation(&result.run_verdict) {
+                    return Some(result);
+                }
+                continue;
+            }
+
             match result.run_verdict {
                 RunVerdict::Failed(_) | RunVerdict::Undecided { is_broken: true, .. } => return Some(result),
-                RunVerdict::Undecided { .. } => first_undecided = first_undecided.or(Some(result)),
-                RunVerdict::Passed { .. } => (passed, first_passed) = (passed + 1, first_passed.or(Some(result))),
+                RunVerdict::Undecided { .. } => {
+                    first_undecided.get_or_insert(result);
+                }
+                RunVerdict::Passed { .. } => {
+                    passed += 1;
+                    first_passed.get_or_insert(result);
+                }
             }
         }
-        // A node may refuse the part of another, and the plan's steps may miss their messages then.
-        for index in self.repetitions..self.repetitions + self.rotations() {
-            let (run_verdict, data) = verdicts.next()?;
-            if run_verdict.failure().is_some_and(|it| !it.kinds.iter().all(FailureKind::is_lack_of_success)) {
-                let seed = self.config.seed.wrapping_add(index.into());
-                return Some(RegressionResult { run_verdict, seed, data, runs: index + 1, passed });
-            }
-        }
-        let needed = MIN_PASSED.clamp(self.repetitions / MAX_RUNS_PER_PASS, self.repetitions);
-        let deciding = if passed >= needed { first_passed } else { first_undecided };
+
+        let deciding = if passed >= self.needed_passes() { first_passed } else { first_undecided };
         Some(RegressionResult { runs: self.repetitions, passed, ..deciding.expect("a test has at least one run") })
     }
+
+    fn needed_passes(&self) -> u32 {
+        MIN_PASSED.clamp(self.repetitions / MAX_RUNS_PER_PASS, self.repetitions)
+    }
+}
+
+/// Returns whether the verdict of a rotation fails the test. A mere lack of success does not, because a node may refuse
+/// the part of another, and the plan's steps may miss their messages then.
+fn fails_in_rotation(verdict: &RunVerdict) -> bool {
+    verdict.failure().is_some_and(|failure| !failure.kinds.iter().all(FailureKind::is_lack_of_success))
 }
 
 impl<T> RegressionResult<T> {
