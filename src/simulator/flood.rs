@@ -61,7 +61,7 @@ pub(crate) struct FloodWatch {
     next_repeats: Option<usize>,
     /// The number of heavy windows before an early experiment.
     steady_windows: usize,
-    /// See [`Surroundings::max_hold`]. It ends before the clients' requests time out.
+    /// See [`Surroundings::max_hold`].
     max_hold: Duration,
     /// The time for which a loop must go on before it is confirmed, and when the current loop will have done so.
     min_loop_time: Duration,
@@ -76,23 +76,28 @@ pub(crate) struct FloodWatch {
 impl FloodWatch {
     /// Creates the watch for a test with this mean latency.
     pub(crate) fn new(nodes: usize, latency: Duration, config: &TestConfig) -> Self {
+        // A test that expects a flood needs less evidence for one.
         let mut limit = WorkLimit::new(nodes, config.rate, config.has_programs());
         limit.expects_flood = config.expects_flood;
-        let timeout = config.client_timeout.unwrap_or(TIMEOUT);
-        let patience = if config.expects_flood { WINDOW } else { timeout };
+        let poll_patience = if config.expects_flood { WINDOW } else { config.client_timeout.unwrap_or(TIMEOUT) };
         let steady_windows = if config.expects_flood { WINDOWS / 2 } else { WINDOWS };
+
+        // An experiment must release its messages before the clients' requests time out.
+        let client_timeout = config.client_timeout.unwrap_or_else(|| config.default_client_timeout());
+        let max_hold = client_timeout.saturating_sub(WINDOW);
         let may_elect = config.workload.descriptor().data.may_have_leader();
+
         Self {
             nodes,
             latency,
             limit,
             meter: Meter::new(nodes),
             replies: ReplyChains::default(),
-            polls: PollWatch::new(patience),
+            polls: PollWatch::new(poll_patience),
             expensive_work: Some(EXPENSIVE_WORK),
             next_repeats: None,
             steady_windows: steady_windows as usize,
-            max_hold: config.client_timeout.unwrap_or_else(|| config.default_client_timeout()).saturating_sub(WINDOW),
+            max_hold,
             min_loop_time: if may_elect { ELECTION_TIME } else { Duration::ZERO },
             confirms_at: None,
             experiment: None,
@@ -126,28 +131,34 @@ impl FloodWatch {
 
     /// Counts a node's message to a node or a service. `is_disturbed` is whether a fault keeps it from being answered.
     pub(crate) fn on_send(&mut self, link: [usize; 2], message: &Message, is_disturbed: bool, now: Time) {
+        let [_, receiver] = link;
+        let is_to_service = receiver >= self.nodes;
         let is_answer = self.replies.is_answer(message);
-        if link[1] < self.nodes {
+        if !is_to_service {
             self.replies.on_send(message, now);
         }
         if is_answer {
-            return self.meter.on_answer();
+            self.meter.on_answer();
+            return;
         }
+
         if let Some(experiment) = &mut self.experiment {
             experiment.on_send(link, message, now);
         }
-        let content = message.header.fingerprint;
-        if link[1] >= self.nodes {
+        let fingerprint = message.header.fingerprint;
+        if is_to_service {
             self.polls.on_call(message, now);
-            return self.meter.on_call(link, content, now);
+            self.meter.on_call(link, fingerprint, now);
+            return;
         }
+
         let traffic_time = self.traffic_time(now);
         // The limit would take a backlog that leaves at one instant for sudden growth.
         if self.experiment.is_none() {
-            self.limit.on_message(link, content, is_disturbed, traffic_time);
+            self.limit.on_message(link, fingerprint, is_disturbed, traffic_time);
         }
         if !is_disturbed {
-            self.meter.on_message(link, content, now, traffic_time);
+            self.meter.on_message(link, fingerprint, now, traffic_time);
         }
     }
 
@@ -181,32 +192,46 @@ impl FloodWatch {
         is_any_node_stopped: impl FnOnce() -> bool,
     ) -> Result<(), Flooded> {
         self.limit.check(self.traffic_time(now), work)?;
-        if self.experiment.is_none() && !self.meter.end_window(now, work) {
-            return Ok(());
+
+        // Without an experiment, there is nothing new to decide until a window ends.
+        if self.experiment.is_none() {
+            if !self.meter.is_window_complete(now) {
+                return Ok(());
+            }
+            self.meter.end_window(now, work);
         }
-        if self.expensive_work.is_some() && is_any_node_stopped() {
+
+        let is_during_test = self.expensive_work.is_some();
+        if is_during_test && is_any_node_stopped() {
             self.end_experiment(now, work);
             self.meter.forget();
             self.confirms_at = None;
-        } else if let Some(experiment) = &mut self.experiment {
-            let test = Surroundings {
-                network,
-                replies: &self.replies,
-                meter: &self.meter,
-                latency: self.latency,
-                max_hold: self.max_hold,
-            };
-            if let Some(finding) = experiment.advance(&test, now) {
-                self.record(finding, now);
-                self.end_experiment(now, work);
-            }
+        } else if self.experiment.is_some() {
+            self.advance_experiment(network, now, work);
         } else if self.is_heavy() {
             self.consider_early_experiment(network, now);
         } else {
+            // A result holds only for as long as the traffic stays heavy.
             self.found = None;
             self.confirms_at = None;
         }
         Ok(())
+    }
+
+    /// Advances the running experiment, and ends it once it has a result.
+    fn advance_experiment(&mut self, network: &Network, now: Time, work: u64) {
+        let experiment = self.experiment.as_mut().expect("an experiment is running");
+        let surroundings = Surroundings {
+            network,
+            replies: &self.replies,
+            meter: &self.meter,
+            latency: self.latency,
+            max_hold: self.max_hold,
+        };
+        if let Some(finding) = experiment.advance(&surroundings, now) {
+            self.record(finding, now);
+            self.end_experiment(now, work);
+        }
     }
 
     /// Keeps the result of an experiment. A loop stays unconfirmed until it has gone on for long enough.
@@ -214,12 +239,14 @@ impl FloodWatch {
         self.next_repeats = if finding.is_open { Some(REPEAT_GROWTH * self.meter.repeats) } else { None };
         self.found = finding.flood;
 
-        let confirms_at = self.confirms_at.take().unwrap_or(now + self.min_loop_time);
+        let confirms_at = self.confirms_at.unwrap_or(now + self.min_loop_time);
         if let Some(SlowFlood::Forwarding(rate)) = self.found
             && now < confirms_at
         {
             self.found = Some(SlowFlood::Messages(rate));
             self.confirms_at = Some(confirms_at);
+        } else {
+            self.confirms_at = None;
         }
     }
 
@@ -243,7 +270,9 @@ impl FloodWatch {
 
     /// Starts the measurement afresh for the decision after the test, which replaces any earlier one.
     pub(crate) fn begin_last_measurement(&mut self, now: Time, work: u64) {
-        (self.experiment, self.found, self.expensive_work) = (None, None, None);
+        self.experiment = None;
+        self.found = None;
+        self.expensive_work = None;
         self.meter.begin_window(now, work);
     }
 
@@ -280,10 +309,10 @@ impl FloodWatch {
     /// Returns a flood if two nodes are still answering each other's errors or acknowledgments, however slowly.
     /// Until the nodes have recovered, a short exchange is enough for a suspicion.
     pub(crate) fn endless_replies(&self, now: Time, has_recovered: bool) -> Option<SlowFlood> {
-        let (last, length, first) = self.replies.last_of_results.as_ref()?;
-        let is_recent = now.since(*last) <= (WINDOW * WINDOWS).max(MAX_LATENCIES * self.latency);
-        let is_long_enough = *length >= LONG_CHAIN || !has_recovered;
-        if is_recent && is_long_enough { Some(SlowFlood::Replies(first.clone())) } else { None }
+        let exchange = self.replies.latest_exchange.as_ref()?;
+        let is_recent = now.since(exchange.last_answer) <= (WINDOW * WINDOWS).max(MAX_LATENCIES * self.latency);
+        let is_long_enough = exchange.length >= LONG_CHAIN || !has_recovered;
+        if is_recent && is_long_enough { Some(SlowFlood::Replies(exchange.first.clone())) } else { None }
     }
 
     /// Describes the first reply that started a long chain of replies, if there was one.

@@ -65,8 +65,9 @@ impl fmt::Display for SlowFlood {
         match self {
             Self::Messages(rate) => write!(f, "{IDLE}, messages kept circulating between them, {rate} per second"),
             Self::Forwarding(rate) => write!(f, "messages kept circulating between them, {rate} per second"),
-            Self::Refusals(rate, it) => {
-                write!(f, "{IDLE}, {} kept sending requests that a service refused, {rate} per second; {it}", it.node)
+            Self::Refusals(rate, example) => {
+                let node = &example.node;
+                write!(f, "{IDLE}, {node} kept sending requests that a service refused, {rate} per second; {example}")
             }
             Self::Replies(first) => write!(f, "{first}, {IDLE}"),
             Self::Polls(description) => f.write_str(description),
@@ -84,11 +85,16 @@ pub(super) enum Occasion {
 }
 
 /// The result of an experiment.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ExperimentResult {
     pub(super) flood: Option<SlowFlood>,
     /// Whether the traffic may be a loop that a later experiment confirms.
     pub(super) is_open: bool,
+}
+
+impl ExperimentResult {
+    /// The traffic goes on without deliveries, so it is no loop.
+    const NO_LOOP: Self = Self { flood: None, is_open: false };
 }
 
 /// The parts of a test that an experiment reads.
@@ -109,6 +115,46 @@ struct Held {
     is_call: bool,
 }
 
+/// One kind of traffic that is heavy in successive windows.
+struct SteadyTraffic {
+    /// The node whose requests a service refuses, or `None` for the messages between nodes.
+    caller: Option<usize>,
+    /// The number of those requests or messages in each window.
+    counts: Vec<u32>,
+}
+
+impl SteadyTraffic {
+    /// Finds the traffic that is heavy in all `windows`. A node's refused requests take precedence over messages.
+    fn find(windows: &[Window], nodes: usize) -> Option<Self> {
+        for node in 0..nodes {
+            let heavy_refusals = windows.iter().filter_map(|window| window.heavy_refusals(node));
+            let counts: Vec<_> = heavy_refusals.map(|refusals| refusals.count).collect();
+            if counts.len() == windows.len() {
+                return Some(Self { caller: Some(node), counts });
+            }
+        }
+
+        if !windows.iter().all(Window::has_heavy_messages) {
+            return None;
+        }
+        Some(Self { caller: None, counts: windows.iter().map(|window| window.messages).collect() })
+    }
+
+    /// Returns the mean count per second, over the `windows` that the traffic was found in.
+    fn per_second(&self, windows: &[Window]) -> u32 {
+        let total: u32 = self.counts.iter().sum();
+        let length: Duration = windows.iter().map(|window| window.length).sum();
+        u32::try_from(u128::from(total) * 1_000 / length.as_millis()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the count per window against which a decline is measured.
+    fn usual_count(&self, occasion: Occasion) -> u32 {
+        // During the test, the first window may have only the start of a loop.
+        let count = if occasion == Occasion::AfterTest { self.counts.iter().min() } else { self.counts.last() };
+        *count.expect("steady traffic has a window")
+    }
+}
+
 /// The traffic before an experiment.
 #[derive(Debug)]
 struct Baseline {
@@ -122,6 +168,32 @@ struct Baseline {
     has_many_contents: bool,
     /// The links that kept repeating a message while most messages got no answer.
     unanswered_links: BTreeSet<[usize; 2]>,
+}
+
+impl Baseline {
+    /// Describes steady traffic that has this rate, and whose last window is `last`.
+    fn new(traffic: &SteadyTraffic, rate: u32, last: &Window) -> Self {
+        Self {
+            rate,
+            recurs: traffic.caller.is_some() || last.recurs(),
+            is_cycling: last.is_cycling(),
+            // A node that makes its calls one after the other also has many contents, but only one in flight.
+            has_many_contents: last.is_cycling() && !last.is_answered(),
+            unanswered_links: if last.is_answered() { BTreeSet::new() } else { last.rapid_links.clone() },
+        }
+    }
+
+    /// Returns the length of the silence that shows that the traffic has stopped. A typical repeat has this `period`.
+    fn needed_silence(&self, period: Duration, occasion: Occasion) -> Duration {
+        if !self.recurs {
+            LONG_SILENCE
+        } else if occasion == Occasion::AfterTest {
+            WINDOW
+        } else {
+            // A slow timer's bursts can keep slow nodes busy without a break, so the silence must outlast its period.
+            WINDOW.max(period * 3 / 2)
+        }
+    }
 }
 
 /// A period without deliveries.
@@ -155,45 +227,28 @@ impl Experiment {
     /// Begins an experiment on the traffic that is heavy in all `windows`, if there is any.
     pub(super) fn begin(windows: &[Window], nodes: usize, occasion: Occasion, now: Time) -> Option<Self> {
         let last = windows.last()?;
-        let refusals = |node| windows.iter().map(|it| Some(it.heavy_refusals(node)?.0)).collect::<Option<Vec<_>>>();
-        let (caller, counts) = (0..nodes).find_map(|node| Some((Some(node), refusals(node)?))).or_else(|| {
-            let counts = windows.iter().map(|it| it.has_heavy_messages().then_some(it.messages));
-            Some((None, counts.collect::<Option<_>>()?))
-        })?;
-        let refusal = caller.and_then(|node| last.heavy_refusals(node)).map(|(_, refusal)| refusal.clone());
-
-        let length: Duration = windows.iter().map(|it| it.length).sum();
-        let rate = u128::from(counts.iter().sum::<u32>()) * 1_000 / length.as_millis();
-        let rate = rate.try_into().unwrap_or(u32::MAX);
-        let baseline = Baseline {
-            rate,
-            recurs: caller.is_some() || last.recurs(),
-            is_cycling: last.is_cycling(),
-            // A node that makes its calls one after the other also has many contents, but only one in flight.
-            has_many_contents: last.is_cycling() && !last.is_answered(),
-            unanswered_links: if last.is_answered() { BTreeSet::new() } else { last.rapid_links.clone() },
+        let traffic = SteadyTraffic::find(windows, nodes)?;
+        let rate = traffic.per_second(windows);
+        let suspected = match traffic.caller.and_then(|node| last.heavy_refusals(node)) {
+            Some(refusals) => SlowFlood::Refusals(rate, refusals.first.clone()),
+            None => SlowFlood::Messages(rate),
         };
 
-        // During the test, the first window may have only the start of a loop.
-        let usual_count = if occasion == Occasion::AfterTest { counts.iter().min()? } else { counts.last()? };
-        let silence = if !baseline.recurs {
-            LONG_SILENCE
-        } else if occasion == Occasion::AfterTest {
-            WINDOW
-        } else {
-            // A slow timer's bursts can keep slow nodes busy without a break.
-            WINDOW.max(last.period() * 3 / 2)
-        };
+        let baseline = Baseline::new(&traffic, rate, last);
+        let silence = baseline.needed_silence(last.period(), occasion);
+        // Messages that never recur must stop completely.
+        let max_sent = if baseline.recurs { traffic.usual_count(occasion) / MIN_DECLINE } else { 0 };
+
         Some(Self {
             nodes,
             occasion,
             began: now,
             silence,
             end: now + SETTLING + silence,
-            suspected: refusal.map_or(SlowFlood::Messages(rate), |refusal| SlowFlood::Refusals(rate, refusal)),
-            max_sent: if baseline.recurs { usual_count / MIN_DECLINE } else { 0 },
+            suspected,
+            max_sent,
             baseline,
-            caller,
+            caller: traffic.caller,
             backlog: 0,
             sent: 0,
             timed: BTreeMap::new(),
@@ -203,8 +258,14 @@ impl Experiment {
         })
     }
 
+    /// Counts a node's message towards the current step: the settling, the silence or the sample.
     pub(super) fn on_send(&mut self, link @ [from, to]: [usize; 2], message: &Message, now: Time) {
-        let is_watched = self.caller.map_or(to < self.nodes, |caller| from == caller && to >= self.nodes);
+        let is_to_service = to >= self.nodes;
+        let is_watched = match self.caller {
+            Some(caller) => from == caller && is_to_service,
+            None => !is_to_service,
+        };
+
         if let Some(sample) = &mut self.sample {
             if is_watched {
                 sample.on_send(link, message, now);
@@ -241,39 +302,55 @@ impl Experiment {
         if let Some(sample) = &self.sample {
             return if now >= sample.end { Some(self.conclude(sample)) } else { None };
         }
-        if self.backlog > MAX_BACKLOG_SECONDS * self.baseline.rate as usize * self.nodes {
-            return Some(ExperimentResult::default());
+        let max_backlog = MAX_BACKLOG_SECONDS * self.baseline.rate as usize * self.nodes;
+        if self.backlog > max_backlog {
+            return Some(ExperimentResult::NO_LOOP);
         }
 
-        if self.sent > self.max_sent {
-            let has_time = now.since(self.began) + self.silence <= test.max_hold;
-            if !has_time || !self.has_cycle_of_waiting_calls(test) {
-                return Some(ExperimentResult::default());
+        let is_silence_broken = self.sent > self.max_sent;
+        if is_silence_broken {
+            let has_time_for_another = now.since(self.began) + self.silence <= test.max_hold;
+            if !has_time_for_another || !self.has_cycle_of_waiting_calls(test) {
+                return Some(ExperimentResult::NO_LOOP);
             }
+            // The messages may come from calls that timed out, so the silence starts again.
             self.sent = 0;
             self.end = now + self.silence;
-        } else if now >= self.end {
-            if self.caller.is_some() {
-                return Some(ExperimentResult { flood: Some(self.suspected.clone()), is_open: false });
-            }
-            let held = self.held(test);
-            if self.occasion != Occasion::AfterTest && have_loops_ended(&held, test.meter) {
-                return Some(ExperimentResult { flood: None, is_open: true });
-            }
-            self.begin_sample(held, test, now);
+            return None;
         }
+
+        if now >= self.end { self.end_silence(test, now) } else { None }
+    }
+
+    /// Returns the result if the completed silence decides it, and begins the sample otherwise.
+    fn end_silence(&mut self, test: &Surroundings<'_>, now: Time) -> Option<ExperimentResult> {
+        let watches_refusals = self.caller.is_some();
+        if watches_refusals {
+            return Some(ExperimentResult { flood: Some(self.suspected.clone()), is_open: false });
+        }
+
+        let held = self.held(test);
+        if self.occasion != Occasion::AfterTest && have_loops_ended(&held, test.meter) {
+            return Some(ExperimentResult { flood: None, is_open: true });
+        }
+        self.begin_sample(held, test, now);
         None
     }
 
+    /// Returns the undelivered messages between nodes, other than answers.
     fn held(&self, test: &Surroundings<'_>) -> Vec<Held> {
         let mut held = Vec::new();
         for to in 0..self.nodes {
-            for (_, message @ Message { id, header, .. }) in test.network.in_flight(to) {
+            for (_, message) in test.network.in_flight(to) {
                 if let Some(from) = message.from
                     && !test.replies.is_answer(message)
                 {
-                    let is_call = header.msg_id.is_some();
-                    held.push(Held { id: *id, link: [from, to], fingerprint: header.fingerprint, is_call });
+                    held.push(Held {
+                        id: message.id,
+                        link: [from, to],
+                        fingerprint: message.header.fingerprint,
+                        is_call: message.header.msg_id.is_some(),
+                    });
                 }
             }
         }
@@ -283,29 +360,37 @@ impl Experiment {
     /// Returns whether a cycle of unanswered calls has stopped. Handlers that wait for such calls go on after their
     /// timeouts, and look like timers until the last of them has finished.
     fn has_cycle_of_waiting_calls(&self, test: &Surroundings<'_>) -> bool {
-        let mut links = self.baseline.unanswered_links.clone();
+        let mut silent_links = self.baseline.unanswered_links.clone();
         for (link, _) in self.timed.keys() {
-            links.remove(link);
+            silent_links.remove(link);
         }
-        let has_calls = self.held(test).iter().any(|it| it.is_call && links.contains(&it.link));
-        self.caller.is_none() && has_calls && has_cycle(links)
+        let has_calls = self.held(test).iter().any(|it| it.is_call && silent_links.contains(&it.link));
+        self.caller.is_none() && has_calls && has_cycle(silent_links)
     }
 
-    fn begin_sample(&mut self, mut held: Vec<Held>, test: &Surroundings<'_>, now: Time) {
-        // A timer also explains the copies of its message that other nodes relay, unless they come back.
-        let mut relayed: BTreeSet<_> = self.timed.keys().map(|(_, fingerprint)| *fingerprint).collect();
-        relayed.retain(|fingerprint| !has_cycle(test.meter.links_repeating(*fingerprint)));
-        held.retain(|it| !relayed.contains(&it.fingerprint));
-        self.timed.retain(|(_, fingerprint), _| !relayed.contains(fingerprint));
+    /// Removes the messages that timers have sent from `held` and from `self.timed`, on all links. A timer also
+    /// explains the copies of its message that other nodes relay, unless they come back.
+    fn discard_relayed_timers(&mut self, held: &mut Vec<Held>, meter: &Meter) {
+        let mut explained: BTreeSet<_> = self.timed.keys().map(|(_, fingerprint)| *fingerprint).collect();
+        explained.retain(|fingerprint| !has_cycle(meter.links_repeating(*fingerprint)));
 
-        let has_stopped_at_once = self.end == self.began + SETTLING + self.silence;
-        self.had_short_hops = has_stopped_at_once && self.has_short_hops(&held, test.latency);
+        held.retain(|message| !explained.contains(&message.fingerprint));
+        self.timed.retain(|(_, fingerprint), _| !explained.contains(fingerprint));
+    }
+
+    /// Begins the sample, whose suspects are the `held` messages that no timer explains. Also records the facts about
+    /// those messages that [`Self::conclude`] needs.
+    fn begin_sample(&mut self, mut held: Vec<Held>, test: &Surroundings<'_>, now: Time) {
+        self.discard_relayed_timers(&mut held, test.meter);
+        let was_silence_restarted = self.end != self.began + SETTLING + self.silence;
+        self.had_short_hops = !was_silence_restarted && self.has_short_hops(&held, test.latency);
 
         // The silence proves nothing about a message that a timer has sent, or that a slower timer may send.
         if self.baseline.recurs {
             held.retain(|it| !self.timed.contains_key(&(it.link, it.fingerprint)));
             held.retain(|it| test.meter.repeats_within((it.link, it.fingerprint), self.silence));
         }
+
         // The sample tells forwarding from successive calls, so it does not matter whether the messages get answers.
         // Cheap traffic after the test needs more messages, or its minimal plan would pass once they have random IDs.
         let is_expensive_cycle = self.baseline.is_cycling && self.occasion != Occasion::AfterTest;
@@ -315,8 +400,11 @@ impl Experiment {
 
     /// Returns how many of the held messages may circulate on purpose.
     fn max_tokens(&self, held: &[Held]) -> usize {
+        if self.baseline.has_many_contents {
+            return TOKENS_PER_LINK;
+        }
         let links: BTreeSet<_> = held.iter().map(|it| it.link).collect();
-        TOKENS_PER_LINK * if self.baseline.has_many_contents { 1 } else { links.len() }
+        TOKENS_PER_LINK * links.len()
     }
 
     /// Returns whether the held messages are more than tokens, and their hops took little more than the latency. This
@@ -326,10 +414,12 @@ impl Experiment {
     /// their next call also fall silent, but their hops take longer.
     fn has_short_hops(&self, held: &[Held], latency: Duration) -> bool {
         let messages = held.len().saturating_sub(self.timed.values().sum());
-        let max_messages = ((latency * 3 / 2 + MIN_PAUSE) * self.baseline.rate).as_secs();
+        let longest_short_hop = latency * 3 / 2 + MIN_PAUSE;
+        let max_messages = (longest_short_hop * self.baseline.rate).as_secs();
         messages > self.max_tokens(held) && messages as u64 <= max_messages
     }
 
+    /// Returns the result after the sample. Only a loop that runs during the test, without a fault, is confirmed.
     fn conclude(&self, sample: &Sample) -> ExperimentResult {
         let is_forwarded = self.has_many_suspects && sample.shows_loop();
         if is_forwarded && self.occasion == Occasion::DuringTest {

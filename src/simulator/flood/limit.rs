@@ -49,6 +49,40 @@ struct Excess {
     copies: FastMap<Content, CopySeries>,
 }
 
+impl Excess {
+    /// Records a copy of a message. The copy counts if it follows its link's last message densely and without a pause,
+    /// unless a timer explains it.
+    fn add(&mut self, content: Content, spacing: LinkSpacing, now: Time) {
+        let new_series = CopySeries { count: 0, last: now, gaps: [Duration::ZERO; 2] };
+        let copies = with_room(&mut self.copies).entry(content).or_insert(new_series);
+        let is_excess = spacing == LinkSpacing::Dense && !copies.is_timed(now);
+        copies.add(now);
+
+        if is_excess {
+            self.messages += 1;
+            if copies.count > MAX_RETRIES {
+                self.repeats += 1;
+            }
+        }
+    }
+
+    fn length_ms(&self) -> u128 {
+        self.last.since(self.first).as_millis()
+    }
+
+    /// Returns whether `count` messages within the length of this excess outpace [`MIN_GROWTH`].
+    fn is_fast(&self, count: u64) -> bool {
+        const MS_PER_SECOND: u128 = 1_000;
+        u128::from(count) * (MS_PER_SECOND * MS_PER_SECOND) > u128::from(MIN_GROWTH) * self.length_ms().pow(2)
+    }
+
+    /// Returns the error for `count` messages of this excess, which `noun` describes.
+    fn flooded(&self, count: u64, noun: &str) -> Flooded {
+        let rounded_up_ms = self.length_ms() + 1;
+        Flooded(format!("within {rounded_up_ms} ms, they sent each other at least {count} {noun}"))
+    }
+}
+
 /// The copies of one message on one link.
 #[derive(Debug)]
 struct CopySeries {
@@ -56,6 +90,66 @@ struct CopySeries {
     last: Time,
     /// The last two intervals between copies, newest first.
     gaps: [Duration; 2],
+}
+
+impl CopySeries {
+    /// Returns whether a timer explains another copy at `now`: a slow timer, or a fast and regular one.
+    fn is_timed(&self, now: Time) -> bool {
+        let gap = now.since(self.last);
+        if gap >= RESEND_INTERVAL {
+            return true;
+        }
+        gap >= MIN_PAUSE && self.gaps.iter().all(|earlier| gap.abs_diff(*earlier) < TIMER_JITTER)
+    }
+
+    const fn add(&mut self, now: Time) {
+        let [previous_gap, _] = self.gaps;
+        self.gaps = [now.since(self.last), previous_gap];
+        self.last = now;
+        self.count += 1;
+    }
+}
+
+/// How closely a message follows the earlier ones on its link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LinkSpacing {
+    /// It is the first message of a [`DENSE_INTERVAL`].
+    Sparse,
+    /// It is a further message of that interval, but follows a pause.
+    DenseAfterPause,
+    Dense,
+}
+
+/// The times of the latest messages on a link.
+#[derive(Debug)]
+struct LinkPace {
+    /// The time from which the next message is not dense.
+    sparse_from: Time,
+    last: Time,
+}
+
+impl LinkPace {
+    /// Records a message, and returns its spacing.
+    fn record(&mut self, now: Time) -> LinkSpacing {
+        let previous = self.last;
+        self.last = now;
+        if now >= self.sparse_from {
+            self.sparse_from = now + DENSE_INTERVAL;
+            LinkSpacing::Sparse
+        } else if now.since(previous) >= MIN_PAUSE {
+            LinkSpacing::DenseAfterPause
+        } else {
+            LinkSpacing::Dense
+        }
+    }
+}
+
+/// The retries that services refused at one instant.
+#[derive(Debug)]
+struct RefusalBurst {
+    latest: RefusedCall,
+    at: Time,
+    count: u64,
 }
 
 /// Counts the traffic of one test against the limit.
@@ -66,27 +160,30 @@ pub(super) struct WorkLimit {
     nodes: u64,
     /// The number of requests that clients have sent.
     requests: u64,
-    /// For each link, the time from which its next message is not dense, and the time of its last message.
-    links: FastMap<[usize; 2], [Time; 2]>,
+    links: FastMap<[usize; 2], LinkPace>,
     /// When each message that a fault kept from being answered was last sent.
     attempts: FastMap<Content, Time>,
     /// The number of messages that are no excess because they answer a released backlog.
     excused: usize,
     excess: Option<Excess>,
-    /// The latest refused retry, its time, and the number of such retries at that instant.
-    refused: Option<(RefusedCall, Time, u64)>,
+    refused: Option<RefusalBurst>,
     /// The start of the current second, and the number of lines in it.
-    lines: (Time, u64),
+    second_start: Time,
+    lines: u64,
     /// `None` for nodes in this process, whose lines are cheap.
     max_lines: Option<u64>,
 }
 
 impl WorkLimit {
+    /// Creates the limit for a test with `rate` requests per second. Only programs have a limit on their lines.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the rate is positive")]
     pub(super) fn new(nodes: usize, rate: f64, has_programs: bool) -> Self {
-        let limit = Self { nodes: nodes as u64, ..Self::default() };
-        let max_lines = MAX_LINES.saturating_add(limit.between_all_pairs().saturating_mul(rate as u64));
-        Self { max_lines: has_programs.then_some(max_lines), ..limit }
+        let mut limit = Self { nodes: nodes as u64, ..Self::default() };
+        if has_programs {
+            let lines_for_requests = limit.between_all_pairs().saturating_mul(rate as u64);
+            limit.max_lines = Some(MAX_LINES.saturating_add(lines_for_requests));
+        }
+        limit
     }
 
     const fn between_all_pairs(&self) -> u64 {
@@ -94,10 +191,11 @@ impl WorkLimit {
     }
 
     pub(super) fn on_line(&mut self, now: Time) {
-        if now.since(self.lines.0) >= Duration::from_secs(1) {
-            self.lines = (now, 0);
+        if now.since(self.second_start) >= Duration::from_secs(1) {
+            self.second_start = now;
+            self.lines = 0;
         }
-        self.lines.1 += 1;
+        self.lines += 1;
     }
 
     pub(super) const fn on_request(&mut self) {
@@ -110,63 +208,81 @@ impl WorkLimit {
 
     /// Counts a refused retry. Without jitter and latency, such retries stop the clock.
     pub(super) fn on_refusal(&mut self, refusal: RefusedCall, now: Time) {
-        let earlier = self.refused.take().filter(|(_, at, _)| *at == now).map_or(0, |(.., count)| count);
-        self.refused = Some((refusal, now, earlier + 1));
+        let count = match &self.refused {
+            Some(burst) if burst.at == now => burst.count + 1,
+            _ => 1,
+        };
+        self.refused = Some(RefusalBurst { latest: refusal, at: now, count });
     }
 
     /// Counts a message between two nodes. Correct nodes retry on a disturbed link, so only hasty retries count there.
     pub(super) fn on_message(&mut self, link: [usize; 2], fingerprint: u64, is_disturbed: bool, now: Time) {
-        let has_paused = |last| now.since(last) > MIN_PAUSE / 2;
-        if is_disturbed && with_room(&mut self.attempts).insert((link, fingerprint), now).is_none_or(has_paused) {
-            return;
+        let content = (link, fingerprint);
+        if is_disturbed {
+            let previous_attempt = with_room(&mut self.attempts).insert(content, now);
+            let is_hasty = previous_attempt.is_some_and(|previous| now.since(previous) <= MIN_PAUSE / 2);
+            if !is_hasty {
+                return;
+            }
         }
-        let [allowed_from, last] = self.links.entry(link).or_insert([now; 2]);
-        let follows_pause = now.since(std::mem::replace(last, now)) >= MIN_PAUSE;
-        let is_dense = now < *allowed_from;
-        if !is_dense {
-            *allowed_from = now + DENSE_INTERVAL;
-        } else if self.excused > 0 {
-            self.excused -= 1;
-            return;
-        } else {
-            self.excess.get_or_insert_with(|| Excess { first: now, ..Excess::default() }).last = now;
+
+        // A dense message starts or prolongs the excess, unless it may answer a released backlog.
+        let pace = self.links.entry(link).or_insert(LinkPace { sparse_from: now, last: now });
+        let spacing = pace.record(now);
+        if spacing != LinkSpacing::Sparse {
+            if self.excused > 0 {
+                self.excused -= 1;
+                return;
+            }
+            let excess = self.excess.get_or_insert_with(|| Excess { first: now, ..Excess::default() });
+            excess.last = now;
         }
-        let Some(excess) = &mut self.excess else { return };
-        let first = CopySeries { count: 0, last: now, gaps: [Duration::ZERO; 2] };
-        let copies = with_room(&mut excess.copies).entry((link, fingerprint)).or_insert(first);
-        let gap = now.since(copies.last);
-        let is_regular = copies.gaps.iter().all(|earlier| gap.abs_diff(*earlier) < TIMER_JITTER);
-        let is_timed = gap >= RESEND_INTERVAL || gap >= MIN_PAUSE && is_regular;
-        *copies = CopySeries { count: copies.count + 1, last: now, gaps: [gap, copies.gaps[0]] };
-        if is_dense && !follows_pause && !is_timed {
-            excess.repeats += u64::from(copies.count > MAX_RETRIES);
-            excess.messages += 1;
+
+        if let Some(excess) = &mut self.excess {
+            excess.add(content, spacing, now);
         }
     }
 
     /// Fails if the traffic has reached the limit. `work` is the test's total, without the starts of programs.
     pub(super) fn check(&mut self, now: Time, work: u64) -> Result<(), Flooded> {
-        if let Some(max_lines) = self.max_lines.filter(|max_lines| self.lines.1 > *max_lines) {
+        if let Some(max_lines) = self.max_lines
+            && self.lines > max_lines
+        {
             return Err(Flooded(format!("within one second, they sent more than {max_lines} messages")));
         }
-        if let Some((refusal, _, count @ MIN_EXCESS..)) = &self.refused {
-            return Err(Flooded(format!("at one instant, they retried refused requests {count} times; {refusal}")));
-        }
-        let per_request = MESSAGES_PER_REQUEST + self.between_all_pairs();
-        self.excess.take_if(|excess| now.since(excess.last) > MAX_PAUSE);
-        let Some(excess) = &mut self.excess else { return Ok(()) };
-        let is_expensive = work - *excess.work_before.get_or_insert(work) >= MAX_WORK;
-        let min_excess = if is_expensive || self.expects_flood { MIN_EXPENSIVE_EXCESS } else { MIN_EXCESS };
-        let ms = excess.last.since(excess.first).as_millis();
-        // The allowance covers all requests so far, because nodes may work off a backlog while the clients are idle.
-        // Equal requests that are forwarded to every peer cause one repeat per node.
-        for (count, noun, per_request) in
-            [(excess.repeats, "repeats of earlier messages", self.nodes), (excess.messages, "messages", per_request)]
+        if let Some(RefusalBurst { latest, count, .. }) = &self.refused
+            && *count >= MIN_EXCESS
         {
-            let is_fast = u128::from(count) * 1_000_000 > u128::from(MIN_GROWTH) * ms.pow(2);
-            if count >= min_excess && is_fast && count > self.requests.saturating_mul(per_request) {
-                return Err(Flooded(format!("within {} ms, they sent each other at least {count} {noun}", ms + 1)));
-            }
+            return Err(Flooded(format!("at one instant, they retried refused requests {count} times; {latest}")));
+        }
+        self.check_excess(now, work)
+    }
+
+    /// Fails if the excess is large, has grown quickly, and is more than the clients' requests explain. Forgets the
+    /// excess after a pause.
+    fn check_excess(&mut self, now: Time, work: u64) -> Result<(), Flooded> {
+        let messages_per_request = MESSAGES_PER_REQUEST + self.between_all_pairs();
+        // Equal requests that are forwarded to every peer cause one repeat per node.
+        let repeats_per_request = self.nodes;
+
+        let Some(excess) = &mut self.excess else { return Ok(()) };
+        if now.since(excess.last) > MAX_PAUSE {
+            self.excess = None;
+            return Ok(());
+        }
+        let work_before = *excess.work_before.get_or_insert(work);
+        let is_expensive = work - work_before >= MAX_WORK;
+        let min_excess = if is_expensive || self.expects_flood { MIN_EXPENSIVE_EXCESS } else { MIN_EXCESS };
+
+        // The allowance covers all requests so far, because nodes may work off a backlog while the clients are idle.
+        let is_flood = |count: u64, per_request: u64| {
+            count >= min_excess && excess.is_fast(count) && count > self.requests.saturating_mul(per_request)
+        };
+        if is_flood(excess.repeats, repeats_per_request) {
+            return Err(excess.flooded(excess.repeats, "repeats of earlier messages"));
+        }
+        if is_flood(excess.messages, messages_per_request) {
+            return Err(excess.flooded(excess.messages, "messages"));
         }
         Ok(())
     }
@@ -201,8 +317,9 @@ mod tests {
     /// Simulates eight seconds. Returns the number of messages at which the limit is reached.
     fn limit_of(traffic: Traffic) -> Option<u64> {
         let Traffic { nodes, links, request_interval_ms, work_per_message, count, content } = traffic;
-        let (mut limit, mut sent) = (WorkLimit::new(nodes, 0.0, false), 0);
-        (0..8_000).find_map(|ms| {
+        let mut limit = WorkLimit::new(nodes, 0.0, false);
+        let mut sent = 0;
+        for ms in 0..8_000 {
             if ms % request_interval_ms == 0 {
                 limit.on_request();
             }
@@ -211,8 +328,11 @@ mod tests {
                 limit.on_message([link, 0], content(ms, number), false, Time::from_millis(ms));
                 sent += 1;
             }
-            limit.check(Time::from_millis(ms), sent * work_per_message).is_err().then_some(sent)
-        })
+            if limit.check(Time::from_millis(ms), sent * work_per_message).is_err() {
+                return Some(sent);
+            }
+        }
+        None
     }
 
     #[test]

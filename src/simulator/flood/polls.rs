@@ -26,6 +26,8 @@ const MAX_POLLS_AT_ONCE: u32 = 1_000;
 const AGE_PER_DELAY: u32 = 100;
 const MIN_DELAY: Duration = Duration::from_millis(10);
 const MAX_DELAY: Duration = Duration::from_millis(800);
+/// A loop has stopped if it has had no poll for longer than this, even if it is slowed.
+const MAX_SILENCE: Duration = MAX_DELAY.saturating_add(WINDOW);
 
 /// The sender, the receiver and the fingerprint of a read.
 type ReadKey = (Rc<str>, Option<usize>, u64);
@@ -61,6 +63,27 @@ struct PollLoop {
 }
 
 impl PollLoop {
+    /// Counts a read that followed a pause. Too many of those in a row end the loop.
+    fn add_pause(&mut self) {
+        self.pauses += 1;
+        if self.pauses > MAX_PAUSES {
+            *self = Self::default();
+        }
+    }
+
+    /// Counts a poll, which starts a new loop unless one is running. `progress` is [`PollWatch::progress`].
+    fn add_poll(&mut self, now: Time, progress: usize) {
+        let has_lapsed = !self.is_slowed && now.since(self.last) > WINDOW;
+        if self.polls == 0 || has_lapsed {
+            *self = Self { first: now, progress_before: progress, ..Self::default() };
+        }
+
+        self.at_once = if self.last == now { self.at_once + 1 } else { 1 };
+        self.polls = self.polls.saturating_add(1);
+        self.last = now;
+        self.pauses = 0;
+    }
+
     /// Returns whether the polls leave no time for pauses, and far outnumber everything else that the nodes do.
     fn is_heavy(&self, progress: usize) -> bool {
         self.polls >= MIN_POLLS
@@ -102,26 +125,17 @@ impl PollWatch {
         self.progress += 1;
     }
 
-    /// Notes a node's request to a service.
+    /// Notes a node's request to a service. Slows the request's loop if that is heavy and has gone on for too long.
     pub(super) fn on_call(&mut self, request: &Message, now: Time) {
-        let Some(RepeatedRead { answered_at, current_loop: polling, .. }) = self.reads.get_mut(&key_of(request)) else {
-            return;
-        };
-        if now.since(*answered_at) >= MAX_GAP {
+        let Some(read) = self.reads.get_mut(&key_of(request)) else { return };
+        let polling = &mut read.current_loop;
+        if now.since(read.answered_at) >= MAX_GAP {
             // A fast timer, or handlers that take turns to sleep, look like a loop until the answers are slow.
-            polling.pauses += 1;
-            if polling.pauses > MAX_PAUSES {
-                *polling = PollLoop::default();
-            }
+            polling.add_pause();
             return;
         }
-        if polling.polls == 0 || !polling.is_slowed && now.since(polling.last) > WINDOW {
-            *polling = PollLoop { first: now, progress_before: self.progress, ..PollLoop::default() };
-        }
-        polling.at_once = if polling.last == now { polling.at_once + 1 } else { 1 };
-        polling.polls = polling.polls.saturating_add(1);
-        polling.last = now;
-        polling.pauses = 0;
+        polling.add_poll(now, self.progress);
+
         let is_overdue = now.since(polling.first) > self.patience || polling.at_once > MAX_POLLS_AT_ONCE;
         if polling.is_slowed || polling.is_heavy(self.progress) {
             polling.is_slowed |= is_overdue;
@@ -132,34 +146,38 @@ impl PollWatch {
         }
     }
 
-    /// Notes a service's answer to a request.
+    /// Notes a service's answer to a request. Anything but an unchanged answer to a read counts as progress.
     pub(super) fn on_served(&mut self, request: &Message, answer: &Message, now: Time) {
         if answer.header.kind_or_empty() != "read_ok" {
             self.progress += 1;
             return;
         }
-        let is_slowed = self.slowed_loop(request).is_some();
+
         let read = with_room(&mut self.reads).entry(key_of(request)).or_default();
         if read.answer != answer.header.fingerprint {
             *read = RepeatedRead { answer: answer.header.fingerprint, unchanged_since: now, ..RepeatedRead::default() };
             self.progress += 1;
             return;
         }
+
         with_room(&mut self.answers).insert(answer.id, key_of(request));
-        if is_slowed {
+        if read.current_loop.is_slowed {
             let unchanged_since = read.unchanged_since;
             self.last_slowed = Some(SlowedRead { read: request.clone(), answer: answer.clone(), unchanged_since });
         }
     }
 
+    /// Notes when an unchanged answer reaches its node. Ignores any other message.
     pub(super) fn on_delivery(&mut self, message: &Message, now: Time) {
-        if let Some(read) = self.answers.remove(&message.id).and_then(|key| self.reads.get_mut(&key)) {
+        let Some(key) = self.answers.remove(&message.id) else { return };
+        if let Some(read) = self.reads.get_mut(&key) {
             read.answered_at = now;
         }
     }
 
     /// Returns the loop of this request, if the loop is slowed.
     fn slowed_loop(&self, request: &Message) -> Option<&PollLoop> {
+        // Only a heavy loop is ever slowed, so most tests can skip the lookup.
         self.last_heavy_poll?;
         self.reads.get(&key_of(request)).map(|it| &it.current_loop).filter(|it| it.is_slowed)
     }
@@ -167,8 +185,10 @@ impl PollWatch {
     /// Keeps a request for later if it belongs to a slowed loop. Returns whether it did.
     pub(crate) fn postpone(&mut self, request: &Message, now: Time) -> bool {
         let Some(polling) = self.slowed_loop(request) else { return false };
-        let due = now + (now.since(polling.first) / AGE_PER_DELAY).clamp(MIN_DELAY, MAX_DELAY);
-        self.waiting.insert(self.waiting.partition_point(|(other, _)| *other <= due), (due, request.clone()));
+        let loop_age = now.since(polling.first);
+        let due = now + (loop_age / AGE_PER_DELAY).clamp(MIN_DELAY, MAX_DELAY);
+        let index = self.waiting.partition_point(|(other_due, _)| *other_due <= due);
+        self.waiting.insert(index, (due, request.clone()));
         true
     }
 
@@ -187,17 +207,20 @@ impl PollWatch {
 
     /// Returns whether a loop is running, however short it is so far.
     pub(crate) fn has_loop(&self, now: Time) -> bool {
-        self.last_heavy_poll.is_some_and(|last| now.since(last) <= MAX_DELAY + WINDOW)
+        self.last_heavy_poll.is_some_and(|last| now.since(last) <= MAX_SILENCE)
     }
 
     /// Describes a loop that has been slowed and still runs. `zero` is the start of the history.
     pub(crate) fn endless_loop(&self, now: Time, zero: Time) -> Option<String> {
         let SlowedRead { read, answer, unchanged_since } = self.last_slowed.as_ref()?;
-        if now.since(self.slowed_loop(read)?.last) > MAX_DELAY + WINDOW {
+        let polling = self.slowed_loop(read)?;
+        if now.since(polling.last) > MAX_SILENCE {
             return None;
         }
+
         let Message { src: node, dest: service, .. } = read;
-        let (key, since) = (field(read, "key"), unchanged_since.since(zero).as_secs_f64());
+        let key = field(read, "key");
+        let since = unchanged_since.since(zero).as_secs_f64();
         // The body of a message omits its long list.
         let value =
             if answer.array.is_some() { "a list of the same length".to_owned() } else { field(answer, "value") };

@@ -46,6 +46,26 @@ struct Chain {
     results: u32,
 }
 
+impl Chain {
+    /// Returns the chain after one more reply.
+    fn extended_by(&self, reply: &Header) -> Self {
+        Self {
+            first: self.first.clone(),
+            length: self.length.saturating_add(1),
+            results: if is_result(reply) { self.results.saturating_add(1) } else { 0 },
+        }
+    }
+}
+
+/// An exchange in which two nodes answer each other's [results](is_result) with results.
+#[derive(Debug)]
+pub(super) struct ResultExchange {
+    pub(super) first: AnsweredReply,
+    /// The number of results in a row.
+    pub(super) length: u32,
+    pub(super) last_answer: Time,
+}
+
 /// The messages that a node has received from a peer whose replies have no `msg_id`, as those of Go's library. No ID
 /// links an answer to such a reply, so the answer is recognized by having no request to answer.
 #[derive(Debug)]
@@ -67,8 +87,8 @@ pub(super) struct ReplyChains {
     pub(super) first_long: Option<AnsweredReply>,
     /// The arrivals on each link, by its sender and receiver.
     arrivals: FastMap<(Rc<str>, Rc<str>), Arrivals>,
-    /// The time at which a result last answered a result, the number of results in its chain, and the chain's start.
-    pub(super) last_of_results: Option<(Time, u32, AnsweredReply)>,
+    /// The exchange in which a result last answered a result.
+    pub(super) latest_exchange: Option<ResultExchange>,
 }
 
 impl ReplyChains {
@@ -78,75 +98,108 @@ impl ReplyChains {
         (is_reply(&message.header) || is_ack) && self.answered_by(message).is_none()
     }
 
+    /// Returns the chain whose last reply this message answers.
     fn answered_by(&self, Message { src, dest, header, .. }: &Message) -> Option<&Chain> {
-        let id = header.in_reply_to.as_ref().filter(|_| !self.chains.is_empty() && is_reply(header))?;
+        let id = header.in_reply_to.as_ref()?;
+        if self.chains.is_empty() || !is_reply(header) {
+            return None;
+        }
         self.chains.get(&(Rc::clone(dest), Rc::clone(src), id.clone()))
     }
 
-    /// Records a message that has reached a node.
-    pub(super) fn on_delivery(&mut self, message @ Message { src, dest, header, .. }: &Message, now: Time) {
-        let link = || (Rc::clone(src), Rc::clone(dest));
-        if is_result(header) && header.msg_id.is_none() {
-            let new = || Arrivals {
+    /// Records a message that has reached a node. A link is tracked from its first result without a `msg_id` on.
+    pub(super) fn on_delivery(&mut self, message: &Message, now: Time) {
+        let Message { src, dest, header, .. } = message;
+        let lacks_id = header.msg_id.is_none();
+        let is_request = !is_result(header);
+
+        if is_request {
+            let Some(arrivals) = self.arrivals.get_mut(&link_key(src, dest)) else { return };
+            arrivals.last_request = Some(now);
+            // Only a request without an ID needs an answer that does not name it.
+            if lacks_id {
+                arrivals.unanswered_requests = arrivals.unanswered_requests.saturating_add(1);
+            }
+        } else if lacks_id {
+            let arrivals = with_room(&mut self.arrivals).entry(link_key(src, dest)).or_insert_with(|| Arrivals {
                 first: AnsweredReply::of(message),
                 last_result: now,
                 last_request: None,
                 unanswered_requests: 0,
                 answered_results: 0,
-            };
-            with_room(&mut self.arrivals).entry(link()).or_insert_with(new).last_result = now;
-        } else if !is_result(header)
-            && let Some(arrivals) = self.arrivals.get_mut(&link())
-        {
-            arrivals.last_request = Some(now);
-            arrivals.unanswered_requests = arrivals.unanswered_requests.saturating_add(header.msg_id.is_none().into());
+            });
+            arrivals.last_result = now;
         }
     }
 
-    /// Records a result that does not say which message it answers.
-    fn on_unlinked_result(&mut self, Message { src, dest, .. }: &Message, now: Time) {
-        let link = |src, dest| (Rc::clone(src), Rc::clone(dest));
-        let by_peer = self.arrivals.get(&link(src, dest)).map_or(0, |it| it.answered_results);
-        let Some(arrivals) = self.arrivals.get_mut(&link(dest, src)) else { return };
+    /// Records a result that does not say which message it answers. It is taken to answer a request if that is
+    /// possible, and otherwise a result that has just arrived.
+    fn on_unlinked_result(&mut self, Message { src: node, dest: peer, .. }: &Message, now: Time) {
+        let answered_by_peer = self.arrivals.get(&link_key(node, peer)).map_or(0, |it| it.answered_results);
+        let Some(from_peer) = self.arrivals.get_mut(&link_key(peer, node)) else { return };
         let is_recent = |arrival: Time| now.since(arrival) <= ANSWER_DELAY;
-        if arrivals.unanswered_requests > 0 || arrivals.last_request.is_some_and(is_recent) {
-            arrivals.unanswered_requests = arrivals.unanswered_requests.saturating_sub(1);
-        } else if is_recent(arrivals.last_result) {
-            arrivals.answered_results = arrivals.answered_results.saturating_add(1);
-            if by_peer > 0 {
-                self.last_of_results = Some((now, arrivals.answered_results.min(by_peer), arrivals.first.clone()));
-            }
-        } else {
-            arrivals.answered_results = 0;
+
+        let may_answer_request = from_peer.unanswered_requests > 0 || from_peer.last_request.is_some_and(is_recent);
+        if may_answer_request {
+            from_peer.unanswered_requests = from_peer.unanswered_requests.saturating_sub(1);
+            return;
+        }
+        if !is_recent(from_peer.last_result) {
+            // An unprompted result ends the series.
+            from_peer.answered_results = 0;
+            return;
+        }
+
+        // An exchange needs both nodes to answer results.
+        from_peer.answered_results = from_peer.answered_results.saturating_add(1);
+        let length = from_peer.answered_results.min(answered_by_peer);
+        if length > 0 {
+            self.latest_exchange = Some(ResultExchange { first: from_peer.first.clone(), length, last_answer: now });
         }
     }
 
     /// Records a message between two nodes.
-    pub(super) fn on_send(&mut self, message @ Message { src, dest, header, .. }: &Message, now: Time) {
-        if is_result(header) && !is_reply(header) {
-            self.on_unlinked_result(message, now);
-        }
-        let Some(id) = header.msg_id.as_ref().filter(|_| is_reply(header) || !self.chains.is_empty()) else { return };
-        let key = (Rc::clone(src), Rc::clone(dest), id.clone());
-        if !is_reply(header) {
-            // A node that copies each request's `msg_id` into its reply may use the same ID for a request of its own.
-            self.chains.remove(&key);
+    pub(super) fn on_send(&mut self, message: &Message, now: Time) {
+        let Message { src, dest, header, .. } = message;
+        if is_reply(header) {
+            self.on_reply(message, now);
             return;
         }
-        let first = AnsweredReply::of(message);
-        let chain = self.answered_by(message).map_or(Chain { first, length: 0, results: 0 }, |before| Chain {
-            first: before.first.clone(),
-            length: before.length.saturating_add(1),
-            results: if is_result(header) { before.results.saturating_add(1) } else { 0 },
-        });
-        if chain.length >= LONG_CHAIN {
-            self.first_long.get_or_insert_with(|| chain.first.clone());
+
+        if is_result(header) {
+            self.on_unlinked_result(message, now);
         }
-        if chain.results > 1 {
-            self.last_of_results = Some((now, chain.results, chain.first.clone()));
+        // A node that copies each request's `msg_id` into its reply may use the same ID for a request of its own.
+        if let Some(id) = &header.msg_id
+            && !self.chains.is_empty()
+        {
+            self.chains.remove(&(Rc::clone(src), Rc::clone(dest), id.clone()));
         }
-        with_room(&mut self.chains).insert(key, chain);
     }
+
+    /// Starts or extends a chain. A reply without a `msg_id` does neither, because no answer can name it.
+    fn on_reply(&mut self, reply: &Message, now: Time) {
+        let Message { src, dest, header, .. } = reply;
+        let Some(id) = &header.msg_id else { return };
+        let chain = match self.answered_by(reply) {
+            Some(earlier) => earlier.extended_by(header),
+            None => Chain { first: AnsweredReply::of(reply), length: 0, results: 0 },
+        };
+
+        if chain.length >= LONG_CHAIN && self.first_long.is_none() {
+            self.first_long = Some(chain.first.clone());
+        }
+        let result_answers_result = chain.results > 1;
+        if result_answers_result {
+            self.latest_exchange =
+                Some(ResultExchange { first: chain.first.clone(), length: chain.results, last_answer: now });
+        }
+        with_room(&mut self.chains).insert((Rc::clone(src), Rc::clone(dest), id.clone()), chain);
+    }
+}
+
+fn link_key(sender: &Rc<str>, receiver: &Rc<str>) -> (Rc<str>, Rc<str>) {
+    (Rc::clone(sender), Rc::clone(receiver))
 }
 
 fn is_reply(header: &Header) -> bool {

@@ -58,18 +58,21 @@ impl Sample {
         self.receipts[node].as_ref().map(|receipt| receipt.deadline)
     }
 
+    /// Starts the time that a node gets for a message.
     pub(super) fn on_delivery(&mut self, node: usize, message: &Message, now: Time) {
         self.delivered += usize::from(self.suspects.contains(&message.id));
         let kind = message.header.kind.clone();
         self.receipts[node] = Some(Receipt { id: message.id, kind, deadline: now + REACTION_TIME });
     }
 
+    /// Records a message if it passes on a suspect, or the successor of one, that its sender has just received.
     pub(super) fn on_send(&mut self, link @ [from, _]: [usize; 2], message: &Message, now: Time) {
         let Some(receipt) = &self.receipts[from] else { return };
         // A message of another type may be an acknowledgment that has no `in_reply_to`.
         if now > receipt.deadline || message.header.kind != receipt.kind {
             return;
         }
+
         if self.suspects.contains(&receipt.id) {
             self.passed_on.insert(receipt.id);
         } else if !self.successors.contains(&receipt.id) {
@@ -92,6 +95,7 @@ impl Sample {
 
 /// Returns whether the links, each a sender and a receiver, contain a cycle.
 pub(super) fn has_cycle(mut links: BTreeSet<[usize; 2]>) -> bool {
+    // A link to a node that sends nothing is on no cycle. If any links survive all such removals, they contain one.
     loop {
         let senders: BTreeSet<_> = links.iter().map(|[from, _]| *from).collect();
         let count_before = links.len();

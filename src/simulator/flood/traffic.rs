@@ -51,12 +51,30 @@ pub struct RefusedCall {
     reply: Rc<str>,
 }
 
+impl RefusedCall {
+    fn new(request: &Message, reply: &Message) -> Self {
+        Self {
+            node: Rc::clone(&request.src),
+            service: Rc::clone(&request.dest),
+            request: Rc::clone(&request.body),
+            reply: Rc::clone(&reply.body),
+        }
+    }
+}
+
 impl fmt::Display for RefusedCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reply: serde_json::Value = serde_json::from_str(&self.reply).unwrap_or_default();
         let text = quote(reply["text"].as_str().unwrap_or_default());
         write!(f, "{} answered {} with error {} ({text})", self.service, quote(&self.request), reply["code"])
     }
+}
+
+/// The refused requests of one node in one window.
+#[derive(Debug)]
+pub(super) struct NodeRefusals {
+    pub(super) count: u32,
+    pub(super) first: RefusedCall,
 }
 
 /// The traffic of one window.
@@ -82,20 +100,28 @@ pub(super) struct Window {
     is_dense: bool,
     /// The time in which messages followed each other without a pause.
     busy: Duration,
-    /// For each node, the number of its refused requests, and the first of them.
-    refusals: BTreeMap<usize, (u32, RefusedCall)>,
+    /// The refused requests, by the index of their node.
+    refusals: BTreeMap<usize, NodeRefusals>,
     /// The refusals of requests that have been retried for longer than a client waits.
     overdue: usize,
 }
 
 impl Window {
+    fn add_refusal(&mut self, node: usize, request: &Message, reply: &Message) {
+        let refusals = self
+            .refusals
+            .entry(node)
+            .or_insert_with(|| NodeRefusals { count: 0, first: RefusedCall::new(request, reply) });
+        refusals.count += 1;
+    }
+
     pub(super) fn has_heavy_messages(&self) -> bool {
-        self.is_cycling() || self.is_dense && DENSE_INTERVAL * self.messages >= self.length
+        self.is_cycling() || (self.is_dense && DENSE_INTERVAL * self.messages >= self.length)
     }
 
     /// Returns a node's refusals, if they leave no time for pauses.
-    pub(super) fn heavy_refusals(&self, node: usize) -> Option<&(u32, RefusedCall)> {
-        self.refusals.get(&node).filter(|(count, _)| MIN_PAUSE * *count >= self.length)
+    pub(super) fn heavy_refusals(&self, node: usize) -> Option<&NodeRefusals> {
+        self.refusals.get(&node).filter(|refusals| MIN_PAUSE * refusals.count >= self.length)
     }
 
     pub(super) const fn is_cycling(&self) -> bool {
@@ -131,6 +157,7 @@ struct Series {
 }
 
 impl Series {
+    /// Adds a copy in the window that began at `window`. After a long gap, the series starts again.
     fn add(&mut self, at: Time, window: Time) {
         if self.count == 0 || at.since(self.last) > MAX_GAP {
             *self = Self { first: at, last: at, ..Self::default() };
@@ -156,6 +183,16 @@ struct LinkHistory {
     recent: [u64; TOKENS_PER_LINK],
 }
 
+impl LinkHistory {
+    const fn add(&mut self, fingerprint: u64, now: Time) {
+        self.last = Some(now);
+        let [newest, _] = self.recent;
+        if fingerprint != newest {
+            self.recent = [fingerprint, newest];
+        }
+    }
+}
+
 /// A request that a service has refused and has not accepted since.
 #[derive(Debug)]
 struct Retry {
@@ -172,7 +209,8 @@ pub(super) struct Meter {
     nodes: usize,
     current: Window,
     /// The time and the test's work at the start of the current window.
-    began: (Time, u64),
+    window_start: Time,
+    work_at_window_start: u64,
     /// The latest successive windows with heavy traffic, at most [`WINDOWS`].
     heavy: Vec<Window>,
     links: FastMap<[usize; 2], LinkHistory>,
@@ -207,14 +245,18 @@ impl Meter {
 
     /// Counts a message between two nodes. `traffic_time` is `now` without the experiments so far.
     pub(super) fn on_message(&mut self, link: [usize; 2], fingerprint: u64, now: Time, traffic_time: Time) {
-        let LinkHistory { last, recent } = self.links.entry(link).or_default();
         let copies = with_room(&mut self.copies).entry((link, fingerprint)).or_default();
         let is_known = copies.count > 0;
-        copies.add(traffic_time, self.began.0);
-        let is_cycling = is_known && !recent.contains(&fingerprint);
-        let is_dense = last.replace(now).is_some_and(|last| now.since(last) < DENSE_INTERVAL);
-        if recent[0] != fingerprint {
-            *recent = [fingerprint, recent[0]];
+        copies.add(traffic_time, self.window_start);
+
+        // A known message that is not among the link's latest ones takes turns with more others than tokens explain.
+        let history = self.links.entry(link).or_default();
+        let is_cycling = is_known && !history.recent.contains(&fingerprint);
+        let is_dense = history.last.is_some_and(|last| now.since(last) < DENSE_INTERVAL);
+        history.add(fingerprint, now);
+        let is_sign_of_flood = is_cycling || is_dense;
+        if is_sign_of_flood {
+            self.last_sign = Some(now);
         }
 
         let window = &mut self.current;
@@ -222,7 +264,7 @@ impl Meter {
         window.known += u32::from(is_known);
         window.cycling += u32::from(is_cycling);
         window.is_dense |= is_dense;
-        if copies.is_repeating() && (is_cycling || is_dense) {
+        if copies.is_repeating() && is_sign_of_flood {
             window.repeats += 1;
             window.gaps += copies.longest_gap;
         }
@@ -230,85 +272,100 @@ impl Meter {
             window.rapid_links.insert(link);
         }
 
-        let gap = now.since(std::mem::replace(&mut self.last_sent, now));
+        let gap = now.since(self.last_sent);
         if gap < MIN_PAUSE {
             window.busy += gap;
         }
-        if is_cycling || is_dense {
-            self.last_sign = Some(now);
-        }
+        self.last_sent = now;
     }
 
     /// Notes a node's request to a service.
     pub(super) fn on_call(&mut self, link: [usize; 2], fingerprint: u64, now: Time) {
-        if let Some(retry) = self.retries.get_mut(&(link, fingerprint)) {
-            retry.is_prompt = now.since(retry.refused_at) < MIN_PAUSE;
-            if now.since(retry.refused_at) > WINDOW {
-                retry.since = now;
-            }
+        let Some(retry) = self.retries.get_mut(&(link, fingerprint)) else { return };
+        let pause = now.since(retry.refused_at);
+        retry.is_prompt = pause < MIN_PAUSE;
+        // After a long pause, the request starts a new series of retries.
+        if pause > WINDOW {
+            retry.since = now;
         }
     }
 
     /// Counts a service's reply. Returns the refusal, if the reply refuses a request that was retried without a pause.
     pub(super) fn on_served(&mut self, request: &Message, reply: &Message, now: Time) -> Option<RefusedCall> {
         let node = reply.receiver.filter(|node| *node < self.nodes)?;
-        let content = ([node, request.receiver?], request.header.fingerprint);
+        let service = request.receiver?;
+        let content = ([node, service], request.header.fingerprint);
         if reply.header.kind_or_empty() != "error" {
             self.retries.remove(&content);
             return None;
         }
+
         with_room(&mut self.refusals).insert(reply.id, content);
-        let first = Retry { since: now, refused_at: now, is_prompt: false };
-        let retry = with_room(&mut self.retries).entry(content).or_insert(first);
-        let refusal = || {
-            let [node, service, request, reply] =
-                [&request.src, &request.dest, &request.body, &reply.body].map(Rc::clone);
-            RefusedCall { node, service, request, reply }
-        };
+        let first_attempt = Retry { since: now, refused_at: now, is_prompt: false };
+        let retry = with_room(&mut self.retries).entry(content).or_insert(first_attempt);
         // A correct node may poll any number of missing keys, as long as it pauses.
-        if retry.is_prompt || request.header.kind_or_empty() != "read" {
-            self.current.refusals.entry(node).or_insert_with(|| (0, refusal())).0 += 1;
-            self.current.overdue += usize::from(retry.is_prompt && now.since(retry.since) > TIMEOUT);
-            self.last_sign = Some(now);
+        if !retry.is_prompt && request.header.kind_or_empty() == "read" {
+            return None;
         }
-        retry.is_prompt.then(refusal)
+
+        self.current.add_refusal(node, request, reply);
+        self.last_sign = Some(now);
+        if !retry.is_prompt {
+            return None;
+        }
+        if now.since(retry.since) > TIMEOUT {
+            self.current.overdue += 1;
+        }
+        Some(RefusedCall::new(request, reply))
     }
 
+    /// Notes when a refusal reaches its node. Ignores any other message.
     pub(super) fn on_delivery(&mut self, message: &Message, now: Time) {
-        if let Some(retry) = self.refusals.remove(&message.id).and_then(|content| self.retries.get_mut(&content)) {
+        let Some(request) = self.refusals.remove(&message.id) else { return };
+        if let Some(retry) = self.retries.get_mut(&request) {
             retry.refused_at = now;
         }
     }
 
     /// Discards the current window and begins another.
     pub(super) fn begin_window(&mut self, now: Time, work: u64) {
-        (self.current, self.began) = (Window::default(), (now, work));
+        self.current = Window::default();
+        self.window_start = now;
+        self.work_at_window_start = work;
     }
 
-    /// Ends the current window if it is complete, and returns whether it was.
-    pub(super) fn end_window(&mut self, now: Time, work: u64) -> bool {
-        let length = now.since(self.began.0);
-        if length < WINDOW {
-            return false;
-        }
-        let window = Window { length, work: work.saturating_sub(self.began.1), ..std::mem::take(&mut self.current) };
-        self.began = (now, work);
-        let is_refused = window.refusals.keys().any(|node| window.heavy_refusals(*node).is_some());
-        self.was_looping = is_refused || window.is_cycling() || 2 * window.busy > length;
-        if is_refused || window.has_heavy_messages() {
+    pub(super) fn is_window_complete(&self, now: Time) -> bool {
+        now.since(self.window_start) >= WINDOW
+    }
+
+    /// Ends the current window and begins another. A heavy window extends the series of heavy windows, and any other
+    /// window ends that series.
+    pub(super) fn end_window(&mut self, now: Time, work: u64) {
+        let mut window = std::mem::take(&mut self.current);
+        window.length = now.since(self.window_start);
+        window.work = work.saturating_sub(self.work_at_window_start);
+        self.begin_window(now, work);
+
+        let has_heavy_refusals = window.refusals.keys().any(|node| window.heavy_refusals(*node).is_some());
+        let is_mostly_busy = 2 * window.busy > window.length;
+        self.was_looping = has_heavy_refusals || window.is_cycling() || is_mostly_busy;
+
+        if has_heavy_refusals || window.has_heavy_messages() {
             self.repeats += window.repeats as usize;
             self.heavy.push(window);
-            self.heavy.drain(..self.heavy.len().saturating_sub(WINDOWS as usize));
+            if self.heavy.len() > WINDOWS as usize {
+                self.heavy.remove(0);
+            }
         } else {
             self.heavy.clear();
         }
-        true
     }
 
     /// Returns whether the last window may have had a loop that still runs. Only an event ends a window, so after a
     /// silence the last window can be long past.
     pub(super) fn may_be_looping(&self, now: Time) -> bool {
-        self.was_looping && now.since(self.last_sent.max(self.last_sign.unwrap_or_default())) <= WINDOW * WINDOWS
+        let last_activity = self.last_sent.max(self.last_sign.unwrap_or_default());
+        self.was_looping && now.since(last_activity) <= WINDOW * WINDOWS
     }
 
     /// Forgets for how long the traffic has been heavy, and for how long requests have been retried.
@@ -342,12 +399,15 @@ impl Meter {
     /// Returns the work per window, if the traffic has been heavy for this many windows and the clients' requests do
     /// not explain it.
     pub(super) fn unexplained_work(&self, windows: usize) -> Option<u64> {
-        let steady = &self.heavy[self.heavy.len().checked_sub(windows)?..];
+        let first_steady = self.heavy.len().checked_sub(windows)?;
+        let steady = &self.heavy[first_steady..];
         let is_refused = steady.iter().all(|window| window.overdue > CALLS_PER_REQUEST * window.requests);
 
+        // A request explains one repeat for each node, or several if the messages are calls.
         let last = steady.last()?;
         let per_request = if last.is_answered() { CALLS_PER_REQUEST * self.nodes } else { self.nodes };
         let is_repeating = last.recurs() && last.repeats as usize > per_request * last.requests;
+        // The nodes may still be working off the requests of earlier windows.
         let may_be_backlog = self.repeats <= per_request * self.requests;
 
         if is_refused || (is_repeating && !may_be_backlog) {
@@ -366,7 +426,8 @@ mod tests {
     fn traffic_without_a_pause_is_no_loop_once_it_has_stopped() {
         let mut meter = Meter::new(2);
         (0..300).for_each(|ms| meter.on_message([0, 1], ms, Time::from_millis(ms), Time::from_millis(ms)));
-        assert!(meter.end_window(Time::from_millis(300), 0));
+        assert!(meter.is_window_complete(Time::from_millis(300)));
+        meter.end_window(Time::from_millis(300), 0);
         assert_eq!([300, 10_000].map(|ms| meter.may_be_looping(Time::from_millis(ms))), [true, false]);
     }
 
