@@ -29,7 +29,6 @@ pub mod runtime_log;
 pub mod shutdown;
 pub mod simulated;
 mod skipped_lines;
-mod timestamps;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub mod traced;
 #[cfg(not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))))]

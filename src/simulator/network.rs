@@ -23,6 +23,7 @@ mod packet_faults;
 mod restart;
 mod selection;
 mod socket_links;
+mod timestamps;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io::Write as _;
@@ -60,6 +61,7 @@ pub use message_faults::{FaultCounts, MessagePosition};
 pub use node_lines::{Muted, TrailingText};
 pub use selection::Selection;
 pub use socket_links::SocketLinks;
+pub(crate) use timestamps::micros;
 
 /// A message in flight.
 #[derive(Debug, Clone)]

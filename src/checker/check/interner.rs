@@ -24,7 +24,7 @@ pub(super) struct Interner {
 impl Interner {
     /// Returns the ID of `value`, assigning the next free ID if the value is new.
     pub(super) fn intern(&mut self, value: &Value) -> usize {
-        if let Some(id) = self.of(value) {
+        if let Some(id) = self.id_of(value) {
             return id;
         }
 
@@ -50,13 +50,13 @@ impl Interner {
     }
 
     /// Returns the ID of `value`, if it has one.
-    pub(super) fn of(&self, value: &Value) -> Option<usize> {
-        if let Value::Int(int) = value { self.of_int(*int) } else { self.others.get(&value.identity()).copied() }
+    pub(super) fn id_of(&self, value: &Value) -> Option<usize> {
+        if let Value::Int(int) = value { self.id_of_int(*int) } else { self.others.get(&value.identity()).copied() }
     }
 
     /// Returns the ID of an integer, if it has one.
     #[inline]
-    pub(super) fn of_int(&self, int: i64) -> Option<usize> {
+    pub(super) fn id_of_int(&self, int: i64) -> Option<usize> {
         if let Some(index) = table_index(int) {
             return self.small.get(index).filter(|id| **id != NONE).map(|id| *id as usize);
         }
@@ -90,13 +90,13 @@ mod tests {
         let mut ids = Interner::default();
         let values = [Value::Int(5), Value::Int(-1), Value::Int(1 << 40), Value::str("5"), Value::ints(vec![5])];
         for (id, value) in values.iter().enumerate() {
-            assert_eq!(ids.of(value), None);
+            assert_eq!(ids.id_of(value), None);
             assert_eq!(ids.intern(value), id);
             assert_eq!(ids.intern(value), id);
-            assert_eq!(ids.of(value), Some(id));
+            assert_eq!(ids.id_of(value), Some(id));
         }
-        assert_eq!(ids.of_int(-1), Some(1));
-        assert_eq!(ids.of(&Value::Vector(vec![Value::Int(5)])), Some(4));
-        assert_eq!(ids.of(&Value::Float(5.0)), None);
+        assert_eq!(ids.id_of_int(-1), Some(1));
+        assert_eq!(ids.id_of(&Value::Vector(vec![Value::Int(5)])), Some(4));
+        assert_eq!(ids.id_of(&Value::Float(5.0)), None);
     }
 }

@@ -94,7 +94,7 @@ fn focus(case: &TxnCase) -> Vec<Focus> {
                 .flat_map(|it| [&it.value, &it.next].map(|value| Focus::item(Some(&it.key), value.as_ref())))
                 .collect()
         }
-        TxnCase::Read { op, place, fault } => {
+        TxnCase::Read { op, mop_index, fault } => {
             let value = match fault {
                 ReadAnomaly::Dirty { element, .. } => element.as_ref(),
                 ReadAnomaly::Duplicates(counts) => counts.first().map(|(element, _)| element),
@@ -104,7 +104,7 @@ fn focus(case: &TxnCase) -> Vec<Focus> {
                 | ReadAnomaly::Premature { value, .. } => Some(value),
                 ReadAnomaly::Internal { .. } | ReadAnomaly::AfterNil => None,
             };
-            txn_steps(&op.value).nth(*place).map(|step| Focus::item(Some(step.key), value)).into_iter().collect()
+            txn_steps(&op.value).nth(*mop_index).map(|step| Focus::item(Some(step.key), value)).into_iter().collect()
         }
         TxnCase::IncompatibleOrder { key, values } => {
             elements_at_fork(values).map(|element| Focus::item(Some(key), Some(&element))).collect()
@@ -219,9 +219,9 @@ fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
         let missed = cycle.transactions.iter().zip(&cycle.edges).filter(|(_, edge)| edge.label == RW);
         let missed = missed.filter_map(|(reader, edge)| Some((reader, edge.evidence.as_ref()?)));
         missed.filter_map(|(reader, it)| Some((reader, it.key.clone(), it.next.clone()?))).collect()
-    } else if let TxnCase::Read { op, place, fault: ReadAnomaly::Dirty { element, .. } } = case {
+    } else if let TxnCase::Read { op, mop_index, fault: ReadAnomaly::Dirty { element, .. } } = case {
         txn_steps(&op.value)
-            .nth(*place)
+            .nth(*mop_index)
             .map(|step| (op, step.key.clone(), element.as_ref().unwrap_or(step.value).clone()))
             .into_iter()
             .collect()

@@ -25,7 +25,7 @@ impl RegressionTarget {
         let FinishedTest { config, outcome, .. } = test;
         let goal = ShrinkGoal::of(test, judgement, kind).map(|(goal, _)| goal);
         let of_goal = goal.iter().find_map(|goal| Some((goal.kind.clone(), goal.kind.find(outcome, judgement)?)));
-        let mut checks = judgement.assessment().into_iter().flat_map(Assessment::strict_findings);
+        let mut checks = judgement.assessment().into_iter().flat_map(Assessment::not_passed_if_strict);
         let strict = checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);
         let (kind, failure) = of_goal.or_else(|| strict.map(|failure| (failure.kinds[0].clone(), failure)))?;
         Some(Self {

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::facts::FactChecker;
 pub use super::location::Location;
 use super::skipped_lines::SkippedLines;
-use super::timestamps::micros;
+use crate::network::micros;
 
 /// The environment variable that tells an SDK where to write.
 pub const OUTPUT_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";

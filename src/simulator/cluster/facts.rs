@@ -22,7 +22,7 @@ use table::{KEPT_KEYS, KeyTable};
 
 use super::location::Location;
 use super::skipped_lines::SkippedLines;
-use super::timestamps::micros;
+use crate::network::micros;
 
 pub use line::is_role_name;
 pub use violation::{FactReport, FactViolation, Rule};

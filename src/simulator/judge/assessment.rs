@@ -118,12 +118,12 @@ impl Assessment {
 
     /// Returns the verdict that the test would have with `--strict`.
     pub fn strict_verdict(&self) -> Verdict {
-        self.strict_findings().first().map_or(Verdict::True, |worst| worst.verdict())
+        self.not_passed_if_strict().first().map_or(Verdict::True, |worst| worst.verdict())
     }
 
     /// Returns the checks that would not pass with `--strict`. Failed checks precede undecided ones, and a cause
     /// precedes its effects.
-    pub fn strict_findings(&self) -> Vec<&CheckOutcome> {
+    pub fn not_passed_if_strict(&self) -> Vec<&CheckOutcome> {
         let outcomes = self.checks.iter().chain(&self.strict_findings).chain(&self.strict_set_aside);
         let mut findings: Vec<_> = outcomes.filter(|it| it.verdict() != Verdict::True).collect();
         findings.sort_by_key(|it| (it.verdict() != Verdict::False, it.check.row().rank));

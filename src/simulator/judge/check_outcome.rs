@@ -98,7 +98,7 @@ pub struct CheckOutcome {
     /// The anomalies that the check found.
     pub anomalies: Vec<AnomalyKind>,
     /// The kinds of failure, if the judge knows more than the names of the anomalies. Use [`Self::kinds`].
-    pub refined: Vec<FailureKind>,
+    pub refined_kinds: Vec<FailureKind>,
     /// The reason why the check did not pass; empty if it passed.
     pub why: String,
     /// The files in the run's folder that contain details.
@@ -112,7 +112,7 @@ impl CheckOutcome {
             check,
             result: Verdict::from(violations.is_empty()).into(),
             anomalies: violations.iter().map(|violation| violation.anomaly).collect(),
-            refined: Vec::new(),
+            refined_kinds: Vec::new(),
             why: violations.iter().map(|violation| &*violation.sentence).collect::<Vec<_>>().join("; "),
             look_at: look_at.iter().map(|name| (*name).to_owned()).collect(),
         }
@@ -129,10 +129,10 @@ impl CheckOutcome {
 
     /// Returns the kinds of failure that the check has found, and at least one.
     pub fn kinds(&self) -> Vec<FailureKind> {
-        if self.refined.is_empty() {
+        if self.refined_kinds.is_empty() {
             FailureKind::of_check(self.check, &self.anomaly_names())
         } else {
-            self.refined.clone()
+            self.refined_kinds.clone()
         }
     }
 

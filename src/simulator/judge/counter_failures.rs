@@ -10,7 +10,7 @@ use crate::runner::StaleReader;
 pub(super) fn refine(checks: &mut [CheckOutcome], results: &Results, stale: &[StaleReader], layout: Layout<'_>) {
     let Some(report) = results.workload_as::<CounterReport>() else { return };
     let workload = checks.iter_mut().find(|it| it.check == Check::Workload).expect("every test has this check");
-    workload.refined = kinds(report, stale, layout);
+    workload.refined_kinds = kinds(report, stale, layout);
 }
 
 /// Returns the kinds of a counter's wrong final reads. A stale read is named only if it explains all of them.

@@ -35,10 +35,10 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
 
     // A flood that cuts a long test short may let a small one run to its end, so both get the same kind.
     if is_flood(error) {
-        check.refined.push(FailureKind::of(Check::Flood, ""));
+        check.refined_kinds.push(FailureKind::of(Check::Flood, ""));
     }
     if let Some(crash) = FailureKind::of_unready(KindSource::Check(Check::Completed), error) {
-        check.refined.push(crash);
+        check.refined_kinds.push(crash);
     }
     check
 }

@@ -64,7 +64,7 @@ impl Failure {
 
         // An earlier release named the failure after its first anomaly, without the refinement.
         let mut aliases = Aliases::default();
-        if outcome.refined.iter().any(|kind| kind.is_of(&[check])) {
+        if outcome.refined_kinds.iter().any(|kind| kind.is_of(&[check])) {
             aliases.former_name = FailureKind::of_check(check, &anomalies).into_iter().next();
         }
 

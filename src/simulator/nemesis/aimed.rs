@@ -203,7 +203,7 @@ impl AimedNemesis {
     }
 
     /// Starts a chase in place of the usual strikes. Returns whether the faults and the traffic so far allow one.
-    pub fn start_chase(&mut self, now: Time) -> bool {
+    pub fn try_start_chase(&mut self, now: Time) -> bool {
         self.chase = Chase::start(&self.faults, self.scale, &self.traffic, now);
         self.chase.is_some()
     }

@@ -13,6 +13,7 @@ use std::rc::Rc;
 use gossip_gloomers_runtime::time::Time;
 use smallvec::smallvec;
 
+use super::timestamps::micros;
 use super::{Header, MessageFault, StepEffect, line};
 pub use records::{CrashRecord, Fate, MessageRecord, MuteRecord, Stderr, Transfer};
 use sequel::EarlierMessages;
@@ -332,8 +333,7 @@ impl Journal {
 
     /// Converts `time` to microseconds since the start of the history. Earlier times are negative.
     pub fn us(&self, time: Time) -> i64 {
-        let us = |time: Time| i64::try_from(time.as_nanos() / 1000).expect("u64::MAX / 1000 fits in an i64");
-        us(time) - us(self.zero)
+        micros(time) - micros(self.zero)
     }
 }
 

@@ -65,7 +65,7 @@ impl Test<'_> {
             if now < first_due {
                 return Ok(Some(first_due));
             }
-            let is_chasing = if self.config.chases_leaders { nemesis.start_chase(now) } else { false };
+            let is_chasing = if self.config.chases_leaders { nemesis.try_start_chase(now) } else { false };
             if !is_chasing {
                 nemesis.start(now);
             }

@@ -24,7 +24,8 @@ pub struct Outcome {
     /// The operations of the clients and the nemesis.
     pub history: History,
     /// The history, followed by the operations of the checks after it. It is kept under `--availability majority` and
-    /// if a node crashed in those checks, and the journal then covers them too. No checker reads it.
+    /// if a node crashed in those checks, and the journal then covers them too. The workload's checker reads it only
+    /// under that option.
     pub whole_history: Option<History>,
     /// Message counts.
     pub counts: Counts,

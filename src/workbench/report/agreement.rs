@@ -29,7 +29,7 @@ fn outcome(check: Check, result: CheckResult) -> CheckOutcome {
         result,
         anomalies: vec![AnomalyKind::Other("anomaly")],
         why: "why".to_owned(),
-        refined: Vec::new(),
+        refined_kinds: Vec::new(),
         look_at: Vec::new(),
     }
 }

@@ -284,7 +284,7 @@ impl ChallengeResult {
         };
 
         // If the run was cut short, the checkers' findings may be an artifact of that.
-        let cut_short = assessment.strict_findings().into_iter().find(|it| it.check == Check::Completed);
+        let cut_short = assessment.not_passed_if_strict().into_iter().find(|it| it.check == Check::Completed);
         let shown_check = cut_short.or(deciding_check);
         // The challenges do not limit throughput, so only the built-in nodes have to keep up with the rate.
         let is_too_slow = challenge.strict && results.extended.iter().any(|it| it.throughput.shortfall().is_some());

@@ -225,7 +225,7 @@ mod tests {
             look_at: vec!["report.html".into()],
             check,
             anomalies: Vec::new(),
-            refined: Vec::new(),
+            refined_kinds: Vec::new(),
         }
     }
 

@@ -42,7 +42,7 @@ impl<'a> ShortReport<'a> {
 
     /// Adds the crash and the checks that did not pass, the likely cause first.
     pub(super) fn findings(&mut self, crash: Option<&Failure>, assessment: &Assessment) {
-        let mut checks = assessment.strict_findings();
+        let mut checks = assessment.not_passed_if_strict();
         if let Some(crash) = crash {
             self.line(crash);
             // Any other finding may be a consequence of the crash.
@@ -181,7 +181,7 @@ mod tests {
             result: Verdict::False.into(),
             anomalies: vec![AnomalyKind::Other("cycle")],
             why,
-            refined: Vec::new(),
+            refined_kinds: Vec::new(),
             look_at: Vec::new(),
         }
     }

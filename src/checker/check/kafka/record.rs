@@ -319,7 +319,7 @@ impl<'a> LogHistory<'a> {
         let sorted_keys = Value::sorted(unseen.keys().map(|id| self.keys[*id].clone()).collect())?;
         let mut by_key = Vec::new();
         for key in sorted_keys {
-            let message_ids = self.keys.of(&key).and_then(|id| unseen.get(&id)).into_iter().flatten();
+            let message_ids = self.keys.id_of(&key).and_then(|id| unseen.get(&id)).into_iter().flatten();
             let mut messages = Value::sorted(message_ids.map(|id| self.messages[*id].clone()).collect())?;
             let count = messages.len();
             messages.truncate(MAX_UNSEEN);

@@ -181,7 +181,7 @@ fn sorted_by_key(keys: &[Value], registers: Vec<RegisterCalls>) -> Vec<(Value, R
         for key in &sorted_keys {
             ranks.intern(key);
         }
-        pairs.sort_by_key(|(key, _)| ranks.of(key));
+        pairs.sort_by_key(|(key, _)| ranks.id_of(key));
     }
     pairs
 }

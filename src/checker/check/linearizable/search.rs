@@ -96,19 +96,19 @@ pub enum SearchLimit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GaveUp {
     /// The limit that stopped the search.
-    pub bound: SearchLimit,
+    pub limit: SearchLimit,
     /// The number of acknowledged operations in the longest prefix that was linearized.
-    pub done: usize,
+    pub linearized: usize,
     /// The number of acknowledged operations.
-    pub all: usize,
+    pub acknowledged: usize,
 }
 
 impl Display for GaveUp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { bound, done, all } = self;
-        write!(f, "{bound}")?;
-        if *done > 0 {
-            write!(f, "; it had linearized the first {done} of {all} acknowledged operations")?;
+        let Self { limit, linearized, acknowledged } = self;
+        write!(f, "{limit}")?;
+        if *linearized > 0 {
+            write!(f, "; it had linearized the first {linearized} of {acknowledged} acknowledged operations")?;
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ pub(super) fn linearize<M: Model>(
         Ok(None) => return SearchOutcome::Violation(schedule.acknowledged[search.furthest].call),
         Err(limit) => limit,
     };
-    SearchOutcome::GaveUp(GaveUp { bound: limit, done: search.furthest, all: acknowledged_count })
+    SearchOutcome::GaveUp(GaveUp { limit, linearized: search.furthest, acknowledged: acknowledged_count })
 }
 
 /// Runs `search` to its goal, or returns `None` if no linearization passes the furthest completion that it reached.

@@ -259,7 +259,7 @@ fn a_correct_register_is_linearizable_until_a_read_is_corrupted() {
 #[test]
 fn search_progress_is_reported_only_if_nonzero() {
     use crate::check::linearizable::search::SearchLimit;
-    let end = |done| GaveUp { bound: SearchLimit::Steps, done, all: 63 }.to_string();
+    let end = |linearized| GaveUp { limit: SearchLimit::Steps, linearized, acknowledged: 63 }.to_string();
     assert!(!end(0).contains("had linearized"), "{}", end(0));
     assert!(end(5).ends_with("; it had linearized the first 5 of 63 acknowledged operations"), "{}", end(5));
 }

@@ -186,7 +186,7 @@ impl Tracks {
     }
 
     fn is_enqueued(&self, value: &Value) -> bool {
-        self.messages.of(value).is_some_and(|id| id < self.enqueued)
+        self.messages.id_of(value).is_some_and(|id| id < self.enqueued)
     }
 
     /// Returns the messages in the completion of a dequeue or a drain, and notes whether a dequeue returned a batch. A
@@ -239,7 +239,7 @@ impl Tracks {
     fn record_receipts(&mut self, op: &Op, start: usize, end: usize) -> bool {
         let mut has_receipt = false;
         for message in self.read_messages(op) {
-            let Some(id) = self.messages.of(&message) else { continue };
+            let Some(id) = self.messages.id_of(&message) else { continue };
             let track = &mut self.by_id[id];
             if track.may_be_enqueued_before(end) {
                 track.receipts.push(start);
@@ -282,7 +282,7 @@ impl Tracks {
 
     /// Returns a message within a list or a map, such as `{:offset 0, :body 7}`, that was not delivered otherwise.
     fn undelivered_within(&self, value: &Value) -> Option<Value> {
-        let search = |part: &Value| match self.messages.of(part) {
+        let search = |part: &Value| match self.messages.id_of(part) {
             Some(id) if !self.by_id[id].is_delivered() => Some(part.clone()),
             _ => self.undelivered_within(part),
         };
@@ -324,7 +324,7 @@ impl Tracks {
         // Messages such as `[producer number]` share their elements, but the messages of batches are unique.
         let are_unique = elements.values().len() == occurrences;
 
-        let is_element = |value: &Value| elements.of(value).is_some();
+        let is_element = |value: &Value| elements.id_of(value).is_some();
         for Unexpected { message, .. } in report.invented() {
             if let Some(items) = message.items() {
                 let items: Vec<Value> = items.map(Cow::into_owned).collect();

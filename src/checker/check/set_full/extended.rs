@@ -250,7 +250,7 @@ fn worst_per_value(cases: Vec<SetCase>) -> Vec<SetCase> {
     }
 
     match Value::sorted(ids.values().to_vec()) {
-        Ok(order) => order.iter().filter_map(|value| ids.of(value).map(|id| worst[id].clone())).collect(),
+        Ok(order) => order.iter().filter_map(|value| ids.id_of(value).map(|id| worst[id].clone())).collect(),
         Err(_) => worst,
     }
 }

@@ -47,7 +47,7 @@ impl Track {
         let read_index = u32::try_from(self.reads.len()).ok()?;
         let mut new_ids = Vec::new();
         for element in list.iter_from(self.list.len()) {
-            let id = ids.of_int(element)?;
+            let id = ids.id_of_int(element)?;
             if self.first_reads.len() <= id {
                 self.first_reads.resize(id + 1, UNREAD);
             }

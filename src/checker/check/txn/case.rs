@@ -28,7 +28,7 @@ pub enum TxnCase {
     /// A strongly connected component, which must contain a cycle.
     Component(Component),
     /// A read that returned an illegal value.
-    Read { op: Op, place: usize, fault: ReadAnomaly },
+    Read { op: Op, mop_index: usize, fault: ReadAnomaly },
     /// Two reads of a key in which neither list is a prefix of the other.
     IncompatibleOrder { key: Value, values: [Value; 2] },
     /// An acknowledged append that follows an aborted append in the same list.
@@ -126,8 +126,8 @@ impl TxnCase {
             Self::SearchTimeout(unsearched) => return Value::str(unsearched.to_string()),
             Self::Cycle(cycle) => cycle.to_edn(anomaly, workload),
             Self::Component(component) => component.to_edn(anomaly),
-            Self::Read { op, place, fault } => {
-                let mut entries = vec![("op", op.to_value()), ("mop", step_value(op, *place))];
+            Self::Read { op, mop_index, fault } => {
+                let mut entries = vec![("op", op.to_value()), ("mop", step_value(op, *mop_index))];
                 entries.extend(fault.to_edn());
                 entries
             }
@@ -159,7 +159,9 @@ impl TxnCase {
             Self::SearchTimeout(unsearched) => vec![unsearched.to_string()],
             Self::Cycle(cycle) => cycle.lines(),
             Self::Component(component) => component.lines(),
-            Self::Read { op, place, fault } => vec![describe_read(op, *place, &fault.in_words(anomaly, workload))],
+            Self::Read { op, mop_index, fault } => {
+                vec![describe_read(op, *mop_index, &fault.in_words(anomaly, workload))]
+            }
             Self::IncompatibleOrder { key, values: [one, other] } => vec![format!(
                 "key {} was read as {} and as {}, and neither list is a prefix of the other",
                 quoted(key),

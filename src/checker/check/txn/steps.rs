@@ -19,7 +19,7 @@ impl TxnHistory<'_> {
 
     /// Creates the case for an illegal read.
     pub(super) fn read_case(self, txn_id: u32, mop_index: usize, fault: ReadAnomaly) -> TxnCase {
-        TxnCase::Read { op: self.op(txn_id), place: mop_index, fault }
+        TxnCase::Read { op: self.op(txn_id), mop_index, fault }
     }
 }
 

@@ -247,7 +247,7 @@ impl Transactions {
         if let Value::Ints(ints) = list {
             // Most elements have been read before, and can be looked up without building a `Value`.
             for int in ints {
-                let id = match self.values.of_int(int) {
+                let id = match self.values.id_of_int(int) {
                     Some(id) => id,
                     None => self.values.intern(&Value::Int(int)),
                 };

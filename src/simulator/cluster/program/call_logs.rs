@@ -11,7 +11,7 @@ use gossip_gloomers_runtime::time::Time;
 
 use super::file_name;
 use super::log::MAX_LOG_BYTES;
-use crate::cluster::timestamps::micros;
+use crate::network::micros;
 
 /// The logs of all hosts.
 pub(in crate::cluster) struct CallLogs(Vec<CallLog>);

@@ -113,9 +113,9 @@ fn the_number_of_message_types_is_bounded() {
 #[test]
 fn a_chase_cuts_off_each_node_that_takes_over_the_heartbeats_and_ends_a_cut_without_a_successor() {
     let mut nemesis = AimedNemesis::new(&[Fault::Kill, Fault::Partition], SCALE, stream(1, 0));
-    assert!(!nemesis.start_chase(Time::ZERO), "no node has sent a message");
+    assert!(!nemesis.try_start_chase(Time::ZERO), "no node has sent a message");
     nemesis.observe(&sent(Time::ZERO, BUSIEST, "heartbeat"), Time::ZERO);
-    assert!(nemesis.start_chase(Time::ZERO));
+    assert!(nemesis.try_start_chase(Time::ZERO));
     let next = |nemesis: &mut AimedNemesis| {
         let due = nemesis.due().expect("a chase never ends");
         (due, nemesis.next_action(due, Vec::new).expect("an action is due"))

@@ -149,7 +149,7 @@ impl<'a> Part<'a> {
                 let Some(part) = self.of_acquire(op) else { continue };
                 names.intern(&name_with(part))
             } else {
-                let named_lock = self.of_release(op).find_map(|part| names.of(&name_with(part)));
+                let named_lock = self.of_release(op).find_map(|part| names.id_of(&name_with(part)));
                 let Some(lock_id) = named_lock.or(held.last().copied()) else { continue };
                 lock_id
             };

@@ -230,14 +230,14 @@ fn a_full_memo_is_cleared_while_the_search_advances_and_otherwise_ends_the_searc
     let advancing = linearize(&Register, &concurrent_writes(50, 5), budget());
     assert!(matches!(advancing, SearchOutcome::Linearizable(_)), "{advancing:?}");
     let stuck = linearize(&Register, &concurrent_writes(1, 12), budget());
-    assert_eq!(stuck, SearchOutcome::GaveUp(GaveUp { bound: SearchLimit::Memory, done: 12, all: 13 }));
+    assert_eq!(stuck, SearchOutcome::GaveUp(GaveUp { limit: SearchLimit::Memory, linearized: 12, acknowledged: 13 }));
 }
 
 #[test]
 fn a_search_without_enough_steps_proves_nothing() {
     let (deadline, calls) = (SearchBudget::default(), concurrent_writes(1, 12));
     let budget = || StepBudget::within(1_000, &deadline);
-    let gave_up = GaveUp { bound: SearchLimit::Steps, done: 12, all: 13 };
+    let gave_up = GaveUp { limit: SearchLimit::Steps, linearized: 12, acknowledged: 13 };
     assert_eq!(linearize(&Register, &calls, budget()), SearchOutcome::GaveUp(gave_up));
     assert_eq!(frontier(&Register, &calls, 12, 1, budget()).states, None);
 }
