@@ -144,7 +144,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     checks.extend(check_run(outcome, config, mode, &results, &checked_history, progress));
     checks.extend(coverage::check_test(outcome, config, mode, &options, &results));
     if mode.is_plan {
-        checks.extend(evidence_checks::plan_steps(outcome, config));
+        checks.extend(evidence_checks::plan_steps(outcome));
     }
 
     let reviewed = checks.into_iter().map(|check| excuses.review(check)).collect();

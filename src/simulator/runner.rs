@@ -59,7 +59,7 @@ use crate::testbed::router::{CompletedRequest, earlier};
 pub use crate::config::{ClientProgram, ConfigProblem, Guarantees, MAX_NODES, NodeSource, Rules, Server, TestConfig};
 pub use crate::testbed::Crash;
 pub use crate::testbed::error::{ClientFailure, TestError, client_failure, culprit, is_flood, is_requested};
-pub use crate::testbed::fault_summary::EffectiveFault;
+pub use crate::testbed::fault_summary::{EffectiveFault, MissedStep};
 pub use crate::testbed::lateness::Lateness;
 pub use crate::testbed::observer::{Phase, Resume, TestSnapshot, Unwatched, Watch, phase_name};
 pub use crate::testbed::operation_errors::{MalformedReply, OperationErrors};

@@ -17,5 +17,5 @@ mod values;
 pub use definition::{Command, Group, TestOption};
 pub use load::NODE_OPTIONS;
 pub use overrides::{InvalidValue, Overrides};
-pub use table::{all, named, with_store};
+pub use table::{TestCommand, all, named};
 pub use values::{BareNumber, Refusal, duration};

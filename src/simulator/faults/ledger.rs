@@ -223,7 +223,13 @@ impl FaultLedger {
     /// Records a step that was skipped for this reason.
     pub(crate) fn on_skipped_step(&mut self, step: &ScenarioStep, reason: String, config: &TestConfig) {
         let is_required = config.scenario.plan().is_some() && !step.is_optional;
-        self.skipped.push(IneffectiveFault { request: step.describe(), is_required, is_only_of_files: false, reason });
+        self.skipped.push(IneffectiveFault {
+            request: step.describe(),
+            is_required,
+            is_preemption: step.action.is_preemption(),
+            is_only_of_files: false,
+            reason,
+        });
     }
 
     /// Records a step that has planned a fault for the message at `position`.
@@ -443,10 +449,11 @@ impl FaultLedger {
                 Source::Nemesis => unreachable!("the actions of the nemesis were merged"),
             };
 
+            let is_preemption = matches!(&entry.source, Source::Step(step) if step.action.is_preemption());
             // A power failure also leaves connections open and clears shared memory.
             let is_only_of_files = entry.kind == RequestedFault::PowerLoss && has_kills && config.has_programs();
             let reason = reason(entry, testbed, ending, has_kills);
-            faults.push(IneffectiveFault { request, is_required, is_only_of_files, reason });
+            faults.push(IneffectiveFault { request, is_required, is_preemption, is_only_of_files, reason });
         }
         faults
     }

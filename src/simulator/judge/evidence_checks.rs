@@ -8,19 +8,17 @@ use super::check_outcome::{NO_SUCCESS, UNREAD_WRITES, violation};
 use super::failure::describe_error;
 use super::{Check, CheckOutcome, CheckResult, FailureKind, KindSource, Mode, Results, progress};
 use crate::nemesis::FaultSpans;
-use crate::runner::{Outcome, RequestLog, RequestResult, TestConfig, is_flood};
-use crate::scenario::{ScenarioAction, ScenarioStep};
+use crate::runner::{MissedStep, Outcome, RequestLog, RequestResult, TestConfig, is_flood};
 
 /// Returns an undecided check if a step that a plan requires had no effect.
-pub(super) fn plan_steps(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
-    let step = outcome.extended.missed_step.as_ref()?;
-    let is_switch = |it: &ScenarioStep| matches!(it.action, ScenarioAction::Preempt { .. }) && it.describe() == *step;
-    let advice = if config.scenario.steps().iter().any(is_switch) {
+pub(super) fn plan_steps(outcome: &Outcome) -> Option<CheckOutcome> {
+    let MissedStep { description, is_preemption } = outcome.extended.missed_step.as_ref()?;
+    let advice = if *is_preemption {
         "such a step fits only one build, so check a changed program with `gloomers regress`"
     } else {
         "adapt the step, or give it `optional = true`"
     };
-    let why = format!("{step} had no effect, so this run did not test what the plan describes; {advice}");
+    let why = format!("{description} had no effect, so this run did not test what the plan describes; {advice}");
     Some(CheckOutcome::undecided(Check::Plan, "step-without-effect", why))
 }
 

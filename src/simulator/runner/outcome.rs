@@ -5,8 +5,8 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{
-    Convergence, Crash, EffectiveFault, Guarantees, Lateness, MajorityTrial, OperationErrors, Recording, Remark,
-    RequestLog, StaleReader, TestError, Throughput,
+    Convergence, Crash, EffectiveFault, Guarantees, Lateness, MajorityTrial, MissedStep, OperationErrors, Recording,
+    Remark, RequestLog, StaleReader, TestError, Throughput,
 };
 use crate::cluster::Threads;
 use crate::cluster::assertions::Assertions;
@@ -131,7 +131,7 @@ pub struct ExtendedResults {
     /// Whether operations were left out because the nodes were flooding the network at the time.
     pub was_cut_by_flood: bool,
     /// The first step that a plan requires and that had no effect.
-    pub missed_step: Option<String>,
+    pub missed_step: Option<MissedStep>,
     /// The time at which a final failure ended the test early, if one did.
     pub settled_at: Option<Duration>,
     /// The reason why the test was aborted, if it was.

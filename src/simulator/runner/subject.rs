@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use gossip_gloomers_tracer::TracingRefused;
+
 use super::{TestConfig, TestError};
 use crate::cluster::builtin::engines;
 use crate::cluster::probe::SharedProbe;
@@ -196,12 +198,12 @@ pub fn virtual_time_obstacle() -> Option<&'static str> {
         return Some("virtual time for programs needs Linux on x86-64 or 64-bit ARM");
     }
     let launch = Launch::new(executable::SHELL.into(), Vec::new());
-    let mut cluster = TracedCluster::new(launch, TestConfig::numbered_nodes(1), 0);
-    let error =
-        cluster.as_mut().map_or_else(|error| Some(error.to_string()), |it| it.start(0).err().map(|it| it.to_string()));
+    let started = TracedCluster::new(launch, TestConfig::numbered_nodes(1), 0).and_then(|mut cluster| cluster.start(0));
+    let Err(error) = started else { return None };
+
     // Any other error is reported by the test that meets it.
-    let is_refusal = |error: &String| ["does not allow tracing", "requires Linux"].iter().any(|it| error.contains(it));
-    error.filter(is_refusal).map(|_| "this system does not allow the tracing that virtual time needs")
+    let is_refusal = matches!(error.get_ref(), Some(inner) if inner.is::<TracingRefused>());
+    if is_refusal { Some("this system does not allow the tracing that virtual time needs") } else { None }
 }
 
 /// Returns the absolute path of a program, or the reason why it cannot be executed.

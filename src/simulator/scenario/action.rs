@@ -109,6 +109,11 @@ impl ScenarioAction {
             || matches!(self, Self::Aimed(aimed) if aimed.fault == fault)
     }
 
+    /// Returns whether the action suspends a thread.
+    pub(crate) const fn is_preemption(&self) -> bool {
+        matches!(self, Self::Preempt { .. })
+    }
+
     /// Returns whether the action starts or ends a fault of any kind.
     pub const fn is_fault(&self) -> bool {
         matches!(self, Self::Fault(_) | Self::Aimed(_) | Self::Message { .. } | Self::Loss(_) | Self::Preempt { .. })

@@ -13,9 +13,18 @@ pub(crate) struct FaultSummary {
 
 impl FaultSummary {
     /// Returns the first step that a plan requires and that had no effect.
-    pub(crate) fn missed_step(&self) -> Option<String> {
-        self.ineffective.iter().find(|fault| fault.is_required).map(|fault| fault.request.clone())
+    pub(crate) fn missed_step(&self) -> Option<MissedStep> {
+        let fault = self.ineffective.iter().find(|fault| fault.is_required)?;
+        Some(MissedStep { description: fault.request.clone(), is_preemption: fault.is_preemption })
     }
+}
+
+/// A step that a plan requires and that had no effect.
+#[derive(Debug, Clone)]
+pub struct MissedStep {
+    pub(crate) description: String,
+    /// Whether the step suspends a thread.
+    pub(crate) is_preemption: bool,
 }
 
 /// A kind of fault that took effect.
@@ -41,6 +50,8 @@ pub struct IneffectiveFault {
     pub(crate) request: String,
     /// Whether the fault is a step of a plan, which must not pass without it.
     pub(crate) is_required: bool,
+    /// Whether the fault is a step that suspends a thread.
+    pub(crate) is_preemption: bool,
     /// Whether the fault may have had effects, but none on files.
     pub(crate) is_only_of_files: bool,
     pub(crate) reason: String,

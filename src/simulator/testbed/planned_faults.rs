@@ -29,7 +29,7 @@ impl Testbed<'_> {
             {
                 // A step with a position applies regardless of its time.
                 network.plan(ends, Some(number), message_fault);
-            } else if matches!(step.action, ScenarioAction::Preempt { .. }) {
+            } else if step.action.is_preemption() {
                 self.router.cluster.fix_switches();
             }
         }

@@ -248,8 +248,11 @@ mod tests {
 
     #[test]
     fn an_old_kernel_is_distinguished_from_a_container_that_forbids_tracing() {
-        let message =
-            |release, error| explain_refusal_of(release, true, io::Error::from_raw_os_error(error)).to_string();
+        let message = |release, code| {
+            let error = explain_refusal_of(release, true, io::Error::from_raw_os_error(code));
+            assert!(error.get_ref().expect("the error is explained").is::<TracingRefused>(), "{error:?}");
+            error.to_string()
+        };
         let old = message("5.4.0-91-generic", libc::ENOSYS);
         assert!(
             old.contains("Linux 5.6 or later") && old.contains("5.4.0-91-generic") && !old.contains("docker"),

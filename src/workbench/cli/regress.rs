@@ -15,7 +15,7 @@ use gossip_gloomers_diagnosis::workers::{default_threads, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
-use gossip_gloomers_simulator::config::options::{Command, Group, with_store};
+use gossip_gloomers_simulator::config::options::{Command, Group, TestCommand};
 use gossip_gloomers_simulator::judge::{Failure, FailureKind, KnownKinds, failures_by_kind};
 use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest, RunVerdict, read_all};
 use gossip_gloomers_simulator::runner::activity::Activity;
@@ -131,7 +131,7 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
         let can_run = test.config.problems().is_empty();
         let replay = result.as_ref().filter(|it| !it.run_verdict.is_pass() && can_run).map(|result| {
             let command = replay_command(&test.run(result.seed), output);
-            with_store(command, arguments.common.store().as_deref())
+            command.with_store(arguments.common.store().as_deref()).to_string()
         });
         let line = TestLine::new(name, test, result.as_ref(), replay, known);
         line.print(output)?;
@@ -165,7 +165,7 @@ fn run(test: &RegressionTest, options: &RegressOptions) -> (Option<RegressionRes
 }
 
 /// Returns the `gloomers test` command for one run, and stores the steps that the command reads.
-fn replay_command(config: &TestConfig, output: &Output<'_>) -> String {
+fn replay_command(config: &TestConfig, output: &Output<'_>) -> TestCommand {
     let file = (!config.scenario.is_empty()).then(|| {
         let steps = config.scenario.to_toml();
         store::share(output.store, cause::PLAN, &steps).unwrap_or_else(warn);

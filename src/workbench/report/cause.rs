@@ -10,6 +10,7 @@ use gossip_gloomers_diagnosis::explain::{Explanation, ExplanationStep, ReportLin
 use gossip_gloomers_diagnosis::limits::EarlyStop;
 use gossip_gloomers_diagnosis::shrink::{Reproduction, Shrunk};
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::config::options::TestCommand;
 use gossip_gloomers_simulator::nemesis::{ActiveFaults, FaultTransition};
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::network::{MessageFault, Shape};
@@ -32,16 +33,23 @@ const MAX_STEPS: usize = 100;
 /// If a plan with faults has more operations than this, its explanation lists only the other steps.
 const MAX_OPERATIONS_BESIDE_FAULTS: usize = 24;
 
-/// Writes the plan and its explanation to the run's folder. Returns the explanation, which includes the command that
-/// runs the plan.
-pub fn explain(shrunk: &Shrunk, store: &mut RunFolder) -> Explanation {
+/// The explanation of a minimal plan, with the command that it quotes.
+pub struct ExplainedPlan {
+    pub explanation: Explanation,
+    /// The command that runs the plan, unless the plan cannot be run.
+    pub command: Option<TestCommand>,
+}
+
+/// Writes the plan and its explanation to the run's folder.
+pub fn explain(shrunk: &Shrunk, store: &mut RunFolder) -> ExplainedPlan {
     let config = &shrunk.minimal.config;
     let toml = config.scenario.to_toml();
     // The same seed must produce the same command, so the command cannot refer to the run's timestamped folder.
     let command = config.command(Some(&store.share(PLAN, &toml)));
     // A plan cannot refer to a node whose name contains a space or a separator.
     let can_be_run = Scenario::parse(&toml, &config.nodes).is_ok();
-    let explanation = Explanation { command: can_be_run.then_some(command), ..explanation(shrunk) };
+    let command = if can_be_run { Some(command) } else { None };
+    let explanation = Explanation { command: command.as_ref().map(TestCommand::to_string), ..explanation(shrunk) };
     store.write(PLAN, |file| {
         let summary = Explanation { steps: Vec::new(), ..explanation.clone() };
         let text = ReportLine::texts(&summary.lines(usize::MAX)).join("\n");
@@ -49,7 +57,7 @@ pub fn explain(shrunk: &Shrunk, store: &mut RunFolder) -> Explanation {
         write!(file, "\n{toml}")
     });
     store.write(EXPLANATION, |file| Ok(serde_json::to_writer(file, &explanation)?));
-    explanation
+    ExplainedPlan { explanation, command }
 }
 
 /// A fault of a plan, with the step that starts it and the step that ends it, if there is one.

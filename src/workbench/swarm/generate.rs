@@ -255,7 +255,7 @@ mod tests {
     fn a_stored_seed_generates_the_same_test_as_in_earlier_releases() {
         let generated = "--seed 504 --node-count 10 --rate 20 --time-limit 25 --latency 50 --delivery free --loss 0.02 \
                      --duplication 0.03 --nemesis one-way,kill,slow --nemesis-interval 2.5 --durable=false";
-        let command = classic(WorkloadKind::Broadcast).config(504).command(None);
+        let command = classic(WorkloadKind::Broadcast).config(504).command(None).to_string();
         assert!(command.ends_with(generated), "{command}");
     }
 

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use gossip_gloomers_simulator::config::options::with_store;
 use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::TestConfig;
 
@@ -41,6 +40,6 @@ impl Replay {
 
     /// Returns the command for a test, quoted for a shell.
     pub(super) fn command(&self, config: &TestConfig) -> String {
-        with_store(config.command(self.scenario.as_deref()), self.store.as_deref())
+        config.command(self.scenario.as_deref()).with_store(self.store.as_deref()).to_string()
     }
 }

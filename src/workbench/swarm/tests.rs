@@ -314,7 +314,7 @@ fn the_printed_command_reproduces_the_history_byte_for_byte() {
         let swarm = Swarm { arguments: vec!["--max-staleness".into(), "1s".into()], ..swarm(workload, 1, 1) };
         for seed in 1..4 {
             let config = swarm.config(seed);
-            let printed = config.command(None);
+            let printed = config.command(None).to_string();
             let store = tempfile::tempdir().expect("a temporary folder");
             gloomers(printed.strip_prefix("gloomers ").expect("a command"), store.path());
             let stored = std::fs::read(store.path().join("latest/history.edn")).expect("a history");

@@ -141,13 +141,12 @@ impl TestOption {
         self.other_defaults.iter().find(|(other, _)| *other == command).map(|(_, default)| *default).or(self.default)
     }
 
-    /// Returns the default as `-h` shows it. A random default is shown without its range.
+    /// Returns the default as `-h` shows it.
     pub fn brief_default_in(&self, command: Command) -> Option<&'static str> {
-        if let Some((_, brief)) = self.brief_defaults.iter().find(|(other, _)| *other == command) {
-            return Some(brief);
+        match self.brief_defaults.iter().find(|(other, _)| *other == command) {
+            Some((_, brief)) => Some(brief),
+            None => self.default_in(command),
         }
-        let default = self.default_in(command)?;
-        Some(if default.starts_with("random") { "random" } else { default })
     }
 
     /// Returns the arguments that give the option this value. They use the short name where that is possible, except

@@ -89,6 +89,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
             "random, from those of partition, one-way, hold, lag, kill, pause, slow and skew that apply to the \
              workload, and disk-stall with --power-loss",
         )],
+        brief_defaults: &[(Swarm, "random")],
         choices: || Fault::ALL.map(Fault::name).to_vec(),
         example: "pause,kill,pause",
         read: |test, text| set(&mut test.nemesis, faults(text)),

@@ -23,6 +23,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         brief: Some("Network latency in ms"),
         default: Some("0"),
         other_defaults: &[(Swarm, "random, 0 to 200")],
+        brief_defaults: &[(Swarm, "random")],
         example: "0.1s",
         read: |test, text| set(&mut test.latency.mean_ms, whole_milliseconds(text)),
         is_in_range: |test| u32::try_from(test.latency.mean_ms).is_ok(),

@@ -1,5 +1,6 @@
 //! Joins the rows of all options, and derives a test's range checks and its command line from them.
 
+use std::fmt;
 use std::path::Path;
 
 use gossip_gloomers_checker::quote::shell_word;
@@ -18,10 +19,39 @@ pub fn named(name: &str) -> Option<&'static TestOption> {
     all().find(|option| option.name == name)
 }
 
-/// Adds `--store` to a `gloomers test` command, if the user chose a `store`.
-pub fn with_store(command: String, store: Option<&Path>) -> String {
-    let Some(store) = store else { return command };
-    command.replacen(" test ", &format!(" test --store {} ", shell_word(&store.to_string_lossy())), 1)
+/// A `gloomers test` command. It prints itself quoted for a shell.
+#[derive(Debug, Clone)]
+pub struct TestCommand {
+    arguments: Vec<String>,
+}
+
+impl TestCommand {
+    /// Creates the command from the unquoted arguments that follow `test`.
+    pub const fn new(arguments: Vec<String>) -> Self {
+        Self { arguments }
+    }
+
+    /// Puts an option before all other arguments. `name` is its long name, without its hyphens.
+    #[must_use]
+    pub fn with_first_option(mut self, name: &str, value: impl fmt::Display) -> Self {
+        self.arguments.splice(..0, [format!("--{name}"), value.to_string()]);
+        self
+    }
+
+    /// Puts `--store` first, if the user chose a `store`.
+    #[must_use]
+    pub fn with_store(self, store: Option<&Path>) -> Self {
+        match store {
+            Some(store) => self.with_first_option("store", store.display()),
+            None => self,
+        }
+    }
+}
+
+impl fmt::Display for TestCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&command_line("test", &self.arguments))
+    }
 }
 
 fn command_line(name: &str, arguments: &[String]) -> String {
@@ -35,10 +65,9 @@ impl TestConfig {
         wrong.map(|option| ConfigProblem::Value(option.name, (option.must)())).collect()
     }
 
-    /// Returns the `gloomers test` command, quoted for a shell. `scenario` is the path of the test's scenario file, if
-    /// any.
-    pub fn command(&self, scenario: Option<&Path>) -> String {
-        command_line("test", &self.to_arguments(scenario))
+    /// Returns the command that runs this test. `scenario` is the path of the test's scenario file, if any.
+    pub fn command(&self, scenario: Option<&Path>) -> TestCommand {
+        TestCommand::new(self.to_arguments(scenario))
     }
 
     /// Returns the `gloomers regress` command that runs `file` with the programs of this test, quoted for a shell.

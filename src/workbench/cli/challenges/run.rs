@@ -9,7 +9,7 @@ use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_checker::quote::shell_word;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::{Halt, Threads};
-use gossip_gloomers_simulator::config::options::with_store;
+use gossip_gloomers_simulator::config::options::TestCommand;
 use gossip_gloomers_simulator::judge::{Judgement, judge};
 use gossip_gloomers_simulator::runner::{HostResources, Remark, TestConfig, TestError, Unwatched, execute};
 
@@ -190,7 +190,7 @@ impl ChallengeRunner {
         let command = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
         let mut attempt = ChallengeRun {
             challenge,
-            replay: with_store(format!("gloomers test {command}"), self.store.as_deref()),
+            replay: TestCommand::new(words.clone()).with_store(self.store.as_deref()).to_string(),
             command,
             result: Err(NotRun::NoProgram),
             printed: String::new(),
@@ -218,7 +218,7 @@ impl ChallengeRunner {
             None => run_without_files(&challenge, &config, self.check_timeout),
             Some(interrupts) => run_as_test(&mut attempt, options, interrupts, output)?,
         };
-        Ok(ChallengeRun { replay: with_store(config.command(None), self.store.as_deref()), ..attempt })
+        Ok(ChallengeRun { replay: config.command(None).with_store(self.store.as_deref()).to_string(), ..attempt })
     }
 
     /// Returns the `gloomers test` arguments that run a challenge, against `program` if one is given.

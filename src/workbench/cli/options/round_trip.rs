@@ -28,7 +28,7 @@ fn read_back(config: &TestConfig) -> TestConfig {
     if let Some(file) = &file {
         std::fs::write(file, config.scenario.to_toml()).expect("the write succeeds");
     }
-    let printed = config.command(file.as_deref());
+    let printed = config.command(file.as_deref()).to_string();
     let script = format!("gloomers() {{ printf '%s\\0' \"$@\"; }}; {printed}");
     let split = std::process::Command::new("/bin/sh").args(["-c", &script]).output().expect("a shell").stdout;
     let words: Vec<_> = String::from_utf8(split).expect("valid text").split_terminator('\0').map(Into::into).collect();

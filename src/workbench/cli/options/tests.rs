@@ -273,7 +273,7 @@ fn every_duration_takes_a_unit_and_a_bare_number_keeps_its_meaning() {
 fn a_duration_is_never_rounded_to_the_unit_of_its_option() {
     let config = valid_config("-w echo --time-limit 1500ms");
     assert_eq!(config.time_limit, Duration::from_millis(1500));
-    assert!(config.command(None).ends_with(" --time-limit 1.5s"));
+    assert!(config.command(None).to_string().ends_with(" --time-limit 1.5s"));
     for (line, reason) in [
         ("--latency 1500us", "Must be a whole number of milliseconds"),
         ("--latency 1.5", "or a whole number of milliseconds"),

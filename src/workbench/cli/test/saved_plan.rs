@@ -13,7 +13,7 @@ use crate::cli::output::warn;
 /// Writes the plan of a test to `path`, and tells the user how to replay it.
 pub(super) fn save(FinishedTest { config, outcome, .. }: &FinishedTest<'_>, path: &Path) {
     let plan = FinishedRun { config, outcome }.to_plan(Messages::InPeriods);
-    let command = plan.command(Some(path));
+    let command = plan.command(Some(path)).to_string();
     let command = one_line(&command);
     let text = format!("# {command}\n\n{}", plan.scenario.to_toml());
     match fs::write(path, &text) {

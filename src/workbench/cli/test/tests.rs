@@ -92,7 +92,7 @@ fn a_failure_is_reported_as_figures_then_verdict_then_command_then_closing_line(
     let (status, text, _root) = finished(duplicate_ids(), line);
     assert_eq!(status, INVALID);
     assert!(text.contains("verdict         invalid\n                workload check: "), "{text}");
-    let command = options(line).config.command(None);
+    let command = options(line).config.command(None).to_string();
     assert_order(&text, &["operations", "verdict", "results", REPRODUCE, &command, "report", "Analysis invalid!"]);
     assert_eq!(text.matches("--seed").count(), 1, "{text}");
 }
