@@ -39,7 +39,7 @@ pub mod warnings;
 use std::io;
 use std::rc::Rc;
 
-use assertions::Assertions;
+use assertions::{Assertions, ViolationCounter};
 use dead_threads::DeadThreads;
 use facts::Facts;
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -323,6 +323,11 @@ pub trait OwnCluster: Cluster {
     /// Returns the results of checking the programs' facts, or `None` if they reported none. Call this once the test
     /// has ended. `zero` is the start of the history.
     fn take_facts(&mut self, _zero: Time) -> Option<Facts> {
+        None
+    }
+
+    /// Returns the counter of violated assertions, or `None` if assertions are not collected.
+    fn violation_counter(&self) -> Option<ViolationCounter> {
         None
     }
 

@@ -44,6 +44,7 @@ use redirects::{Redirects, RetryScope};
 use scenario_player::ScenarioPlayer;
 use teardown::HistoryEnd;
 
+use crate::cluster::assertions::ViolationCounter;
 use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::{Cluster, OwnCluster};
 use crate::faults::Injector;
@@ -87,6 +88,8 @@ struct Supervision<'a> {
     referee: Option<Referee<'a>>,
     /// Present only if dead threads count as crashes.
     dead_threads: Option<DeadThreads>,
+    /// Present only if the cluster is one of the workbench's own and collects assertions.
+    violation_counter: Option<ViolationCounter>,
 }
 
 /// Starts the nodes and runs one test to completion.
@@ -134,8 +137,9 @@ fn execute_once(
     let cluster = &mut *config.cluster(host)?;
     let counts_dead_threads = config.rules.is_strict || config.counts_dead_threads;
     let dead_threads = if counts_dead_threads { cluster.dead_threads() } else { None };
+    let supervision = Supervision { referee, dead_threads, violation_counter: cluster.violation_counter() };
 
-    match run_until_aborted(config, cluster, watch, Supervision { referee, dead_threads }) {
+    match run_until_aborted(config, cluster, watch, supervision) {
         Ok(mut outcome) => {
             add_cluster_records(&mut outcome, config, cluster);
             Ok(outcome)
@@ -194,6 +198,7 @@ fn run_with_generator(
 ) -> Result<Outcome, EarlyError> {
     let mut testbed = Testbed::new(config, cluster, watch);
     testbed.router.dead_threads = supervision.dead_threads;
+    testbed.violation_counter = supervision.violation_counter;
     let mut test = Test::new(testbed, generator, supervision.referee);
 
     test.set_up()?;

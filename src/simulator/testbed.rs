@@ -21,6 +21,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
+use crate::cluster::assertions::ViolationCounter;
 use crate::cluster::facts::FactChecker;
 use crate::cluster::{Cluster, OutputTail, Status};
 use crate::config::TestConfig;
@@ -73,6 +74,8 @@ pub(crate) struct Testbed<'a> {
     /// The number of times that a node's files have been damaged.
     pub(crate) damage_count: u64,
     pub(crate) active_faults: ActiveFaults,
+    /// Present only if the cluster is one of the workbench's own and collects assertions.
+    pub(crate) violation_counter: Option<ViolationCounter>,
     /// The socket transfers that have been taken from the cluster.
     transfers: Vec<Transfer>,
 }
@@ -108,6 +111,7 @@ impl<'a> Testbed<'a> {
             tolerates_late_replies: config.client_timeout.is_some(),
             damage_count: 0,
             active_faults: ActiveFaults::default(),
+            violation_counter: None,
             transfers: Vec::new(),
         }
     }

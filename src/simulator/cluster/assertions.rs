@@ -9,8 +9,10 @@ pub(super) mod files;
 mod line;
 pub mod testing;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::rc::Rc;
 
 use gossip_gloomers_checker::quote::{one_line, quote};
 use gossip_gloomers_runtime::time::Time;
@@ -175,6 +177,16 @@ impl Assertions {
     }
 }
 
+/// A shared handle to the number of distinct assertions that have been violated so far.
+#[derive(Debug, Clone, Default)]
+pub struct ViolationCounter(Rc<Cell<usize>>);
+
+impl ViolationCounter {
+    pub(crate) fn get(&self) -> usize {
+        self.0.get()
+    }
+}
+
 /// Turns the bytes that hosts write into [`Assertions`].
 #[derive(Debug)]
 pub(super) struct Collector {
@@ -183,13 +195,21 @@ pub(super) struct Collector {
     unfinished: BTreeMap<(usize, usize), (Time, Vec<u8>)>,
     /// The times of the violations are measured from the origin of the cluster's clock.
     assertions: Assertions,
+    /// Always equals the number of violations in `assertions`.
+    violation_counter: ViolationCounter,
     /// The receiver of the events that are facts.
     facts: Option<FactChecker>,
 }
 
 impl Collector {
     pub(super) fn new(hosts: Vec<String>) -> Self {
-        Self { hosts, unfinished: BTreeMap::new(), assertions: Assertions::default(), facts: None }
+        Self {
+            hosts,
+            unfinished: BTreeMap::new(),
+            assertions: Assertions::default(),
+            violation_counter: ViolationCounter::default(),
+            facts: None,
+        }
     }
 
     /// Passes the events that are facts to their checker.
@@ -230,6 +250,7 @@ impl Collector {
             self.end(host);
         }
         let violations = self.violations(zero);
+        self.violation_counter.0.set(0);
         Assertions { violations, ..std::mem::take(&mut self.assertions) }
     }
 
@@ -241,6 +262,10 @@ impl Collector {
             violation.time_us -= micros(zero);
         }
         violations
+    }
+
+    pub(super) fn violation_counter(&self) -> ViolationCounter {
+        self.violation_counter.clone()
     }
 
     /// Records a line as an assertion, as a fact or as unreadable. Other lines of an SDK are ignored.
@@ -303,6 +328,7 @@ impl Collector {
         } else if violations.len() < MAX_VIOLATED {
             let time_us = micros(now);
             violations.push(Violation { assertion, host, time_us, details, location, other_hosts: Vec::new() });
+            self.violation_counter.0.set(violations.len());
         }
     }
 }

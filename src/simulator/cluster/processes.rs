@@ -25,8 +25,8 @@ use reaper::Reaper;
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
-use crate::cluster::assertions::Assertions;
 use crate::cluster::assertions::files::OutputFiles;
+use crate::cluster::assertions::{Assertions, ViolationCounter};
 use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::facts::{FactChecker, Facts};
 use crate::cluster::program::{Launch, log};
@@ -346,6 +346,10 @@ impl OwnCluster for Processes<'_> {
             files.end(node, since(self.started));
         }
         Some(files.take(zero))
+    }
+
+    fn violation_counter(&self) -> Option<ViolationCounter> {
+        Some(self.assertions.as_ref()?.violation_counter())
     }
 
     fn dead_threads(&self) -> Option<DeadThreads> {

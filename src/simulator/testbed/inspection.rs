@@ -16,7 +16,11 @@ impl Testbed<'_> {
         let crashes = self.router.crash_count();
         let muted = self.router.muted().len();
         let facts = self.facts().map_or(0, FactChecker::violation_count);
-        let assertions = self.violated_assertions().len();
+        let assertions = match &self.violation_counter {
+            Some(counter) => counter.get(),
+            // A user's cluster has no counter.
+            None => self.violated_assertions().len(),
+        };
         let malformed = usize::from(self.recorder.malformed_reply().is_some());
         let floods = usize::from(self.router.confirmed_flood().is_some());
         crashes + muted + facts + assertions + malformed + floods

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::{Assertions, Collector};
+use super::{Assertions, Collector, ViolationCounter};
 use crate::cluster::facts::FactChecker;
 use crate::cluster::folders::Folders;
 use gossip_gloomers_tracer::folders::file_name;
@@ -99,6 +99,10 @@ impl OutputFiles {
     /// Returns the violations that have been read so far.
     pub(in crate::cluster) fn violations(&self, zero: Time) -> Vec<super::Violation> {
         self.collector.violations(zero)
+    }
+
+    pub(in crate::cluster) fn violation_counter(&self) -> ViolationCounter {
+        self.collector.violation_counter()
     }
 
     /// Returns the assertions. `zero` is the start of the history.

@@ -4,7 +4,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_tracer as tracer;
 
 use super::TracedCluster;
-use crate::cluster::assertions::Assertions;
+use crate::cluster::assertions::{Assertions, ViolationCounter};
 use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::facts::Facts;
 use crate::cluster::{Cluster as _, OwnCluster};
@@ -12,6 +12,10 @@ use crate::cluster::{Cluster as _, OwnCluster};
 impl OwnCluster for TracedCluster {
     fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
         self.assertions.as_ref().map(|collector| collector.borrow_mut().take(zero))
+    }
+
+    fn violation_counter(&self) -> Option<ViolationCounter> {
+        Some(self.assertions.as_ref()?.borrow().violation_counter())
     }
 
     fn dead_threads(&self) -> Option<DeadThreads> {
