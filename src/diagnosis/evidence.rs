@@ -140,7 +140,7 @@ impl<'a> Evidence<'a> {
 
     /// Returns the time at which the journal of a long run was truncated. Messages after that time are unknown.
     pub(crate) fn truncated_at(&self) -> Option<i64> {
-        self.journal.truncated_at().into_iter().flatten().min().map(|end| self.us(end))
+        self.journal.truncated_at().earliest().map(|end| self.us(end))
     }
 
     /// Returns whether, at or after `since`, a node was sent messages whose type is not in `known`. Such messages may

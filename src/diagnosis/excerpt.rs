@@ -105,7 +105,7 @@ pub(crate) fn both_ends(text: &str, max_chars: usize) -> String {
 
 /// Returns an [`excerpt`] of a message's body.
 pub(crate) fn body_excerpt(record: &MessageRecord, max_chars: usize, focus: &[Focus]) -> String {
-    excerpt(&record.body_prefix(usize::MAX).0, max_chars, focus)
+    excerpt(&record.full_body(), max_chars, focus)
 }
 
 fn shorten(json: &Json, max_chars: usize, focus: &[Focus], depth: usize) -> String {

@@ -56,8 +56,8 @@ impl Load {
 
 /// Returns whether the workbench itself was so late in a run that the machine must have been overloaded.
 pub(crate) fn is_late(outcome: &Outcome) -> bool {
-    let [_, p99, max] = outcome.extended.lateness.in_ms();
-    p99 > MAX_P99_LATENESS || max > MAX_LATENESS
+    let lateness = outcome.extended.lateness.in_ms();
+    lateness.p99 > MAX_P99_LATENESS || lateness.max > MAX_LATENESS
 }
 
 fn load() -> MutexGuard<'static, Load> {

@@ -312,6 +312,13 @@ pub trait Cluster {
     }
 }
 
+/// The time by which a host would have fallen behind if computing took virtual time.
+#[derive(Debug, Clone, Copy)]
+pub struct HostBacklog {
+    pub host: usize,
+    pub behind: Duration,
+}
+
 /// One of the workbench's own clusters. These methods are kept out of [`Cluster`], which is public.
 pub trait OwnCluster: Cluster {
     /// Returns the programs' assertions, or `None` if they are not collected. Call this once the test has ended.
@@ -355,7 +362,7 @@ pub trait OwnCluster: Cluster {
 
     /// Returns the host that would have fallen furthest behind if computing took virtual time, and by how much. The
     /// result depends on the machine.
-    fn longest_backlog(&self) -> Option<(usize, Duration)> {
+    fn longest_backlog(&self) -> Option<HostBacklog> {
         None
     }
 }

@@ -26,7 +26,7 @@ use replies::{LONG_CHAIN, ReplyChains};
 use traffic::Meter;
 
 use crate::config::TestConfig;
-use crate::network::{Message, Network};
+use crate::network::{Link, Message, Network};
 use crate::workload::client::TIMEOUT;
 pub use experiment::SlowFlood;
 pub use limit::Flooded;
@@ -130,9 +130,8 @@ impl FloodWatch {
     }
 
     /// Counts a node's message to a node or a service. `is_disturbed` is whether a fault keeps it from being answered.
-    pub(crate) fn on_send(&mut self, link: [usize; 2], message: &Message, is_disturbed: bool, now: Time) {
-        let [_, receiver] = link;
-        let is_to_service = receiver >= self.nodes;
+    pub(crate) fn on_send(&mut self, link: Link, message: &Message, is_disturbed: bool, now: Time) {
+        let is_to_service = link.to >= self.nodes;
         let is_answer = self.replies.is_answer(message);
         if !is_to_service {
             self.replies.on_send(message, now);

@@ -11,7 +11,7 @@ use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 pub use invocation::{FinalStep, Invocation, is_update};
-pub use main_phase::{MainPhase, PhaseStep};
+pub use main_phase::{MainPhase, NemesisSchedule, PhaseStep};
 pub use read_back::ReadBack;
 pub use stagger::Stagger;
 pub use threads::Threads;

@@ -28,7 +28,7 @@ pub use aimed::{AimedNemesis, INSTANT, Recipient, Scale, Sent};
 pub use draw::{Hosts, host_name};
 pub use effect::{Family, FaultEffect};
 pub use partition::{Grudges, Partition};
-pub use spans::{FaultSpan, FaultSpans, HistoryPoint, SpanEnd, SpanKind};
+pub use spans::{FaultSpan, FaultSpans, HistoryPoint, IncomingLinks, SpanEnd, SpanKind};
 pub use table::{Fault, FaultSpec, Prerequisite, TransitionNames};
 pub use target::Target;
 pub(super) use timing_faults::{back_value, lag_value, skew_back_value, skew_value};

@@ -16,6 +16,7 @@ mod late;
 mod latency;
 mod line;
 mod line_splitter;
+mod link;
 mod message_faults;
 mod node_lines;
 mod output;
@@ -50,14 +51,17 @@ pub use fault::{MessageFault, StepEffect};
 pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
 pub use header::{Header, RequestId};
 pub use inbox::{Delivery, DeliveryMode};
-pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
+pub use journal::{
+    CrashRecord, Endpoint, Fate, Journal, LinkTraffic, MessageRecord, MuteRecord, Stderr, Transfer, TruncationTimes,
+};
 pub use late::log_uniform_ms;
 pub use latency::{Latency, Shape};
 pub use line::MAX_LINE_BYTES;
 pub(crate) use line::SECOND_INIT_OK;
 pub use line::{BadLine, EmbeddedList};
 pub use line_splitter::LineSplitter;
-pub use message_faults::{FaultCounts, MessagePosition};
+pub use link::{Link, MessagePosition};
+pub use message_faults::FaultCounts;
 pub use node_lines::{Muted, TrailingText};
 pub use selection::Selection;
 pub use socket_links::SocketLinks;
@@ -102,8 +106,8 @@ impl Message {
     }
 
     /// Returns the link of a message between servers.
-    fn link(&self) -> Option<[usize; 2]> {
-        Some([self.from?, self.receiver?])
+    fn link(&self) -> Option<Link> {
+        Some(Link { from: self.from?, to: self.receiver? })
     }
 
     /// Appends the message to a buffer as a line of input for a node, including the newline.
@@ -130,6 +134,17 @@ pub struct Conditions {
     pub loss: f64,
     /// The probability that a message between servers is duplicated, until the final heal. Always 0 in Maelstrom.
     pub duplication: f64,
+}
+
+/// The messages for which the network writes a log line.
+#[derive(Debug, Clone, Copy)]
+pub struct LoggedMessages {
+    pub sent: bool,
+    pub received: bool,
+}
+
+impl LoggedMessages {
+    pub const NONE: Self = Self { sent: false, received: false };
 }
 
 /// The ID of the random stream reserved for message loss and duplication.
@@ -204,8 +219,7 @@ pub struct Network {
     lists: ListCache,
     /// Log lines for sent and received messages, if enabled (protocol §6.7).
     log: Vec<String>,
-    log_send: bool,
-    log_recv: bool,
+    logged: LoggedMessages,
 }
 
 impl Network {
@@ -233,14 +247,13 @@ impl Network {
             journal: Some(Journal::default()),
             lists: ListCache::default(),
             log: Vec::new(),
-            log_send: false,
-            log_recv: false,
+            logged: LoggedMessages::NONE,
         }
     }
 
-    /// Enables or disables the logging of sent and of received messages. See [`Network::drain_log`].
-    pub fn log(&mut self, send: bool, recv: bool) {
-        (self.log_send, self.log_recv) = (send, recv);
+    /// Selects the messages to log from now on. See [`Network::drain_log`].
+    pub const fn log(&mut self, logged: LoggedMessages) {
+        self.logged = logged;
     }
 
     /// Adds the scheduling delays of a real machine to deliveries.
@@ -338,7 +351,7 @@ impl Network {
     /// Counts, logs and records a message that was just sent. Returns its slot if the journal has recorded it.
     fn record_sent(&mut self, message: &Message, body_without_list: Rc<str>, has_client: bool) -> Option<Slot> {
         count_sent(&mut self.counts, has_client);
-        if self.log_send {
+        if self.logged.sent {
             self.log.push(log_line(":send", message));
         }
 
@@ -458,7 +471,7 @@ impl Network {
         assert!(message.sent <= now, "message {} was delivered before it was sent", message.id);
         self.settle(message.slot, now, Fate::Delivered);
         count_received(&mut self.counts, touches_client(&message.src, &message.dest));
-        if self.log_recv {
+        if self.logged.received {
             self.log.push(log_line(":recv", message));
         }
     }

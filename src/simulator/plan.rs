@@ -42,13 +42,13 @@ impl FinishedRun<'_> {
     /// Returns whether the journal has all the messages that the random latency and the random faults applied to.
     pub fn can_list_messages(self) -> bool {
         let journal = &self.outcome.journal;
-        journal.transfers().is_empty() && journal.truncated_at() == [None, None]
+        journal.transfers().is_empty() && journal.is_complete()
     }
 
     /// Returns the test that replays the run.
     pub fn to_plan(self, messages: Messages) -> TestConfig {
         let length = match self.outcome.recording.main_phase_end {
-            Some((_, length)) => length,
+            Some(end) => end.history_length,
             None => self.outcome.history.ops().len(),
         };
         self.plan_up_to(length, messages)
@@ -57,7 +57,7 @@ impl FinishedRun<'_> {
     /// Returns a test whose plan also lists the operations of the fault-free period, if the history ends with one.
     pub fn with_fault_free_period(self, messages: Messages) -> Option<TestConfig> {
         let Self { config, outcome } = self;
-        let (main_phase_end, main_phase_length) = outcome.recording.main_phase_end?;
+        let main_phase_end = outcome.recording.main_phase_end?;
         let has_period = config.rules.checks_progress
             && config.guarantees().obeys_generator
             && !config.workload.descriptor().data.has_final_state();
@@ -73,12 +73,12 @@ impl FinishedRun<'_> {
         test.reads_back = false;
 
         // Steps now heal the faults that the run healed after its main phase.
-        let transitions = entries[main_phase_length..].iter().filter_map(|op| FaultTransition::of(&op.f));
+        let transitions = entries[main_phase_end.history_length..].iter().filter_map(|op| FaultTransition::of(&op.f));
         let mut healed: Vec<_> = transitions.map(FaultTransition::fault).collect();
         // The history has two entries for each operation.
         healed.dedup();
         for fault in healed {
-            test.scenario.add(ScenarioStep::of(main_phase_end, ScenarioAction::Fault(fault.end()), &config.nodes));
+            test.scenario.add(ScenarioStep::of(main_phase_end.at, ScenarioAction::Fault(fault.end()), &config.nodes));
         }
         Some(test)
     }
@@ -218,7 +218,7 @@ impl FinishedRun<'_> {
 
     /// Returns the time until which the plan must wait, if its other steps would end it earlier than the run.
     fn final_wait(self) -> Option<Duration> {
-        let Some((end, length)) = self.outcome.recording.main_phase_end else { return self.wait_for_failure() };
+        let Some(end) = self.outcome.recording.main_phase_end else { return self.wait_for_failure() };
         if self.config.scenario.plan().is_some() {
             return None;
         }
@@ -226,9 +226,9 @@ impl FinishedRun<'_> {
         // Without operations, only the time limit ends the main phase.
         let has_no_operations = self.config.rate == 0.0;
         // An aimed nemesis may prolong the main phase without injecting a fault.
-        let last_entry = self.outcome.history.ops()[..length].last();
-        let is_prolonged = self.config.aims_faults && last_entry.is_none_or(|op| time_of(op) < end);
-        if has_no_operations || is_prolonged { Some(end) } else { None }
+        let last_entry = self.outcome.history.ops()[..end.history_length].last();
+        let is_prolonged = self.config.aims_faults && last_entry.is_none_or(|op| time_of(op) < end.at);
+        if has_no_operations || is_prolonged { Some(end.at) } else { None }
     }
 
     /// Returns the time until which the plan of a run that ended early must wait for the run's failure: the last crash,

@@ -61,17 +61,17 @@ pub use crate::config::{ClientProgram, ConfigProblem, Guarantees, MAX_NODES, Nod
 pub use crate::testbed::Crash;
 pub use crate::testbed::error::{ClientFailure, TestError, client_failure, culprit, is_flood, is_requested};
 pub use crate::testbed::fault_summary::{EffectiveFault, MissedStep};
-pub use crate::testbed::lateness::Lateness;
+pub use crate::testbed::lateness::{Lateness, LatenessMs};
 pub use crate::testbed::observer::{Phase, Resume, TestSnapshot, Unwatched, Watch, phase_name};
 pub use crate::testbed::operation_errors::{MalformedReply, OperationErrors};
-pub use crate::testbed::recording::{PerformedStep, Recording};
+pub use crate::testbed::recording::{MainPhaseEnd, PerformedStep, Recording};
 pub use crate::testbed::remark::{OverlapRemedy, Remark};
 pub use crate::testbed::request_log::{RequestLog, RequestRecord, RequestResult};
 pub use crate::testbed::staleness::StaleReader;
 pub(crate) use checkpoints::{Referee, Ruling};
 pub use convergence::{Convergence, Divergence};
 pub use majority::{MajorityResult, MajorityTrial};
-pub use outcome::{ExtendedResults, Outcome};
+pub use outcome::{ExtendedResults, NoVerdict, Outcome};
 pub use subject::{HostResources, virtual_time_obstacle};
 pub use throughput::Throughput;
 

@@ -26,6 +26,7 @@ pub use action::{MessageChoice, ScenarioAction};
 pub use aim::AimedFault;
 pub use duration::{format_duration, parse_duration};
 pub use error::{ActionError, ScenarioError};
+pub use file::ParsedScenario;
 pub(crate) use file::{SAVED_VERSION, quoted, read_saved_header};
 pub use step::{PlanSettings, Scenario, ScenarioStep};
 pub use syntax::ACTIONS;

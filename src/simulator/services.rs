@@ -33,6 +33,14 @@ pub struct StaleRead {
     pub shortfall: Option<i64>,
 }
 
+/// A service's answer to a request.
+#[derive(Debug)]
+pub(crate) struct ServiceAnswer {
+    pub(crate) body: String,
+    /// The number of writes by which the state of seq-kv lagged. It is 0 for the other services.
+    pub(crate) missed_writes: u64,
+}
+
 /// All services of one test.
 #[derive(Debug)]
 pub struct Services {
@@ -67,20 +75,21 @@ impl Services {
     /// Handles a request from `caller` to the service at index `service` in [`Services::NAMES`]. Returns the body of
     /// the reply, or `None` if the request's type is unknown.
     pub fn handle(&mut self, service: usize, caller: &str, body: &str, now: Time) -> Option<String> {
-        self.handle_with(service, caller, body, now, &mut None)
+        self.handle_with(service, caller, body, now, None).map(|answer| answer.body)
     }
 
     /// Like [`Services::handle`]. `staleness` is the number of writes by which the state of seq-kv lags. If it is
-    /// `None`, seq-kv draws it. Afterwards it holds the lag that applied.
+    /// `None`, seq-kv draws it.
     pub(crate) fn handle_with(
         &mut self,
         service: usize,
         caller: &str,
         body: &str,
         now: Time,
-        staleness: &mut Option<u64>,
-    ) -> Option<String> {
+        staleness: Option<u64>,
+    ) -> Option<ServiceAnswer> {
         let request = request::parse(body)?;
+        let mut missed_writes = 0;
         let reply = match (service, &request.operation) {
             (LIN_TSO, Operation::Timestamp) => {
                 let timestamp = self.next_timestamp;
@@ -91,14 +100,13 @@ impl Services {
             (LIN_TSO, _) | (_, Operation::Timestamp) => return None,
             (LIN_KV, _) => self.handle_linearizable(&request),
             (SEQ_KV, _) => {
-                let lag = self.sequential.choose_lag(caller, *staleness, &mut self.rng);
-                *staleness = Some(lag);
-                self.sequential.handle(caller, &request, lag, now)
+                missed_writes = self.sequential.choose_lag(caller, staleness, &mut self.rng);
+                self.sequential.handle(caller, &request, missed_writes, now)
             }
             // Only lww-kv remains.
             _ => self.last_write.handle(&request, &mut self.rng),
         };
-        Some(reply.body(&request.msg_id))
+        Some(ServiceAnswer { body: reply.body(&request.msg_id), missed_writes })
     }
 
     /// Returns the callers whose last read of some seq-kv key was stale.

@@ -27,7 +27,7 @@ use crate::cluster::{Cluster, OutputTail, Status};
 use crate::config::TestConfig;
 use crate::nemesis::ActiveFaults;
 use crate::network::jitter::{Delays, stream};
-use crate::network::{Network, Transfer};
+use crate::network::{LoggedMessages, Network, Transfer};
 use crate::scenario::ScenarioAction;
 use crate::services::Services;
 use crate::workload::client::TIMEOUT;
@@ -84,8 +84,8 @@ impl<'a> Testbed<'a> {
     /// Connects a cluster to a new network. No node is started yet.
     pub(crate) fn new(config: &'a TestConfig, cluster: &'a mut dyn Cluster, watch: &'a mut dyn Watch) -> Self {
         let mut network = create_network(config);
-        let (logs_sent, logs_received) = watch.follows_messages();
-        network.log(logs_sent, logs_received);
+        let (sent, received) = watch.follows_messages();
+        network.log(LoggedMessages { sent, received });
 
         let node_delays = move || {
             Delays::new(config.jitter, config.seed, NODE_JITTER_STREAM).with_instant_logs(config.has_instant_logs)

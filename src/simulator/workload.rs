@@ -37,7 +37,7 @@ use topology::Topology;
 use crate::generator::Invocation;
 use crate::workload::client::{ErrorPolicy, Request};
 
-pub use convergence_probe::ConvergenceProbe;
+pub use convergence_probe::{ConvergenceProbe, ProbeProgress};
 pub use descriptor::{Agreement, BuiltIn, CreatedMix, Data, Descriptor, LossOnKill, SwarmRules};
 pub use kind::{UnknownWorkload, WorkloadKind};
 pub use turns::Turns;

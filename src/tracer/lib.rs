@@ -24,8 +24,8 @@ mod ptrace;
 pub use network::{DelaySampler, Links, PacketFault, Transfer, TransferOutcome};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use ptrace::{
-    CapturedWrite, LoggedCall, Pace, Status, StderrSpan, Tracer, block_sigchld, unblock_sigchld_on_spawn,
-    withhold_descriptors,
+    CapturedWrite, LoggedCall, Pace, Status, StderrSpan, Tracer, UnreadOutputs, block_sigchld,
+    unblock_sigchld_on_spawn, withhold_descriptors,
 };
 
 /// The system cannot trace programs. The text says why, and what the user can do.

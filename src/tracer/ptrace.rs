@@ -82,7 +82,7 @@ mod work;
 pub use call_log::LoggedCall;
 pub use captures::CapturedWrite;
 pub use nodes::Status;
-pub use outputs::StderrSpan;
+pub use outputs::{StderrSpan, UnreadOutputs};
 pub use pace::Pace;
 pub use system::{block_sigchld, unblock_sigchld_on_spawn, withhold_descriptors};
 
@@ -138,7 +138,7 @@ struct NodeState {
     /// Whether the node has run since its output was last read.
     has_run: bool,
     /// Whether the node may have written to or closed its stdout and its stderr since then.
-    unread: [bool; 2],
+    unread: UnreadOutputs,
     /// The filter with which the node's program was started.
     base: filter::Base,
     user_time: cpu_time::Sample,
@@ -194,7 +194,7 @@ impl NodeState {
             is_starting: true,
             wake_reason: WakeReason::Nothing,
             has_run: false,
-            unread: [false; 2],
+            unread: UnreadOutputs::default(),
             base: filter::Base::Plain,
             user_time: cpu_time::Sample::default(),
             signaled: false,

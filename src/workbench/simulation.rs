@@ -508,7 +508,7 @@ impl Simulation {
         config.latency.mean_ms = u64::try_from(self.latency.as_millis()).unwrap_or(u64::MAX);
         if let Some(text) = self.scenario.as_ref().filter(|text| !text.is_empty()) {
             let parsed = Scenario::parse(text, &config.nodes);
-            (config.scenario, _) = parsed.map_err(|error| TestError::InvalidConfig(format!("scenario: {error}")))?;
+            config.scenario = parsed.map_err(|error| TestError::InvalidConfig(format!("scenario: {error}")))?.scenario;
         }
         let whole = self.latency.subsec_nanos().is_multiple_of(1_000_000);
         let mut refused: Vec<_> = config.problems().into_iter().map(describe).collect();

@@ -21,7 +21,7 @@ use commits::{CommitAnomaly, WrongOffset};
 use orders::LogOrders;
 use record::LogHistory;
 
-pub use anomaly::{LogAnomaly, LogCase, MessagePair, UnseenMessages};
+pub use anomaly::{LogAnomaly, LogCase, MessagePair, UnseenInLog, UnseenMessages};
 pub use lag::Lag;
 
 /// The maximum number of errors per anomaly that get an explanation.

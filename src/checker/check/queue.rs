@@ -42,7 +42,7 @@ pub struct QueueReport {
     /// The number of successful enqueues that completed before the final drain began.
     pub due_count: usize,
     /// The messages of those enqueues that no operation returned, each with its enqueue, in history order.
-    pub missing: Vec<(Value, u64)>,
+    pub missing: Vec<MissingMessage>,
     /// The number of missing messages that indeterminate operations cannot account for.
     pub lost_count: usize,
     /// The number of other successful enqueues whose message no operation returned. They may still be in the queue.
@@ -53,12 +53,30 @@ pub struct QueueReport {
     pub late_excuse: Option<Op>,
     /// The messages that were delivered before any enqueue could have added them.
     pub unexpected: Vec<Unexpected>,
-    /// The messages that were delivered more often than they can have been enqueued, each with its deliveries.
-    pub duplicated: Vec<(Value, Vec<u64>)>,
+    /// The messages that were delivered more often than they can have been enqueued.
+    pub duplicated: Vec<DuplicatedMessage>,
     /// Whether duplicates make the history invalid.
     pub is_exactly_once: bool,
     /// The result of checking the order, if that was requested.
     pub order: Option<order::OrderReport>,
+}
+
+/// An acknowledged message that no operation returned.
+#[derive(Debug, Clone, PartialEq)]
+pub struct MissingMessage {
+    /// The message.
+    pub message: Value,
+    /// The index of the completion that acknowledged it.
+    pub enqueue: u64,
+}
+
+/// A message that was delivered more often than it can have been enqueued.
+#[derive(Debug, Clone, PartialEq)]
+pub struct DuplicatedMessage {
+    /// The message.
+    pub message: Value,
+    /// The indices of the completions that delivered it.
+    pub deliveries: Vec<u64>,
 }
 
 /// A message that was delivered although it was not in the queue.
@@ -174,7 +192,10 @@ impl QueueReport {
 
         let deadlines = deadlines(&drains, missing.iter().map(|(position, _)| *position));
         self.excuse_missing(history, &tracks.blind, &deadlines);
-        self.missing = missing.into_iter().map(|(position, message)| (message.clone(), ops[position].index)).collect();
+        self.missing = missing
+            .into_iter()
+            .map(|(position, message)| MissingMessage { message: message.clone(), enqueue: ops[position].index })
+            .collect();
     }
 
     /// Counts the missing messages, given by their ascending `deadlines`, that no `blind` operation can have taken.
@@ -201,7 +222,7 @@ impl QueueReport {
             });
         } else if track.deliveries.len() > track.possible.len() {
             let deliveries = track.deliveries.iter().map(|position| ops[*position].index).collect();
-            self.duplicated.push((message.clone(), deliveries));
+            self.duplicated.push(DuplicatedMessage { message: message.clone(), deliveries });
         }
     }
 
@@ -222,7 +243,7 @@ impl QueueReport {
 
     /// Counts and lists the missing messages, which `words` describe in the singular and in the plural.
     fn list_missing(&self, anomaly: AnomalyKind, words: [&str; 2]) -> Option<Violation> {
-        Violation::listed(anomaly, words, self.missing.len(), self.missing.iter().map(|(message, _)| message))
+        Violation::listed(anomaly, words, self.missing.len(), self.missing.iter().map(|it| &it.message))
     }
 
     /// Describes the missing messages if indeterminate operations may have taken all of them.
@@ -267,7 +288,7 @@ impl QueueReport {
         let drain = self.final_drain?;
         let mut lines = vec![self.lost()?.sentence];
         let mut ops = vec![drain];
-        for (message, enqueue) in self.missing.iter().take(MAX_EXAMPLES) {
+        for MissingMessage { message, enqueue } in self.missing.iter().take(MAX_EXAMPLES) {
             lines.push(format!("Operation {enqueue} enqueued {}.", quoted(message)));
             ops.push(*enqueue);
         }
@@ -306,7 +327,7 @@ impl QueueReport {
     }
 
     /// Returns the duplicates that make the history invalid.
-    fn forbidden_duplicates(&self) -> &[(Value, Vec<u64>)] {
+    fn forbidden_duplicates(&self) -> &[DuplicatedMessage] {
         if self.is_exactly_once { &self.duplicated } else { &[] }
     }
 
@@ -321,7 +342,7 @@ impl QueueReport {
             BasicAnomaly::DuplicateMessage.into(),
             ["message was duplicated", "messages were duplicated"],
             self.forbidden_duplicates().len(),
-            self.forbidden_duplicates().iter().map(|(message, _)| message),
+            self.forbidden_duplicates().iter().map(|it| &it.message),
         );
         let out_of_order = self.order.as_ref().and_then(order::OrderReport::violation);
         [self.lost(), unexpected, duplicated, out_of_order].into_iter().flatten().collect()
@@ -340,7 +361,7 @@ impl Unexpected {
     }
 }
 
-fn duplicate_paragraph((message, deliveries): &(Value, Vec<u64>)) -> Paragraph {
+fn duplicate_paragraph(DuplicatedMessage { message, deliveries }: &DuplicatedMessage) -> Paragraph {
     let message = quoted(message);
     let count = deliveries.len();
     let title = format!("{message} was delivered {count} times, which is more often than it was enqueued");
@@ -361,9 +382,9 @@ impl CheckReport for QueueReport {
             ("lost-count", Value::count(self.lost_count)),
             ("unexpected-count", Value::count(self.unexpected.len())),
             ("duplicated-count", Value::count(self.duplicated.len())),
-            ("missing", self.missing.iter().map(|(message, _)| message.clone()).collect()),
+            ("missing", self.missing.iter().map(|it| it.message.clone()).collect()),
             ("unexpected", self.unexpected.iter().map(|it| it.message.clone()).collect()),
-            ("duplicated", self.duplicated.iter().map(|(message, _)| message.clone()).collect()),
+            ("duplicated", self.duplicated.iter().map(|it| it.message.clone()).collect()),
         ];
         if let Some(order) = &self.order {
             entries.push(("out-of-order", order.overtaken.iter().map(|it| it.message.clone()).collect()));

@@ -19,7 +19,8 @@ pub struct PartitionSpan {
 
 impl PartitionSpan {
     pub(crate) fn of(span: &FaultSpan) -> Self {
-        Self { from_us: span.start.us(), to_us: span.over().map(HistoryPoint::us), refused: span.links.clone() }
+        let refused = span.links.iter().map(|links| (links.receiver.clone(), links.senders.clone())).collect();
+        Self { from_us: span.start.us(), to_us: span.over().map(HistoryPoint::us), refused }
     }
 
     /// Returns whether the partition separates no nodes, which can happen in a small cluster.

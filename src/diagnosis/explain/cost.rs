@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use gossip_gloomers_checker::check::set_full::stable_elements;
+use gossip_gloomers_checker::check::set_full::{StableElement, stable_elements};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_simulator::network::MessageRecord;
@@ -32,14 +32,14 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
         return None;
     }
     let stable = stable_elements(evidence.history);
-    let (latency, slowest) = stable.last()?;
+    let StableElement { value: slowest, latency_ms: latency } = stable.last()?;
     // The journal of a long run is truncated, so skip values that may still have been spreading when it ended.
-    let truncated_at = evidence.journal.truncated_at()[1].map(|end| evidence.us(end));
+    let truncated_at = evidence.journal.truncated_at().servers.map(|end| evidence.us(end));
     let begun_by = truncated_at.map_or(i64::MAX, |end| end - latency * 1_000);
     let begun =
         evidence.history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke && op.time / 1_000 <= begun_by);
     let begun: HashSet<_> = begun.map(|(_, op)| op.value.identity()).collect();
-    let shown = stable.iter().rev().map(|(_, value)| value).filter(|value| begun.contains(&value.identity()));
+    let shown = stable.iter().rev().map(|it| &it.value).filter(|value| begun.contains(&value.identity()));
     let values: Vec<Value> = shown.take(MAX_VALUES).cloned().collect();
     let subjects = subjects(evidence, &values);
     let first = subjects.first().filter(|_| values.first() == Some(slowest));
@@ -123,7 +123,7 @@ fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<Explanat
 fn growth(evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
     let mut lengths: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for record in evidence.server_messages() {
-        lengths.entry(record.kind().unwrap_or_default()).or_default().push(record.body_prefix(0).1);
+        lengths.entry(record.kind().unwrap_or_default()).or_default().push(record.body_length());
     }
     let mean = |lengths: &[usize]| lengths.iter().sum::<usize>() / lengths.len().max(1);
     let of = |(kind, lengths): (String, Vec<usize>)| {

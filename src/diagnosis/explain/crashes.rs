@@ -149,7 +149,7 @@ pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, word
             }
             _ => String::new(),
         };
-        let (at, body, bytes) = (evidence.us(at), body_excerpt(record, MAX_BODY, &[]), record.body_prefix(0).1);
+        let (at, body, bytes) = (evidence.us(at), body_excerpt(record, MAX_BODY, &[]), record.body_length());
         let body = if bytes > MAX_BODY { format!("{body} ({bytes} bytes)") } else { body };
         let words = if place > first { "At the same instant, it received" } else { words };
         let sentence = format!("{words} {body} from {src} (message {id}){again}.");

@@ -18,7 +18,7 @@ use gossip_gloomers_checker::edn::{DeltaEncoder, Ints};
 use gossip_gloomers_checker::format::{self, Version};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{
-    CrashRecord, EmbeddedList, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr, StepEffect,
+    CrashRecord, EmbeddedList, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr, StepEffect, TruncationTimes,
 };
 use ruzstd::decoding::StreamingDecoder;
 use serde::{Deserialize, Serialize};
@@ -216,7 +216,8 @@ pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
         setting: setting.clone(),
         zero_ns: journal.zero_ns(),
         threads: journal.threads().to_vec(),
-        missing_from_ns: journal.truncated_at().map(|end| end.map(Time::as_nanos)),
+        missing_from_ns: [journal.truncated_at().clients, journal.truncated_at().servers]
+            .map(|end| end.map(Time::as_nanos)),
         muted: muted.collect(),
         died: died.collect(),
         stderr: journal.stderr().iter().map(StoredStderr::of).collect(),
@@ -238,8 +239,7 @@ impl<'a> StoredMessage<'a> {
     fn of(record: &'a MessageRecord, lists: &mut DeltaEncoder<'a>) -> io::Result<Self> {
         let list = record.array.as_deref().and_then(|array| {
             let (keep, new) = lists.of(&record.src, array.list())?;
-            let (at, length) = array.place();
-            Some(StoredList { at, length, keep, new })
+            Some(StoredList { at: array.offset(), length: array.text_length(), keep, new })
         });
         let fates = record.fates.iter().map(|(at, fate)| (at.as_nanos(), fate.name().into())).collect();
         Ok(Self {
@@ -324,7 +324,8 @@ fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJourn
         CrashRecord { at, node, status, stderr_excerpt: wrote }
     };
     let crashes = header.died.into_iter().map(crash).collect();
-    let ends = header.missing_from_ns.map(|end| end.map(Time::from_nanos));
+    let [clients, servers] = header.missing_from_ns.map(|end| end.map(Time::from_nanos));
+    let ends = TruncationTimes { clients, servers };
     let journal = Journal::stored(Time::from_nanos(header.zero_ns), records, ignored, mutes, header.threads, ends);
     let mut journal = journal.with_stored_transfers(transfers);
     journal.step_effects = header.step_effects;
@@ -414,7 +415,7 @@ mod tests {
             unknown,
             is_second_init_ok: true,
         }];
-        let ends = [None, Some(Time::from_millis(9))];
+        let ends = TruncationTimes { clients: None, servers: Some(Time::from_millis(9)) };
         let journal = Journal::stored(Time::from_millis(2), records, unheard, mutes, vec![(3, 0)], ends);
         let (status, wrote) = ("exit status: 1".into(), vec!["KeyError: 4".into()]);
         let crash = CrashRecord { at: Time::from_millis(8), node: "n1".into(), status, stderr_excerpt: wrote };

@@ -45,8 +45,8 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
             | LogCase::PrecommittedRead { key, value, .. } => add(2, key, from_ref(value)),
             LogCase::Sequence(MessagePair { key, skipped, .. }) => add(2, key, skipped),
             LogCase::Unseen(unseen) => {
-                for (key, _, messages) in &unseen.by_key {
-                    messages.chunks(1).for_each(|message| add(3, key, message));
+                for log in &unseen.by_key {
+                    log.first_messages.chunks(1).for_each(|message| add(3, &log.key, message));
                 }
             }
             LogCase::CycleExists { .. } | LogCase::EmptyGraph => {}
@@ -105,7 +105,7 @@ fn wrong_commits(report: &KafkaReport) -> impl Iterator<Item = Explanation> {
         let wrong = remaining.remove(remaining.iter().position(|it| it.anomaly().name() == paragraph.anomaly)?);
         Some(Explanation {
             focus: vec![Focus::item(Some(&wrong.key), None)],
-            title_ops: wrong.forgotten.iter().map(|(_, poll)| *poll).chain([wrong.index]).collect(),
+            title_ops: wrong.forgotten.iter().map(|commit| commit.poll_index).chain([wrong.index]).collect(),
             ..Explanation::from_paragraph(paragraph)
         })
     })

@@ -28,7 +28,7 @@ const MAX_BATCH: usize = 12;
 
 /// Returns the length of the longest list in a message.
 fn size(record: &MessageRecord) -> Option<usize> {
-    let body: Map<_, _> = serde_json::from_str(&record.body_prefix(usize::MAX).0).ok()?;
+    let body: Map<_, _> = serde_json::from_str(&record.full_body()).ok()?;
     body.values().filter_map(|member| member.as_array().map(Vec::len)).max()
 }
 

@@ -207,7 +207,8 @@ impl SetElement<'_, '_> {
     /// Explains a value that a read should not contain, or should contain only once.
     fn explain_unexpected(&self, anomaly: SetAnomaly, case: &SetCase) -> Explanation {
         let evidence = self.evidence;
-        let (name, (_, index)) = (self.name(), case.read);
+        let name = self.name();
+        let index = case.read_index;
         let read = evidence.history.ops().iter().find(|op| op.index == index);
         let node = read.map_or("?", |read| evidence.node_of(read));
         let title = match anomaly {

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::{Conditions, Delivery, Journal, Latency, Network, Shape};
+use gossip_gloomers_simulator::network::{Conditions, Delivery, Journal, Latency, Network, Shape, TruncationTimes};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::{Value as Json, json};
 
@@ -111,8 +111,11 @@ impl Run {
 
     fn with_evidence<T>(mut self, read: impl FnOnce(&Evidence<'_>) -> T) -> T {
         let all = self.network.take_journal(Time::ZERO);
-        let (records, unheard, ends) =
-            (all.records().to_vec(), all.ignored_messages().to_vec(), [self.truncated_at; 2]);
+        let (records, unheard, ends) = (
+            all.records().to_vec(),
+            all.ignored_messages().to_vec(),
+            TruncationTimes { clients: self.truncated_at, servers: self.truncated_at },
+        );
         let journal = Journal::stored(Time::ZERO, records, unheard, all.mutes().into(), all.threads().into(), ends);
         let history: History = self.history.parse().expect("a history");
         let nodes = NODES.map(str::to_owned).to_vec();

@@ -27,7 +27,7 @@ fn missing_at(evidence: &Evidence<'_>, step: &ExplanationStep) -> Option<Hint> {
         *it.src == *node && evidence.is_node(&it.dest) && !it.header.is_reply() && evidence.us(it.sent) >= restarted_us
     };
     let journal = evidence.journal;
-    let is_complete = journal.truncated_at() == [None, None] && journal.transfers().is_empty();
+    let is_complete = journal.is_complete() && journal.transfers().is_empty();
     let is_missing = is_complete && journal.records().iter().filter(is_topology).count() == 1;
     (is_missing && !journal.records().iter().any(is_request))
         .then(|| Hint::NoTopology { node: node.to_owned(), restarted_us })

@@ -145,7 +145,7 @@ fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> StepFact {
         key: reason.map(|it| it.key.to_json()),
         value: reason.and_then(|it| it.value.as_ref()).map(Value::to_json),
         next: reason.and_then(|it| it.next.as_ref()).map(Value::to_json),
-        micro_ops: reason.map_or([None; 2], |it| it.steps),
+        micro_ops: reason.map_or([None; 2], |it| [it.source_step, it.target_step]),
         words: edge.describe([&before.to_string(), &after.to_string()], ops),
     }
 }
@@ -312,10 +312,10 @@ fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -
     let reason = edge.evidence.as_ref().filter(|_| is_list && edge.label == RW && op.kind == OpKind::Ok)?;
     let (key, element) = (&reason.key, reason.next.as_ref()?);
     let later = evidence.history.pairs().filter(|(begin, _)| begin.index > op.index).filter_map(|(_, end)| end);
-    let later = later.filter(|end| end.kind == OpKind::Ok).flat_map(steps);
-    let reads = later.filter(|(is_read, at, _)| *is_read && *at == key);
+    let later = later.filter(|end| end.kind == OpKind::Ok).flat_map(|end| txn_steps(&end.value));
+    let reads = later.filter(|step| step.is_read() && step.key == key);
     let has = |list: &Value| list.items().is_some_and(|mut items| items.any(|other| *other == *element));
-    let mut lists = reads.map(|(.., list)| has(list)).peekable();
+    let mut lists = reads.map(|read| has(read.value)).peekable();
     lists.peek()?;
     let (element, key) = (element.to_json(), key.to_json());
     let at = seconds(op.time / 1_000);

@@ -182,7 +182,7 @@ impl<'run> EventSearch<'_, 'run> {
             // Gossip may have an ID without expecting a reply.
             is_about_waiting && self.is_cited(request)
         };
-        let may_lack_reply = evidence.journal.truncated_at().iter().any(Option::is_some);
+        let may_lack_reply = !evidence.journal.is_complete();
         if !is_request || !is_awaited || may_lack_reply {
             return false;
         }

@@ -66,7 +66,8 @@ pub(super) fn repeat(
     let is_done = probe.borrow().is_done();
     let is_same = |(one, other): (&MessageRecord, &MessageRecord)| {
         (one.sent, &one.src, &one.dest) == (other.sent, &other.src, &other.dest)
-            && one.body_prefix(usize::MAX) == other.body_prefix(usize::MAX)
+            && one.body_length() == other.body_length()
+            && one.full_body() == other.full_body()
     };
     let is_prefix = |records: &[MessageRecord], replayed: &[MessageRecord]| {
         (is_done || records.len() <= replayed.len()) && records.iter().zip(replayed).all(is_same)

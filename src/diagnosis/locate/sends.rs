@@ -128,7 +128,7 @@ fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a StackRecorder, mute: &Mute
 fn sent_at_once(evidence: &Evidence<'_>, at: Time, node: &str) -> Option<Vec<u64>> {
     let records = evidence.journal.records();
     let at_once = records[records.partition_point(|it| it.sent < at)..].iter().take_while(|it| it.sent == at);
-    let is_complete = evidence.journal.truncated_at().into_iter().flatten().all(|end| at < end);
+    let is_complete = evidence.journal.truncated_at().earliest().is_none_or(|end| at < end);
     is_complete.then(|| at_once.filter(|it| &*it.src == node).map(|it| it.id).collect())
 }
 

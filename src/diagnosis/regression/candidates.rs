@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::nemesis::Fault;
-use gossip_gloomers_simulator::network::MessageFault;
+use gossip_gloomers_simulator::network::{Link, MessageFault};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 
@@ -56,7 +56,7 @@ fn portable(test: &TestConfig) -> TestConfig {
             // Without such steps, the seed chooses where threads are preempted.
             ScenarioAction::Preempt { .. } => return None,
             // A renamed message must not turn the test into one that passes the bug. Services keep their names.
-            ScenarioAction::Message { ends, .. } => step.is_optional && ends.iter().any(|end| *end >= test.nodes.len()),
+            ScenarioAction::Message { link, .. } => step.is_optional && link.from.max(link.to) >= test.nodes.len(),
             // Any program is exposed to these faults, although a fixed one may have no message for a partition to drop.
             ScenarioAction::Fault(_) | ScenarioAction::Loss(_) => true,
             ScenarioAction::Aimed(_)
@@ -74,7 +74,8 @@ fn portable(test: &TestConfig) -> TestConfig {
 fn with_partition(plan: &TestConfig) -> Option<TestConfig> {
     let (nodes, steps) = (&plan.nodes, plan.scenario.steps());
     let link = |step: &ScenarioStep| {
-        let ScenarioAction::Message { ends: [from, to], message_fault: MessageFault::Dropped, .. } = step.action else {
+        let ScenarioAction::Message { link: Link { from, to }, message_fault: MessageFault::Dropped, .. } = step.action
+        else {
             return None;
         };
         Some(format!("{} > {}", nodes.get(from)?, nodes.get(to)?))

@@ -2,7 +2,7 @@
 
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::network::jitter::Jitter;
-use gossip_gloomers_simulator::network::{DeliveryMode, MessageFault};
+use gossip_gloomers_simulator::network::{DeliveryMode, Link, MessageFault};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
 
@@ -42,7 +42,7 @@ pub(super) fn with_less_jitter(test: &TestConfig, facts: &[OperationFacts]) -> V
 
 /// Returns variants without jitter in which one of the `messages` is so late that the next operations overtake it. In
 /// the last two variants, a constant latency makes the operations overlap instead.
-pub(super) fn with_pinned_order(test: &TestConfig, messages: &[([usize; 2], MessageChoice)]) -> Vec<TestConfig> {
+pub(super) fn with_pinned_order(test: &TestConfig, messages: &[(Link, MessageChoice)]) -> Vec<TestConfig> {
     let test = steady(&hosts::with_own_clients(test));
     // With held delivery, nothing can overtake the message that a receiver is waiting for.
     let spaced =
@@ -51,8 +51,8 @@ pub(super) fn with_pinned_order(test: &TestConfig, messages: &[([usize; 2], Mess
     let mut variants = Vec::new();
     for overtaking in (1..=MAX_OVERTAKING).take(test.scenario.operations().max(2) - 1) {
         let latency = Duration::from_millis(test.latency.mean_ms) + SPACING * overtaking + SPACING / 2;
-        variants.extend(messages.iter().cloned().map(|(ends, choice)| {
-            let delay = ScenarioAction::Message { ends, choice, message_fault: MessageFault::Delayed(latency) };
+        variants.extend(messages.iter().cloned().map(|(link, choice)| {
+            let delay = ScenarioAction::Message { link, choice, message_fault: MessageFault::Delayed(latency) };
             changed(&spaced, |it| it.scenario.add(ScenarioStep::of(start, delay, &test.nodes)))
         }));
     }

@@ -19,7 +19,7 @@ pub(super) fn with_fewer_nodes(test: &TestConfig, cited: &[usize], min: usize) -
         ScenarioAction::Invoke { node, .. }
         | ScenarioAction::Send { node, .. }
         | ScenarioAction::Preempt { node, .. } => vec![*node],
-        ScenarioAction::Message { ends, .. } => ends.to_vec(),
+        ScenarioAction::Message { link, .. } => vec![link.from, link.to],
         ScenarioAction::Fault(_)
         | ScenarioAction::Aimed(_)
         | ScenarioAction::Loss(_)

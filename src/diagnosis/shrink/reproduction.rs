@@ -6,7 +6,7 @@ use gossip_gloomers_checker::history::{OpKind, Process};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::{Switch, Threads};
 use gossip_gloomers_simulator::judge::Failure;
-use gossip_gloomers_simulator::network::{Fate, MessageFault, MessageRecord};
+use gossip_gloomers_simulator::network::{Fate, Link, MessageFault, MessageRecord};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
 use gossip_gloomers_simulator::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
@@ -69,7 +69,7 @@ pub struct Reproduction {
     /// The nodes that the explanation of the finding mentions.
     pub(super) cited_nodes: Vec<usize>,
     /// The first messages that servers sent to nodes, counted from the first operation, each with its link.
-    pub(super) first_messages: Vec<([usize; 2], MessageChoice)>,
+    pub(super) first_messages: Vec<(Link, MessageChoice)>,
     /// A step for each suspension of a thread.
     pub(super) switches: Vec<ScenarioStep>,
     /// Whether a program had several threads.
@@ -153,14 +153,14 @@ fn stale_times(run: FinishedRun<'_>, test: &TestConfig) -> BTreeMap<usize, Durat
     let journal = &run.outcome.journal;
     let time = |step: &ScenarioStep| {
         let ScenarioAction::Message {
-            ends,
+            link,
             choice: MessageChoice::OfType(kind, 1),
             message_fault: MessageFault::Stale(_),
         } = &step.action
         else {
             return None;
         };
-        let node = test.nodes.get(ends[0])?;
+        let node = test.nodes.get(link.from)?;
         let timed = journal.records().iter().filter(|it| it.id >= run.outcome.recording.first_timed_message);
         let on_link = timed.filter(|it| *it.src == **node && *it.dest == *Services::SEQUENTIAL);
         let of_type = on_link.filter(|it| it.kind().as_ref() == Some(kind));
@@ -179,7 +179,7 @@ fn facts(
     let cited: BTreeSet<u64> = finding.steps.iter().filter_map(|step| step.op).collect();
     let steps: Vec<_> = operations(plan).collect();
     let mut facts: Vec<_> = steps.iter().map(|step| OperationFacts { end: step.at, is_cited: false }).collect();
-    let length = outcome.recording.main_phase_end.map_or(usize::MAX, |(_, length)| length) as u64;
+    let length = outcome.recording.main_phase_end.map_or(usize::MAX, |end| end.history_length) as u64;
     let mut pairs: Vec<_> = outcome.history.pairs().filter(|(begin, _)| begin.index < length).collect();
     pairs.sort_by_key(|(begin, _)| begin.index);
     let time = |nanoseconds: i64| Duration::from_nanos(nanoseconds.unsigned_abs());
@@ -241,15 +241,16 @@ fn idle_steps(run: FinishedRun<'_>, test: &TestConfig) -> Vec<usize> {
     steps.filter(|(_, step)| step.action.is_fault() && is_idle(step)).map(|(index, _)| index).collect()
 }
 
-fn first_messages(run: FinishedRun<'_>, plan: &TestConfig) -> Vec<([usize; 2], MessageChoice)> {
+fn first_messages(run: FinishedRun<'_>, plan: &TestConfig) -> Vec<(Link, MessageChoice)> {
     let (journal, nodes) = (&run.outcome.journal, || plan.nodes.iter().map(String::as_str));
     let start = journal.zero() + operations(plan).next().map_or(Duration::ZERO, |step| step.at);
     let mut counts = BTreeMap::new();
     let select = |record: &MessageRecord| {
         let from = nodes().chain(Services::NAMES).position(|name| *name == *record.src)?;
-        let (ends, kind) = ([from, nodes().position(|name| *name == *record.dest)?], record.kind()?);
-        let nth = *counts.entry((ends, kind.clone())).and_modify(|count| *count += 1).or_insert(1);
-        Some((ends, MessageChoice::OfType(kind, nth)))
+        let link = Link { from, to: nodes().position(|name| *name == *record.dest)? };
+        let kind = record.kind()?;
+        let nth = *counts.entry((link, kind.clone())).and_modify(|count| *count += 1).or_insert(1);
+        Some((link, MessageChoice::OfType(kind, nth)))
     };
     journal.records().iter().filter(|record| record.sent >= start).filter_map(select).take(MAX_DELAYED).collect()
 }

@@ -1,5 +1,6 @@
 //! Tests the edits of plans, and that each of them makes a plan simpler.
 
+use gossip_gloomers_simulator::network::Link;
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::scenario::{MessageChoice, Scenario};
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -19,7 +20,7 @@ fn plan_on(nodes: usize, steps: &str) -> TestConfig {
     };
     let toml = format!("version = 2\n[plan]\n{}", steps.split("; ").map(table).collect::<String>());
     let (concurrency, nodes) = (nodes, TestConfig::numbered_nodes(nodes));
-    let (scenario, _) = Scenario::parse(&toml, &nodes).expect("a valid plan");
+    let scenario = Scenario::parse(&toml, &nodes).expect("a valid plan").scenario;
     TestConfig { workload: WorkloadKind::GCounter, nodes, concurrency, scenario, ..TestConfig::default() }
 }
 
@@ -86,7 +87,8 @@ fn less_idle_time_is_simpler_and_so_is_rounding_up() {
 #[test]
 fn a_delay_is_simpler_than_jitter_and_another_seed_is_not() {
     let test = TestConfig { jitter: Jitter::Quiet, ..plan("100 n0 adds 1; 101 n1 adds 2") };
-    let variants = chance::with_pinned_order(&test, &[([0, 1], MessageChoice::OfType("news".to_owned(), 1))]);
+    let variants =
+        chance::with_pinned_order(&test, &[(Link { from: 0, to: 1 }, MessageChoice::OfType("news".to_owned(), 1))]);
     assert_simplified(&test, &variants[0], "100 n0 adds 1; 100 delay n0 > n1 news by 15ms; 110 n1 adds 2");
     assert!(variants.iter().all(|variant| variant.jitter == Jitter::None));
     assert_eq!(Complexity::of(&changed(&test, |test| test.seed += 1)), Complexity::of(&test));

@@ -34,15 +34,14 @@ impl Echoes {
         let lines = || stderr.text.lines().filter_map(split);
         let max_bytes = 2 * lines().map(|(_, rest)| rest.len()).max().unwrap_or_default();
         let is_loggable = |record: &&MessageRecord| {
-            stderr.times.last().is_some_and(|last| record.sent <= *last + MAX_LEAD)
-                && record.body_prefix(0).1 <= max_bytes
+            stderr.times.last().is_some_and(|last| record.sent <= *last + MAX_LEAD) && record.body_length() <= max_bytes
         };
         let messages: Vec<_> = messages.filter(is_loggable).collect();
         let names: BTreeSet<&str> = messages.iter().flat_map(|record| [&*record.src, &*record.dest]).collect();
         let hosts = names.into_iter().flat_map(words).collect();
         let filler = FILLER.split_whitespace().collect();
         let mut echoes = Self { filler, labels: HashSet::new(), hosts, contents: HashSet::new() };
-        let content = |record: &&MessageRecord| echoes.content(&record.body_prefix(max_bytes).0);
+        let content = |record: &&MessageRecord| echoes.content(&record.body_prefix(max_bytes));
         let is_init = |record: &&&MessageRecord| matches!(record.kind().as_deref(), Some("init" | "init_ok"));
         let inits: Vec<_> = messages.iter().filter(is_init).take(2).map(content).collect();
         let contents = messages.iter().map(content).collect();

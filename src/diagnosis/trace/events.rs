@@ -11,7 +11,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::crash_output::call_stack_lines;
-use gossip_gloomers_simulator::network::{Fate, Header, MessageRecord, Stderr, StepEffect};
+use gossip_gloomers_simulator::network::{Fate, Header, MessageRecord, Stderr, StepEffect, TruncationTimes};
 
 use super::echoes::Echoes;
 use super::event::{Event, EventKind, MIN_NOTABLE_DELAY};
@@ -221,7 +221,7 @@ fn incidents<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> {
     for crash in journal.crashes() {
         events.push(last(crash.at, Some(&crash.node), format!("{} crashes ({})", crash.node, crash.status)));
     }
-    let [clients, servers] = journal.truncated_at();
+    let TruncationTimes { clients, servers } = journal.truncated_at();
     let transfers = journal.transfers().last().filter(|_| journal.are_transfers_truncated()).map(|last| last.sent);
     for (end, what) in
         [(clients, "messages of clients"), (servers, "messages between servers"), (transfers, "socket transfers")]

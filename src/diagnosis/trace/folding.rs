@@ -98,7 +98,7 @@ fn likeness<'a>(event: &Event<'a>, role: FoldRole, folding: Folding, stretch: us
 
 /// Returns a body without the fields that number messages.
 fn without_ids(record: &MessageRecord) -> String {
-    let (body, _) = record.body_prefix(usize::MAX);
+    let body = record.full_body();
     let Ok(members) = json::members(&body) else { return body.to_string() };
     let members = members.iter().filter(|(name, _)| name != "msg_id" && name != "in_reply_to");
     members.flat_map(|(name, value)| [&**name, ":", value.get(), ","]).collect()

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use gossip_gloomers_runtime::time::{Duration, Time};
-use gossip_gloomers_simulator::cluster::facts::reported_role;
+use gossip_gloomers_simulator::cluster::facts::{NodeRole, reported_role};
 
 use super::event::{Event, EventKind};
 use crate::evidence::Evidence;
@@ -22,7 +22,7 @@ pub(super) fn role_changes(events: &[Event<'_>]) -> Vec<usize> {
     let (mut roles, mut changes) = (BTreeMap::new(), Vec::new());
     for (position, event) in events.iter().enumerate() {
         if let EventKind::Log { host, line, .. } = event.kind
-            && let Some((node, role)) = reported_role(host, line)
+            && let Some(NodeRole { node, role }) = reported_role(host, line)
             && roles.insert(node, role.clone()) != Some(role)
         {
             changes.push(position);
@@ -71,7 +71,7 @@ pub(super) fn unanswered_requests(
     end: Time,
 ) -> Vec<usize> {
     // A full journal may lack the reply.
-    if evidence.journal.truncated_at()[0].is_some() {
+    if evidence.journal.truncated_at().clients.is_some() {
         return Vec::new();
     }
     let mut replies = HashMap::new();

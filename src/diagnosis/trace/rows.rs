@@ -67,7 +67,7 @@ impl<'a> RowWriter<'a> {
     fn describe(&self, event: &Event<'_>) -> String {
         let cut = |text: &str| self.focus.map_or_else(|| text.to_owned(), |focus| excerpt(text, MAX_CHARS, focus));
         match &event.kind {
-            EventKind::Message(it) => format!("{} -> {} {}", it.src, it.dest, cut(&it.body_prefix(usize::MAX).0)),
+            EventKind::Message(it) => format!("{} -> {} {}", it.src, it.dest, cut(&it.full_body())),
             EventKind::Transfer(record) => {
                 let number = |name| record.member(name).unwrap_or_default();
                 format!(
@@ -184,7 +184,7 @@ impl<'a> RowWriter<'a> {
 /// Formats a body as its type and its fields, such as `snapshot index=26`. Long fields come last, where the text is
 /// cut. Returns `None` if the journal has only a part of the body.
 fn summarize(record: &MessageRecord) -> Option<String> {
-    let body: Json = serde_json::from_str(&record.body_prefix(usize::MAX).0).ok()?;
+    let body: Json = serde_json::from_str(&record.full_body()).ok()?;
     let mut fields = body.as_object()?.clone();
     fields.retain(|name, _| !["type", "msg_id", "in_reply_to"].contains(&name.as_str()));
     let text = format!("{} {}", record.header.kind_or_empty(), summarize_fields(&fields));

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{
-    CrashRecord, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr, StepEffect,
+    CrashRecord, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr, StepEffect, TruncationTimes,
 };
 use serde_json::json;
 
@@ -93,10 +93,11 @@ impl Run {
         let mut messages = self.messages.clone();
         messages.sort_by_key(|record| record.sent);
         let threads = vec![(0, 0), (1, 1), (2, 2)];
-        let mut journal = Journal::stored(Time::ZERO, messages, Vec::new(), self.mutes.clone(), threads, [None; 2])
-            .with_stored_transfers(self.transfers.clone())
-            .with_crashes(self.crashes.clone())
-            .with_stderr(vec![("n0".into(), self.stderr.clone())]);
+        let mut journal =
+            Journal::stored(Time::ZERO, messages, Vec::new(), self.mutes.clone(), threads, TruncationTimes::default())
+                .with_stored_transfers(self.transfers.clone())
+                .with_crashes(self.crashes.clone())
+                .with_stderr(vec![("n0".into(), self.stderr.clone())]);
         journal.step_effects.clone_from(&self.step_effects);
         read(&Evidence::new(&setting, &history, &journal))
     }

@@ -434,12 +434,19 @@ impl State {
     }
 }
 
+/// A node with the role that was reported for it.
+#[derive(Debug)]
+pub struct NodeRole {
+    pub node: String,
+    pub role: String,
+}
+
 /// Returns the node and its role, if this line of a `host`'s stderr reports a role.
-pub fn reported_role(host: &str, line: &str) -> Option<(String, String)> {
+pub fn reported_role(host: &str, line: &str) -> Option<NodeRole> {
     let Fact { node, claim: FactClaim::Role(role), .. } = logged::of_stderr(line.as_bytes())?.ok()? else {
         return None;
     };
-    Some((node.unwrap_or_else(|| host.to_owned()), role))
+    Some(NodeRole { node: node.unwrap_or_else(|| host.to_owned()), role })
 }
 
 #[cfg(test)]

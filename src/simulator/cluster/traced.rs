@@ -18,7 +18,7 @@ use std::process::{Child, Command};
 use std::rc::Rc;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
-use gossip_gloomers_tracer::{self as tracer, Tracer, folders};
+use gossip_gloomers_tracer::{self as tracer, Tracer, UnreadOutputs, folders};
 use pipes::{PIPE_CAPACITY, Pipes};
 use sinks::{collect_assertions, log_calls};
 
@@ -85,13 +85,6 @@ struct NodeIo {
     /// The simulated delay of the node's next wake-up.
     waking: Duration,
     backlog: Backlog,
-}
-
-/// The outputs that a node may have written to or closed since they were last read.
-#[derive(Clone, Copy)]
-struct UnreadOutputs {
-    stdout: bool,
-    stderr: bool,
 }
 
 /// The result of reading the nodes' output.
@@ -237,9 +230,9 @@ impl TracedCluster {
         let now = self.tracer.now();
         let mut drained = Drained::default();
         for node in 0..self.hosts.len() {
-            let Some([stdout, stderr]) = self.tracer.take_unread(node) else { continue };
+            let Some(unread) = self.tracer.take_unread(node) else { continue };
             let mut line_bytes = 0;
-            drained.bytes += self.read(node, UnreadOutputs { stdout, stderr }, &mut |line| {
+            drained.bytes += self.read(node, unread, &mut |line| {
                 drained.lines += 1;
                 line_bytes += line.len() as u64;
                 on_line(node, now, line);
@@ -400,7 +393,7 @@ impl Cluster for TracedCluster {
     fn kill(&mut self, node: usize) {
         self.tracer.kill(node);
         // The last output is kept for the log and for crash reports, but its messages are not sent.
-        self.read(node, UnreadOutputs { stdout: true, stderr: true }, &mut |_| {});
+        self.read(node, UnreadOutputs::BOTH, &mut |_| {});
         if let Some(collector) = &self.assertions {
             collector.borrow_mut().end(node);
         }

@@ -16,6 +16,6 @@ mod values;
 
 pub use definition::{Command, Group, TestOption};
 pub use load::NODE_OPTIONS;
-pub use overrides::{InvalidValue, Overrides};
+pub use overrides::{InvalidValue, Overrides, WorkloadChoice};
 pub use table::{TestCommand, all, named};
 pub use values::{BareNumber, Refusal, duration};

@@ -333,13 +333,10 @@ impl FaultLedger {
     fn add_remaining_steps(&mut self, steps: &[&ScenarioStep]) {
         for step in steps {
             // A step with a position applies regardless of its time.
-            if let ScenarioAction::Message {
-                ends: [from, to],
-                choice: MessageChoice::Position(number),
-                message_fault,
-            } = step.action
+            if let ScenarioAction::Message { link, choice: MessageChoice::Position(number), message_fault } =
+                step.action
             {
-                self.on_message_step(step, None, (from, to, number), message_fault);
+                self.on_message_step(step, None, MessagePosition { link, number }, message_fault);
             } else {
                 self.add(RequestedFault::Ending, Source::of(step), None);
             }

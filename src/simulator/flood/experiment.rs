@@ -13,7 +13,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use super::replies::{AnsweredReply, ReplyChains};
 use super::sample::{Sample, has_cycle};
 use super::traffic::{Content, MIN_PAUSE, Meter, RefusedCall, TOKENS_PER_LINK, WINDOW, Window};
-use crate::network::{Message, Network};
+use crate::network::{Link, Message, Network};
 
 /// The time that the nodes get for the messages that they already have. It exceeds the stalls of a busy machine.
 const SETTLING: Duration = Duration::from_millis(50);
@@ -110,7 +110,7 @@ pub(super) struct Surroundings<'a> {
 /// An undelivered message from a node, other than an answer.
 struct Held {
     id: u64,
-    link: [usize; 2],
+    link: Link,
     fingerprint: u64,
     is_call: bool,
 }
@@ -167,7 +167,7 @@ struct Baseline {
     /// Whether the links pass on more different messages than tokens explain, however few are in flight at once.
     has_many_contents: bool,
     /// The links that kept repeating a message while most messages got no answer.
-    unanswered_links: BTreeSet<[usize; 2]>,
+    unanswered_links: BTreeSet<Link>,
 }
 
 impl Baseline {
@@ -259,7 +259,8 @@ impl Experiment {
     }
 
     /// Counts a node's message towards the current step: the settling, the silence or the sample.
-    pub(super) fn on_send(&mut self, link @ [from, to]: [usize; 2], message: &Message, now: Time) {
+    pub(super) fn on_send(&mut self, link: Link, message: &Message, now: Time) {
+        let Link { from, to } = link;
         let is_to_service = to >= self.nodes;
         let is_watched = match self.caller {
             Some(caller) => from == caller && is_to_service,
@@ -347,7 +348,7 @@ impl Experiment {
                 {
                     held.push(Held {
                         id: message.id,
-                        link: [from, to],
+                        link: Link { from, to },
                         fingerprint: message.header.fingerprint,
                         is_call: message.header.msg_id.is_some(),
                     });

@@ -7,6 +7,7 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::traffic::{Content, DENSE_INTERVAL, FastMap, MAX_RETRIES, MIN_PAUSE, RefusedCall, with_room};
+use crate::network::Link;
 
 /// An excess is forgotten after a pause of this length.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -160,7 +161,7 @@ pub(super) struct WorkLimit {
     nodes: u64,
     /// The number of requests that clients have sent.
     requests: u64,
-    links: FastMap<[usize; 2], LinkPace>,
+    links: FastMap<Link, LinkPace>,
     /// When each message that a fault kept from being answered was last sent.
     attempts: FastMap<Content, Time>,
     /// The number of messages that are no excess because they answer a released backlog.
@@ -216,7 +217,7 @@ impl WorkLimit {
     }
 
     /// Counts a message between two nodes. Correct nodes retry on a disturbed link, so only hasty retries count there.
-    pub(super) fn on_message(&mut self, link: [usize; 2], fingerprint: u64, is_disturbed: bool, now: Time) {
+    pub(super) fn on_message(&mut self, link: Link, fingerprint: u64, is_disturbed: bool, now: Time) {
         let content = (link, fingerprint);
         if is_disturbed {
             let previous_attempt = with_room(&mut self.attempts).insert(content, now);
@@ -325,7 +326,7 @@ mod tests {
             }
             for number in 0..count(ms) {
                 let link = usize::try_from(sent % links).expect("a few links");
-                limit.on_message([link, 0], content(ms, number), false, Time::from_millis(ms));
+                limit.on_message(Link { from: link, to: 0 }, content(ms, number), false, Time::from_millis(ms));
                 sent += 1;
             }
             if limit.check(Time::from_millis(ms), sent * work_per_message).is_err() {
@@ -372,7 +373,7 @@ mod tests {
     fn a_trial_that_expects_a_flood_ends_at_a_smaller_excess() {
         for expects_flood in [false, true] {
             let mut limit = WorkLimit { expects_flood, ..WorkLimit::new(2, 0.0, false) };
-            (0..MIN_EXCESS / 2).for_each(|_| limit.on_message([1, 0], 1, false, Time::ZERO));
+            (0..MIN_EXCESS / 2).for_each(|_| limit.on_message(Link { from: 1, to: 0 }, 1, false, Time::ZERO));
             assert_eq!(limit.check(Time::ZERO, 0).is_err(), expects_flood);
         }
     }
@@ -382,7 +383,7 @@ mod tests {
         let is_flood = |released| {
             let mut limit = WorkLimit::new(2, 0.0, false);
             limit.on_release(released);
-            (0..2 * MIN_EXCESS).for_each(|_| limit.on_message([1, 0], 1, false, Time::ZERO));
+            (0..2 * MIN_EXCESS).for_each(|_| limit.on_message(Link { from: 1, to: 0 }, 1, false, Time::ZERO));
             limit.check(Time::ZERO, 0).is_err()
         };
         assert!(is_flood(100) && !is_flood(usize::try_from(2 * MIN_EXCESS).expect("a small number")));
@@ -394,7 +395,7 @@ mod tests {
             let mut limit = WorkLimit::new(2, 0.0, false);
             (0..200).any(|round| {
                 let now = Time::ZERO + interval * round;
-                (0..100).for_each(|number| limit.on_message([0, 1], number, true, now));
+                (0..100).for_each(|number| limit.on_message(Link { from: 0, to: 1 }, number, true, now));
                 limit.check(now, 0).is_err()
             })
         };

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::traffic::{MIN_PAUSE, TOKENS_PER_LINK};
-use crate::network::Message;
+use crate::network::{Link, Message};
 
 /// The time that a node gets for each message. Each node thus gets up to 16 messages before a pause can end.
 const REACTION_TIME: Duration = Duration::from_micros(250);
@@ -36,7 +36,7 @@ pub(super) struct Sample {
     delivered: usize,
     passed_on: BTreeSet<u64>,
     /// The links of the successors.
-    links: BTreeSet<[usize; 2]>,
+    links: BTreeSet<Link>,
     receipts: Vec<Option<Receipt>>,
 }
 
@@ -66,8 +66,8 @@ impl Sample {
     }
 
     /// Records a message if it passes on a suspect, or the successor of one, that its sender has just received.
-    pub(super) fn on_send(&mut self, link @ [from, _]: [usize; 2], message: &Message, now: Time) {
-        let Some(receipt) = &self.receipts[from] else { return };
+    pub(super) fn on_send(&mut self, link: Link, message: &Message, now: Time) {
+        let Some(receipt) = &self.receipts[link.from] else { return };
         // A message of another type may be an acknowledgment that has no `in_reply_to`.
         if now > receipt.deadline || message.header.kind != receipt.kind {
             return;
@@ -93,13 +93,13 @@ impl Sample {
     }
 }
 
-/// Returns whether the links, each a sender and a receiver, contain a cycle.
-pub(super) fn has_cycle(mut links: BTreeSet<[usize; 2]>) -> bool {
+/// Returns whether the links contain a cycle.
+pub(super) fn has_cycle(mut links: BTreeSet<Link>) -> bool {
     // A link to a node that sends nothing is on no cycle. If any links survive all such removals, they contain one.
     loop {
-        let senders: BTreeSet<_> = links.iter().map(|[from, _]| *from).collect();
+        let senders: BTreeSet<_> = links.iter().map(|link| link.from).collect();
         let count_before = links.len();
-        links.retain(|[_, to]| senders.contains(to));
+        links.retain(|link| senders.contains(&link.to));
         if links.len() == count_before {
             return !links.is_empty();
         }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use crate::network::Message;
+use crate::network::{Link, Message};
 use crate::workload::client::TIMEOUT;
 
 /// Traffic is steady if it is heavy in [`WINDOWS`] successive windows of this length.
@@ -31,8 +31,8 @@ pub(super) const CALLS_PER_REQUEST: usize = 10;
 const MAX_TRACKED: usize = 1 << 18;
 
 pub(super) type FastMap<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
-/// A link, as its sender and its receiver, and the fingerprint of a message.
-pub(super) type Content = ([usize; 2], u64);
+/// A link and the fingerprint of a message.
+pub(super) type Content = (Link, u64);
 
 /// Returns a table that has room for another entry. A full table starts again.
 pub(super) fn with_room<K, V>(table: &mut FastMap<K, V>) -> &mut FastMap<K, V> {
@@ -96,7 +96,7 @@ pub(super) struct Window {
     /// The sum of the longest gaps in the series of those repeats.
     gaps: Duration,
     /// The links that carried more than [`MAX_RETRIES`] copies of one message within this window.
-    pub(super) rapid_links: BTreeSet<[usize; 2]>,
+    pub(super) rapid_links: BTreeSet<Link>,
     is_dense: bool,
     /// The time in which messages followed each other without a pause.
     busy: Duration,
@@ -213,7 +213,7 @@ pub(super) struct Meter {
     work_at_window_start: u64,
     /// The latest successive windows with heavy traffic, at most [`WINDOWS`].
     heavy: Vec<Window>,
-    links: FastMap<[usize; 2], LinkHistory>,
+    links: FastMap<Link, LinkHistory>,
     copies: FastMap<Content, Series>,
     /// The number of client requests in the test so far.
     requests: usize,
@@ -244,7 +244,7 @@ impl Meter {
     }
 
     /// Counts a message between two nodes. `traffic_time` is `now` without the experiments so far.
-    pub(super) fn on_message(&mut self, link: [usize; 2], fingerprint: u64, now: Time, traffic_time: Time) {
+    pub(super) fn on_message(&mut self, link: Link, fingerprint: u64, now: Time, traffic_time: Time) {
         let copies = with_room(&mut self.copies).entry((link, fingerprint)).or_default();
         let is_known = copies.count > 0;
         copies.add(traffic_time, self.window_start);
@@ -280,7 +280,7 @@ impl Meter {
     }
 
     /// Notes a node's request to a service.
-    pub(super) fn on_call(&mut self, link: [usize; 2], fingerprint: u64, now: Time) {
+    pub(super) fn on_call(&mut self, link: Link, fingerprint: u64, now: Time) {
         let Some(retry) = self.retries.get_mut(&(link, fingerprint)) else { return };
         let pause = now.since(retry.refused_at);
         retry.is_prompt = pause < MIN_PAUSE;
@@ -294,7 +294,7 @@ impl Meter {
     pub(super) fn on_served(&mut self, request: &Message, reply: &Message, now: Time) -> Option<RefusedCall> {
         let node = reply.receiver.filter(|node| *node < self.nodes)?;
         let service = request.receiver?;
-        let content = ([node, service], request.header.fingerprint);
+        let content = (Link { from: node, to: service }, request.header.fingerprint);
         if reply.header.kind_or_empty() != "error" {
             self.retries.remove(&content);
             return None;
@@ -391,8 +391,8 @@ impl Meter {
     }
 
     /// Returns the links on which the message with this fingerprint was sent more than once in a series.
-    pub(super) fn links_repeating(&self, fingerprint: u64) -> BTreeSet<[usize; 2]> {
-        let repeats = |link: &[usize; 2]| self.copies.get(&(*link, fingerprint)).is_some_and(|copies| copies.count > 1);
+    pub(super) fn links_repeating(&self, fingerprint: u64) -> BTreeSet<Link> {
+        let repeats = |link: &Link| self.copies.get(&(*link, fingerprint)).is_some_and(|copies| copies.count > 1);
         self.links.keys().copied().filter(repeats).collect()
     }
 
@@ -425,7 +425,8 @@ mod tests {
     #[test]
     fn traffic_without_a_pause_is_no_loop_once_it_has_stopped() {
         let mut meter = Meter::new(2);
-        (0..300).for_each(|ms| meter.on_message([0, 1], ms, Time::from_millis(ms), Time::from_millis(ms)));
+        (0..300)
+            .for_each(|ms| meter.on_message(Link { from: 0, to: 1 }, ms, Time::from_millis(ms), Time::from_millis(ms)));
         assert!(meter.is_window_complete(Time::from_millis(300)));
         meter.end_window(Time::from_millis(300), 0);
         assert_eq!([300, 10_000].map(|ms| meter.may_be_looping(Time::from_millis(ms))), [true, false]);

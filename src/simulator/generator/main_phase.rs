@@ -29,6 +29,15 @@ struct UpcomingOperation {
     step: PhaseStep,
 }
 
+/// The pace of the random nemesis.
+#[derive(Debug, Clone, Copy)]
+pub struct NemesisSchedule {
+    /// The number of independent streams of operations.
+    pub streams: usize,
+    /// The mean time between the operations of one stream.
+    pub interval: Duration,
+}
+
 /// Schedules the operations of the clients and the nemesis until the time limit.
 #[derive(Debug)]
 pub struct MainPhase {
@@ -44,9 +53,9 @@ pub struct MainPhase {
 
 impl MainPhase {
     /// Creates a phase that starts at `now`. Without a first client operation, the clients stay idle until the time
-    /// limit. `nemesis` holds the number of nemesis streams and their mean interval.
-    pub fn new(client_due: Option<Time>, nemesis: (usize, Duration), limit: Duration, now: Time) -> Self {
-        let (streams, interval) = nemesis;
+    /// limit.
+    pub fn new(client_due: Option<Time>, nemesis: NemesisSchedule, limit: Duration, now: Time) -> Self {
+        let NemesisSchedule { streams, interval } = nemesis;
         let began = if client_due.is_none() { Some(now) } else { None };
         Self { client_due, nemesis: vec![Stagger::new(interval); streams], limit, began, awaits_clients: true }
     }
@@ -183,7 +192,7 @@ mod tests {
     use super::*;
 
     const LIMIT: Duration = Duration::from_secs(20);
-    const NO_NEMESIS: (usize, Duration) = (0, Duration::ZERO);
+    const NO_NEMESIS: NemesisSchedule = NemesisSchedule { streams: 0, interval: Duration::ZERO };
 
     /// The invocation times of all operations in a phase.
     #[derive(Default)]
@@ -197,7 +206,7 @@ mod tests {
     /// operation, and each wake-up is late by up to `slack`.
     fn play(
         rate: f64,
-        nemesis: (usize, Duration),
+        nemesis: NemesisSchedule,
         limit: Duration,
         threads: usize,
         mut hold: impl FnMut(&mut ChaCha8Rng) -> Duration,
@@ -251,7 +260,7 @@ mod tests {
     }
 
     /// Like [`play`], with one thread and a fixed duration for all operations.
-    fn play_alone(rate: f64, nemesis: (usize, Duration), hold: Duration) -> InvocationTimes {
+    fn play_alone(rate: f64, nemesis: NemesisSchedule, hold: Duration) -> InvocationTimes {
         play(rate, nemesis, LIMIT, 1, |_| hold, Duration::ZERO, 7)
     }
 
@@ -299,7 +308,8 @@ mod tests {
                 Duration::from_micros(if steady { hold_us } else { rng.random_range(0..=hold_us * 2) })
             };
             let interval = Duration::from_secs_f64(nemesis.1);
-            let played = play(rate, (nemesis.0, interval), limit, threads, hold, slack, seed);
+            let schedule = NemesisSchedule { streams: nemesis.0, interval };
+            let played = play(rate, schedule, limit, threads, hold, slack, seed);
             let began = played.clients[0].min(*played.nemesis.first().unwrap_or(&played.clients[0]));
             let last = *played.clients.last().expect("the first one is due immediately");
             prop_assert!(played.clients.iter().chain(&played.nemesis).all(|at| at.since(began) < limit));
@@ -344,14 +354,14 @@ mod tests {
     #[test]
     fn the_nemesis_starts_immediately_and_follows_its_own_interval() {
         let interval = Duration::from_secs(1);
-        let times = play_alone(100.0, (1, interval), Duration::ZERO).nemesis;
+        let times = play_alone(100.0, NemesisSchedule { streams: 1, interval }, Duration::ZERO).nemesis;
         assert_eq!(times[0], Time::from_millis(3));
         assert!((10..35).contains(&times.len()), "{}", times.len());
     }
 
     #[test]
     fn a_busy_nemesis_is_skipped_and_ties_between_streams_are_random() {
-        let phase = MainPhase::new(None, (2, LIMIT), LIMIT, Time::ZERO);
+        let phase = MainPhase::new(None, NemesisSchedule { streams: 2, interval: LIMIT }, LIMIT, Time::ZERO);
         let mut rng = ChaCha8Rng::seed_from_u64(7);
         let threads = Threads::new(1);
         assert_eq!(phase.next(Time::ZERO, &threads, false, &mut rng), PhaseStep::Wait(Some(Time::ZERO + LIMIT)));

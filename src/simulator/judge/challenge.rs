@@ -11,7 +11,7 @@ use super::check_outcome::violation;
 use super::metrics::Metrics;
 use super::{Check, CheckOutcome, CheckResult, Excuse, Layout, Mode, Results};
 use crate::config::ChallengeLimits;
-use crate::runner::{Convergence, Divergence, Outcome, RequestLog, TestConfig};
+use crate::runner::{Convergence, Divergence, LatenessMs, Outcome, RequestLog, TestConfig};
 use crate::workload::Data;
 
 /// The minimum number of reads needed to conclude that the nodes store nothing if no read returns a value. A register
@@ -23,25 +23,6 @@ const CLIENT_LINKS: f64 = 2.0;
 
 /// Nodes that send messages must have had this long without a fault before they fail for replicating nothing.
 const MIN_TIME_TO_REPLICATE: Duration = Duration::from_secs(4);
-
-/// The time by which the workbench was late with its deliveries, in milliseconds.
-#[derive(Clone, Copy, Default)]
-struct LatenessMs {
-    mean: f64,
-    p99: f64,
-    max: f64,
-}
-
-impl LatenessMs {
-    /// Returns the measured lateness, or zeros in virtual time.
-    fn of(outcome: &Outcome, mode: Mode) -> Self {
-        if mode.is_virtual {
-            return Self::default();
-        }
-        let [mean, p99, max] = outcome.extended.lateness.in_ms();
-        Self { mean, p99, max }
-    }
-}
 
 /// A metric that a challenge limits.
 struct LimitedMetric {
@@ -60,7 +41,7 @@ pub(super) fn checks(outcome: &Outcome, config: &TestConfig, mode: Mode, results
         return checks;
     }
     if let Some(published) = &config.limits {
-        let lateness = LatenessMs::of(outcome, mode);
+        let lateness = if mode.is_virtual { LatenessMs::default() } else { outcome.extended.lateness.in_ms() };
         checks.push(check_limits(published, &Metrics::of(results), config.latency.mean_ms, lateness));
     }
     if config.workload.descriptor().data == Data::Versions && config.guarantees().obeys_generator {

@@ -73,14 +73,14 @@ pub(super) fn first_success(outcome: &Outcome) -> Option<Duration> {
 /// only the faults of the nemesis count.
 pub fn had_fault_while_serving(outcome: &Outcome, config: &TestConfig) -> bool {
     let Some(serving_since) = first_success(outcome) else { return false };
-    let Some((main_phase_end, _)) = outcome.recording.main_phase_end else { return false };
+    let Some(main_phase_end) = outcome.recording.main_phase_end else { return false };
 
     if config.nemesis.is_empty() {
         let always_disturbs_messages = config.duplication > 0.0 || config.late > 0.0;
         return always_disturbs_messages
-            || !outcome.requests.fault_free.covers(serving_since..main_phase_end, Duration::ZERO);
+            || !outcome.requests.fault_free.covers(serving_since..main_phase_end.at, Duration::ZERO);
     }
-    FaultSpans::of(&outcome.history).all().iter().any(|span| span.overlaps(serving_since, main_phase_end))
+    FaultSpans::of(&outcome.history).all().iter().any(|span| span.overlaps(serving_since, main_phase_end.at))
 }
 
 /// Fails if the checker had nothing to check. The check is undecided if acknowledged writes could not be read back.

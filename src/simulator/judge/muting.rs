@@ -87,8 +87,8 @@ impl<'a> Muting<'a> {
 /// Returns for each node and service whether a path of messages, in either direction, connects it to one of `nodes`.
 fn connected(nodes: Vec<usize>, journal: &Journal, receiver_count: usize) -> Vec<bool> {
     let mut peers = vec![Vec::new(); receiver_count];
-    for (from, to, _) in journal.links() {
-        if let (Endpoint::Receiver(from), Endpoint::Receiver(to)) = (from, to) {
+    for link in journal.links() {
+        if let (Endpoint::Receiver(from), Endpoint::Receiver(to)) = (link.from, link.to) {
             peers[from].push(to);
             peers[to].push(from);
         }

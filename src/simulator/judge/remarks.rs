@@ -41,7 +41,7 @@ fn is_sequential(outcome: &Outcome) -> bool {
 
     // Without latency and jitter, only the history shows that operations of the same instant overlap.
     let ops = outcome.history.ops();
-    let main_phase_length = outcome.recording.main_phase_end.map_or(ops.len(), |(_, length)| length);
+    let main_phase_length = outcome.recording.main_phase_end.map_or(ops.len(), |end| end.history_length);
     let mut has_open_operation = false;
     for op in ops.iter().take(main_phase_length).filter(|op| op.is_client()) {
         let is_invocation = op.kind == OpKind::Invoke;

@@ -235,6 +235,7 @@ mod tests {
 
     use super::*;
     use crate::judge::Assessment;
+    use crate::judge::Standard;
     use crate::judge::testing::judge_history;
 
     fn judged(history: &History) -> Assessment {
@@ -243,7 +244,7 @@ mod tests {
             history,
             &CheckerOptions::default(),
             Some(&net::Counts::default()),
-            false,
+            Standard::Maelstrom,
         )
     }
 

@@ -53,7 +53,7 @@ fn leading_entries(run: &ExtendedResults) -> Vec<(&'static str, Value)> {
         Err(_) => Value::Big(run.seed.to_string().into()),
     };
     let clock = if run.virtual_time { "virtual" } else { "real" };
-    let [mean, p99, max] = run.lateness.in_ms().map(Value::Float);
+    let lateness = run.lateness.in_ms();
     let stale_reads = run.stale_readers.iter().map(|reader| Value::str(reader.to_string()));
 
     vec![
@@ -61,7 +61,14 @@ fn leading_entries(run: &ExtendedResults) -> Vec<(&'static str, Value)> {
         ("clock", Value::keyword(clock)),
         ("main-phase", throughput_to_edn(&run.throughput)),
         ("delivery", Value::keyword(run.delivery.name())),
-        ("delivery-error", Value::record([("mean", mean), ("p99", p99), ("max", max)])),
+        (
+            "delivery-error",
+            Value::record([
+                ("mean", Value::Float(lateness.mean)),
+                ("p99", Value::Float(lateness.p99)),
+                ("max", Value::Float(lateness.max)),
+            ]),
+        ),
         ("muted", Value::Vector(run.muted.iter().map(muted_to_edn).collect())),
         ("unread", Value::Vector(run.trailing_text.iter().map(unread_to_edn).collect())),
         ("operation-errors", errors_to_edn(&run.errors)),

@@ -6,7 +6,7 @@ use gossip_gloomers_runtime::time::Duration;
 use super::evidence_checks::first_success;
 use super::{Assessment, Failure, FailureKind, Judgement, KnownKinds, Mode, Need, RequiredBy, failures_by_kind};
 use crate::nemesis::{Fault, FaultSpans, SpanKind};
-use crate::runner::{Outcome, TestConfig};
+use crate::runner::{NoVerdict, Outcome, TestConfig};
 
 /// The verdict on one run of a swarm or a regression test. Unlike in a plain test, a [caveat](Assessment::caveat) fails
 /// the run, and a pass needs evidence.
@@ -35,7 +35,7 @@ impl RunVerdict {
         needs: &[Need],
         known: &KnownKinds,
     ) -> Self {
-        if let Some((reason, is_broken)) = outcome.extended.no_verdict.clone() {
+        if let Some(NoVerdict { reason, is_broken }) = outcome.extended.no_verdict.clone() {
             return Self::Undecided { reason, is_broken };
         }
 

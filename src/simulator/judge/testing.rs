@@ -13,14 +13,14 @@ pub fn judge_history(
     history: &History,
     options: &CheckerOptions,
     counts: Option<&Counts>,
-    is_strict: bool,
+    standard: Standard,
 ) -> Assessment {
     let results = Results::with_report(workload, results::report(workload, history, options), history, options, counts);
-    assess_results(results, is_strict)
+    assess_results(results, standard)
 }
 
 /// Assesses `results` using only the checks that need no other data from the run.
-pub fn assess_results(results: Results, is_strict: bool) -> Assessment {
-    let checks = result_checks::check_all(&results, Standard::of(is_strict));
-    Assessment::new(results, checks, Standard::of(is_strict), None)
+pub fn assess_results(results: Results, standard: Standard) -> Assessment {
+    let checks = result_checks::check_all(&results, standard);
+    Assessment::new(results, checks, standard, None)
 }

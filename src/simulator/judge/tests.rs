@@ -159,7 +159,7 @@ fn a_register_that_declines_every_cas_is_excused_only_in_a_short_test() {
             "[[step]]\nat = \"0s\"\ndo = \"pause n0 n1\"\n[[step]]\nat = \"1s\"\ndo = \"resume\"\n",
             &config.nodes,
         );
-        let config = TestConfig { scenario: scenario.expect("a scenario").0, ..config };
+        let config = TestConfig { scenario: scenario.expect("a scenario").scenario, ..config };
         failed(&assessed(&breaking(config, Breakdown::Replies { code: 22 }, |kind| kind == "cas")))
             .contains(&Check::Stats)
     };
@@ -203,7 +203,7 @@ fn raft_without_disks_may_stall_only_if_half_of_its_nodes_lose_their_state() {
             TestConfig { nodes: TestConfig::numbered_nodes(3), concurrency: 6, ..config(WorkloadKind::LinKv, SWARM) };
         let scenario = format!("[[step]]\nat = \"1.5s\"\ndo = \"kill {killed}\"\n");
         let config =
-            TestConfig { scenario: Scenario::parse(&scenario, &config.nodes).expect("a scenario").0, ..config };
+            TestConfig { scenario: Scenario::parse(&scenario, &config.nodes).expect("a scenario").scenario, ..config };
         assessed(&if breaks_down { breaking(config, Breakdown::Ignores, |kind| kind != "init") } else { config })
             .verdict
     };
@@ -261,7 +261,7 @@ fn planned(workload: WorkloadKind, steps: &[(u32, &str)]) -> TestConfig {
     let config = config(workload, Rules::default());
     let steps: Vec<_> = steps.iter().map(|(at, step)| format!("{{ at = '{at}s', do = '{step}' }}")).collect();
     let text = format!("plan = {{}}\nstep = [{}]", steps.join(", "));
-    TestConfig { scenario: Scenario::parse(&text, &config.nodes).expect("a plan").0, ..config }
+    TestConfig { scenario: Scenario::parse(&text, &config.nodes).expect("a plan").scenario, ..config }
 }
 
 #[test]

@@ -62,6 +62,13 @@ pub struct SpanEnd {
     pub is_implicit: bool,
 }
 
+/// The links to one receiver that a fault affects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IncomingLinks {
+    pub receiver: String,
+    pub senders: Vec<String>,
+}
+
 /// The time for which a fault affected one host, or a set of links.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FaultSpan {
@@ -74,7 +81,7 @@ pub struct FaultSpan {
     /// The node or the client program; `None` for a fault of links.
     pub host: Option<String>,
     /// For a fault of links, each receiver with the senders whose messages to it are affected.
-    pub links: Vec<(String, Vec<String>)>,
+    pub links: Vec<IncomingLinks>,
     /// The size of the fault as the history has it, such as `{:late-ms 200}`.
     pub amount: Option<Value>,
     /// Whether the host's process was killed or fail-stopped. Files can also be damaged on a node that is already down.
@@ -107,8 +114,8 @@ impl FaultSpan {
     }
 
     /// Returns each receiver that has any affected senders, with those senders.
-    fn affected_links(&self) -> impl Iterator<Item = &(String, Vec<String>)> {
-        self.links.iter().filter(|(_, senders)| !senders.is_empty())
+    fn affected_links(&self) -> impl Iterator<Item = &IncomingLinks> {
+        self.links.iter().filter(|links| !links.senders.is_empty())
     }
 
     /// Returns the host, or the hosts at either end of an affected link.
@@ -117,7 +124,7 @@ impl FaultSpan {
         if let Some(host) = &self.host {
             hosts.push(host.as_str());
         }
-        for (receiver, senders) in self.affected_links() {
+        for IncomingLinks { receiver, senders } in self.affected_links() {
             hosts.extend(senders.iter().map(String::as_str));
             hosts.push(receiver);
         }
@@ -149,7 +156,7 @@ impl FaultSpan {
         if let Some(host) = &self.host {
             places.push(host.clone());
         }
-        for (receiver, senders) in self.affected_links() {
+        for IncomingLinks { receiver, senders } in self.affected_links() {
             places.push(format!("{} > {receiver}", senders.join(" ")));
         }
         if places.is_empty() { "no link".to_owned() } else { places.join(", ") }
@@ -349,9 +356,11 @@ fn host_detail<'a>(op: &'a Op, key: &str, host: &str) -> Option<&'a Value> {
 }
 
 /// Decodes the senders of each receiver from an outcome such as `[:isolated {"n0" #{"n1"}}]`.
-fn links(outcome: &Value) -> Option<Vec<(String, Vec<String>)>> {
+fn links(outcome: &Value) -> Option<Vec<IncomingLinks>> {
     let links = outcome.items()?.nth(1).filter(|links| links.entries().is_some())?;
-    Some(by_host(&links).map(|(receiver, senders)| (receiver.to_owned(), strings(senders))).collect())
+    let decoded = by_host(&links)
+        .map(|(receiver, senders)| IncomingLinks { receiver: receiver.to_owned(), senders: strings(senders) });
+    Some(decoded.collect())
 }
 
 /// Returns the amount from an outcome of the form `[name links amount]`.

@@ -13,6 +13,7 @@ use std::rc::Rc;
 use gossip_gloomers_runtime::time::Time;
 use smallvec::smallvec;
 
+use super::link::Link;
 use super::timestamps::micros;
 use super::{Header, MessageFault, StepEffect, line};
 pub use records::{CrashRecord, Fate, MessageRecord, MuteRecord, Stderr, Transfer};
@@ -65,6 +66,30 @@ impl Endpoint {
     }
 }
 
+/// The number of messages that one endpoint sent to another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LinkTraffic {
+    pub from: Endpoint,
+    pub to: Endpoint,
+    pub messages: u32,
+}
+
+/// The times at which a full journal stopped recording. A time is `None` if all such messages were recorded.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TruncationTimes {
+    /// The time for the messages from and to clients.
+    pub clients: Option<Time>,
+    /// The time for the messages between servers.
+    pub servers: Option<Time>,
+}
+
+impl TruncationTimes {
+    /// Returns the time of the first message that was not recorded.
+    pub fn earliest(self) -> Option<Time> {
+        [self.clients, self.servers].into_iter().flatten().min()
+    }
+}
+
 /// The messages of one test.
 #[derive(Debug, Clone, Default)]
 pub struct Journal {
@@ -86,8 +111,7 @@ pub struct Journal {
     stderr: Vec<(Rc<str>, Stderr)>,
     /// Pairs of a client ID and the thread that uses the client, for all clients that invoke operations.
     threads: Vec<(usize, usize)>,
-    /// When the journal stopped recording client messages and server messages, respectively, because it was full.
-    truncated_at: [Option<Time>; 2],
+    truncated_at: TruncationTimes,
     clients: Quota,
     servers: Quota,
     /// The number of messages on each link, indexed by sender and then by receiver.
@@ -139,7 +163,8 @@ impl Journal {
         }
         let record = make_record();
         if !quota.try_reserve(record.body.len()) {
-            self.truncated_at[usize::from(!has_client)] = Some(record.sent);
+            let end = if has_client { &mut self.truncated_at.clients } else { &mut self.truncated_at.servers };
+            *end = Some(record.sent);
             return None;
         }
 
@@ -243,9 +268,9 @@ impl Journal {
         ignored: Vec<MessageRecord>,
         mutes: Vec<MuteRecord>,
         threads: Vec<(usize, usize)>,
-        ends: [Option<Time>; 2],
+        truncated_at: TruncationTimes,
     ) -> Self {
-        Self { zero, records, ignored, mutes, threads, truncated_at: ends, ..Self::default() }
+        Self { zero, records, ignored, mutes, threads, truncated_at, ..Self::default() }
     }
 
     /// Returns the first messages that muted nodes printed, none of which were sent.
@@ -292,8 +317,14 @@ impl Journal {
 
     /// Returns when recording stopped for client messages and for server messages, or `None` where all were recorded.
     #[must_use]
-    pub const fn truncated_at(&self) -> [Option<Time>; 2] {
+    pub const fn truncated_at(&self) -> TruncationTimes {
         self.truncated_at
+    }
+
+    /// Returns whether every message was recorded. Socket transfers have a separate limit.
+    #[must_use]
+    pub const fn is_complete(&self) -> bool {
+        self.truncated_at.clients.is_none() && self.truncated_at.servers.is_none()
     }
 
     /// Returns the recorded messages in the order of sending.
@@ -302,18 +333,18 @@ impl Journal {
     }
 
     /// Returns the number of messages sent over a link so far.
-    pub(super) fn count(&self, [from, to]: [usize; 2]) -> u32 {
+    pub(super) fn count(&self, Link { from, to }: Link) -> u32 {
         let Some(counts) = self.links.get(Endpoint::Receiver(from).row()) else { return 0 };
         counts.get(Endpoint::Receiver(to).row()).copied().unwrap_or(0)
     }
 
-    /// Returns the sender, receiver and message count of each link that carried any messages.
-    pub fn links(&self) -> impl Iterator<Item = (Endpoint, Endpoint, u32)> {
+    /// Returns the traffic of each link that carried any messages.
+    pub fn links(&self) -> impl Iterator<Item = LinkTraffic> {
         let mut links = Vec::new();
         for (from, counts) in self.links.iter().enumerate() {
-            for (to, &count) in counts.iter().enumerate() {
-                if count > 0 {
-                    links.push((Endpoint::from_row(from), Endpoint::from_row(to), count));
+            for (to, &messages) in counts.iter().enumerate() {
+                if messages > 0 {
+                    links.push(LinkTraffic { from: Endpoint::from_row(from), to: Endpoint::from_row(to), messages });
                 }
             }
         }
@@ -410,7 +441,7 @@ mod tests {
         assert_eq!(send(&mut journal, MAX_RECORDS + 5, Endpoint::Clients, &body), MAX_RECORDS);
         assert_eq!(send(&mut journal, 3, Endpoint::Receiver(1), &body), 3);
         assert_eq!(journal.records().len(), MAX_RECORDS + 3);
-        let links: Vec<_> = journal.links().collect();
+        let links: Vec<_> = journal.links().map(|link| (link.from, link.to, link.messages)).collect();
         let max_records = u32::try_from(MAX_RECORDS).expect("the limit fits in a u32");
         let here = Endpoint::Receiver(0);
         assert_eq!(links, [(here, Endpoint::Clients, max_records + 5), (here, Endpoint::Receiver(1), 3)]);
@@ -431,7 +462,7 @@ mod tests {
         journal.append(sequel);
         let arrivals: Vec<_> = journal.records().iter().map(|it| it.arrivals().count()).collect();
         assert_eq!(arrivals, [0, 2, 1]);
-        assert_eq!(journal.truncated_at(), [None, Some(Time::ZERO)]);
+        assert_eq!(journal.truncated_at(), TruncationTimes { clients: None, servers: Some(Time::ZERO) });
     }
 
     #[test]

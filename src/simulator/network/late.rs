@@ -13,6 +13,7 @@ use super::Shape;
 use super::fault::{Faults, MessageFault};
 use super::inbox::LinkOrder;
 use super::jitter::stream;
+use super::link::Link;
 use super::{Fate, Message, Network};
 
 /// The ID of the random stream reserved for `--late`.
@@ -116,7 +117,7 @@ impl LateMessages {
     }
 
     /// Returns when the last postponed message of a link is due to enter the network.
-    fn last_on(&self, link: [usize; 2]) -> Option<Time> {
+    fn last_on(&self, link: Link) -> Option<Time> {
         self.postponed.iter().rev().find(|(_, kept)| kept.message.link() == Some(link)).map(|((at, _), _)| *at)
     }
 
@@ -147,7 +148,7 @@ impl Network {
     pub fn hold(&mut self, grudges: &[Vec<usize>], now: Time) -> usize {
         self.links.hold(grudges);
         let is_free =
-            |kept: &mut KeptMessage| kept.message.link().is_none_or(|[from, to]| !self.links.is_held(from, to));
+            |kept: &mut KeptMessage| kept.message.link().is_none_or(|Link { from, to }| !self.links.is_held(from, to));
         let released: Vec<_> = self.late.held.extract_if(.., is_free).collect();
         let count = released.len();
         for kept in released {
@@ -177,11 +178,11 @@ impl Network {
     pub(super) fn admit(&mut self, message: Message, mut wait: Duration, now: Time) {
         let mut is_held = false;
         let mut predecessor_due = None;
-        if let Some([from, to]) = message.link() {
+        if let Some(Link { from, to }) = message.link() {
             wait = wait.saturating_add(self.links.take_lag(from, to));
             is_held = self.links.is_held(from, to);
             if self.late.keeps_order {
-                predecessor_due = self.late.last_on([from, to]);
+                predecessor_due = self.late.last_on(Link { from, to });
             }
         }
 
@@ -204,7 +205,7 @@ impl Network {
     }
 
     fn hold_or_release(&mut self, kept: KeptMessage, now: Time) {
-        if kept.message.link().is_some_and(|[from, to]| self.links.is_held(from, to)) {
+        if kept.message.link().is_some_and(|Link { from, to }| self.links.is_held(from, to)) {
             self.links.count_held();
             self.late.held.push(kept);
         } else {

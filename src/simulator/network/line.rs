@@ -67,10 +67,16 @@ impl EmbeddedList {
         Self { at, length, list }
     }
 
-    /// Returns the byte offset of the list in the body and the length of its text.
+    /// Returns the byte offset of the list in the body.
     #[must_use]
-    pub const fn place(&self) -> (usize, usize) {
-        (self.at, self.length)
+    pub const fn offset(&self) -> usize {
+        self.at
+    }
+
+    /// Returns the length of the list's text, in bytes.
+    #[must_use]
+    pub const fn text_length(&self) -> usize {
+        self.length
     }
 
     /// Returns the elements.

@@ -6,6 +6,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 
 use super::fault::{Faults, MessageFault, StepEffect, add};
+use super::link::{Link, MessagePosition};
 use super::output::Copies;
 use super::selection::{Selection, Selections};
 use super::{Conditions, Fate, Message, Network};
@@ -26,9 +27,6 @@ pub struct FaultCounts {
     /// The messages that a lagging link delayed.
     pub lagged: u64,
 }
-
-/// A message between servers: its sender, its receiver, and its sequence number on that link, starting at 1.
-pub type MessagePosition = (usize, usize, u32);
 
 /// The scripted faults of a network, and the record of what faults have done to its messages.
 #[derive(Debug, Default)]
@@ -55,15 +53,15 @@ impl Network {
         self.faults.combines = true;
     }
 
-    /// Schedules a fault for one message on the link from `from` to `to`. `number` is the message's sequence number on
-    /// that link, starting at 1; `None` selects the next message. On a link without messages, the packets of the
-    /// programs' sockets take their place.
-    pub fn plan(&mut self, [from, to]: [usize; 2], number: Option<u32>, fault: MessageFault) -> MessagePosition {
-        let messages_sent = self.journal.as_ref().map_or(0, |journal| journal.count([from, to]));
+    /// Schedules a fault for one message on a link. `number` is the message's sequence number on that link, starting at
+    /// 1; `None` selects the next message. On a link without messages, the packets of the programs' sockets take their
+    /// place.
+    pub fn plan(&mut self, link: Link, number: Option<u32>, fault: MessageFault) -> MessagePosition {
+        let messages_sent = self.journal.as_ref().map_or(0, |journal| journal.count(link));
         let mut packets = self.links.packets();
         let may_select_packet = messages_sent == 0;
-        let sent = if may_select_packet { packets.sent([from, to]) } else { messages_sent };
-        let position = (from, to, number.unwrap_or(sent.saturating_add(1)));
+        let sent = if may_select_packet { packets.sent(link) } else { messages_sent };
+        let position = MessagePosition { link, number: number.unwrap_or(sent.saturating_add(1)) };
 
         // A number that was derived from the count of packets says nothing about messages.
         let may_select_message = number.is_some() || sent == messages_sent;
@@ -182,14 +180,14 @@ impl Network {
     }
 
     /// Returns the faults that were planned for the latest message on a link, and marks them as applied.
-    fn apply_planned_faults(&mut self, [from, to]: [usize; 2]) -> Faults {
+    fn apply_planned_faults(&mut self, link: Link) -> Faults {
         let Some(journal) = &self.journal else { return Faults::new() };
         // Planned faults end with the history.
         if self.faults.planned.is_empty() || journal.is_sequel {
             return Faults::new();
         }
 
-        let position = (from, to, journal.count([from, to]));
+        let position = MessagePosition { link, number: journal.count(link) };
         let faults = self.faults.planned.get(&position).cloned().unwrap_or_default();
         for fault in &faults {
             self.faults.applied.insert((position, *fault));
@@ -198,8 +196,8 @@ impl Network {
     }
 
     /// Draws the random loss, duplication and lateness of a message on a link.
-    fn draw_faults(&mut self, [from, to]: [usize; 2]) -> Faults {
-        let is_spared = self.faults.spares_setup && (self.is_setting_up(from) || self.is_setting_up(to));
+    fn draw_faults(&mut self, link: Link) -> Faults {
+        let is_spared = self.faults.spares_setup && (self.is_setting_up(link.from) || self.is_setting_up(link.to));
         let Conditions { loss, duplication, .. } = self.conditions;
 
         let mut faults = Faults::new();

@@ -5,23 +5,23 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::MessagePosition;
 use super::fault::{Faults, MessageFault, add};
+use super::link::{Link, MessagePosition};
 
 /// The scripted faults of packets, and what became of them.
 #[derive(Debug, Default)]
 pub(super) struct PacketFaults {
     /// For each link, the number of packets with data so far.
-    sent: HashMap<[usize; 2], u32>,
+    sent: HashMap<Link, u32>,
     planned: HashMap<MessagePosition, Faults>,
     /// For each planned fault that has met its packet, whether it could be applied.
     met: HashMap<(MessagePosition, MessageFault), bool>,
     /// The links with planned faults that have carried a message.
-    with_messages: HashSet<[usize; 2]>,
+    with_messages: HashSet<Link>,
 }
 
 impl PacketFaults {
-    pub(super) fn sent(&self, link: [usize; 2]) -> u32 {
+    pub(super) fn sent(&self, link: Link) -> u32 {
         self.sent.get(&link).copied().unwrap_or(0)
     }
 
@@ -31,17 +31,17 @@ impl PacketFaults {
     }
 
     /// Records that a link has carried a message.
-    pub(super) fn on_message(&mut self, link: [usize; 2]) {
+    pub(super) fn on_message(&mut self, link: Link) {
         if !self.planned.is_empty() {
             self.with_messages.insert(link);
         }
     }
 
     /// Counts a packet with data, and returns the faults that apply to it.
-    pub(super) fn on_packet(&mut self, link @ [from, to]: [usize; 2], is_datagram: bool) -> Faults {
+    pub(super) fn on_packet(&mut self, link: Link, is_datagram: bool) -> Faults {
         let sent = self.sent.entry(link).or_default();
         *sent = sent.saturating_add(1);
-        let position = (from, to, *sent);
+        let position = MessagePosition { link, number: *sent };
         let planned = self.planned.remove(&position).unwrap_or_default();
         if self.with_messages.contains(&link) {
             return Faults::new();

@@ -8,12 +8,12 @@ use std::collections::{HashMap, VecDeque};
 use gossip_gloomers_runtime::time::Time;
 
 use super::fault::{Faults, MessageFault};
+use super::link::Link;
 
 /// A fault for the `nth` message of one type that is sent over a link within a period.
 #[derive(Debug, Clone)]
 pub struct Selection {
-    /// The indices of the sender and the receiver.
-    pub ends: [usize; 2],
+    pub link: Link,
     /// The start of the period.
     pub from: Time,
     /// The end of the period, which is not part of it.
@@ -37,7 +37,7 @@ struct LinkSelections {
 /// The selections of a network.
 #[derive(Debug, Default)]
 pub(super) struct Selections {
-    links: HashMap<[usize; 2], LinkSelections>,
+    links: HashMap<Link, LinkSelections>,
     /// For each selection, whether it has met its message.
     matched: Vec<bool>,
     /// Whether a message has been dropped, duplicated or postponed since the flag was last cleared. Varying latencies
@@ -52,7 +52,7 @@ impl Selections {
         let number = self.matched.len();
         self.matched.push(false);
 
-        let pending = &mut self.links.entry(selection.ends).or_default().pending;
+        let pending = &mut self.links.entry(selection.link).or_default().pending;
         let position = pending.partition_point(|(_, other)| other.from <= selection.from);
         pending.insert(position, (number, selection));
         number
@@ -63,11 +63,11 @@ impl Selections {
     }
 
     /// Adds the faults for a message that is sent `now` to `faults`. `kind` is the message's type.
-    pub(super) fn apply(&mut self, ends: [usize; 2], now: Time, kind: &str, faults: &mut Faults) {
+    pub(super) fn apply(&mut self, link: Link, now: Time, kind: &str, faults: &mut Faults) {
         if self.matched.is_empty() {
             return;
         }
-        let Some(LinkSelections { pending, active }) = self.links.get_mut(&ends) else { return };
+        let Some(LinkSelections { pending, active }) = self.links.get_mut(&link) else { return };
 
         let begun = pending.partition_point(|(_, selection)| selection.from <= now);
         active.extend(pending.drain(..begun));
@@ -96,7 +96,7 @@ mod tests {
     fn a_selection_meets_only_the_nth_message_of_its_type_on_its_link_within_its_period() {
         let mut selections = Selections::default();
         let select = |from, until: Option<u64>, nth| Selection {
-            ends: [0, 1],
+            link: Link { from: 0, to: 1 },
             from: Time::from_millis(from),
             until: until.map(Time::from_millis),
             kind: "news".to_owned(),
@@ -108,7 +108,7 @@ mod tests {
             [(9, 1, "news"), (10, 1, "news"), (11, 2, "news"), (12, 1, "ack"), (13, 1, "news"), (40, 1, "news")];
         let dropped = messages.map(|(at, to, kind)| {
             let mut faults = Faults::new();
-            selections.apply([0, to], Time::from_millis(at), kind, &mut faults);
+            selections.apply(Link { from: 0, to }, Time::from_millis(at), kind, &mut faults);
             faults.len()
         });
         assert_eq!(dropped, [0, 0, 0, 0, 1, 0]);

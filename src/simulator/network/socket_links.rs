@@ -7,6 +7,7 @@ use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::Duration;
 use rand::RngExt as _;
 
+use super::link::Link;
 use super::packet_faults::PacketFaults;
 use super::{FaultCounts, Latency, MessageFault};
 
@@ -27,7 +28,7 @@ struct LinkState {
     lag: Duration,
     packets: PacketFaults,
     /// The links of the packets that the aimed nemesis has not seen yet. `None` while no such nemesis is watching.
-    watched: Option<Vec<[usize; 2]>>,
+    watched: Option<Vec<Link>>,
     rng: ChaCha8Rng,
     /// The packets that faults have dropped, and the packets and messages that were held or lagged.
     counts: FaultCounts,
@@ -60,21 +61,21 @@ impl SocketLinks {
     }
 
     /// Counts a packet with data that is sent now over a link, and returns the faults that steps have planned for it.
-    pub fn on_packet(&self, link: [usize; 2], is_datagram: bool) -> impl Iterator<Item = MessageFault> + use<> {
+    pub fn on_packet(&self, link: Link, is_datagram: bool) -> impl Iterator<Item = MessageFault> + use<> {
         if let Some(watched) = &mut self.0.borrow_mut().watched {
             watched.push(link);
         }
         self.packets().on_packet(link, is_datagram).into_iter()
     }
 
-    /// Returns the links of the packets with data since the last call, and records further ones if `keeps_watching`.
-    pub(crate) fn take_watched(&self, keeps_watching: bool) -> Vec<[usize; 2]> {
-        let watched = &mut self.0.borrow_mut().watched;
-        let links = watched.take().unwrap_or_default();
-        if keeps_watching {
-            *watched = Some(Vec::new());
-        }
-        links
+    /// Returns the links of the packets with data since the last call, and records further ones from now on.
+    pub(crate) fn take_watched(&self) -> Vec<Link> {
+        self.0.borrow_mut().watched.replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Ends the recording that [`Self::take_watched`] has started.
+    pub(crate) fn stop_watching(&self) {
+        self.0.borrow_mut().watched = None;
     }
 
     /// Counts a message of a client program that a partition of these links has dropped.

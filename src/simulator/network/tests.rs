@@ -205,7 +205,7 @@ fn the_journal_records_every_delivery_and_its_link() {
         journal.records().iter().map(|record| record.arrivals().map(|at| journal.us(at)).collect()).collect();
     assert_eq!(arrived, [vec![9_000, 9_000], vec![2_000], vec![]]);
     let (here, there) = (Endpoint::Receiver(0), Endpoint::Receiver(1));
-    let links: Vec<_> = journal.links().collect();
+    let links: Vec<_> = journal.links().map(|link| (link.from, link.to, link.messages)).collect();
     assert_eq!(links, [(here, Endpoint::Clients, 1), (here, there, 1), (there, here, 1)]);
     assert_eq!(ids(&mut network, 0, ms(15)), [2, 2], "messages in flight arrive, but are not recorded");
 }

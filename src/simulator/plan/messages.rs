@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{FinishedRun, Messages};
-use crate::network::{Fate, MessageFault, MessageRecord};
+use crate::network::{Fate, Link, MessageFault, MessageRecord};
 use crate::runner::Outcome;
 use crate::scenario::{MessageChoice, PlanSettings, ScenarioAction, ScenarioStep};
 use crate::services::Services;
@@ -23,13 +23,13 @@ struct ServerMessage {
     faults: Vec<MessageFault>,
 }
 
-/// The messages between servers, in the series within which a step counts them. A link is a sender and a receiver.
+/// The messages between servers, in the series within which a step counts them.
 #[derive(Default)]
 struct MessageSeries {
     /// The messages of the setup, by link. They cannot be selected by their time.
-    setup: BTreeMap<[usize; 2], Vec<ServerMessage>>,
+    setup: BTreeMap<Link, Vec<ServerMessage>>,
     /// The later messages, by link and type.
-    timed: BTreeMap<([usize; 2], String), Vec<ServerMessage>>,
+    timed: BTreeMap<(Link, String), Vec<ServerMessage>>,
 }
 
 /// The way in which a step finds its message on a link.
@@ -65,8 +65,8 @@ impl MessageSelector {
     }
 
     /// Returns the step that applies a fault to the selected message on a link.
-    fn into_step(self, link: [usize; 2], message_fault: MessageFault, nodes: &[String]) -> ScenarioStep {
-        let action = ScenarioAction::Message { ends: link, choice: self.choice, message_fault };
+    fn into_step(self, link: Link, message_fault: MessageFault, nodes: &[String]) -> ScenarioStep {
+        let action = ScenarioAction::Message { link, choice: self.choice, message_fault };
         // Latencies and stale reads are no faults, and a changed program need not have each of them.
         let is_optional = matches!(message_fault, MessageFault::Delayed(_) | MessageFault::Stale(_));
         ScenarioStep { until: self.until, is_optional, ..ScenarioStep::of(self.at, action, nodes) }
@@ -122,7 +122,7 @@ fn collect_series(run: FinishedRun<'_>, style: Messages, settings: &PlanSettings
         }
         let Some(&sender) = server_indices.get(&*record.src) else { continue };
         let Some(&receiver) = server_indices.get(&*record.dest) else { continue };
-        let link = [sender, receiver];
+        let link = Link { from: sender, to: receiver };
 
         let message_choices = choices.remove(&record.id).unwrap_or_default();
         let faults = faults_of(record, message_choices, style);

@@ -11,6 +11,7 @@ use crate::judge::judge;
 use crate::network::jitter::{Jitter, stream};
 use crate::network::{DeliveryMode, Fate, Latency};
 use crate::runner::{HostResources, Rules, Unwatched, execute};
+use crate::scenario::ParsedScenario;
 use crate::workload::WorkloadKind;
 
 fn run(config: &TestConfig) -> Outcome {
@@ -25,7 +26,8 @@ fn run(config: &TestConfig) -> Outcome {
 /// Returns the plan of a run, after it has been written to a file and read again.
 fn stored_plan(config: &TestConfig, outcome: &Outcome, messages: Messages) -> TestConfig {
     let plan = FinishedRun { config, outcome }.to_plan(messages);
-    let (scenario, ignored) = Scenario::parse(&plan.scenario.to_toml(), &plan.nodes).expect("the plan can be read");
+    let ParsedScenario { scenario, warning: ignored } =
+        Scenario::parse(&plan.scenario.to_toml(), &plan.nodes).expect("the plan can be read");
     assert_eq!(ignored, None);
     TestConfig { scenario, ..plan }
 }
@@ -143,7 +145,7 @@ fn planned(workload: WorkloadKind, steps: &[&str]) -> TestConfig {
     let nodes = TestConfig::numbered_nodes(3);
     let text: Vec<_> =
         (1..).zip(steps).map(|(at, step)| format!("[[step]]\nat = \"{at}s\"\ndo = '{step}'\n")).collect();
-    let (scenario, _) = Scenario::parse(&text.concat(), &nodes).expect("the steps can be parsed");
+    let scenario = Scenario::parse(&text.concat(), &nodes).expect("the steps can be parsed").scenario;
     TestConfig { workload, nodes, concurrency: 6, scenario, virtual_time: true, ..TestConfig::default() }
 }
 

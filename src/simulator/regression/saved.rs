@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use gossip_gloomers_checker::quote::quote;
 use serde::{Deserialize, Serialize};
 
-use crate::config::options::{self, Group, InvalidValue, Overrides, TestOption};
+use crate::config::options::{self, Group, InvalidValue, Overrides, TestOption, WorkloadChoice};
 use crate::judge::Need;
 use crate::runner::{ConfigProblem, TestConfig};
 use crate::scenario::Scenario;
@@ -212,7 +212,7 @@ impl SavedTest {
                 None => format!("--{} must {}", option.name, (option.must)()),
             });
         }
-        let names_workload = self.workload().is_some();
-        Ok(overrides.with_defaults(names_workload))
+        let workload = if self.workload().is_some() { WorkloadChoice::Named } else { WorkloadChoice::Omitted };
+        Ok(overrides.with_defaults(workload))
     }
 }

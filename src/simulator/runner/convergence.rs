@@ -16,8 +16,8 @@ use gossip_gloomers_runtime::time::Duration;
 use super::{RequestRecord, RequestResult, Test, TestError};
 use crate::testbed::Testbed;
 use crate::testbed::router::CompletedRequest;
-use crate::workload::ConvergenceProbe;
 use crate::workload::client::{ClientReply, ErrorPolicy};
+use crate::workload::{ConvergenceProbe, ProbeProgress};
 
 /// The maximum number of differing values that are listed for each of two replicas.
 const MAX_LISTED: usize = 8;
@@ -349,8 +349,8 @@ impl<'a> ReplicaSurvey<'a> {
         let reader = &mut self.readers[index];
         let probe = reader.current_probe();
         reader.failures = 0;
-        let has_more = self.probes[probe].receive(body, &mut reader.received);
-        if has_more && reader.received.len() <= self.max_values {
+        let progress = self.probes[probe].receive(body, &mut reader.received);
+        if progress == ProbeProgress::HasMore && reader.received.len() <= self.max_values {
             return;
         }
 

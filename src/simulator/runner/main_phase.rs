@@ -3,7 +3,7 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::{Phase, Test, TestError};
-use crate::generator::{MainPhase, PhaseStep};
+use crate::generator::{MainPhase, NemesisSchedule, PhaseStep};
 use crate::nemesis::INSTANT;
 use crate::testbed::router::earlier;
 
@@ -58,8 +58,8 @@ impl Test<'_> {
         let config = self.config;
         // The aimed nemesis takes the place of the random one, and has its own schedule.
         let streams = if self.aimed.is_some() { 0 } else { self.nemesis.streams() };
-        let mut phase =
-            MainPhase::new(self.generator.due(), (streams, config.nemesis_interval), config.time_limit, start);
+        let nemesis = NemesisSchedule { streams, interval: config.nemesis_interval };
+        let mut phase = MainPhase::new(self.generator.due(), nemesis, config.time_limit, start);
         phase.postpone_nemesis(start + config.warm_up);
         if !config.guarantees().times_out {
             // A fault may block a client until the heal.

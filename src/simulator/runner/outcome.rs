@@ -8,10 +8,10 @@ use super::{
     Convergence, Crash, EffectiveFault, Guarantees, Lateness, MajorityTrial, MissedStep, OperationErrors, Recording,
     Remark, RequestLog, StaleReader, TestError, Throughput,
 };
-use crate::cluster::Threads;
 use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
 use crate::cluster::facts::Facts;
+use crate::cluster::{HostBacklog, Threads};
 use crate::flood::SlowFlood;
 use crate::network::{Counts, DeliveryMode, Journal, Muted, TrailingText};
 
@@ -45,7 +45,7 @@ pub struct Outcome {
     pub threads: Threads,
     /// The host that would have fallen furthest behind if computing took virtual time, and by how much. Unlike the rest
     /// of an outcome in virtual time, this depends on the machine.
-    pub longest_backlog: Option<(usize, Duration)>,
+    pub longest_backlog: Option<HostBacklog>,
     /// Additional results that Maelstrom does not record.
     pub extended: ExtendedResults,
 }
@@ -77,6 +77,14 @@ impl Outcome {
     pub fn endless_poll(&self) -> Option<&str> {
         if let Some(SlowFlood::Polls(description)) = &self.extended.slow_flood { Some(description) } else { None }
     }
+}
+
+/// The reason why a run must not be counted.
+#[derive(Debug, Clone)]
+pub struct NoVerdict {
+    pub reason: String,
+    /// Whether other runs cannot make up for this one.
+    pub is_broken: bool,
 }
 
 /// The results that a test records in addition to Maelstrom's. They are stored under the `:gloomers` key.
@@ -115,9 +123,8 @@ pub struct ExtendedResults {
     pub stale_readers: Vec<StaleReader>,
     /// Whether all replicas were equal at the end; `None` if they were not compared.
     pub convergence: Option<Convergence>,
-    /// The reason why a swarm or a regression test must not count the run, if there is one, and whether other runs
-    /// cannot make up for that.
-    pub no_verdict: Option<(String, bool)>,
+    /// The reason why a swarm or a regression test must not count the run, if there is one.
+    pub no_verdict: Option<NoVerdict>,
     /// The result of cutting a minority off; `None` if the test did not try that.
     pub majority: Option<MajorityTrial>,
     /// When the first minority was cut off, even if a crash ended that trial.

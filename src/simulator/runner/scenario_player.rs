@@ -101,14 +101,14 @@ impl ScenarioPlayer {
 impl Test<'_> {
     /// Hands a step to the network if it selects a message by its type. Call this once the history has its zero.
     pub(super) fn select_message(&mut self, step: &ScenarioStep) {
-        let ScenarioAction::Message { ends, choice: MessageChoice::OfType(kind, nth), message_fault } = &step.action
+        let ScenarioAction::Message { link, choice: MessageChoice::OfType(kind, nth), message_fault } = &step.action
         else {
             return;
         };
 
         let zero = self.testbed.zero();
         let number = self.testbed.plan_selection(Selection {
-            ends: *ends,
+            link: *link,
             from: zero + step.at,
             until: step.until.map(|until| zero + until),
             kind: kind.clone(),
@@ -241,9 +241,9 @@ impl Test<'_> {
                 self.inject(nemesis_action)?;
             }
             ScenarioAction::Message { choice: MessageChoice::OfType(..), .. } => self.select_message(step),
-            ScenarioAction::Message { ends, choice, message_fault } => {
+            ScenarioAction::Message { link, choice, message_fault } => {
                 let number = if let MessageChoice::Position(number) = choice { Some(number) } else { None };
-                let position = self.testbed.plan_message_fault(ends, number, message_fault);
+                let position = self.testbed.plan_message_fault(link, number, message_fault);
                 self.ledger.on_message_step(step, Some(step_index), position, message_fault);
             }
             ScenarioAction::Loss(share) => {

@@ -374,7 +374,7 @@ fn a_blocked_node_delays_only_its_own_messages_and_loses_none() {
     let mut cluster = Scripted::new(2, echo);
     cluster.full_until = Time::from_millis(3_005);
     let outcome = test(&config(2), WorkloadKind::Echo, &mut cluster).expect("the test runs");
-    let [_, p99, max] = outcome.extended.lateness.in_ms();
+    let LatenessMs { p99, max, .. } = outcome.extended.lateness.in_ms();
     assert!(p99 <= 0.0 && max >= 3_000.0, "only the first node's init is late: {p99}, {max}");
     assert_eq!(count(&outcome, OpKind::Ok), count(&outcome, OpKind::Invoke));
 }

@@ -3,7 +3,7 @@
 use super::aim::AimedFault;
 use crate::cluster::Switch;
 use crate::nemesis::{Fault, FaultTransition, NemesisAction};
-use crate::network::MessageFault;
+use crate::network::{Link, MessageFault};
 
 /// An action that a scenario performs during a test.
 #[derive(Debug, Clone, PartialEq)]
@@ -14,8 +14,8 @@ pub enum ScenarioAction {
     Aimed(AimedFault),
     /// Applies a fault to a single message.
     Message {
-        /// The indices of the sender and the receiver. The indices of services follow those of the nodes.
-        ends: [usize; 2],
+        /// The message's link. The indices of services follow those of the nodes.
+        link: Link,
         /// The message on that link.
         choice: MessageChoice,
         /// The fault to apply to the message.

@@ -401,10 +401,18 @@ fn part_length(text: &str) -> Option<usize> {
     memmem::rfind(&text.as_bytes()[..search_end], STEP_HEADER).map(|newline| newline + 1)
 }
 
+/// The contents of a scenario file.
+#[derive(Debug, PartialEq)]
+pub struct ParsedScenario {
+    pub scenario: Scenario,
+    /// A warning for the user, if keys were ignored or the file has no steps.
+    pub warning: Option<String>,
+}
+
 impl Scenario {
     /// Parses a scenario file for a test with these nodes. Also returns a warning if it has ignored any keys. Those
     /// are an error in a plan, because a misspelled key would change a regression test.
-    pub fn parse(text: &str, nodes: &[String]) -> Result<(Self, Option<String>), ScenarioError> {
+    pub fn parse(text: &str, nodes: &[String]) -> Result<ParsedScenario, ScenarioError> {
         let mut reader = Reader::default();
         let scenario = reader.read_all(text, nodes)?;
         if scenario.plan().is_some() || scenario.is_empty() {
@@ -412,10 +420,10 @@ impl Scenario {
         }
 
         if !scenario.is_empty() {
-            Ok((scenario, reader.ignored_keys_warning()))
+            Ok(ParsedScenario { scenario, warning: reader.ignored_keys_warning() })
         } else if text.starts_with(CAUSE_HEADER) {
             // In version 1, a run's `cause.toml` had no steps if the failure needed no fault.
-            Ok((scenario, Some(ScenarioError::NoSteps.to_string())))
+            Ok(ParsedScenario { scenario, warning: Some(ScenarioError::NoSteps.to_string()) })
         } else {
             Err(ScenarioError::NoSteps)
         }

@@ -1,6 +1,7 @@
 //! Gives the nodes of a scenario's steps other indices.
 
 use super::{Scenario, ScenarioAction, ScenarioStep};
+use crate::network::Link;
 
 impl ScenarioAction {
     /// Returns the action for a cluster of `count` nodes, where `new_index` renumbers the nodes and the services.
@@ -9,7 +10,7 @@ impl ScenarioAction {
         let mut action = self.clone();
         match &mut action {
             Self::Fault(fault) => fault.effect = fault.effect.renumbered(count, new_index)?,
-            Self::Message { ends: [sender, receiver], .. } => {
+            Self::Message { link: Link { from: sender, to: receiver }, .. } => {
                 *sender = new_index(*sender)?;
                 *receiver = new_index(*receiver)?;
             }

@@ -8,7 +8,7 @@ use super::parse::MAX_BACK;
 use super::*;
 use crate::cluster::Skew;
 use crate::nemesis::{Fault, FaultEffect, FaultTransition, Hosts, Nemesis, NemesisAction, isolated};
-use crate::network::MessageFault;
+use crate::network::{Link, MessageFault};
 
 fn nodes() -> Vec<String> {
     ["n0", "n1", "n2", "n3"].map(str::to_owned).to_vec()
@@ -86,7 +86,7 @@ fn every_fault_can_be_started_and_ended() {
 #[test]
 fn a_single_message_can_be_dropped_duplicated_or_delayed() {
     use MessageChoice::{Next, OfType, Position};
-    for (line, ends, choice, message_fault) in [
+    for (line, [from, to], choice, message_fault) in [
         ("lose n0 > n1 59", [0, 1], Position(59), MessageFault::Dropped),
         ("repeat n3>n2", [3, 2], Next, MessageFault::Duplicated),
         ("lose lin-kv > n2 1", [4, 2], Position(1), MessageFault::Dropped),
@@ -106,7 +106,7 @@ fn a_single_message_can_be_dropped_duplicated_or_delayed() {
         ("repeat n0 > n1 \"x after 1s\"", [0, 1], OfType("x after 1s".into(), 1), MessageFault::Duplicated),
         ("stale n0 > seq-kv read by 2", [0, 5], OfType("read".into(), 1), MessageFault::Stale(2)),
     ] {
-        let action = ScenarioAction::Message { ends, choice, message_fault };
+        let action = ScenarioAction::Message { link: Link { from, to }, choice, message_fault };
         assert_eq!(ScenarioAction::parse(line, &nodes()).as_ref(), Ok(&action), "{line}");
         assert_eq!(ScenarioAction::parse(&action.to_text(&nodes()), &nodes()), Ok(action), "{line}");
     }
@@ -162,7 +162,7 @@ fn an_invalid_action_gets_a_specific_error() {
 #[test]
 fn steps_are_sorted_by_time_and_round_trip_through_toml() {
     let text = "[[step]]\nat = \"2s\"\ndo = \"heal\"\n\n[[step]]\nat = \"150ms\"\ndo = 'send n1 {\"type\":\"read\"}'\n";
-    let (mut scenario, ignored) = Scenario::parse(text, &nodes()).expect("valid");
+    let ParsedScenario { mut scenario, warning: ignored } = Scenario::parse(text, &nodes()).expect("valid");
     assert_eq!(ignored, None);
     let times = |scenario: &Scenario| scenario.steps().iter().map(|step| step.text.clone()).collect::<Vec<_>>();
     assert_eq!(times(&scenario), [r#"send n1 {"type":"read"}"#, "heal"]);
@@ -175,18 +175,18 @@ fn steps_are_sorted_by_time_and_round_trip_through_toml() {
         scenario.add(ScenarioStep::new(at, text.clone(), ScenarioAction::parse(&text, &nodes()).expect("valid")));
     }
     assert!(scenario.to_toml().contains(r#"do = 'send n1 {"type":"read"}'"#), "{}", scenario.to_toml());
-    assert_eq!(Scenario::parse(&scenario.to_toml(), &nodes()), Ok((scenario, None)));
+    assert_eq!(Scenario::parse(&scenario.to_toml(), &nodes()), Ok(ParsedScenario { scenario, warning: None }));
 }
 
 #[test]
 fn a_key_that_does_not_suit_its_step_gets_a_warning_and_is_an_error_only_in_a_plan() {
     for action in ["cut n0 | n1", "kill n0", "heal", "loss 0.1", "lose n0 > n1 2"] {
         let plain = format!("[[step]]\nat = '1s'\ndo = '{action}'\n");
-        let (expected, _) = Scenario::parse(&plain, &nodes()).expect("valid");
+        let expected = Scenario::parse(&plain, &nodes()).expect("valid").scenario;
         for (key, value) in [("until", "'2s'"), ("until", "2"), ("as", "'Outage'"), ("as", "[]"), ("optional", "'no'")]
         {
             let text = format!("{plain}{key} = {value}\n");
-            let (scenario, warning) = Scenario::parse(&text, &nodes()).expect(&text);
+            let ParsedScenario { scenario, warning } = Scenario::parse(&text, &nodes()).expect(&text);
             assert_eq!(scenario, expected);
             assert!(warning.is_some_and(|it| it.contains(&format!("line 4, step 1: `{key}`"))), "{text}");
             assert!(Scenario::parse(&format!("[plan]\n{text}"), &nodes()).is_err(), "{text}");
@@ -225,13 +225,16 @@ fn a_file_without_steps_or_with_a_step_that_is_not_read_is_refused() {
     }
     assert!(matches!(error("workload = 'echo'"), ScenarioError::UnknownKey { .. }));
     assert!(Scenario::parse("[plan]", &nodes()).is_ok());
-    assert!(matches!(Scenario::parse("# cause: no fault is needed\n", &nodes()), Ok((_, Some(_)))));
+    assert!(matches!(
+        Scenario::parse("# cause: no fault is needed\n", &nodes()),
+        Ok(ParsedScenario { warning: Some(_), .. })
+    ));
 }
 
 #[test]
 fn a_long_file_is_read_in_parts_up_to_its_limits() {
     use super::file::{MAX_PART_BYTES, MAX_STEPS};
-    let parse = |text: &str| Scenario::parse(text, &nodes()).map(|(scenario, _)| scenario);
+    let parse = |text: &str| Scenario::parse(text, &nodes()).map(|parsed| parsed.scenario);
     let step = "[[step]]\nat = '1s'\ndo = 'heal'\n";
     let padded = |bytes: usize| format!("[plan]\n{step}#{}\n{step}", "x".repeat(bytes - step.len() - 2));
     let plan = parse(&padded(MAX_PART_BYTES)).expect("each part fits");
@@ -257,7 +260,8 @@ fn an_error_does_not_repeat_a_long_input() {
 #[test]
 fn unknown_keys_are_ignored_with_a_warning() {
     let text = "title = \"\"\n[[step]]\nat = \"1s\"\ndo = \"heal\"\nby = 1\n[[stop]]\n";
-    let (scenario, ignored) = Scenario::parse(text, &nodes()).expect("valid apart from the unknown keys");
+    let ParsedScenario { scenario, warning: ignored } =
+        Scenario::parse(text, &nodes()).expect("valid apart from the unknown keys");
     assert_eq!(scenario.steps().len(), 1);
     let ignored = ignored.expect("three keys are unknown");
     assert!(ignored.ends_with(": step.1.by, stop, title"), "{ignored}");
@@ -302,7 +306,7 @@ fn every_action_of_a_nemesis_survives_a_file() {
                 &mut rng,
             ));
             let scenario = Scenario::of([ScenarioStep::of(Duration::ZERO, action, &nodes)]);
-            let (again, _) = Scenario::parse(&scenario.to_toml(), &nodes).expect("the file can be read");
+            let again = Scenario::parse(&scenario.to_toml(), &nodes).expect("the file can be read").scenario;
             assert_eq!(comparable(&again, &nodes), comparable(&scenario, &nodes));
         }
     }

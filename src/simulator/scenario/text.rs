@@ -14,8 +14,9 @@ impl ScenarioAction {
         match self {
             Self::Fault(action) => fault(action, nodes),
             Self::Aimed(aimed) => aimed.text(),
-            Self::Message { ends, choice, message_fault } => {
-                let [from, to] = ends.map(|end| server_name(nodes, end));
+            Self::Message { link, choice, message_fault } => {
+                let from = server_name(nodes, link.from);
+                let to = server_name(nodes, link.to);
                 format!("{} {from} > {to}{}{}", message_fault.name(), message_choice(choice), amount(*message_fault))
             }
             Self::Loss(share) => format!("loss {share}"),

@@ -8,6 +8,14 @@ const DIGITS: u8 = 2;
 /// The largest lateness that the histogram can represent: one hour, in microseconds.
 const MAX_US: u64 = 3_600_000_000;
 
+/// The time by which the workbench was late with its deliveries, in milliseconds.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct LatenessMs {
+    pub mean: f64,
+    pub p99: f64,
+    pub max: f64,
+}
+
 /// The distribution of the time between when a message was due and when it was delivered.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Lateness {
@@ -33,10 +41,10 @@ impl Lateness {
     }
 
     /// Returns the mean, the 99th percentile and the maximum in milliseconds, or zeros if nothing was delivered.
-    pub fn in_ms(&self) -> [f64; 3] {
+    pub fn in_ms(&self) -> LatenessMs {
         let mean = u32::try_from(self.histogram.len()).ok().and_then(|count| self.total.checked_div(count));
         let p99 = Duration::from_micros(self.histogram.value_at_quantile(0.99)).min(self.max);
-        [mean.unwrap_or_default(), p99, self.max].map(rounded_ms)
+        LatenessMs { mean: rounded_ms(mean.unwrap_or_default()), p99: rounded_ms(p99), max: rounded_ms(self.max) }
     }
 }
 
@@ -53,11 +61,11 @@ mod tests {
     #[test]
     fn one_late_message_in_a_hundred_is_the_maximum_and_not_the_99th_percentile() {
         let mut lateness = Lateness::default();
-        assert_eq!(format!("{:?}", lateness.in_ms()), "[0.0, 0.0, 0.0]");
+        assert_eq!(lateness.in_ms(), LatenessMs { mean: 0.0, p99: 0.0, max: 0.0 });
         for _ in 0..99 {
             lateness.add(Duration::from_micros(10));
         }
         lateness.add(Duration::from_millis(20));
-        assert_eq!(format!("{:?}", lateness.in_ms()), "[0.21, 0.01, 20.0]");
+        assert_eq!(lateness.in_ms(), LatenessMs { mean: 0.21, p99: 0.01, max: 20.0 });
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Testbed;
 use crate::cluster::Switch;
-use crate::network::{DeliveryMode, MessageFault, MessagePosition, Selection};
+use crate::network::{DeliveryMode, Link, MessageFault, MessagePosition, Selection};
 use crate::scenario::{MessageChoice, ScenarioAction};
 
 impl Testbed<'_> {
@@ -24,11 +24,11 @@ impl Testbed<'_> {
         }
 
         for step in scenario.steps() {
-            if let ScenarioAction::Message { ends, choice: MessageChoice::Position(number), message_fault } =
+            if let ScenarioAction::Message { link, choice: MessageChoice::Position(number), message_fault } =
                 step.action
             {
                 // A step with a position applies regardless of its time.
-                network.plan(ends, Some(number), message_fault);
+                network.plan(link, Some(number), message_fault);
             } else if step.action.is_preemption() {
                 self.router.cluster.fix_switches();
             }
@@ -38,12 +38,12 @@ impl Testbed<'_> {
     /// Plans a fault for the message with this `number` on a link, or else for the link's next message.
     pub(crate) fn plan_message_fault(
         &mut self,
-        ends: [usize; 2],
+        link: Link,
         number: Option<u32>,
         fault: MessageFault,
     ) -> MessagePosition {
         self.note_instant_fault();
-        self.router.network.plan(ends, number, fault)
+        self.router.network.plan(link, number, fault)
     }
 
     /// Plans a fault for a message that is selected by its type. Returns the number of the selection.

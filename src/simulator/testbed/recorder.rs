@@ -5,7 +5,7 @@ use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::operation_errors::{MalformedReply, OperationErrors};
-use super::recording::{PerformedStep, Recording};
+use super::recording::{MainPhaseEnd, PerformedStep, Recording};
 use crate::scenario::ScenarioAction;
 
 /// Records the history, with times relative to `zero`.
@@ -65,11 +65,11 @@ impl Recorder {
     }
 
     pub(super) fn end_main_phase(&mut self, at: Duration) {
-        self.recording.main_phase_end = Some((at, self.history_length()));
+        self.recording.main_phase_end = Some(MainPhaseEnd { at, history_length: self.history_length() });
     }
 
     /// See [`Recording::main_phase_end`].
-    pub(crate) const fn main_phase_end(&self) -> Option<(Duration, usize)> {
+    pub(crate) const fn main_phase_end(&self) -> Option<MainPhaseEnd> {
         self.recording.main_phase_end
     }
 

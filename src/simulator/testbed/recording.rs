@@ -16,6 +16,14 @@ pub struct PerformedStep {
     pub is_idle: bool,
 }
 
+/// The point at which the main phase of a run ended.
+#[derive(Debug, Clone, Copy)]
+pub struct MainPhaseEnd {
+    pub at: Duration,
+    /// The number of entries that the history had then.
+    pub history_length: usize,
+}
+
 /// The record of one run.
 #[derive(Debug, Clone, Default)]
 pub struct Recording {
@@ -25,8 +33,8 @@ pub struct Recording {
     pub idle_steps: Vec<ScenarioStep>,
     /// The ID of the first message after the setup. Only the messages from this one on can be selected by their time.
     pub first_timed_message: u64,
-    /// The time and the length of the history at the end of the main phase, if that phase was completed.
-    pub main_phase_end: Option<(Duration, usize)>,
+    /// The end of the main phase, if that phase was completed.
+    pub main_phase_end: Option<MainPhaseEnd>,
     /// The number of nodes that reported a leading role until the end of the main phase.
     pub leaders: usize,
     /// The time at which the history was closed.

@@ -22,8 +22,10 @@ use crate::config::TestConfig;
 use crate::flood::FloodWatch;
 use crate::nemesis::{Recipient, Sent};
 use crate::network::jitter::Delays;
-use crate::network::{MAX_LINE_BYTES, Message, MessageFault, Muted, Network, StepEffect, client_name};
-use crate::services::Services;
+use crate::network::{
+    Link, LoggedMessages, MAX_LINE_BYTES, Message, MessageFault, Muted, Network, StepEffect, client_name,
+};
+use crate::services::{ServiceAnswer, Services};
 use crate::workload::client::{ClientSession, PartialLine, Request, StrayMessage};
 use sessions::ClientSessions;
 
@@ -169,8 +171,7 @@ impl<'a> Router<'a> {
 
         let now = self.cluster.now();
         let links = self.network.socket_links();
-        let keeps_watching = true;
-        for [from, to] in links.take_watched(keeps_watching) {
+        for Link { from, to } in links.take_watched() {
             if from < self.nodes() {
                 let recipient = if to < self.nodes() { Recipient::Node(to) } else { Recipient::Client };
                 sent.push(Sent { at: now, from, to: recipient, kind: String::new(), is_cut: links.is_cut(from, to) });
@@ -182,12 +183,12 @@ impl<'a> Router<'a> {
     /// Ends the collection that [`Self::take_sent`] has started.
     pub(super) fn stop_collecting_sent(&mut self) {
         self.sent = None;
-        self.network.socket_links().take_watched(false);
+        self.network.socket_links().stop_watching();
     }
 
     /// Stops passing sent and received messages to the observer.
     pub(super) fn stop_logging_messages(&mut self) {
-        self.network.log(false, false);
+        self.network.log(LoggedMessages::NONE);
     }
 
     /// Returns the remarks of the cluster and the network.
@@ -457,14 +458,14 @@ impl<'a> Router<'a> {
     fn answer(&mut self, request: &Message) {
         let service = request.receiver.expect("a service is a receiver") - self.nodes();
         let now = self.cluster.now();
-        // seq-kv replaces the requested staleness with the number of writes that its reply has missed.
-        let mut staleness = request.staleness.or(self.default_staleness);
-        let Some(body) = self.services.handle_with(service, &request.src, &request.body, now, &mut staleness) else {
+        let staleness = request.staleness.or(self.default_staleness);
+        let Some(ServiceAnswer { body, missed_writes }) =
+            self.services.handle_with(service, &request.src, &request.body, now, staleness)
+        else {
             return;
         };
 
-        let missed_writes = staleness.unwrap_or(0);
-        if missed_writes > 0 && Services::NAMES[service] == Services::SEQUENTIAL {
+        if missed_writes > 0 {
             self.network.record_choice(request, MessageFault::Stale(missed_writes));
         }
 

@@ -11,7 +11,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 
-use super::{ClientAction, ConvergenceProbe, Protocol, field};
+use super::{ClientAction, ConvergenceProbe, ProbeProgress, Protocol, field};
 use crate::generator::{FinalStep, Invocation, OperationMix, Threads};
 use crate::workload::client::{ErrorPolicy, Field, Request};
 
@@ -129,7 +129,7 @@ impl ConvergenceProbe for Contents {
     }
 
     /// Stores the counter, or the distinct elements of the set in a canonical order. No further request is needed.
-    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
+    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> ProbeProgress {
         let [(field_name, _)] = self.fields;
         let contents = field(reply, field_name);
         *received = match contents.items() {
@@ -144,7 +144,7 @@ impl ConvergenceProbe for Contents {
             None => (None, Some(value.to_string())),
         });
         received.dedup();
-        false
+        ProbeProgress::Done
     }
 }
 
@@ -221,7 +221,7 @@ mod tests {
         let receive = |text: &str| {
             let mut received = Vec::new();
             let reply = vec![("value".into(), json::value(text).expect("JSON"))];
-            assert!(!Contents { fields: &[("value", |_| true)] }.receive(reply, &mut received));
+            assert_eq!(Contents { fields: &[("value", |_| true)] }.receive(reply, &mut received), ProbeProgress::Done);
             received
         };
         assert_eq!(receive(r#"[3,"b",1,2]"#), receive(r#"[1,2,2,3,"b"]"#));

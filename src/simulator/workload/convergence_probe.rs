@@ -13,6 +13,15 @@ use gossip_gloomers_checker::history::Op;
 use super::predicates::vector_items;
 use crate::workload::client::Request;
 
+/// The state of a probe after a reply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProbeProgress {
+    /// The probe has read its whole part of the state.
+    Done,
+    /// The probe needs another request.
+    HasMore,
+}
+
 /// Reads one part of a replica's state, with one or more requests.
 pub trait ConvergenceProbe: Debug {
     /// Returns the key that the probe reads, or nil if the workload has no keys.
@@ -23,8 +32,8 @@ pub trait ConvergenceProbe: Debug {
     /// Returns the next request, given the values received so far.
     fn request(&self, received: &[Value]) -> Request;
 
-    /// Appends the values of a valid reply to `received`. Returns whether another request is needed.
-    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool;
+    /// Appends the values of a valid reply to `received`.
+    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> ProbeProgress;
 }
 
 /// Returns the elements of a list, or nothing if the value is not a list.

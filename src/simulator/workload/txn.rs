@@ -14,7 +14,8 @@ use super::micro_ops::{MicroOp, MicroOps};
 use super::predicates::{self, is_list_of, is_list_or_nil, vector_items};
 use super::roles::{Body, Role};
 use super::{
-    BuiltIn, ClientAction, ConvergenceProbe, Data, Descriptor, LossOnKill, Protocol, SwarmRules, WorkloadOptions, field,
+    BuiltIn, ClientAction, ConvergenceProbe, Data, Descriptor, LossOnKill, ProbeProgress, Protocol, SwarmRules,
+    WorkloadOptions, field,
 };
 use crate::generator::{Invocation, OperationMix, Threads};
 use crate::workload::client::{ErrorPolicy, Field, Request, is_anything};
@@ -202,12 +203,12 @@ impl ConvergenceProbe for RegisterProbe {
         Request::new(body, "txn_ok", WriteKind::Register.reply())
     }
 
-    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
+    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> ProbeProgress {
         let txn = field(reply, "txn");
         if let Some(read) = txn_steps(&txn).next() {
             received.push(read.value.clone());
         }
-        false
+        ProbeProgress::Done
     }
 }
 
@@ -233,9 +234,9 @@ mod tests {
     fn the_register_probe_reads_one_value() {
         let mut received = Vec::new();
         assert_eq!(RegisterProbe(5).request(&received).body, r#"{"txn":[["r",5,null]],"type":"txn"}"#);
-        assert!(
-            !RegisterProbe(5)
-                .receive(vec![("txn".into(), json::value(r#"[["r",5,8]]"#).expect("JSON"))], &mut received)
+        assert_eq!(
+            RegisterProbe(5).receive(vec![("txn".into(), json::value(r#"[["r",5,8]]"#).expect("JSON"))], &mut received),
+            ProbeProgress::Done
         );
         assert_eq!(received, [Value::Int(8)]);
     }

@@ -15,7 +15,7 @@ use super::process::{
 use super::registers::{CLONE_CHILD_TID, Call};
 use super::system::{self, EXIT_STOP, Until, Waited};
 use super::work::Work;
-use super::{Tracer, ignore_no_such_thread};
+use super::{Tracer, UnreadOutputs, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
 use crate::kernel::polling::Polling;
 
@@ -392,7 +392,7 @@ impl Tracer {
         let state = &mut self.nodes[node];
         state.wake_reason.add(WakeReason::Activity);
         state.signaled = true;
-        state.unread = [true; 2];
+        state.unread = UnreadOutputs::BOTH;
         if state.root == Some(process) {
             self.ended.push(node);
         }

@@ -13,6 +13,20 @@ use super::Tracer;
 use super::process::{ProcessState, Thread, ThreadId};
 use super::registers::calls;
 
+/// The outputs that a node may have written to or closed since they were last read.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct UnreadOutputs {
+    /// Whether stdout may have changed.
+    pub stdout: bool,
+    /// Whether stderr may have changed.
+    pub stderr: bool,
+}
+
+impl UnreadOutputs {
+    /// Both stdout and stderr.
+    pub const BOTH: Self = Self { stdout: true, stderr: true };
+}
+
 /// The bytes that one thread has written to its node's stderr. They end where the next span starts.
 #[derive(Debug, Clone, Copy)]
 pub struct StderrSpan {
@@ -56,7 +70,7 @@ impl Tracer {
     /// thread and another one may write between two reads of the pipe.
     pub(super) fn begin_stderr_span(&mut self, thread: ThreadId) {
         let Thread { process, node, .. } = self.threads[thread];
-        let [_, may_write] = self.changeable_outputs(thread);
+        let may_write = self.changeable_outputs(thread).stderr;
         let StderrWriters { pipe: Some(pipe), spans } = &mut self.nodes[node].stderr else { return };
         if !may_write || spans.last().is_some_and(|last| last.thread == thread) {
             return;
@@ -70,35 +84,35 @@ impl Tracer {
 
     /// Returns `None` if a node has not run since the previous call. Otherwise returns whether the node may have
     /// written to or closed its stdout and its stderr.
-    pub fn take_unread(&mut self, node: usize) -> Option<[bool; 2]> {
+    pub fn take_unread(&mut self, node: usize) -> Option<UnreadOutputs> {
         let state = &mut self.nodes[node];
         if !std::mem::take(&mut state.has_run) {
             return None;
         }
         let unread = std::mem::take(&mut state.unread);
         // A thread that is blocked on a full pipe goes on writing without a stop.
-        Some(if self.untracked.is_empty() { unread } else { [true; 2] })
+        Some(if self.untracked.is_empty() { unread } else { UnreadOutputs::BOTH })
     }
 
     /// Marks the outputs that a thread may change as unread.
     pub(super) fn mark_unread(&mut self, thread: ThreadId) {
-        let [stdout, stderr] = self.changeable_outputs(thread);
+        let UnreadOutputs { stdout, stderr } = self.changeable_outputs(thread);
         let unread = &mut self.nodes[self.threads[thread].node].unread;
-        unread[0] |= stdout;
-        unread[1] |= stderr;
+        unread.stdout |= stdout;
+        unread.stderr |= stderr;
     }
 
     /// Returns the outputs that a thread may change from the entry of its latest trapped call to that of the next one.
-    fn changeable_outputs(&self, thread: ThreadId) -> [bool; 2] {
+    fn changeable_outputs(&self, thread: ThreadId) -> UnreadOutputs {
         let Thread { process, entered, .. } = &self.threads[thread];
         let process = &self.processes[*process];
         let (Some(call), true, [true, true]) = (entered, process.traps_all_writes, process.has_outputs) else {
-            return [true; 2];
+            return UnreadOutputs::BOTH;
         };
         match call.number {
             libc::SYS_write | libc::SYS_writev => match process.known_output(call.arguments[0] as i32) {
-                Some(output) => [output == 0, output == 1],
-                None => [true; 2],
+                Some(output) => UnreadOutputs { stdout: output == 0, stderr: output == 1 },
+                None => UnreadOutputs::BOTH,
             },
             // These are the frequent calls that write to no file.
             libc::SYS_futex
@@ -108,8 +122,8 @@ impl Tracer {
             | libc::SYS_read
             | libc::SYS_getrandom
             | libc::SYS_epoll_pwait
-            | calls::SYS_epoll_wait => [false; 2],
-            _ => [true; 2],
+            | calls::SYS_epoll_wait => UnreadOutputs::default(),
+            _ => UnreadOutputs::BOTH,
         }
     }
 }

@@ -12,7 +12,7 @@ use super::process::{Resume, Thread, ThreadId, ThreadState};
 use super::spins::Activity;
 use super::system::{self, INTERRUPTED, Waited};
 use super::unsealed::Unsealed;
-use super::{Tracer, ignore_no_such_thread, syscalls};
+use super::{Tracer, UnreadOutputs, ignore_no_such_thread, syscalls};
 use crate::kernel::descriptors::WakeReason;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -372,7 +372,7 @@ impl Tracer {
             // The thread may have run and blocked again since the node's output was last read.
             let state = &mut self.nodes[node];
             state.wake_reason.add(WakeReason::Activity);
-            (state.has_run, state.unread) = (true, [true; 2]);
+            (state.has_run, state.unread) = (true, UnreadOutputs::BOTH);
             if state_and_cpu_time(self.processes[process].pid, tid).is_some_and(|(state, _)| state == 'S') {
                 self.untracked.insert(thread);
                 continue;

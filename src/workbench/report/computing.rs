@@ -3,6 +3,7 @@
 //! The warning depends on the machine, so it goes to stderr and into none of the results that a seed determines.
 
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::HostBacklog;
 use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::network::jitter::Jitter;
@@ -18,7 +19,8 @@ const MIN_BACKLOG: Duration = Duration::from_millis(100);
 /// Returns the warning for a test, if it needs one. `remedy` says how to run the test in real time.
 pub fn warning(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, remedy: &str) -> Option<String> {
     // Other tests have no limits on latency, and cannot run in real time.
-    let (node, backlog) = outcome.longest_backlog.filter(|_| config.guarantees().speaks_maelstrom)?;
+    let HostBacklog { host: node, behind: backlog } =
+        outcome.longest_backlog.filter(|_| config.guarantees().speaks_maelstrom)?;
     // The CPU time includes the spinning of threads that waited for a preempted thread, which no real run would have.
     if config.processors > 1 && !outcome.extended.is_exact {
         return None;

@@ -180,6 +180,7 @@ fn longest_backtick_run(text: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_simulator::judge::Standard;
     use gossip_gloomers_simulator::judge::testing::assess_results;
 
     use super::*;
@@ -188,7 +189,7 @@ mod tests {
     #[test]
     fn the_summary_of_a_failed_run_lists_its_findings() {
         let config = &TestConfig { seed: 7, ..TestConfig::default() };
-        let undecided = assess_results(undecided_results(), false);
+        let undecided = assess_results(undecided_results(), Standard::Maelstrom);
         let assessment = Some(&undecided);
         let explained = &[String::new(), "lost: 4 is lost".to_owned()];
         let text = RunSummary { config, assessment, broken: None, explained }.text();
@@ -238,7 +239,7 @@ mod tests {
         let path = folder.path().join("summary.md");
         let reply = "<é> ".repeat(300_000);
         let explained = [vec![reply.clone()], vec!["é".repeat(MAX_LINE); 1_000]].concat();
-        let mut failed = assess_results(undecided_results(), false);
+        let mut failed = assess_results(undecided_results(), Standard::Maelstrom);
         failed.checks.iter_mut().for_each(|outcome| outcome.why.clone_from(&reply));
         let section = |seed| {
             let config = &TestConfig { seed, ..TestConfig::default() };

@@ -358,7 +358,7 @@ fn staleness(run: &Run<'_>) -> (Vec<i64>, Vec<String>) {
     let all = set_full::stable_elements(&run.outcome.history);
     let shown = all.len().min(MAX_LATENCIES);
     let evenly = (0..shown).map(|index| &all[index * (all.len() - 1) / (shown - 1).max(1)]);
-    evenly.map(|(latency, value)| (*latency, value.to_json())).unzip()
+    evenly.map(|element| (element.latency_ms, element.value.to_json())).unzip()
 }
 
 /// Returns the end of the main phase, after which faults are healed and the final reads happen.
@@ -370,7 +370,7 @@ fn main_us(run: &Run<'_>) -> Option<i64> {
 /// Returns the lanes and their names: the clients, the nodes, and the services that were used.
 fn lanes<'a>(run: &Run<'a>) -> Vec<(Endpoint, &'a str)> {
     let nodes = &run.config.nodes;
-    let is_used = |lane: Endpoint| run.outcome.journal.links().any(|(from, to, _)| from == lane || to == lane);
+    let is_used = |lane: Endpoint| run.outcome.journal.links().any(|link| link.from == lane || link.to == lane);
     let receivers = nodes.iter().map(String::as_str).chain(Services::NAMES).enumerate();
     let receivers = receivers.filter(|(index, _)| *index < nodes.len() || is_used(Endpoint::Receiver(*index)));
     std::iter::once((Endpoint::Clients, CLIENTS))
@@ -380,7 +380,7 @@ fn lanes<'a>(run: &Run<'a>) -> Vec<(Endpoint, &'a str)> {
 
 fn links(journal: &Journal, lanes: &[(Endpoint, &str)]) -> Links {
     let lanes: HashMap<Endpoint, usize> = lanes.iter().enumerate().map(|(lane, (end, _))| (*end, lane)).collect();
-    let mut cells: Vec<_> = journal.links().map(|(from, to, count)| (lanes[&from], lanes[&to], count)).collect();
+    let mut cells: Vec<_> = journal.links().map(|link| (lanes[&link.from], lanes[&link.to], link.messages)).collect();
     let total = cells.len();
     if total > MAX_LINKS {
         cells.sort_unstable_by_key(|(from, to, count)| (std::cmp::Reverse(*count), *from, *to));

@@ -8,7 +8,7 @@ use gossip_gloomers_checker::check::{Availability, CheckerOptions, SearchBudget,
 use gossip_gloomers_checker::edn::{self, Value};
 use gossip_gloomers_checker::history::{self, Format, History, Op, OpKind};
 use gossip_gloomers_simulator::judge::testing::judge_history;
-use gossip_gloomers_simulator::judge::{Note, StoredRules, judge_stored};
+use gossip_gloomers_simulator::judge::{Note, Standard, StoredRules, judge_stored};
 use gossip_gloomers_simulator::workload::{WorkloadKind, shape};
 use test_support::recordings::{Run, runs};
 
@@ -162,7 +162,7 @@ fn assert_same(ours: &Value, theirs: &Value, context: &str) {
 fn our_verdicts_and_statistics_equal_those_of_maelstrom() {
     for Recorded { run, history, results } in RECORDED.iter().filter(|it| !it.run.workload().starts_with("txn-")) {
         let context = run.name();
-        let ours = judge_history(kind(run), history, &options(run), Some(&counts(results)), false);
+        let ours = judge_history(kind(run), history, &options(run), Some(&counts(results)), Standard::Maelstrom);
         assert_same(&ours.to_edn(), results, &context);
         let invalid = run.is_invalid();
         assert_eq!(ours.verdict, Verdict::from(!invalid), "{context}");
@@ -200,7 +200,8 @@ fn our_anomalies_equal_those_of_maelstrom() {
     for Recorded { run, history, results } in RECORDED.iter().filter(|it| it.run.workload().starts_with("txn-")) {
         let context = run.name();
         let theirs = results.get("workload").expect("recorded");
-        let ours = judge_history(kind(run), history, &options(run), Some(&counts(results)), false).results;
+        let ours =
+            judge_history(kind(run), history, &options(run), Some(&counts(results)), Standard::Maelstrom).results;
         assert_eq!(ours.verdict(), Verdict::from(!run.is_invalid()), "{context}");
         let ours = without_ours(&ours.workload.to_edn());
         let (Some(our_anomalies), Some(their_anomalies)) = (ours.get("anomalies"), theirs.get("anomalies")) else {
@@ -266,7 +267,8 @@ fn histories_and_results_are_printed_as_jepsen_prints_them() {
 #[test]
 fn statistics_of_every_workload_equal_those_of_maelstrom() {
     for Recorded { run, history, results: theirs } in RECORDED.iter() {
-        let ours = judge_history(kind(run), history, &options(run), Some(&counts(theirs)), false).to_edn();
+        let ours =
+            judge_history(kind(run), history, &options(run), Some(&counts(theirs)), Standard::Maelstrom).to_edn();
         for part in ["perf", "timeline", "exceptions", "stats", "availability", "net"] {
             let (ours, theirs) = (ours.get(part).expect("present"), theirs.get(part).expect("recorded"));
             assert_same(ours, theirs, &format!("{} {part}", run.name()));

@@ -8,7 +8,7 @@ use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Conclusion, Standard};
 use gossip_gloomers_simulator::network::Muted;
-use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, Throughput};
+use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, LatenessMs, Throughput};
 
 use crate::report::challenges::Challenge;
 use crate::report::screen::{Color, Screen};
@@ -292,7 +292,7 @@ impl SummaryText {
         }
         let Some(extended) = extended else { return };
         self.convergence(extended.convergence.as_ref());
-        let [mean, p99, max] = extended.lateness.in_ms();
+        let LatenessMs { mean, p99, max } = extended.lateness.in_ms();
         if max > 0.0 {
             self.line("delivery error", &format!("{mean} ms mean, {p99} ms p99, {max} ms max"));
         }
@@ -374,7 +374,8 @@ mod tests {
     }
 
     fn summarized(results: Results, facts: &SummaryContext) -> String {
-        let Summary { header, footer } = summary(&assess_results(results, false), facts, Screen::Redirected);
+        let Summary { header, footer } =
+            summary(&assess_results(results, Standard::Maelstrom), facts, Screen::Redirected);
         header + &footer.folder + &footer.page
     }
 
@@ -423,7 +424,8 @@ results         store/here
     fn a_run_that_meets_neither_challenge_says_so_directly_above_the_closing_line() {
         let above = |max_ms, is_challenge| {
             let latencies = Some(Quantiles::from([0, 232, 429, 447, max_ms]));
-            let assessment = assess_results(results(FixedReport { latencies, ..FixedReport::default() }), false);
+            let assessment =
+                assess_results(results(FixedReport { latencies, ..FixedReport::default() }), Standard::Maelstrom);
             let text = closing(&assessment, is_challenge, Screen::Redirected);
             text.strip_suffix("Everything looks good! ヽ(‘ー`)ノ").expect("scripts look for this line").to_owned()
         };
@@ -461,7 +463,8 @@ results         store/here
     fn colors_appear_only_on_a_color_terminal() {
         assert!(!summarized(results(FixedReport::default()), &facts()).contains('\x1b'));
         let terminal = Screen::Terminal { colors: true, width: 80 };
-        let colored = summary(&assess_results(results(FixedReport::default()), false), &facts(), terminal);
+        let colored =
+            summary(&assess_results(results(FixedReport::default()), Standard::Maelstrom), &facts(), terminal);
         assert!(colored.header.contains("\x1b[32mvalid\x1b[0m"));
     }
 }

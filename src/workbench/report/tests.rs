@@ -14,7 +14,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::crash_output::data_races;
 use gossip_gloomers_simulator::judge::testing::{assess_results, judge_history};
-use gossip_gloomers_simulator::judge::{Check, CheckOutcome};
+use gossip_gloomers_simulator::judge::{Check, CheckOutcome, Standard};
 use gossip_gloomers_simulator::network::{
     BadLine, Conditions, Counts, Delivery, Latency, Muted, Network, Shape, Stderr, TrailingText,
 };
@@ -98,11 +98,11 @@ pub(super) fn undecided_results() -> Results {
     let lines = "{:index 0, :time 0, :type :invoke, :process 0, :f :cas, :value nil}
                  {:index 1, :time 5, :type :fail, :process 0, :f :cas, :value nil}";
     let (history, options) = (lines.parse().expect("a history"), check::CheckerOptions::default());
-    judge_history(WorkloadKind::LinKv, &history, &options, Some(&Counts::default()), false).results
+    judge_history(WorkloadKind::LinKv, &history, &options, Some(&Counts::default()), Standard::Maelstrom).results
 }
 
 fn outcomes(results: Results, is_strict: bool) -> Vec<CheckOutcome> {
-    assess_results(results, is_strict).checks
+    assess_results(results, Standard::of(is_strict)).checks
 }
 
 #[test]
@@ -146,7 +146,8 @@ fn a_valid_test_warns_about_findings_that_strict_would_count() {
         let extended_violations = found.into_iter().collect();
         results(FixedReport { extended_verdict, extended_violations, ..FixedReport::default() })
     };
-    let shown = |results, strict| summary::closing(&assess_results(results, strict), false, Screen::Redirected);
+    let shown =
+        |results, strict| summary::closing(&assess_results(results, Standard::of(strict)), false, Screen::Redirected);
     let note = "nobody had added 9; Maelstrom ignores this, but --strict would fail the test";
     assert!(shown(with(Some(Verdict::False)), false).contains(note));
     assert!(!shown(with(Some(Verdict::False)), true).contains(note), "with --strict it is a failure");

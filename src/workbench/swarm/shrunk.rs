@@ -150,8 +150,8 @@ pub(super) fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
     };
     // No partition separates a node from a service.
     let is_service_lost = steps().any(|it| {
-        let ScenarioAction::Message { ends, message_fault: MessageFault::Dropped, .. } = it else { return false };
-        ends.iter().any(|end| *end >= config.nodes.len())
+        let ScenarioAction::Message { link, message_fault: MessageFault::Dropped, .. } = it else { return false };
+        link.from.max(link.to) >= config.nodes.len()
     });
     let random = [
         ("loss", is_service_lost || config.loss > 0.0),

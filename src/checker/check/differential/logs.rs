@@ -87,8 +87,9 @@ fn describe(case: &LogCase) -> Vec<String> {
         LogCase::RealtimeCycle { .. } | LogCase::CycleExists { .. } | LogCase::EmptyGraph => vec![String::new()],
         LogCase::Unseen(unseen) => {
             let mut descriptions = Vec::new();
-            for (key, _, messages) in &unseen.by_key {
-                descriptions.extend(messages.iter().map(|message| format!("{} {message}", key_name(key))));
+            for log in &unseen.by_key {
+                let key = key_name(&log.key);
+                descriptions.extend(log.first_messages.iter().map(|message| format!("{key} {message}")));
             }
             descriptions
         }

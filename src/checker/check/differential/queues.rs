@@ -182,7 +182,7 @@ fn judge(history: &History) -> Agreement {
     let found = QueueErrors {
         lost_count: report.lost_count,
         unexpected: sorted(report.unexpected.iter().map(|it| &it.message)),
-        duplicated: sorted(report.duplicated.iter().map(|(message, _)| message)),
+        duplicated: sorted(report.duplicated.iter().map(|it| &it.message)),
     };
 
     let expected = oracle(history);

@@ -94,14 +94,25 @@ pub struct MessagePair {
 pub struct UnseenMessages {
     /// The time of the last successful send or poll, in nanoseconds.
     pub time: i64,
-    /// For each log: its key, the number of unseen messages, and the first few of those messages.
-    pub by_key: Vec<(Value, usize, Vec<Value>)>,
+    /// The logs that have unseen messages, sorted by key.
+    pub by_key: Vec<UnseenInLog>,
+}
+
+/// The unseen messages of one log.
+#[derive(Debug, Clone, PartialEq)]
+pub struct UnseenInLog {
+    /// The log's key.
+    pub key: Value,
+    /// The number of unseen messages.
+    pub count: usize,
+    /// The first few of those messages.
+    pub first_messages: Vec<Value>,
 }
 
 impl LogCase {
     /// Returns the number of errors that this case stands for.
     pub(super) fn count(&self) -> usize {
-        if let Self::Unseen(unseen) = self { unseen.by_key.iter().map(|(_, count, _)| count).sum() } else { 1 }
+        if let Self::Unseen(unseen) = self { unseen.by_key.iter().map(|log| log.count).sum() } else { 1 }
     }
 
     /// Returns the size by which the cases of one anomaly are sorted.
@@ -285,8 +296,8 @@ impl MessagePair {
 
 impl UnseenMessages {
     fn to_edn(&self) -> Value {
-        let counts = self.by_key.iter().map(|(key, count, _)| (key.clone(), Value::count(*count)));
-        let messages = self.by_key.iter().map(|(key, _, first)| (key.clone(), Value::List(first.clone())));
+        let counts = self.by_key.iter().map(|log| (log.key.clone(), Value::count(log.count)));
+        let messages = self.by_key.iter().map(|log| (log.key.clone(), Value::List(log.first_messages.clone())));
         Value::record([
             ("time", Value::Int(self.time)),
             ("unseen", Value::Map(counts.collect())),
@@ -295,9 +306,9 @@ impl UnseenMessages {
     }
 
     fn sentences(&self) -> impl Iterator<Item = String> + '_ {
-        self.by_key.iter().map(|(key, count, first)| {
+        self.by_key.iter().map(|UnseenInLog { key, count, first_messages }| {
             let noun = singular_or_plural(*count, "message", "messages");
-            let messages = list_start(first, *count);
+            let messages = list_start(first_messages, *count);
             format!("key {}: no poll returned the acknowledged {noun} {messages}", plain(key))
         })
     }

@@ -28,8 +28,17 @@ pub struct WrongOffset {
     pub listed: Option<i64>,
     /// The index of the `assign` operation that listed the offsets.
     pub index: u64,
-    /// The forgotten offset and the index of the `poll` that committed it; `None` if the listed offset is invented.
-    pub forgotten: Option<(i64, u64)>,
+    /// The commit that the node forgot; `None` if the listed offset is invented.
+    pub forgotten: Option<ForgottenCommit>,
+}
+
+/// An acknowledged commit that a later listing lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ForgottenCommit {
+    /// The committed offset.
+    pub offset: i64,
+    /// The index of the `poll` that committed it.
+    pub poll_index: u64,
 }
 
 impl WrongOffset {
@@ -45,8 +54,8 @@ impl WrongOffset {
             None => "no offset".to_owned(),
         };
         let objection = match self.forgotten {
-            Some((offset, index)) => {
-                format!("the same node had acknowledged the commit of offset {offset} in operation {index}")
+            Some(ForgottenCommit { offset, poll_index }) => {
+                format!("the same node had acknowledged the commit of offset {offset} in operation {poll_index}")
             }
             None => "no client had committed that offset".to_owned(),
         };
@@ -117,8 +126,8 @@ fn check_assign(history: &History, commits: &Commits, end: usize, wrong: &mut Ve
         if listing.is_invented() {
             wrong.push(WrongOffset { key, listed, index: assign.index, forgotten: None });
         } else if is_requested && let Some((offset, poll_position)) = listing.forgotten(&commits.restarts) {
-            let poll_index = history.ops()[poll_position].index;
-            wrong.push(WrongOffset { key, listed, index: assign.index, forgotten: Some((offset, poll_index)) });
+            let commit = ForgottenCommit { offset, poll_index: history.ops()[poll_position].index };
+            wrong.push(WrongOffset { key, listed, index: assign.index, forgotten: Some(commit) });
         }
     }
 }

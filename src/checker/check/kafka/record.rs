@@ -6,6 +6,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use super::anomaly::UnseenInLog;
 use super::{CasesByAnomaly, CheckError, LogAnomaly, LogCase, UnseenMessages};
 use crate::check::interner::Interner;
 use crate::check::quoted;
@@ -323,7 +324,7 @@ impl<'a> LogHistory<'a> {
             let mut messages = Value::sorted(message_ids.map(|id| self.messages[*id].clone()).collect())?;
             let count = messages.len();
             messages.truncate(MAX_UNSEEN);
-            by_key.push((key, count, messages));
+            by_key.push(UnseenInLog { key, count, first_messages: messages });
         }
         Ok(UnseenMessages { time, by_key })
     }

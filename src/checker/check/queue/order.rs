@@ -13,13 +13,22 @@ use crate::history::History;
 
 const ANOMALY: AnomalyKind = AnomalyKind::Basic(BasicAnomaly::OutOfOrder);
 
+/// A message that was overtaken, unless an indeterminate operation had received it before.
+#[derive(Debug, Clone, PartialEq)]
+pub struct PossibleRedelivery {
+    /// The violation that results if no such operation received the message.
+    pub overtaken: Overtaken,
+    /// The index of that operation.
+    pub taker: u64,
+}
+
 /// The result of checking the order. Operations are identified by the index of their completion.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct OrderReport {
     /// The messages that were overtaken, in the order in which that happened.
     pub overtaken: Vec<Overtaken>,
-    /// The first message that was overtaken unless the given indeterminate operation had received it before.
-    pub maybe_redelivered: Option<(Overtaken, u64)>,
+    /// The first message that was overtaken unless an indeterminate operation had received it before.
+    pub maybe_redelivered: Option<PossibleRedelivery>,
     /// The first message that was enqueued several times, and is therefore left out.
     pub repeated: Option<Value>,
     /// Whether no delivered message had to follow another.
@@ -110,7 +119,9 @@ pub(super) fn check(history: &History, tracks: &Tracks, is_exactly_once: bool) -
         match taker {
             None => report.overtaken.push(overtaken),
             Some(taker) if tracks.by_id[late.id].is_delivered() => {
-                report.maybe_redelivered.get_or_insert((overtaken, history.ops()[taker.end].index));
+                report
+                    .maybe_redelivered
+                    .get_or_insert(PossibleRedelivery { overtaken, taker: history.ops()[taker.end].index });
             }
             // The check for lost messages covers a message that is never delivered.
             Some(_) => {}
@@ -220,7 +231,7 @@ impl OrderReport {
 
     /// Returns the reason why the order cannot be called valid, even if no message was certainly overtaken.
     pub(super) fn gap(&self) -> Option<Violation> {
-        if let Some((overtaken, taker)) = &self.maybe_redelivered {
+        if let Some(PossibleRedelivery { overtaken, taker }) = &self.maybe_redelivered {
             let sentence = format!(
                 "{}, unless operation {taker}, whose outcome is unknown, had received {} before. If the queue never \
                  delivers a message twice, add the consistency model {EXACTLY_ONCE}",

@@ -157,13 +157,15 @@ pub struct SetCase {
     pub value: Value,
     /// The number of times that the value appears in the read.
     pub times: usize,
-    /// The process and completion index of the read that shows the anomaly.
-    pub read: (Process, u64),
+    /// The process whose read shows the anomaly.
+    pub reader: Process,
+    /// The index of that read's completion.
+    pub read_index: u64,
 }
 
 impl SetCase {
     fn new(value: &Value, read: &Op) -> Self {
-        Self { value: value.clone(), times: 1, read: (read.process, read.index) }
+        Self { value: value.clone(), times: 1, reader: read.process, read_index: read.index }
     }
 }
 
@@ -171,9 +173,9 @@ impl SetViolation {
     /// Describes the first few cases, one sentence each.
     pub(super) fn sentences(&self) -> impl Iterator<Item = String> + '_ {
         self.cases.iter().take(MAX_EXPLAINED).map(|case| {
-            let SetCase { value, times, read: (process, index) } = case;
+            let SetCase { value, times, reader, read_index } = case;
             let value = quoted(value);
-            let read = format!("the read that process {} completed at index {index}", process.to_value());
+            let read = format!("the read that process {} completed at index {read_index}", reader.to_value());
             match self.anomaly {
                 SetAnomaly::Duplicated => format!("{value} appears {times} times in {read}"),
                 SetAnomaly::Invented => {

@@ -223,7 +223,8 @@ impl<'a> AppendAnalysis<'a> {
                 key: transactions.key(target_step.key).clone(),
                 value: version.map(|element| transactions.value(element).clone()),
                 next: appended.map(|element| transactions.value(element).clone()),
-                steps: [source_index, Some(target_index)],
+                source_step: source_index,
+                target_step: Some(target_index),
             });
         }
         None

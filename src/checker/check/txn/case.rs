@@ -93,8 +93,10 @@ pub struct EdgeEvidence {
     pub value: Option<Value>,
     /// The version that the later transaction wrote in place of `value`, if any.
     pub next: Option<Value>,
-    /// The indices of the relevant steps in the earlier and the later transaction.
-    pub steps: [Option<usize>; 2],
+    /// The index of the relevant step in the earlier transaction.
+    pub source_step: Option<usize>,
+    /// The index of the relevant step in the later transaction.
+    pub target_step: Option<usize>,
 }
 
 /// A strongly connected component of transactions.
@@ -318,9 +320,8 @@ impl EdgeEvidence {
             entries.push(type_entry);
         }
 
-        let [source_step, target_step] = self.steps;
-        entries.push(("a-mop-index", source_step.map_or(Value::Nil, Value::count)));
-        entries.push(("b-mop-index", target_step.map_or(Value::Nil, Value::count)));
+        entries.push(("a-mop-index", self.source_step.map_or(Value::Nil, Value::count)));
+        entries.push(("b-mop-index", self.target_step.map_or(Value::Nil, Value::count)));
         Value::record(entries)
     }
 }
@@ -345,7 +346,7 @@ impl CycleEdge {
 
     /// Explains why the transaction named `a` must precede the one named `b`, quoting the relevant step of each.
     pub fn describe(&self, [a, b]: [&str; 2], [a_op, b_op]: [&Op; 2]) -> String {
-        let Some(EdgeEvidence { key, value, next, steps: [a_index, b_index] }) = &self.evidence else {
+        let Some(EdgeEvidence { key, value, next, source_step, target_step }) = &self.evidence else {
             return match self.label {
                 REALTIME => format!("{a} completed before {b} was invoked"),
                 PROCESS => format!("The same process executed {a} before {b}"),
@@ -353,8 +354,8 @@ impl CycleEdge {
             };
         };
 
-        let a_step = step_citation(a_op, *a_index);
-        let b_step = step_citation(b_op, *b_index);
+        let a_step = step_citation(a_op, *source_step);
+        let b_step = step_citation(b_op, *target_step);
         let key = quoted(key);
         let old = value.as_ref().map_or("nothing".into(), quoted);
         let new = next.as_ref().map_or("nothing".into(), quoted);

@@ -333,7 +333,8 @@ impl RegisterAnalysis {
             key: transactions.key(key).clone(),
             value: version.map(|value| transactions.value(value).clone()),
             next: next.map(|value| transactions.value(value).clone()),
-            steps: [source_step, target_step],
+            source_step,
+            target_step,
         })
     }
 

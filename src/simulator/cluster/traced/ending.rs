@@ -1,13 +1,13 @@
 //! The results that a traced cluster gives once its test has ended, and its teardown.
 
-use gossip_gloomers_runtime::time::{Duration, Time};
+use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_tracer as tracer;
 
 use super::TracedCluster;
 use crate::cluster::assertions::{Assertions, ViolationCounter};
 use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::facts::Facts;
-use crate::cluster::{Cluster as _, OwnCluster};
+use crate::cluster::{Cluster as _, HostBacklog, OwnCluster};
 
 impl OwnCluster for TracedCluster {
     fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
@@ -40,8 +40,10 @@ impl OwnCluster for TracedCluster {
         self.tracer.threads(node)
     }
 
-    fn longest_backlog(&self) -> Option<(usize, Duration)> {
-        self.hosts.iter().map(|host| host.backlog.longest()).enumerate().max_by_key(|(_, backlog)| *backlog)
+    fn longest_backlog(&self) -> Option<HostBacklog> {
+        let backlogs =
+            self.hosts.iter().enumerate().map(|(host, io)| HostBacklog { host, behind: io.backlog.longest() });
+        backlogs.max_by_key(|backlog| backlog.behind)
     }
 }
 

@@ -3,7 +3,7 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_tracer::{self as tracer, PacketFault, TransferOutcome};
 
-use crate::network::{Fate, MessageFault, SocketLinks, Transfer};
+use crate::network::{Fate, Link, MessageFault, SocketLinks, Transfer};
 
 impl tracer::Links for SocketLinks {
     fn latency(&mut self, from: usize, to: usize) -> Option<Duration> {
@@ -28,7 +28,7 @@ impl tracer::Links for SocketLinks {
 
     fn on_data(&mut self, from: usize, to: usize, is_datagram: bool) -> PacketFault {
         let mut packet = PacketFault::default();
-        for fault in self.on_packet([from, to], is_datagram) {
+        for fault in self.on_packet(Link { from, to }, is_datagram) {
             match fault {
                 MessageFault::Dropped => packet.is_dropped = true,
                 MessageFault::Duplicated => packet.repeated_after = Some(Duration::ZERO),

@@ -38,6 +38,14 @@ impl Given {
     }
 }
 
+/// Whether the user chose the workload of a test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WorkloadChoice {
+    /// `-w` was given, even if its value was refused.
+    Named,
+    Omitted,
+}
+
 /// The options that the user gave, with values that they accept.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Overrides {
@@ -118,8 +126,9 @@ impl Overrides {
         }
     }
 
-    /// Returns the test with the defaults that depend on other options. `has_workload` says whether `-w` was given.
-    pub fn with_defaults(&self, has_workload: bool) -> TestConfig {
+    /// Returns the test with the defaults that depend on other options.
+    pub fn with_defaults(&self, workload: WorkloadChoice) -> TestConfig {
+        let has_workload = workload == WorkloadChoice::Named;
         let mut config = self.test.clone();
         if config.client.is_some() {
             if !has_workload {

@@ -162,10 +162,10 @@ pub(super) const SCENARIO: TestOption = TestOption {
     help: "File of faults and requests to inject at given times; a single test also takes a plan",
     example: "[[step]]\nat = \"0.01m\"\ndo = \"kill n1\"\n",
     read: |test, text| {
-        let (scenario, _) = Scenario::parse(text, &test.nodes).map_err(Refusal::because)?;
+        let scenario = Scenario::parse(text, &test.nodes).map_err(Refusal::because)?.scenario;
         set(&mut test.scenario, Ok(scenario))
     },
-    note: |test, text| Scenario::parse(text, &test.nodes).ok()?.1,
+    note: |test, text| Scenario::parse(text, &test.nodes).ok()?.warning,
     ..OPTION
 };
 

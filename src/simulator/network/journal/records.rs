@@ -99,12 +99,28 @@ impl MessageRecord {
         self.arrivals().next().is_some()
     }
 
-    /// Returns at least the first `max_bytes` bytes of the original body, and the body's full length.
+    /// Returns at least the first `max_bytes` bytes of the original body.
     #[must_use]
-    pub fn body_prefix(&self, max_bytes: usize) -> (Cow<'_, str>, usize) {
-        self.array.as_ref().map_or((Cow::Borrowed(&*self.body), self.body.len()), |array| {
-            (Cow::Owned(array.reinsert(&self.body, max_bytes)), array.original_length(&self.body))
-        })
+    pub fn body_prefix(&self, max_bytes: usize) -> Cow<'_, str> {
+        match &self.array {
+            Some(array) => Cow::Owned(array.reinsert(&self.body, max_bytes)),
+            None => Cow::Borrowed(&self.body),
+        }
+    }
+
+    /// Returns the body including its long list of integers.
+    #[must_use]
+    pub fn full_body(&self) -> Cow<'_, str> {
+        self.body_prefix(usize::MAX)
+    }
+
+    /// Returns the length of the original body, in bytes.
+    #[must_use]
+    pub fn body_length(&self) -> usize {
+        match &self.array {
+            Some(array) => array.original_length(&self.body),
+            None => self.body.len(),
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of held and lagging links, and of postponed messages.
 
 use super::*;
-use crate::network::{Conditions, Delivery, Latency, Shape};
+use crate::network::{Conditions, Delivery, Latency, Link, Shape};
 
 const fn ms(ms: u64) -> Time {
     Time::from_millis(ms)
@@ -62,8 +62,8 @@ fn a_lag_delays_only_its_own_link() {
 #[test]
 fn a_postponed_message_and_a_late_copy_are_overtaken() {
     let mut network = network(0.0);
-    network.plan([0, 1], Some(1), MessageFault::Postponed(Duration::from_secs(1)));
-    network.plan([0, 1], Some(2), MessageFault::RepeatedAfter(Duration::from_secs(2)));
+    network.plan(Link { from: 0, to: 1 }, Some(1), MessageFault::Postponed(Duration::from_secs(1)));
+    network.plan(Link { from: 0, to: 1 }, Some(2), MessageFault::RepeatedAfter(Duration::from_secs(2)));
     (0..3).for_each(|_| send(&mut network, "n0", 0));
     assert_eq!(arrivals(&mut network, 0), [(1, 9), (2, 9), (0, 1_009), (1, 2_009)]);
 }
@@ -72,7 +72,7 @@ fn a_postponed_message_and_a_late_copy_are_overtaken() {
 fn the_final_heal_delivers_postponed_messages_and_postpones_no_more() {
     let mut network = network(0.0);
     network.postpone_at_random(1.0);
-    network.plan([0, 1], None, MessageFault::Postponed(Duration::from_secs(3_600)));
+    network.plan(Link { from: 0, to: 1 }, None, MessageFault::Postponed(Duration::from_secs(3_600)));
     send(&mut network, "n0", 0);
     network.end_random_faults();
     send(&mut network, "n0", 5);

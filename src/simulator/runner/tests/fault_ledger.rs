@@ -60,7 +60,7 @@ fn the_final_heal_delivers_every_message_that_is_still_kept() {
     let steps = ["postpone n1 > n0 by 1h", "repeat n1 > n0 after 1h", "hold n0 > n1", "lag n1 > n0 by 1h"];
     let config = config(WorkloadKind::GSet, 2, &steps);
     let outcome = execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs");
-    let end = outcome.journal.zero() + outcome.recording.main_phase_end.expect("the main phase ends").0;
+    let end = outcome.journal.zero() + outcome.recording.main_phase_end.expect("the main phase ends").at;
     let sent: Vec<_> = outcome.journal.records().iter().filter(|record| record.sent < end).collect();
     assert!(sent.iter().all(|record| record.arrivals().count() == 1 + usize::from(record.is_duplicated)));
     assert!(sent.iter().any(|record| record.is_duplicated && record.arrivals().any(|at| at >= end)));

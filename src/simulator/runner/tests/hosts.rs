@@ -216,7 +216,7 @@ fn a_commit_that_a_kill_undoes_before_it_is_durable_is_no_violation_of_raft() {
     let steps = [(1_000, "disk-stall n0"), (1_100, write), (1_200, "kill n0"), (1_300, "start"), (4_000, write)];
     let single = TestConfig { workload: WorkloadKind::LinKv, durable: true, virtual_time: true, ..config(1) };
     let step = |(at, text)| format!("[[step]]\nat = '{at}ms'\ndo = '{text}'\n");
-    let (scenario, _) = Scenario::parse(&steps.map(step).concat(), &single.nodes).expect("a valid scenario");
+    let scenario = Scenario::parse(&steps.map(step).concat(), &single.nodes).expect("a valid scenario").scenario;
     // The seed decides how much of the interrupted write reaches the disk.
     for seed in 0..20 {
         let config = TestConfig { seed, concurrency: 2, scenario: scenario.clone(), ..single.clone() };

@@ -94,7 +94,7 @@ fn registers() -> TestConfig {
 fn one_write(leader: usize, steps: &str) -> TestConfig {
     let write = format!(r#"{{ at = "1s", do = 'invoke n{leader} {{"type":"write","key":1,"value":10}}' }}"#);
     let plan = Scenario::parse(&format!("version = 2\nstep = [{write}, {steps}]"), &registers().nodes);
-    TestConfig { scenario: plan.expect("a valid plan").0, reads_back: true, ..registers() }
+    TestConfig { scenario: plan.expect("a valid plan").scenario, reads_back: true, ..registers() }
 }
 
 #[test]

@@ -86,7 +86,7 @@ fn a_value_does_not_count_as_lost_if_a_failed_restart_has_cut_the_test_short() {
     };
     let mut config = TestConfig { workload: WorkloadKind::GSet, rate: 50.0, ..config(2) };
     let steps = "step = [{ at = '2s', do = 'kill n0' }, { at = '3s', do = 'start' }]";
-    config.scenario = Scenario::parse(steps, &config.nodes).expect("a scenario").0;
+    config.scenario = Scenario::parse(steps, &config.nodes).expect("a scenario").scenario;
     config.rules.is_strict = true;
     let outcome = crate::runner::run_until_aborted(
         &config,

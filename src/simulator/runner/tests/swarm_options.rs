@@ -23,7 +23,7 @@ fn test(workload: WorkloadKind) -> TestConfig {
 }
 
 fn with_steps(steps: &str, config: TestConfig) -> TestConfig {
-    TestConfig { scenario: Scenario::parse(steps, &config.nodes).expect("a valid scenario").0, ..config }
+    TestConfig { scenario: Scenario::parse(steps, &config.nodes).expect("a valid scenario").scenario, ..config }
 }
 
 fn run(config: &TestConfig) -> Outcome {
@@ -46,7 +46,7 @@ fn aimed_faults_start_only_after_operations_have_succeeded() {
 #[test]
 fn registers_get_unique_values_and_every_key_is_read_in_the_end() {
     let outcome = run(&TestConfig { reads_back: true, ..test(WorkloadKind::LinKv) });
-    let (main, last) = outcome.history.ops().split_at(outcome.recording.main_phase_end.expect("an end").1);
+    let (main, last) = outcome.history.ops().split_at(outcome.recording.main_phase_end.expect("an end").history_length);
     let part = |op: &Op, index| op.value.items().and_then(|mut items| items.nth(index)).expect("a pair").into_owned();
     let writes: Vec<_> = invocations(main).filter(|op| op.f == "write").collect();
     let values: BTreeSet<_> = writes.iter().map(|op| part(op, 1).as_int()).collect();
@@ -76,7 +76,7 @@ fn a_short_recovery_ends_early_only_if_the_cluster_makes_progress() {
     let overtime = |steps| {
         let outcome = run(&with_steps(steps, config.clone()));
         let end = outcome.requests.requests.last().expect("a request").ended;
-        end.saturating_sub(outcome.recording.main_phase_end.expect("an end").0)
+        end.saturating_sub(outcome.recording.main_phase_end.expect("an end").at)
     };
     assert!(overtime("step = [{ at = '2s', do = 'cut n0 | n1 | n2' }]") < RECOVERY / 2);
     // Without disks, a cluster that has lost the state of its majority stops for good.

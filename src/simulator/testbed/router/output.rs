@@ -9,7 +9,7 @@ use super::{ClientEvent, Router, WORK_PER_BYTE, WORK_PER_LINE};
 use crate::cluster::Halt;
 use crate::flood::FloodWatch;
 use crate::nemesis::{Recipient, Sent};
-use crate::network::{Message, Network};
+use crate::network::{Link, Message, Network};
 use crate::testbed::observer::Watch;
 
 impl Router<'_> {
@@ -81,7 +81,7 @@ impl OutputHandler<'_> {
             let is_to_node = to < nodes;
             let is_disturbed =
                 is_to_node && (self.down[to] || self.paused[to] || self.network.socket_links().is_disturbed(from, to));
-            flood.on_send([from, to], message, is_disturbed, now);
+            flood.on_send(Link { from, to }, message, is_disturbed, now);
         }
 
         if let Some(sent) = self.sent {

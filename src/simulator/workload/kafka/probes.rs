@@ -4,7 +4,7 @@ use gossip_gloomers_checker::edn::Value;
 
 use super::{is_log, is_offsets, offset_of};
 use crate::workload::client::Request;
-use crate::workload::convergence_probe::{ConvergenceProbe, items};
+use crate::workload::convergence_probe::{ConvergenceProbe, ProbeProgress, items};
 use crate::workload::field;
 
 /// Reads all messages and offsets in a key's log, by polling until a poll returns no later offset.
@@ -26,12 +26,12 @@ impl ConvergenceProbe for LogProbe {
         Request::new(body, "poll_ok", &[("msgs", is_log)])
     }
 
-    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
+    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> ProbeProgress {
         let page = items(&lookup(&field(reply, "msgs"), &self.0));
         // A node with a corrupt log may return the same messages forever.
         let has_advanced = highest_offset(&page) > highest_offset(received);
         received.extend(page);
-        has_advanced
+        if has_advanced { ProbeProgress::HasMore } else { ProbeProgress::Done }
     }
 }
 
@@ -45,9 +45,9 @@ impl ConvergenceProbe for CommittedProbe {
         Request::new(body, "list_committed_offsets_ok", &[("offsets", is_offsets)])
     }
 
-    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
+    fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> ProbeProgress {
         received.push(lookup(&field(reply, "offsets"), &self.0));
-        false
+        ProbeProgress::Done
     }
 }
 
@@ -80,23 +80,26 @@ mod tests {
         let log = LogProbe("5".into());
         let mut received = Vec::new();
         assert_eq!(log.request(&received).body, r#"{"offsets":{"5":0},"type":"poll"}"#);
-        assert!(log.receive(reply("msgs", r#"{"5":[[0,7],[3,8]]}"#), &mut received));
+        assert_eq!(log.receive(reply("msgs", r#"{"5":[[0,7],[3,8]]}"#), &mut received), ProbeProgress::HasMore);
         assert_eq!(log.request(&received).body, r#"{"offsets":{"5":4},"type":"poll"}"#);
-        assert!(!log.receive(reply("msgs", r#"{"5":[]}"#), &mut received));
+        assert_eq!(log.receive(reply("msgs", r#"{"5":[]}"#), &mut received), ProbeProgress::Done);
         assert_eq!(received, [Value::ints(vec![0, 7]), Value::ints(vec![3, 8])]);
     }
 
     #[test]
     fn reading_ends_if_a_node_returns_no_later_offset() {
         let (log, mut received) = (LogProbe("5".into()), Vec::new());
-        assert!(log.receive(reply("msgs", r#"{"5":[[0,7],[0,8]]}"#), &mut received));
-        assert!(!log.receive(reply("msgs", r#"{"5":[[0,8]]}"#), &mut received));
+        assert_eq!(log.receive(reply("msgs", r#"{"5":[[0,7],[0,8]]}"#), &mut received), ProbeProgress::HasMore);
+        assert_eq!(log.receive(reply("msgs", r#"{"5":[[0,8]]}"#), &mut received), ProbeProgress::Done);
     }
 
     #[test]
     fn an_offset_is_a_single_value() {
         let mut received = Vec::new();
-        assert!(!CommittedProbe("5".into()).receive(reply("offsets", r#"{"5":8}"#), &mut received));
+        assert_eq!(
+            CommittedProbe("5".into()).receive(reply("offsets", r#"{"5":8}"#), &mut received),
+            ProbeProgress::Done
+        );
         assert_eq!(received, [Value::Int(8)]);
     }
 }

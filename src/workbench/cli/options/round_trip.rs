@@ -112,7 +112,7 @@ prop_compose! {
             duplication,
             late,
             nemesis_interval,
-            scenario: scenario.map(|parsed| parsed.expect("a scenario").0).unwrap_or_default(),
+            scenario: scenario.map(|parsed| parsed.expect("a scenario").scenario).unwrap_or_default(),
             availability,
             consistency_models: models.into_iter().map(str::to_owned).collect(),
             rules: Rules { is_strict, excuses_faults, checks_progress },

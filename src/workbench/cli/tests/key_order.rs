@@ -51,7 +51,7 @@ impl Requests {
         if !actions.is_empty() {
             let steps: Vec<_> = actions.iter().map(|action| format!("{{ at = '1s', do = '{action}' }}")).collect();
             let scenario = format!("step = [{}]", steps.join(", "));
-            (config.scenario, _) = Scenario::parse(&scenario, &config.nodes).expect("a valid scenario");
+            config.scenario = Scenario::parse(&scenario, &config.nodes).expect("a valid scenario").scenario;
         }
         tapped_nodes::run(&config, Self::default()).1
     }

@@ -107,7 +107,8 @@ impl Bodies {
             chunks.write(&record.body, &mut texts);
             texts.push('\n');
             let Some(array) = record.array.as_deref() else { continue };
-            let (list, (at, _)) = (array.list(), array.place());
+            let list = array.list();
+            let at = array.offset();
             let grown = as_sent.of(&record.src, list);
             let is_sorted = grown.is_none();
             let grown = grown.or_else(|| sorted.of(&record.src, &sorted_copy(list)));
