@@ -23,6 +23,7 @@ mod visibility;
 
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
+use std::ops::Range;
 
 use anomaly::{AnomalySet, ExtraOrder};
 use collector::{CasesByAnomaly, Collector};
@@ -113,15 +114,16 @@ fn check(
         extra_checks.caveats.push(Caveat::AmbiguousKeys(keys.collect()));
     }
 
-    let judged = match workload {
+    let maelstrom_report = match workload {
         TxnWorkload::Append => judge_append(input, &prohibited),
         TxnWorkload::Register => judge_register(input, &prohibited),
     };
-    let mut report = match judged {
+    let mut report = match maelstrom_report {
         Ok(report) => report,
         Err(problem) if extended.is_empty() => return Err(problem),
         Err(problem) => TxnReport::undecided(workload, &problem),
     };
+    // `extend` computes the extended verdict, which depends on this field and on the adjustments below.
     report.has_checked_guarantees = examined.has_read && !extra_checks.prohibited.is_empty();
 
     // Under models that allow internal anomalies, the extended rules report only the reads that miss a write of their
@@ -167,8 +169,9 @@ fn judge_register(input: TxnHistory<'_>, prohibited: &AnomalySet) -> Result<TxnR
 
     let collector = register_anomalies(input, &analysis, prohibited, &MAELSTROM_PREFERENCE)?;
     let mut report = TxnReport::from_collector(collector, TxnWorkload::Register, prohibited);
-    if report.error.is_none() {
-        // For registers, Maelstrom reports an inconclusive check as invalid rather than unknown.
+    let has_timed_out = report.error.is_some();
+    if !has_timed_out {
+        // For registers, Maelstrom reports an empty graph as invalid rather than unknown.
         report.maelstrom.verdict = Verdict::from(report.maelstrom.reported.is_empty());
     }
 
@@ -191,6 +194,7 @@ fn extended_register_anomalies(
 
     // Cycles through the update order are harder to explain, so they are sought only if there is no other violation.
     let has_violation = found.keys().any(|anomaly| prohibited.contains(anomaly));
+    // That order is valid only if the models forbid lost updates in real time, and each value has a single writer.
     let can_order_updates = prohibited.contains(&Anomaly::GSingleItemRealtime) && transactions.written_twice.is_none();
     if has_violation || !can_order_updates {
         return Ok(found);
@@ -327,27 +331,31 @@ fn real_time_edges<'a>(transactions: impl Iterator<Item = (u32, &'a Txn)>) -> Ed
     }
     invocations.sort_unstable();
 
-    // The part of `acknowledged` that completed before the current invocation, and that no completed transaction
-    // follows.
     let mut frontier = 0..0;
     let mut edges = Edges::new();
     for (begin, txn_id) in invocations {
-        while let Some((_, newest)) = acknowledged.get(frontier.end)
-            && newest.end < begin
-        {
-            frontier.end += 1;
-            // A transaction that precedes `newest` reaches all later ones through it.
-            while let Some((_, oldest)) = acknowledged.get(frontier.start)
-                && oldest.end < newest.begin
-            {
-                frontier.start += 1;
-            }
-        }
+        advance_frontier(&mut frontier, &acknowledged, begin);
         for (earlier, _) in &acknowledged[frontier.clone()] {
             edges.push((*earlier, txn_id, REALTIME));
         }
     }
     edges
+}
+
+/// Moves `frontier` forward to the history position `now`. The frontier is the range of `acknowledged` that a new
+/// transaction directly follows: those that have completed, and do not precede another that has completed.
+fn advance_frontier(frontier: &mut Range<usize>, acknowledged: &[(u32, &Txn)], now: usize) {
+    while let Some((_, newest)) = acknowledged.get(frontier.end)
+        && newest.end < now
+    {
+        frontier.end += 1;
+        // A transaction that precedes `newest` reaches all later ones through it.
+        while let Some((_, oldest)) = acknowledged.get(frontier.start)
+            && oldest.end < newest.begin
+        {
+            frontier.start += 1;
+        }
+    }
 }
 
 /// Returns a process edge from each acknowledged transaction to the next one by the same process.

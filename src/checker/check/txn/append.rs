@@ -103,6 +103,7 @@ impl<'a> AppendAnalysis<'a> {
         analysis
     }
 
+    /// Records a transaction as a reader of `list`, and keeps the list as evidence for the order of `key`.
     fn record_read(&mut self, txn_id: u32, key: u32, list: &'a [u32]) {
         let lists = &mut self.lists[key as usize];
         if !list.is_empty() && lists.last() != Some(&list) {
@@ -149,6 +150,7 @@ impl<'a> AppendAnalysis<'a> {
             }
         }
 
+        // A key without an order may still have a single append that only a request mentions.
         let mut attempts_by_key = vec![KeyAppends::None; self.order.len()];
         for (key, element) in self.transactions.attempts().flat_map(|(_, steps)| writes(steps)) {
             attempts_by_key[key as usize].record(element);
@@ -199,6 +201,7 @@ impl<'a> AppendAnalysis<'a> {
                     }
                 });
             }
+            // `bounded_graph` will reject this many edges, so collecting more would only waste memory.
             if edges.len() > MAX_COLLECTED_EDGES {
                 break;
             }

@@ -364,6 +364,7 @@ impl CycleEdge {
         match self.label {
             WW => format!("{a} wrote {old} to key {key}{a_step}, and {precedes}"),
             WR => format!("{a} wrote {old} to key {key}{a_step}, and {b} read it{b_step}"),
+            // The remaining arms describe rw edges, in which `b` overwrote the version that `a` read.
             _ if value == next => {
                 format!("{a} read {old} from key {key}{a_step}, and {b} read the same value before writing it")
             }

@@ -31,7 +31,8 @@ impl<'a> Collector<'a> {
         self.found.entry(anomaly).or_default().push(case);
     }
 
-    /// Searches `graph` and adds its cycles. `explain_edge` supplies the evidence for an edge.
+    /// Searches `graph`, and adds its cycles and the components that violate a rule. An empty graph and a search that
+    /// times out are recorded as anomalies too. `explain_edge` supplies the evidence for an edge.
     pub(super) fn add_cycles(&mut self, graph: &Graph, explain_edge: impl Fn(u32, u32, u8) -> Option<EdgeEvidence>) {
         if graph.is_empty() {
             self.add(Anomaly::EmptyGraph, TxnCase::EmptyGraph);

@@ -111,8 +111,8 @@ fn search_component(
     ControlFlow::Continue(())
 }
 
-/// Returns the smallest strongly connected component that uses only the edge labels in `rule`. A single vertex counts
-/// if it has a self-loop.
+/// Returns the smallest strongly connected component that uses only the edge labels in `rule`. If the rule is extended
+/// by rw edges, nonadjacent ones count too. Otherwise, a single vertex counts if it has a self-loop.
 fn smallest_violation(graph: &Graph, rule: &CycleRule) -> Option<Vec<u32>> {
     let allowed = |edge: &Edge| edge.labels & rule.labels != 0;
     if rule.extended_by_rw {
@@ -171,7 +171,7 @@ impl<'a> ClassSearch<'a> {
     /// Returns a short cycle of the class, with the first vertex repeated at the end. Returns `None` if there is none,
     /// or if the budget runs out before one is found.
     fn short_cycle(&self, budget: &SearchBudget) -> Option<Vec<u32>> {
-        /// The length of a cycle of two transactions, which is short enough to end the search.
+        /// The length of `[a, b, a]`. A cycle of two transactions is short enough to end the search.
         const SHORT_ENOUGH: usize = 3;
 
         let candidates = self.candidates(budget);
@@ -183,9 +183,10 @@ impl<'a> ClassSearch<'a> {
                 break;
             }
 
-            // A new cycle must be shorter than the best so far, and has one vertex more than its path back.
-            let max_cycle_len = shortest.as_ref().map_or(usize::MAX, |cycle| cycle.len() - 1);
-            let Some(path_back) = paths.shortest(self.graph(), to, from, max_cycle_len - 1, self.path_labels) else {
+            // A path back lacks the repeated vertex of its cycle, and must be shorter than the best path so far.
+            let best_path_len = shortest.as_ref().map(|cycle| cycle.len() - 1);
+            let max_path_len = best_path_len.map_or(usize::MAX, |len| len - 1);
+            let Some(path_back) = paths.shortest(self.graph(), to, from, max_path_len, self.path_labels) else {
                 continue;
             };
             let Some(cycle) = self.close_cycle(from, path_back) else { continue };
@@ -197,7 +198,8 @@ impl<'a> ClassSearch<'a> {
         shortest
     }
 
-    /// Returns the `(from, to)` edges of [`Self::graph`] that have the class's required label and lie on a cycle.
+    /// Returns the `(from, to)` edges of [`Self::graph`] that have the class's required label and lie on a cycle. For a
+    /// class with a single rw edge, stops once it has [`MAX_CANDIDATES`] edges or the budget runs out.
     fn candidates(&self, budget: &SearchBudget) -> Vec<(u32, u32)> {
         let CycleClass { labels, required_label, anti_dependencies, .. } = self.class;
         let regions = Components::new(self.graph(), |edge| edge.label & labels != 0);

@@ -81,25 +81,22 @@ impl Graph {
 
     /// Groups edges by their source with a counting sort. The edges of one vertex are neither sorted nor merged.
     fn grouped(vertices: usize, edges: Edges) -> Self {
-        // Counting the edges of vertex v in `starts[v + 2]` leaves its start in `starts[v + 1]` after the prefix sum.
-        let mut starts = vec![0; vertices + 2];
+        // Count the edges of each vertex, then sum up the counts to get the start of each group.
+        let mut starts = vec![0; vertices + 1];
         for (from, ..) in &edges {
-            starts[*from as usize + 2] += 1;
+            starts[*from as usize + 1] += 1;
         }
         for vertex in 1..starts.len() {
             starts[vertex] += starts[vertex - 1];
         }
 
-        // Placing the edges advances `starts[v + 1]` to the end of vertex v, which is the start of vertex v + 1.
+        let mut next_free = starts.clone();
         let mut grouped = vec![Edge { to: NO_VERTEX, labels: 0, label: 0 }; edges.len()];
         for (from, to, label) in edges {
-            let next = &mut starts[from as usize + 1];
-            grouped[*next] = Edge { to, labels: label, label };
-            *next += 1;
+            let slot = &mut next_free[from as usize];
+            grouped[*slot] = Edge { to, labels: label, label };
+            *slot += 1;
         }
-
-        // The last slot was needed only for counting.
-        starts.pop();
         Self { starts, edges: grouped, is_empty: false }
     }
 
@@ -209,52 +206,13 @@ pub(super) struct Components {
 impl Components {
     /// Computes the components with Tarjan's algorithm, using only the `allowed` edges.
     pub(super) fn new(graph: &Graph, allowed: impl Fn(&Edge) -> bool) -> Self {
-        const UNVISITED: u32 = 0;
-        let mut components = Self { ids: vec![NO_VERTEX; graph.len()], sizes: Vec::new() };
-        let mut preorder = vec![UNVISITED; graph.len()];
-        let mut low_link = vec![UNVISITED; graph.len()];
-        let mut visited_count = 0;
-        // Tarjan's stack: the visited vertices that belong to no component yet.
-        let mut stack = Vec::new();
-        // The depth-first path, which replaces recursion. Each vertex comes with the edges that it has yet to follow.
-        let mut path = Vec::new();
-
+        let mut search = TarjanSearch::new(graph);
         for root in 0..graph.count() {
-            if preorder[root as usize] != UNVISITED {
-                continue;
-            }
-            path.push((root as usize, graph.out(root).iter()));
-            while let Some((vertex, remaining_edges)) = path.last_mut() {
-                let vertex = *vertex;
-                if preorder[vertex] == UNVISITED {
-                    visited_count += 1;
-                    preorder[vertex] = visited_count;
-                    low_link[vertex] = visited_count;
-                    stack.push(vertex);
-                }
-
-                if let Some(edge) = remaining_edges.find(|edge| allowed(edge)) {
-                    let target = edge.to as usize;
-                    if preorder[target] == UNVISITED {
-                        path.push((target, graph.out(edge.to).iter()));
-                    } else if components.ids[target] == NO_VERTEX {
-                        // The target is still on the stack.
-                        low_link[vertex] = low_link[vertex].min(preorder[target]);
-                    }
-                    continue;
-                }
-
-                // All edges have been followed, so return to the parent.
-                path.pop();
-                if low_link[vertex] == preorder[vertex] {
-                    components.pop_component(vertex, &mut stack);
-                }
-                if let Some(&(parent, _)) = path.last() {
-                    low_link[parent] = low_link[parent].min(low_link[vertex]);
-                }
+            if !search.has_visited(root) {
+                search.explore(root, &allowed);
             }
         }
-        components
+        search.components
     }
 
     /// Moves `root` and the vertices above it from `stack` into a new component.
@@ -299,6 +257,83 @@ impl Components {
     /// Returns whether two vertices are in the same component.
     pub(super) fn same_component(&self, a: u32, b: u32) -> bool {
         self.id(a) == self.id(b)
+    }
+}
+
+/// The state of Tarjan's depth-first search for strongly connected components.
+struct TarjanSearch<'a> {
+    graph: &'a Graph,
+    /// The components that are complete.
+    components: Components,
+    /// The number of each vertex in the order of the visits, counted from 1.
+    preorder: Vec<u32>,
+    /// For each vertex, the lowest preorder number on `stack` that it is known to reach.
+    low_link: Vec<u32>,
+    visited_count: u32,
+    /// The visited vertices that belong to no component yet.
+    stack: Vec<usize>,
+    /// The depth-first path, which replaces recursion. Each vertex comes with the edges that it has yet to follow.
+    path: Vec<(usize, std::slice::Iter<'a, Edge>)>,
+}
+
+impl<'a> TarjanSearch<'a> {
+    const UNVISITED: u32 = 0;
+
+    fn new(graph: &'a Graph) -> Self {
+        Self {
+            graph,
+            components: Components { ids: vec![NO_VERTEX; graph.len()], sizes: Vec::new() },
+            preorder: vec![Self::UNVISITED; graph.len()],
+            low_link: vec![Self::UNVISITED; graph.len()],
+            visited_count: 0,
+            stack: Vec::new(),
+            path: Vec::new(),
+        }
+    }
+
+    #[inline]
+    fn has_visited(&self, vertex: u32) -> bool {
+        self.preorder[vertex as usize] != Self::UNVISITED
+    }
+
+    /// Assigns a component to the unvisited `root`, and to every unvisited vertex that it reaches by `allowed` edges.
+    fn explore(&mut self, root: u32, allowed: impl Fn(&Edge) -> bool) {
+        self.descend(root);
+        while let Some((vertex, remaining_edges)) = self.path.last_mut() {
+            let vertex = *vertex;
+            match remaining_edges.find(|edge| allowed(edge)) {
+                Some(edge) if !self.has_visited(edge.to) => self.descend(edge.to),
+                Some(edge) => {
+                    let is_on_stack = self.components.id(edge.to) == NO_VERTEX;
+                    if is_on_stack {
+                        self.low_link[vertex] = self.low_link[vertex].min(self.preorder[edge.to as usize]);
+                    }
+                }
+                None => self.backtrack(),
+            }
+        }
+    }
+
+    /// Numbers an unvisited vertex, and pushes it onto the stack and the path.
+    fn descend(&mut self, vertex: u32) {
+        let index = vertex as usize;
+        self.visited_count += 1;
+        self.preorder[index] = self.visited_count;
+        self.low_link[index] = self.visited_count;
+        self.stack.push(index);
+        self.path.push((index, self.graph.out(vertex).iter()));
+    }
+
+    /// Returns from the last vertex of the path to its parent. If that vertex reaches no earlier one on the stack, its
+    /// component is complete.
+    fn backtrack(&mut self) {
+        let (vertex, _) = self.path.pop().expect("the search is at a vertex");
+        if self.low_link[vertex] == self.preorder[vertex] {
+            self.components.pop_component(vertex, &mut self.stack);
+        }
+        if let Some(&(parent, _)) = self.path.last() {
+            self.low_link[parent] = self.low_link[parent].min(self.low_link[vertex]);
+        }
     }
 }
 

@@ -125,9 +125,11 @@ impl ExtraChecks {
         match coverage(model, workload) {
             Coverage::Elle => {
                 self.add_implied(&implied_models, workload);
+                // The limits below restrict only the extra checks, on which this model does not rely.
                 return Vec::new();
             }
             Coverage::Guarantees => self.add_requested(&implied_models),
+            // No part of this model can be checked.
             Coverage::Partial(gap @ ModelGap::Everything(_)) => gaps.push(gap),
             Coverage::Partial(gap) => {
                 self.add_requested(&implied_models);

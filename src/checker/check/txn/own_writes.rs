@@ -24,6 +24,9 @@ struct ReadAfterWrite<'a> {
 }
 
 /// Reports the reads that miss their transaction's write, unless an overwrite can explain them.
+///
+/// A replica may overwrite the value with an earlier write of the same client, but not every time. If no transaction
+/// ever sees its write replace such a value, these reads are reported too, provided that there are no clearer cases.
 pub(super) fn find(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
     let writers = transactions.writers();
@@ -41,14 +44,20 @@ pub(super) fn find(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
         }
     }
 
-    let (anomaly, mut wrong_reads) = if !unexplained.is_empty() {
-        (Anomaly::Internal, unexplained)
+    if !unexplained.is_empty() {
+        report_once_per_txn(input, Anomaly::Internal, unexplained, collector);
     } else if !overwritten_by_same_client.is_empty() && !sees_any_overwrite(transactions, &reads) {
-        // A peer can send a client's earlier write back between the two steps, but not after every overwrite.
-        (Anomaly::IgnoredOverwrite, overwritten_by_same_client)
-    } else {
-        return;
-    };
+        report_once_per_txn(input, Anomaly::IgnoredOverwrite, overwritten_by_same_client, collector);
+    }
+}
+
+/// Reports the first wrong read of each transaction. The reads must be grouped by transaction.
+fn report_once_per_txn(
+    input: TxnHistory<'_>,
+    anomaly: Anomaly,
+    mut wrong_reads: Vec<&ReadAfterWrite<'_>>,
+    collector: &mut Collector<'_>,
+) {
     wrong_reads.dedup_by_key(|read| read.txn_id);
     for read in wrong_reads {
         collector.add(anomaly, read.to_case(input));

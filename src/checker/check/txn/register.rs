@@ -156,8 +156,8 @@ impl RegisterAnalysis {
         }
     }
 
-    /// Orders each key's versions as each process observed them. Keys with contradictory observations are left
-    /// unchanged.
+    /// Orders each key's versions as each process observed them. A key is left unchanged if the observations are
+    /// contradictory: they form a cycle, or a process saw nil after a value.
     pub(super) fn add_process_order(&mut self, transactions: &Transactions) {
         // The known pairs are included, because an observation may contradict them too.
         let mut pairs_by_key = self.order.clone();
@@ -219,6 +219,7 @@ impl RegisterAnalysis {
             }
         }
 
+        // Like real-time pairs, the inferred pairs must produce only rw edges.
         let mut has_grown = false;
         for (key, pair) in inferred {
             has_grown |= self.real_time_order.entry(key).or_default().insert(pair);
@@ -226,10 +227,9 @@ impl RegisterAnalysis {
         has_grown
     }
 
-    /// Maps each version in a chain of updates to the last version of that chain. An update is a transaction that reads
-    /// a version and overwrites it. Keys to which nil was written are omitted, because their nil is not unique.
-    fn update_chain_ends(&self) -> BTreeMap<KeyedRegisterVersion, RegisterVersion> {
-        let mut next_versions: BTreeMap<KeyedRegisterVersion, RegisterVersion> = BTreeMap::new();
+    /// Maps each version that a transaction read and then overwrote to the version that it wrote.
+    fn updates(&self) -> BTreeMap<KeyedRegisterVersion, RegisterVersion> {
+        let mut next_versions = BTreeMap::new();
         for external in &self.external {
             for (&key, &read) in &external.reads {
                 if let Some(written) = external.written_value(key) {
@@ -237,6 +237,13 @@ impl RegisterAnalysis {
                 }
             }
         }
+        next_versions
+    }
+
+    /// Maps each version in a chain of updates to the last version of that chain. An update is a transaction that reads
+    /// a version and overwrites it. Keys to which nil was written are omitted, because their nil is not unique.
+    fn update_chain_ends(&self) -> BTreeMap<KeyedRegisterVersion, RegisterVersion> {
+        let next_versions = self.updates();
         let update_results: BTreeSet<_> = next_versions.iter().map(|(&(key, _), &written)| (key, written)).collect();
 
         // The limit ends a chain that runs into a cycle.
@@ -282,7 +289,8 @@ impl RegisterAnalysis {
         self.writers.get(&(key, version)).map_or(&[], Vec::as_slice)
     }
 
-    /// Builds the dependency graph from `edges` plus the ww, wr and rw dependencies. Fails if there are too many edges.
+    /// Builds the dependency graph from `edges` plus the ww, wr and rw dependencies. Fails if there are too many edges,
+    /// and saves memory by collecting no more once that is certain.
     pub(super) fn graph(&self, mut edges: Edges, preference: &[u8]) -> Result<Graph, CheckError> {
         for (&(key, version), readers) in &self.readers {
             connect_all(&mut edges, self.writers_of(key, version), readers, WR);

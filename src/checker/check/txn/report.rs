@@ -72,6 +72,7 @@ impl TxnReport {
     pub(super) fn from_collector(collector: Collector<'_>, workload: TxnWorkload, prohibited: &AnomalySet) -> Self {
         let anomalies = collector.found.keys().copied().collect();
         let maelstrom = AnomalyVerdict::judge(&anomalies, prohibited);
+        // A timeout is no error if a violation has already decided the verdict.
         let error = match collector.unsearched {
             Some(timeout) if maelstrom.verdict == Verdict::Unknown => Some(timeout.to_string()),
             _ => None,
@@ -107,7 +108,8 @@ impl TxnReport {
         self.extended_found.insert(Anomaly::Internal, Vec::new());
     }
 
-    /// Adds the anomalies that Maelstrom does not detect, and computes the extended verdict.
+    /// Adds the anomalies that Maelstrom does not detect, computes the extended verdict, and stores the requested
+    /// anomalies and the caveats of `extra_checks`.
     pub(super) fn extend(&mut self, found: CasesByAnomaly, prohibited: &AnomalySet, extra_checks: ExtraChecks) {
         for (anomaly, cases) in found {
             // An extended entry replaces Maelstrom's entry, so it starts with Maelstrom's cases.

@@ -111,6 +111,7 @@ impl Transactions {
                 continue;
             }
 
+            // A completion without an invocation begins at its own position, and has an empty request.
             let begin = history.partner(position).unwrap_or(position);
             let request = pending.remove(&begin).unwrap_or_default();
             let other_request = if is_matching_reply(&request, &steps) { None } else { Some(request) };
@@ -130,6 +131,7 @@ impl Transactions {
         Ok(parsed)
     }
 
+    /// Adds a request's writes to `attempted`, and keeps the first repeated write in `written_twice`.
     fn record_requested_writes(&mut self, request: &[MicroOp]) {
         for write in writes(request) {
             let is_new = self.attempted.insert(write);

@@ -163,7 +163,7 @@ impl<'a> VisibilityPass<'a> {
     }
 
     /// Checks each acknowledged read of a transaction against the steps before it, and records the steps for later
-    /// reads.
+    /// reads. Notes in `examined` which keys were skipped, and whether a read of a written key was checked.
     fn check_transaction(&mut self, txn_id: u32, transaction: &'a Txn, collector: &mut Collector<'_>) {
         let process = self.versions.processes[&transaction.process];
         for (mop_index, step) in transaction.steps.iter().enumerate() {
@@ -181,6 +181,7 @@ impl<'a> VisibilityPass<'a> {
 
                     self.check_read(&read, collector);
                     self.record_read(&read);
+                    self.examined.has_read |= self.versions.by_key.contains_key(&key);
                 }
             }
         }
@@ -193,12 +194,12 @@ impl<'a> VisibilityPass<'a> {
         }
         if self.input.transactions.txn(txn_id).kind == OpKind::Ok {
             self.sessions[process].written.entry(key).or_default().push(SourcedValue { value, txn_id });
-            self.complete(txn_id, (key, value));
+            self.require_after_completion(txn_id, (key, value));
         }
     }
 
     /// Records that every transaction invoked after this one completed must see the version.
-    fn complete(&mut self, txn_id: u32, (key, value): KeyVersion) {
+    fn require_after_completion(&mut self, txn_id: u32, (key, value): KeyVersion) {
         if !self.checks(Guarantee::RealTime) {
             return;
         }
@@ -211,12 +212,11 @@ impl<'a> VisibilityPass<'a> {
 
     /// Records the versions that a read returned, which later reads may be required to see.
     fn record_read(&mut self, read: &Read<'a>) {
-        self.examined.has_read |= self.versions.by_key.contains_key(&read.key);
         self.sessions[read.process].last_read.insert(read.key, (read.seen, read.txn_id));
 
         for &value in read.seen {
             let version = (read.key, value);
-            self.complete(read.txn_id, version);
+            self.require_after_completion(read.txn_id, version);
             if !self.input.workload.is_list() {
                 self.sessions[read.process].read.insert(version);
             }
@@ -230,7 +230,8 @@ impl<'a> VisibilityPass<'a> {
     /// process also inherits everything that the writer had observed.
     fn advance_clock(&mut self, process: usize, version: KeyVersion) {
         let Some(write) = self.versions.writes.get(&version) else { return };
-        if self.sessions[process].clock[write.process] >= write.step_number {
+        let is_already_observed = self.sessions[process].clock[write.process] >= write.step_number;
+        if is_already_observed {
             return;
         }
 
@@ -278,9 +279,15 @@ impl<'a> VisibilityPass<'a> {
                 Some(missed) => (Anomaly::StaleRead, Some(missed)),
                 None => (Anomaly::ReorderedAppend, self.overtaken(read)),
             },
-            Guarantee::AtomicView => (Anomaly::FracturedRead, self.fractured(read, |index, _| index <= read.mop_index)),
-            // A later read of the same key that returns another value is an internal anomaly.
-            Guarantee::AtomicReads => (Anomaly::FracturedRead, self.fractured(read, |_, key| key != read.key)),
+            Guarantee::AtomicView => {
+                let is_not_later = |mop_index, _key| mop_index <= read.mop_index;
+                (Anomaly::FracturedRead, self.fractured(read, is_not_later))
+            }
+            Guarantee::AtomicReads => {
+                // Reads of the same key that disagree are an internal anomaly instead.
+                let is_of_other_key = |_mop_index, key| key != read.key;
+                (Anomaly::FracturedRead, self.fractured(read, is_of_other_key))
+            }
         };
         Some((anomaly, missed?))
     }
@@ -401,17 +408,21 @@ impl<'a> VisibilityPass<'a> {
         let completed = self.completed.get(&read.key)?;
         let count_before = |position: usize| completed.partition_point(|(end, _)| *end < position);
         let reader = self.input.transactions.txn(read.txn_id);
-        let mut required = completed[..count_before(reader.begin)].iter().map(|(_, value)| *value);
+        let required = &completed[..count_before(reader.begin)];
+        let mut candidates = required.iter().map(|(_, value)| *value);
 
-        let Some(seen_writer) = self.acknowledged_register_writer(read) else {
-            return required.rfind(|candidate| self.misses(read, candidate.value));
-        };
-
-        // Real time orders other values relative to the returned one. Those that completed before its write began
-        // cannot be newer, and those whose write began after its acknowledgment must be.
-        let older_count = count_before(seen_writer.begin);
-        let is_newer = |value: u32| self.writer(read.key, value).is_some_and(|writer| seen_writer.end < writer.begin);
-        required.skip(older_count).rfind(|candidate| self.misses(read, candidate.value) || is_newer(candidate.value))
+        match self.acknowledged_register_writer(read) {
+            None => candidates.rfind(|candidate| self.misses(read, candidate.value)),
+            // Real time also orders a register's values. Those that completed before the result's write began cannot
+            // be newer than the result, and those whose write began after its acknowledgment must be.
+            Some(result_writer) => {
+                let older_count = count_before(result_writer.begin);
+                candidates.skip(older_count).rfind(|candidate| {
+                    self.misses(read, candidate.value)
+                        || self.writer(read.key, candidate.value).is_some_and(|it| result_writer.end < it.begin)
+                })
+            }
+        }
     }
 
     /// Returns the acknowledged transaction that wrote the result of a register read. Returns `None` for a list.

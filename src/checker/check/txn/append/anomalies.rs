@@ -130,34 +130,30 @@ fn incompatible_orders(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, colle
 /// Reports committed appends that follow an aborted append in the same list.
 fn dirty_updates(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
-    if transactions.failed().next().is_none() {
+    let has_aborted_txn = transactions.failed().next().is_some();
+    if !has_aborted_txn {
         return;
     }
 
     let writers = transactions.writers();
     for (key, order) in (0..).zip(&append.order) {
-        // The first aborted writer since the last committed append, and the elements from its append on.
-        let mut first_aborted = None;
-        let mut elements = Vec::new();
-        for &element in order {
-            let Some(&writer) = writers.get(&(key, element)) else { continue };
-            let outcome = transactions.txn(writer).kind;
-            if outcome == OpKind::Fail && first_aborted.is_none() {
-                first_aborted = Some(writer);
-            }
-            let Some(aborted) = first_aborted else { continue };
-            elements.push(element);
+        let mut appends = order.iter().filter_map(|&element| Some((element, *writers.get(&(key, element))?)));
 
-            if outcome == OpKind::Ok {
-                let case = TxnCase::DirtyUpdate {
-                    key: transactions.key(key).clone(),
-                    values: transactions.list(&elements),
-                    aborted: input.op(aborted),
-                    writer: input.op(writer),
-                };
-                collector.add(Anomaly::DirtyUpdate, case);
-                first_aborted = None;
-                elements.clear();
+        // Each case covers the elements from an aborted append up to the next committed one.
+        while let Some((first, aborted)) = appends.find(|&(_, writer)| transactions.txn(writer).kind == OpKind::Fail) {
+            let mut elements = vec![first];
+            for (element, writer) in appends.by_ref() {
+                elements.push(element);
+                if transactions.txn(writer).kind == OpKind::Ok {
+                    let case = TxnCase::DirtyUpdate {
+                        key: transactions.key(key).clone(),
+                        values: transactions.list(&elements),
+                        aborted: input.op(aborted),
+                        writer: input.op(writer),
+                    };
+                    collector.add(Anomaly::DirtyUpdate, case);
+                    break;
+                }
             }
         }
     }

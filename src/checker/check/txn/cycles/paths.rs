@@ -63,6 +63,22 @@ impl Condensation {
     /// Appends to `found` the edges in `batch` whose source is reachable from their target. A batch has 1 to 64 edges,
     /// so that each edge has its own bit in `reached`.
     fn find_paths_back(&mut self, batch: &[(u32, u32)], found: &mut Vec<(u32, u32)>) {
+        let visited = self.mark_reachable(batch);
+        for (bit, &(from, to)) in batch.iter().enumerate() {
+            if self.reached[self.components.id(from) as usize] & (1 << bit) != 0 {
+                found.push((from, to));
+            }
+        }
+
+        // The next batch reuses the bits.
+        for component in visited {
+            self.reached[component as usize] = 0;
+        }
+    }
+
+    /// Sets bit `i` of `reached` in the components that the target of `batch[i]` reaches, as far as they can lead to a
+    /// source in the batch. Returns the components whose bits were set.
+    fn mark_reachable(&mut self, batch: &[(u32, u32)]) -> Vec<u32> {
         let Self { components, successors, reached } = self;
         let mut pending = BinaryHeap::new();
         for (bit, &(_, to)) in batch.iter().enumerate() {
@@ -80,17 +96,7 @@ impl Condensation {
                 mark(reached, &mut pending, *next, bits);
             }
         }
-
-        for (bit, &(from, to)) in batch.iter().enumerate() {
-            if reached[components.id(from) as usize] & (1 << bit) != 0 {
-                found.push((from, to));
-            }
-        }
-
-        // The next batch reuses the bits.
-        for component in visited {
-            reached[component as usize] = 0;
-        }
+        visited
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::check::txn::TxnHistory;
+use crate::check::txn::transactions::MicroOp;
 use crate::check::{IdMap, IdSet};
 use crate::history::{OpKind, Process};
 
@@ -41,41 +42,30 @@ pub(super) struct Versions {
     pub(super) first_seen: IdMap<(usize, KeyVersion), usize>,
     /// Registers whose reads do not identify a writer, because nil or a repeated value was written to them.
     pub(super) ambiguous: IdSet<u32>,
+    /// The number of the step that is being indexed.
+    step_number: usize,
+    /// The last value that each process has read from each key, up to that step.
+    last_reads: IdMap<(usize, u32), SourcedValue>,
 }
 
 impl Versions {
     /// Indexes the transactions that may have committed. Only acknowledged steps count as observed by their process.
     pub(super) fn new(input: TxnHistory<'_>) -> Self {
         let mut versions = Self::default();
-        let mut step_number = 0;
-        // The last value that each process has read from each key.
-        let mut last_reads: IdMap<(usize, u32), SourcedValue> = IdMap::default();
         for (txn_id, transaction) in input.transactions.possible() {
             let process = versions.intern_process(transaction.process);
-            let is_acknowledged = transaction.kind == OpKind::Ok;
             for step in &transaction.steps {
-                step_number += 1;
+                versions.step_number += 1;
                 let Some(value) = step.latest_value() else { continue };
-                if is_acknowledged && !input.workload.is_list() {
-                    versions.first_seen.entry((process, (step.key, value))).or_insert(step_number);
-                }
+                let sourced = SourcedValue { value, txn_id };
 
-                if step.is_read() {
-                    if is_acknowledged {
-                        last_reads.insert((process, step.key), SourcedValue { value, txn_id });
-                    }
-                    continue;
+                // A write is added before it is observed, so that it does not become its own predecessor.
+                if !step.is_read() {
+                    versions.add_write(input, process, step.key, sourced);
                 }
-
-                // The predecessors of the write are looked up before the write itself is recorded.
-                let own_writes = versions.by_key.entry(step.key).or_default().entry(process).or_default();
-                let last_written = own_writes.last().map(|(_, written)| *written);
-                let last_seen = last_reads.get(&(process, step.key)).copied();
-                if is_acknowledged {
-                    own_writes.push((step_number, SourcedValue { value, txn_id }));
+                if transaction.kind == OpKind::Ok {
+                    versions.add_observation(input, process, step, sourced);
                 }
-                let write = WriteInfo { txn_id, process, step_number, last_written, last_seen };
-                versions.add_write(input, (step.key, value), write);
             }
         }
         versions
@@ -86,11 +76,35 @@ impl Versions {
         *self.processes.entry(process).or_insert(next_index)
     }
 
-    /// Records the writer of a version, and marks the key as ambiguous if a read cannot identify that writer.
-    fn add_write(&mut self, input: TxnHistory<'_>, (key, value): KeyVersion, write: WriteInfo) {
-        let earlier_write = self.writes.insert((key, value), write);
-        if earlier_write.is_some() || input.transactions.value(value).is_nil() {
+    /// Records the current step as the write of a version, along with what its process had last written and read.
+    /// Marks the key as ambiguous if a read cannot identify the writer.
+    fn add_write(&mut self, input: TxnHistory<'_>, process: usize, key: u32, written: SourcedValue) {
+        // The key needs an entry in `by_key` even if no write to it is ever acknowledged.
+        let own_writes = self.by_key.entry(key).or_default().entry(process).or_default();
+        let write = WriteInfo {
+            txn_id: written.txn_id,
+            process,
+            step_number: self.step_number,
+            last_written: own_writes.last().map(|(_, value)| *value),
+            last_seen: self.last_reads.get(&(process, key)).copied(),
+        };
+
+        let earlier_write = self.writes.insert((key, written.value), write);
+        if earlier_write.is_some() || input.transactions.value(written.value).is_nil() {
             self.ambiguous.insert(key);
+        }
+    }
+
+    /// Records that `process` has read or written a value in the current `step`, which was acknowledged.
+    fn add_observation(&mut self, input: TxnHistory<'_>, process: usize, step: &MicroOp, observed: SourcedValue) {
+        if !input.workload.is_list() {
+            self.first_seen.entry((process, (step.key, observed.value))).or_insert(self.step_number);
+        }
+        if step.is_read() {
+            self.last_reads.insert((process, step.key), observed);
+        } else {
+            let own_writes = self.by_key.entry(step.key).or_default().entry(process).or_default();
+            own_writes.push((self.step_number, observed));
         }
     }
 }
