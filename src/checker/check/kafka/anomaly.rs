@@ -286,10 +286,11 @@ impl MessagePair {
             LogAnomaly::NonmonotonicPoll => {
                 format!("key {key}: process {process} polled message {first}, but its next poll went back to {second}")
             }
-            _ => format!(
+            LogAnomaly::NonmonotonicSend => format!(
                 "key {key}: process {process} sent message {first} before {second}, but the log does not have \
                  them in that order"
             ),
+            _ => unreachable!("{anomaly:?} is not about a pair of messages"),
         }
     }
 }

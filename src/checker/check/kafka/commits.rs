@@ -92,7 +92,8 @@ struct Commits {
 
 /// Returns the wrong offsets in history order.
 pub(super) fn check(history: &History) -> Vec<WrongOffset> {
-    if !history.client_ops().any(|(_, op)| op.extra(LISTED).is_some()) {
+    let has_listings = history.client_ops().any(|(_, op)| op.extra(LISTED).is_some());
+    if !has_listings {
         return Vec::new();
     }
 
@@ -241,6 +242,8 @@ impl Listing<'_> {
         if next_restart.is_some_and(|restart| *restart < self.end) {
             return None;
         }
+
+        // The protocol lets a lower commit replace a higher one.
         if self.sources().any(|source| self.may_replace(source, latest_higher)) {
             return None;
         }

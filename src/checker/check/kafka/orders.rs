@@ -20,8 +20,8 @@ pub(super) struct LogOrder {
 /// The first and the last index of a message among the known offsets of its log. They differ only for a duplicate.
 struct MessageIndices {
     message: usize,
-    first: usize,
-    last: usize,
+    first_index: usize,
+    last_index: usize,
 }
 
 impl LogOrder {
@@ -30,14 +30,17 @@ impl LogOrder {
         let mut by_message = BTreeMap::new();
         for (index, messages) in self.offsets.values().enumerate() {
             for &message in messages {
-                let indices =
-                    by_message.entry(message).or_insert(MessageIndices { message, first: index, last: index });
-                indices.last = index;
+                let indices = by_message.entry(message).or_insert(MessageIndices {
+                    message,
+                    first_index: index,
+                    last_index: index,
+                });
+                indices.last_index = index;
             }
         }
 
         let mut sorted: Vec<_> = by_message.into_values().collect();
-        sorted.sort_unstable_by_key(|indices| (indices.last, indices.message));
+        sorted.sort_unstable_by_key(|indices| (indices.last_index, indices.message));
         sorted
     }
 }
@@ -147,13 +150,13 @@ impl LogOrders {
         for (&key, order) in &self.by_key {
             let messages = order.message_indices();
             let polled = messages.iter().filter(|it| logs.seen.contains(&(key, it.message)));
-            let Some(max_read_index) = polled.map(|it| it.first).max() else { continue };
+            let Some(max_read_index) = polled.map(|it| it.first_index).max() else { continue };
 
             // The poll that got furthest is the evidence that the earlier messages were passed over.
-            let furthest_message = messages.iter().find(|it| it.last == max_read_index);
+            let furthest_message = messages.iter().find(|it| it.last_index == max_read_index);
             let furthest_poll = furthest_message.and_then(|it| logs.first_reader((key, it.message)));
 
-            for expected in messages.iter().filter(|it| it.last <= max_read_index) {
+            for expected in messages.iter().filter(|it| it.last_index <= max_read_index) {
                 let id = (key, expected.message);
                 let Some(writer) = logs.writer(id) else { continue };
                 if logs.seen.contains(&id) || !logs.has_taken_effect(writer) {
@@ -162,7 +165,7 @@ impl LogOrders {
                 errors.entry(LogAnomaly::LostWrite).or_default().push(LogCase::LostWrite {
                     key: logs.keys[key].clone(),
                     value: logs.messages[expected.message].clone(),
-                    index: expected.first,
+                    index: expected.first_index,
                     max_read_index,
                     writer: writer.completion.clone(),
                     max_read: furthest_poll.map(LogOp::shared_completion),

@@ -4,6 +4,7 @@
 use std::cell::OnceCell;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::mem::take;
 use std::sync::Arc;
 
 use super::anomaly::UnseenInLog;
@@ -133,21 +134,27 @@ impl<'a> LogHistory<'a> {
                 assigned: Vec::new(),
                 shared: OnceCell::new(),
             };
-            for item in completion.value.items().into_iter().flatten() {
-                if is_txn {
-                    logs.parse_micro_op(&item, &mut op)?;
-                } else {
-                    op.assigned.push(logs.keys.intern(&item));
-                }
-            }
-            op.sends = group_by_key(op.sends);
-            op.polls = group_by_key(op.polls);
+            logs.parse_value(&mut op)?;
             logs.ops.push(op);
         }
 
         logs.index_messages();
         logs.reject_unsent_messages()?;
         Ok(logs)
+    }
+
+    /// Fills in the sends and polls of `op`, or the logs that it assigns, from the value of its completion.
+    fn parse_value(&mut self, op: &mut LogOp<'a>) -> Result<(), CheckError> {
+        for item in op.completion.value.items().into_iter().flatten() {
+            if op.is_txn {
+                self.parse_micro_op(&item, op)?;
+            } else {
+                op.assigned.push(self.keys.intern(&item));
+            }
+        }
+        op.sends = group_by_key(take(&mut op.sends));
+        op.polls = group_by_key(take(&mut op.polls));
+        Ok(())
     }
 
     /// Adds a `[:send key sent]` or a `[:poll {key pairs}]` to `op`. Any other micro-operation is ignored.
@@ -202,7 +209,7 @@ impl<'a> LogHistory<'a> {
         Ok(Some(OffsetAndMessage { offset, message: self.messages.intern(message) }))
     }
 
-    /// Finds the writer and the readers of each message.
+    /// Finds the writer and the readers of each message, and the messages that a successful poll has `seen`.
     fn index_messages(&mut self) {
         for (index, op) in self.ops.iter().enumerate() {
             self.writers.extend(op.writes().map(|id| (id, index)));
