@@ -1,8 +1,11 @@
 //! Differential tests that compare the checkers with naive oracles on random valid and invalid histories.
 //!
 //! Each oracle implements the definitions in protocol §12 and §13 as directly as possible, regardless of speed, and
-//! shares no code with its checker. By default, a few hundred histories are generated per workload; set `SEEDS=100000`
-//! for more. A failure prints the seed and the history, and `FIRST_SEED=N SEEDS=1` reproduces it.
+//! shares no checking logic with its checker. Both use the same report types and the `history` and `edn` modules, so
+//! these tests can miss a bug in that code, such as in the pairing of invocations with completions.
+//!
+//! By default, a few hundred histories are generated per workload; set `SEEDS=100000` for more. A failure prints the
+//! seed and the history, and `FIRST_SEED=N SEEDS=1` reproduces it.
 
 mod banks;
 mod calls;

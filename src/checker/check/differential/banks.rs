@@ -41,6 +41,7 @@ impl Service for Bank {
         if rng.random_bool(0.5) { ("read", Value::Nil) } else { ("transfer", transfer) }
     }
 
+    /// Executes a read or a transfer. By mistake, a transfer may overdraw its source or fail to credit its target.
     fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let kind = if rng.random_bool(SUCCESS_RATE) { OpKind::Ok } else { OpKind::Info };
         if f == "read" {

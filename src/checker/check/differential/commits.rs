@@ -95,7 +95,8 @@ impl Service for Offsets {
         (one_of(rng, &["assign", "poll"]), Value::Nil)
     }
 
-    /// An `assign` lists the committed offset, and a `poll` commits a random offset.
+    /// Delivers some of the commits in flight to the node, and then executes the request. An `assign` lists the
+    /// committed offset. A `poll` commits a random offset, which may take effect even if it is not acknowledged.
     fn perform(&mut self, process: u64, f: &str, _: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let node = node_of(Process::Client(process));
         self.receive_commits(node, rng);

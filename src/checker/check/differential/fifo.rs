@@ -151,7 +151,9 @@ impl FifoSearch {
         let Some(deadline) = unfinished.iter().filter_map(|&index| self.calls[index].acknowledged_at).min() else {
             return true;
         };
-        if !self.visited.insert(state.clone()) {
+        // A success ends the search, so a state that comes up again has already failed.
+        let is_new = self.visited.insert(state.clone());
+        if !is_new {
             return false;
         }
 
@@ -174,6 +176,7 @@ impl FifoSearch {
 
         match step {
             Step::Add(message) => next.queue.push_back(message),
+            // A repeated delivery leaves the queue as it is. Any other must return the first message.
             Step::Return(message) if self.may_repeat && state.dequeued.contains(&message) => {}
             Step::Return(message) if state.queue.front() != Some(&message) => return None,
             Step::Return(_) | Step::TakeAny => {

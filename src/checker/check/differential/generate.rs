@@ -103,7 +103,7 @@ impl<S: Service> HistoryGenerator<S> {
         self.invocations_left == 0 && self.threads.iter().all(|thread| thread.running.is_none())
     }
 
-    /// Lets time pass, and advances a random thread to its next stage: invocation, execution or completion.
+    /// Lets time pass, occasionally records a fault of the nemesis, and advances a random thread.
     fn step(&mut self) {
         self.time += one_of(&mut self.rng, &STEP_DURATIONS_NS);
         if self.rng.random_bool(NEMESIS_RATE) {
@@ -111,14 +111,20 @@ impl<S: Service> HistoryGenerator<S> {
         }
 
         let thread = self.rng.random_range(0..self.threads.len());
+        self.advance(thread);
+    }
+
+    /// Moves a thread to its next stage: invocation, execution or completion. After the last invocation of the history,
+    /// the thread may instead abandon its operation, which then never completes.
+    fn advance(&mut self, thread: usize) {
         let Some(running) = self.threads[thread].running.take() else {
             if self.invocations_left > 0 {
                 self.invoke(thread);
             }
             return;
         };
-        if self.invocations_left == 0 && self.rng.random_bool(ABANDON_RATE) {
-            // The operation never completes.
+        let is_abandoned = self.invocations_left == 0 && self.rng.random_bool(ABANDON_RATE);
+        if is_abandoned {
             return;
         }
 

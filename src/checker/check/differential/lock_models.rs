@@ -95,7 +95,8 @@ fn is_free_after(calls: &[PossibleCall<'_>]) -> bool {
     count("acquire") == count("release")
 }
 
-/// Returns whether `call` may follow the calls `before`.
+/// Returns whether `call` may follow the calls `before`. A hold lasts from an acquire of the free lock until the lock
+/// is free again. A fencing token must stay the same within a hold, and grow from one hold to the next.
 fn is_legal(rules: Rules, before: &[PossibleCall<'_>], call: &PossibleCall<'_>) -> bool {
     let last_free = (0..=before.len()).rfind(|&count| is_free_after(&before[..count])).expect("the lock starts free");
     let (earlier_holds, current_hold) = before.split_at(last_free);

@@ -52,7 +52,9 @@ fn has_order(remaining: &[PossibleCall<'_>], next_f: &str, visited: &mut HashSet
     // The next call must have been invoked before any remaining call was acknowledged.
     let Some(deadline) = remaining.iter().filter_map(PossibleCall::acknowledged_at).min() else { return true };
     let invocations = remaining.iter().map(|call| call.invocation.index).collect();
-    if !visited.insert(invocations) {
+    // A success ends the search, so a set that comes up again has already failed.
+    let is_new = visited.insert(invocations);
+    if !is_new {
         return false;
     }
 

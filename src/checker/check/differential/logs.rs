@@ -30,7 +30,7 @@ const MAX_SHOWN: usize = 8;
 
 impl Comparable {
     /// Normalizes the results. Ordering anomalies are dropped if an offset holds several messages, because the log
-    /// order is then undefined.
+    /// order is then undefined. Details are kept only for anomalies that are rare enough for the checker to list all.
     fn new(
         mut counts: BTreeMap<LogAnomaly, usize>,
         mut details: OracleErrors,

@@ -190,6 +190,7 @@ fn judge(history: &History) -> Agreement {
     let is_verdict_right = match report.verdict() {
         Verdict::False => has_errors,
         Verdict::Unknown => !has_errors,
+        // A missing message rules out a valid verdict, even if an indeterminate call may have taken it.
         Verdict::True => !has_errors && missed_deadlines(history).is_empty(),
     };
 

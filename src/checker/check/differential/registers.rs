@@ -80,6 +80,22 @@ impl RegisterAccess {
     }
 }
 
+impl Registers {
+    /// Stores the value that `access` writes, if any. By mistake, the write may be lost.
+    fn apply(&mut self, register: usize, access: RegisterAccess, rng: &mut Rng) {
+        let Some(value) = access.written() else { return };
+        let is_lost = rng.random_bool(self.mistake_rate);
+        if !is_lost {
+            self.held[register] = Some(value);
+        }
+    }
+
+    /// Returns the value of a register, or by mistake a random value, which may be one that no client writes.
+    fn read(&self, register: usize, rng: &mut Rng) -> Option<i64> {
+        if rng.random_bool(self.mistake_rate) { Some(rng.random_range(0..=VALUE_COUNT)) } else { self.held[register] }
+    }
+}
+
 impl Service for Registers {
     fn request(&mut self, _: u64, rng: &mut Rng) -> (&'static str, Value) {
         // Most operations contend for key 0.
@@ -97,22 +113,17 @@ impl Service for Registers {
     fn perform(&mut self, _: u64, f: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let key = key_of(requested);
         let access = RegisterAccess::parse(f, requested);
-        let held = &mut self.held[usize::try_from(key).expect("a known key")];
+        let register = usize::try_from(key).expect("a known key");
 
+        // Half of the requests that time out reach the register nevertheless.
         let times_out = rng.random_bool(self.timeout_rate);
         let arrives = !times_out || rng.random_bool(0.5);
-        let is_accepted = access.is_legal(*held) || rng.random_bool(self.mistake_rate);
-        if arrives
-            && is_accepted
-            && let Some(value) = access.written()
-        {
-            let is_lost = rng.random_bool(self.mistake_rate);
-            if !is_lost {
-                *held = Some(value);
-            }
+        let is_accepted = access.is_legal(self.held[register]) || rng.random_bool(self.mistake_rate);
+        if arrives && is_accepted {
+            self.apply(register, access, rng);
         }
 
-        let seen = if rng.random_bool(self.mistake_rate) { Some(rng.random_range(0..=VALUE_COUNT)) } else { *held };
+        let seen = self.read(register, rng);
         if times_out {
             (OpKind::Info, requested.clone())
         } else if f == "read" {

@@ -44,7 +44,8 @@ impl Set {
         }
     }
 
-    /// Returns the elements that a read by `process` sees.
+    /// Returns the elements that a read by `process` sees. An ordered read lags behind, and any other read misses
+    /// random elements and is shuffled. Either may include an invented element.
     fn read(&self, process: u64, rng: &mut Rng) -> Vec<i64> {
         let mut seen = self.elements.clone();
         if self.in_order {

@@ -79,6 +79,7 @@ fn judge_model(history: &History, datatype: Datatype, model: &Model) -> Agreemen
     let Some(oracle) = Naive::new(&transactions(history), datatype, model) else { return Ok(Vec::new()) };
     let report = match check(history, datatype, model.name) {
         Ok(report) => report,
+        // The checker may refuse a history in which the oracle cannot prove anything either.
         Err(_) if oracle.verdict == Verdict::Unknown && oracle.extended.is_empty() => return Ok(Vec::new()),
         Err(error) => return Err(error.to_string()),
     };

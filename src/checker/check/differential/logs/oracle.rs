@@ -222,6 +222,7 @@ fn offset_after(ops: &[CompletedOp<'_>], poll: &CompletedOp<'_>, key: &str) -> O
         if op.unassigns(key) {
             offset = None;
         } else if op.is_assign() {
+            // A log that stays assigned keeps its offset.
             offset = offset.or(Some(BEFORE_FIRST_OFFSET));
         } else if op.completion.f == "poll" {
             offset = offset.max(op.highest_offset(key));

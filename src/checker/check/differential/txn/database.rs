@@ -147,6 +147,8 @@ impl Service for Database {
         ("txn", encode_mops(&mops, self.datatype))
     }
 
+    /// Executes a transaction, then draws its outcome and rolls it back if it aborts. A buggy database may corrupt the
+    /// reply or forget the rollback.
     fn perform(&mut self, _: u64, _: &str, requested: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let snapshot = self.state.clone();
         let mut mops = parse_mops(requested);
@@ -163,7 +165,7 @@ impl Service for Database {
         }
 
         // Half of the indeterminate transactions commit.
-        let is_aborted = kind == OpKind::Fail || rng.random();
+        let is_aborted = kind == OpKind::Fail || rng.random::<bool>();
         if is_aborted {
             let forgets_rollback = self.is_buggy && rng.random_bool(0.5);
             if !forgets_rollback {
@@ -222,7 +224,7 @@ impl Database {
             return Some(vec![rng.random_range(1..=first_unwritten)]);
         }
 
-        // Make the list stale, or lose, reorder or add an element.
+        // Make the list stale, or lose, reorder or add an element. A list that is too short for its mistake gains one.
         let mut list = self.state.get(&key).cloned().unwrap_or_default();
         match rng.random_range(0..4) {
             0 => list.truncate(rng.random_range(0..=list.len())),

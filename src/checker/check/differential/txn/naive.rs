@@ -95,20 +95,18 @@ impl Naive {
             history.add_process_edges(&mut graph);
         }
 
+        let has_violation = !anomalies.is_empty() || model.forbids_a_cycle_in(&graph);
         let verdict = if is_undecidable {
             Verdict::Unknown
-        } else if !anomalies.is_empty() || model.forbids_a_cycle_in(&graph) {
+        } else if has_violation {
             Verdict::False
         } else if graph.is_empty {
-            match datatype {
-                Datatype::List => Verdict::Unknown,
-                Datatype::Register => Verdict::False,
-            }
+            empty_graph_verdict(datatype)
         } else {
             Verdict::True
         };
 
-        // This comes after the verdict, because an empty graph does not always make the history invalid.
+        // An empty graph is reported, but is added only now so that it does not count as a violation above.
         if graph.is_empty {
             anomalies.insert("empty-transaction-graph");
         }
@@ -119,6 +117,14 @@ impl Naive {
             cycles: graph.cycle_classes(),
             extended: history.extended_anomalies(),
         })
+    }
+}
+
+/// Returns Maelstrom's verdict on a history without dependencies, which differs between its two workloads.
+const fn empty_graph_verdict(datatype: Datatype) -> Verdict {
+    match datatype {
+        Datatype::List => Verdict::Unknown,
+        Datatype::Register => Verdict::False,
     }
 }
 
