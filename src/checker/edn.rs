@@ -17,7 +17,7 @@ mod write;
 use std::borrow::Cow;
 
 pub use abridge::abridged;
-pub use delta::DeltaEncoder;
+pub use delta::{DeltaEncoder, ListDelta};
 pub use ints::Ints;
 pub use keywords::keyword_name;
 pub use lists::{ListCache, Separator};

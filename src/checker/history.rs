@@ -21,7 +21,7 @@ use thiserror::Error;
 pub use by_time::{by_time, steps_back};
 #[cfg(feature = "command")]
 pub use compressed::write_compressed;
-pub use entry::{NO_TIME, name, parse_op};
+pub use entry::{NO_TIME, ParsedOp, name, parse_op};
 #[cfg(feature = "command")]
 pub use open::{decoded, open};
 pub use read::read;
@@ -155,7 +155,8 @@ impl History {
     }
 
     /// Finds the partner of the first operation that has no entry in `partners` yet. A process has at most one pending
-    /// invocation, which is paired with the process's next completion.
+    /// invocation, which is paired with the process's next completion. The first entry that breaks this rule is
+    /// recorded as `unpaired`. Entries of the nemesis have no partner.
     fn pair_next(&mut self) {
         let position = self.partners.len();
         self.partners.push(None);

@@ -49,10 +49,10 @@ impl CommandMatch {
 }
 
 impl Filter {
-    /// Creates a filter. If `keeps_styles` is true, color and link sequences are left unchanged.
+    /// Creates a filter that leaves color and link sequences unchanged. The default filter escapes them.
     #[must_use]
-    pub fn new(keeps_styles: bool) -> Self {
-        Self { keeps_styles, ..Self::default() }
+    pub fn keeping_styles() -> Self {
+        Self { keeps_styles: true, ..Self::default() }
     }
 
     /// Filters the next chunk of the stream.
@@ -157,9 +157,9 @@ mod tests {
     #[test]
     fn a_color_terminal_gets_only_colors_and_links_to_files() {
         let styled = "\x1b[1;33ma\x1b[0m \x1b]8;;file:///a%20b\x1b\\a b\x1b]8;;\x1b\\";
-        assert_eq!(Filter::new(true).apply(styled), styled);
+        assert_eq!(Filter::keeping_styles().apply(styled), styled);
         for other in ["\x1b[2J", "\x1b[1A", "\x1b]0;title\x07", "\x1b]8;;https://example.com\x1b\\", "\x1b"] {
-            assert!(!Filter::new(true).apply(other).contains('\x1b'), "{other:?}");
+            assert!(!Filter::keeping_styles().apply(other).contains('\x1b'), "{other:?}");
         }
     }
 }

@@ -119,9 +119,19 @@ fn function_name<'a>(f: Option<&'a Value>, value: &Value) -> Result<&'a str, &'s
     if is_transaction { Ok("txn") } else { Err("has no :f") }
 }
 
-/// Parses an entry that has no index, time or process yet. Also returns whether the entry has a value.
-pub fn parse_op(entry: Value) -> Result<(Op, bool), &'static str> {
-    ParsedEntry::new(entry).map(|entry| (entry.op, entry.has_value))
+/// The result of [`parse_op`].
+#[derive(Debug)]
+pub struct ParsedOp {
+    /// The operation, whose index and process are placeholders.
+    pub op: Op,
+    /// Whether the entry has a `:value` field. A missing value is stored as nil.
+    pub has_value: bool,
+}
+
+/// Parses an entry that has no index, time or process yet.
+pub fn parse_op(entry: Value) -> Result<ParsedOp, &'static str> {
+    let ParsedEntry { op, has_value, .. } = ParsedEntry::new(entry)?;
+    Ok(ParsedOp { op, has_value })
 }
 
 /// Converts a line of `history.txt` to a map. The line has a process, a type, a function, a value and an optional

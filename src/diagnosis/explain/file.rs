@@ -238,8 +238,13 @@ pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
 impl<'a> StoredMessage<'a> {
     fn of(record: &'a MessageRecord, lists: &mut DeltaEncoder<'a>) -> io::Result<Self> {
         let list = record.array.as_deref().and_then(|array| {
-            let (keep, new) = lists.of(&record.src, array.list())?;
-            Some(StoredList { at: array.offset(), length: array.text_length(), keep, new })
+            let delta = lists.encode(&record.src, array.list())?;
+            Some(StoredList {
+                at: array.offset(),
+                length: array.text_length(),
+                keep: delta.shared_len,
+                new: delta.added,
+            })
         });
         let fates = record.fates.iter().map(|(at, fate)| (at.as_nanos(), fate.name().into())).collect();
         Ok(Self {

@@ -85,7 +85,9 @@ impl<O: Write, E: Write> ReportWriter<O, E> {
 
     /// Lets colors and links through if the screen supports them.
     pub fn on(self, screen: Screen) -> Self {
-        Self { filter: Filter::new(matches!(screen, Screen::Terminal { colors: true, .. })), ..self }
+        let has_colors = matches!(screen, Screen::Terminal { colors: true, .. });
+        let filter = if has_colors { Filter::keeping_styles() } else { Filter::default() };
+        Self { filter, ..self }
     }
 }
 

@@ -81,7 +81,8 @@ impl ClientLine {
 
     /// Parses an invocation or a completion. An `error` of null counts as no error.
     fn parse_operation(object: Value) -> Result<Self, LineError> {
-        let (mut op, has_value) = history::parse_op(object).map_err(|why| LineError::BadOperation(why.to_owned()))?;
+        let history::ParsedOp { mut op, has_value } =
+            history::parse_op(object).map_err(|why| LineError::BadOperation(why.to_owned()))?;
         op.error = op.error.filter(|error| !error.is_nil());
         Ok(Self::Operation { op, has_value })
     }

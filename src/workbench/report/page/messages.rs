@@ -109,15 +109,15 @@ impl Bodies {
             let Some(array) = record.array.as_deref() else { continue };
             let list = array.list();
             let at = array.offset();
-            let grown = as_sent.of(&record.src, list);
+            let grown = as_sent.encode(&record.src, list);
             let is_sorted = grown.is_none();
-            let grown = grown.or_else(|| sorted.of(&record.src, &sorted_copy(list)));
+            let grown = grown.or_else(|| sorted.encode(&record.src, &sorted_copy(list)));
             lists.push(LongList {
                 message,
                 at: record.body[..at].encode_utf16().count(),
                 length: list.len(),
                 is_sorted,
-                grown: grown.map(|(keep, new)| (keep, joined(&new))),
+                grown: grown.map(|delta| (delta.shared_len, joined(&delta.added))),
             });
         }
         Self { texts, lists }
