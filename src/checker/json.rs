@@ -49,7 +49,8 @@ impl<'de> Deserialize<'de> for Object<'de> {
     }
 }
 
-/// Removes duplicate keys. Each key keeps its first position and its last value.
+/// Removes duplicate keys. Each key keeps its first position and its last value. A small object is searched linearly,
+/// which avoids allocating a hash map.
 fn deduplicate(members: Members<'_>) -> Members<'_> {
     let uses_hash_map = members.len() > MAX_LINEAR;
     let mut indices: HashMap<Cow<'_, str>, usize> = HashMap::new();

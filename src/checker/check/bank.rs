@@ -166,8 +166,8 @@ pub fn check(history: &History, total: &Value, models: &[String]) -> Result<Bank
 }
 
 /// Chooses the reference among the reads that have accounts and no nil balance. It is the first read with the given
-/// total, or else a read that precedes every transfer, or else the first read with the total that most reads have, or
-/// else the first read.
+/// total, or else a read that precedes every transfer, or else the first read with the total of over half the reads,
+/// or else the first read.
 fn reference<'a>(history: &History, reads: &'a [Read<'a>], given_total: Option<i128>) -> Option<&'a Read<'a>> {
     let complete: Vec<_> = reads.iter().filter(|it| it.total.is_some() && balances(it.op).next().is_some()).collect();
     let first = *complete.first()?;

@@ -57,7 +57,7 @@ struct CachedPrefix {
 impl ListCache {
     /// Parses the list at the start of `text`, and returns the list and the length of its text in bytes. Returns `None`
     /// if the list is short or contains anything but plain integers. A prefix that matches a cached list is only
-    /// compared, not parsed again.
+    /// compared, not parsed again. The list is cached for later calls.
     pub fn read(&mut self, text: &str, separator: Separator) -> Option<(Ints, usize)> {
         let text = text.as_bytes();
         if !starts_with_long_list(text) {
@@ -97,6 +97,7 @@ impl ListCache {
             // The texts differ within an element, so drop that element.
             memchr::memrchr(separator.byte(), &text[..shared_len])?
         };
+        // Avoid counting separators if the whole cached list matches, as it does when a list grows.
         let element_count = if end == cached.text.len() {
             cached.list.len()
         } else {

@@ -450,6 +450,7 @@ impl<'a> Reader<'a> {
     /// first other value onto the stack and returns `None`.
     #[inline(never)]
     fn ints(&mut self, depth: usize, start: usize) -> Result<Option<Ints>, ReadError> {
+        // Long lists go through the cache, so that they share their prefixes with earlier lists.
         for separator in [Separator::Space, Separator::Comma] {
             if let Some((list, length)) = self.lists.read(&self.text[start..], separator) {
                 self.offset = start + length;

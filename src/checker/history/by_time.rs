@@ -43,10 +43,13 @@ pub fn by_time(history: &History) -> Option<History> {
 
         let key = TimeOrder { time: op.time, is_completion: op.kind != OpKind::Invoke };
         let clock = clocks.entry(op.process).or_insert(ProcessClock { process: op.process, latest: key });
-        if op.is_client() && op.time < clock.latest.time {
+        let steps_back = op.is_client() && op.time < clock.latest.time;
+        if steps_back {
             if key.is_completion {
+                // The operation ends before it begins.
                 return None;
             }
+            // The client's previous operation is still running, so the client continues as a new process.
             highest_id += 1;
             *clock = ProcessClock { process: Process::Client(highest_id), latest: key };
         }

@@ -79,7 +79,8 @@ impl Usage {
         Self { limits, ..Self::default() }
     }
 
-    /// Counts an entry whose text is `bytes` long.
+    /// Counts an entry whose text is `bytes` long, which ends the current gap. Fails if there are too many entries, or
+    /// if they fill too much memory, which is measured once every [`MEASURING_INTERVAL`] bytes.
     pub(super) fn add_entry(&mut self, bytes: usize) -> Result<(), Excess> {
         self.gap_lines = 0;
         self.gap_bytes = 0;

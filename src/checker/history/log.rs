@@ -47,7 +47,8 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Interprets the next line.
+    /// Interprets the next line, which may be a record in JSON or in text. Fails if an operation is malformed or
+    /// follows the end of the first test. Blank lines do not interrupt a run of operations.
     pub(super) fn read(&mut self, line: &str) -> Result<LogLine, &'static str> {
         if line.trim().is_empty() {
             return Ok(LogLine::Other);

@@ -158,6 +158,7 @@ impl<R: BufRead> ChunkReader<R> {
     }
 
     /// Reads the next line, or a larger chunk if an entry is incomplete. Returns false at the end of the input.
+    /// Converts the line endings to LF. The stored syntax error is dropped if more text arrives, and reported if not.
     fn fill(&mut self) -> Result<bool, HistoryError> {
         let old_len = self.text.len();
         let fit = self.read_lines().map_err(|error| self.unreadable(&error))?;
@@ -211,7 +212,8 @@ impl<R: BufRead> ChunkReader<R> {
         outcome
     }
 
-    /// Passes the complete entries to `parser`, and discards their lines.
+    /// Passes the complete entries to `parser`, and discards their lines. A syntax error is only stored, because the
+    /// entry may be incomplete. Lines that yield no entry count toward the limit on gaps.
     fn parse(&mut self, parser: &mut HistoryParser) -> Result<(), HistoryError> {
         let old_entry_count = parser.history.ops.len();
         parser.lines = self.lines;
@@ -339,6 +341,7 @@ impl HistoryParser {
         let mut reader = Reader::from(text, *offset, std::mem::take(&mut self.lists));
         while let Some(next) = reader.next_byte()? {
             *offset = reader.offset();
+            // A log record may begin with a bracket, so it must be ruled out before a list is opened.
             let may_start_log = next != b'{' && self.closing_bracket.is_none();
             if may_start_log && log::is_record(&text[*offset..]) {
                 self.start_log();
@@ -394,6 +397,7 @@ impl HistoryParser {
                 self.usage.add_entry(reader.offset() - start).map_err(too_large)?;
             }
             Err(problem) if is_first => {
+                // Other output may precede a log. The error is withdrawn if a log record follows.
                 self.first_line_error = Some(invalid(problem).shifted_by(self.lines));
                 self.start_log();
             }
@@ -422,6 +426,7 @@ impl HistoryParser {
 
     /// Appends the entry that a line of a log describes. Returns false if there is none.
     fn take_log_line(&mut self, line: &str) -> Result<bool, &'static str> {
+        // A record proves that the text is a log, whose first line need not be an operation.
         if self.first_line_error.is_some() && log::is_record(line) {
             self.first_line_error = None;
         }

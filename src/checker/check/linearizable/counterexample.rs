@@ -82,6 +82,7 @@ impl Origins {
         let mut origins = Self::default();
         let observer = &calls[witness];
         let Some(seen) = observer.effect.observes() else { return origins };
+        // This write precedes the witness, so it hides every write that precedes it in turn.
         let last_write = calls.iter().rposition(|call| !call.effect.is_read() && precedes(call, observer));
         let invoked_in_time = &calls[..calls.partition_point(|call| call.invocation < observer.end())];
 
@@ -97,10 +98,7 @@ impl Origins {
                 if let Some(overwriter) = last_write
                     && precedes(call, &calls[overwriter])
                 {
-                    let is_latest = origins.overwritten.is_none_or(|other| calls[other.write].end() <= call.end());
-                    if is_latest {
-                        origins.overwritten = Some(OverwrittenWrite { write, overwriter });
-                    }
+                    origins.keep_latest_overwritten(calls, OverwrittenWrite { write, overwriter });
                     continue;
                 }
 
@@ -114,6 +112,13 @@ impl Origins {
             }
         }
         origins
+    }
+
+    /// Stores `candidate`, unless the overwritten write that is already stored completed later.
+    fn keep_latest_overwritten(&mut self, calls: &[RegisterCall], candidate: OverwrittenWrite) {
+        if self.overwritten.is_none_or(|stored| calls[stored.write].end() <= calls[candidate.write].end()) {
+            self.overwritten = Some(candidate);
+        }
     }
 }
 
@@ -133,7 +138,8 @@ struct Finder<'a> {
 }
 
 impl Finder<'_> {
-    /// Returns the witnesses and the calls that they need.
+    /// Returns the witnesses and the calls that a proof needs for each of them: the writes that it may have observed,
+    /// and a write that hides the older writes of the same value.
     fn needed(&mut self, witnesses: &[usize]) -> BTreeSet<usize> {
         let calls = self.calls;
         let mut needed: BTreeSet<usize> = witnesses.iter().copied().collect();
@@ -161,7 +167,8 @@ impl Finder<'_> {
         needed
     }
 
-    /// Returns whether the witnesses and the calls that they need are known to have no linearization.
+    /// Returns whether the witnesses and the calls that they need are known to have no linearization. Counts the
+    /// searches that give up, and stops searching after [`MAX_ABANDONED_SEARCHES`] of them.
     fn is_proof(&mut self, witnesses: &[usize]) -> bool {
         if self.abandoned == MAX_ABANDONED_SEARCHES {
             return false;

@@ -30,6 +30,7 @@ pub(super) fn cause(
         let assumed = if is_refused(history, &suspect) {
             suspect.as_of(end)
         } else {
+            // Any other failure is treated like a timeout, which may take effect at any later time.
             RegisterCall { completion: None, ..suspect }
         };
         let mut calls = prefix.clone();

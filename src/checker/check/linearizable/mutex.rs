@@ -220,7 +220,8 @@ impl<'a> Checker<'a> {
         })
     }
 
-    /// Groups the operations by their lock. Leaves out those whose lock is unknown.
+    /// Groups the operations by their lock. Leaves out those whose lock is unknown. A failed operation took no
+    /// effect, so it is listed as an invocation but not as a call.
     fn by_lock(&self, assignment: &LockAssignment) -> Vec<Lock> {
         let mut locks: Vec<_> = assignment.names.iter().cloned().map(|name| Lock { name, ..Lock::default() }).collect();
         for (index, op) in self.operations.iter().enumerate() {

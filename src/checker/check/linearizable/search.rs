@@ -201,14 +201,15 @@ pub(super) fn linearize<M: Model>(
 }
 
 /// Runs `search` to its goal, or returns `None` if no linearization passes the furthest completion that it reached.
-/// While the search makes no progress, half of the steps go to windows that end at that completion.
+/// While the search makes no progress, half of the steps go to windows that end at that completion. Each
+/// round without progress gets twice as many steps, and progress restarts with short rounds and short windows.
 fn decide<M: Model>(
     schedule: &Schedule<'_, M>,
     search: &mut DepthFirst<'_, M>,
     budget: &mut StepBudget<'_>,
 ) -> Result<Option<Config<M::State>>, SearchLimit> {
     let mut steps = MIN_STALL_STEPS;
-    let mut lookback = 0;
+    let mut lookback = 1;
     loop {
         let furthest_before = search.furthest;
         match search.run(budget, budget.spent + steps)? {
@@ -219,7 +220,7 @@ fn decide<M: Model>(
 
         if search.furthest > furthest_before {
             steps = MIN_STALL_STEPS;
-            lookback = 0;
+            lookback = 1;
             continue;
         }
         let is_refuted = refute(schedule, search.furthest, &mut lookback, steps, budget);
@@ -233,7 +234,7 @@ fn decide<M: Model>(
 /// Spends up to `steps` steps on ever longer windows that end with the completion of the acknowledged call `stuck`, and
 /// returns whether one of them has no linearization.
 ///
-/// A window includes `lookback + 1` completions before the invocation of that call. This number doubles after each
+/// A window includes `lookback` completions before the invocation of that call. This number doubles after each
 /// linearizable window, and the caller keeps `lookback` so that its next attempt does not repeat those windows.
 fn refute<M: Model>(
     schedule: &Schedule<'_, M>,
@@ -243,12 +244,12 @@ fn refute<M: Model>(
     budget: &mut StepBudget<'_>,
 ) -> bool {
     let pause_at = budget.spent + steps;
-    while let Some(first) = schedule.acknowledged[stuck].first_open.checked_sub(*lookback + 1) {
+    while let Some(first) = schedule.acknowledged[stuck].first_open.checked_sub(*lookback) {
         let since = schedule.acknowledged[first].completion;
         let Some(mut window) = DepthFirst::window(schedule, since, stuck + 1) else { break };
         match window.run(budget, pause_at) {
             Ok(Progress::Exhausted) => return true,
-            Ok(Progress::Reached(_)) => *lookback = 2 * *lookback + 1,
+            Ok(Progress::Reached(_)) => *lookback *= 2,
             // If the steps or the time have run out, the main search reports that as soon as it resumes.
             Ok(Progress::Paused) | Err(_) => break,
         }

@@ -69,6 +69,7 @@ impl KeyActivity {
             _ => None,
         };
         if new_value.as_deref().is_some_and(Value::is_nil) {
+            // Even an attempt to write nil may make a missing key legal.
             self.is_cleared = true;
         }
         if op.kind == OpKind::Invoke {
@@ -80,6 +81,7 @@ impl KeyActivity {
             self.writes.push(position);
         }
 
+        // A missing key is wrong only if a write was acknowledged before this operation began.
         let is_nil_read = op.f == "read" && op.kind == OpKind::Ok && argument.is_nil();
         let is_missing = is_nil_read || is_missing_key_error(op);
         if is_missing && let Some(write) = self.writes.iter().rfind(|write| **write < invocation) {

@@ -105,6 +105,7 @@ pub(super) fn check(history: &History, tracks: &Tracks, is_exactly_once: bool) -
     // If a blind operation took a message that is delivered later, the message was delivered twice.
     let is_excusable = |late: &Late| !is_exactly_once || !tracks.by_id[late.id].is_delivered();
     let deadlines = late_messages.iter().filter(|late| is_excusable(late)).map(|late| late.deadline);
+    // There is one entry for each excusable message, in the order in which the loop meets them.
     let mut takers = Blind::assign(&tracks.blind, deadlines).into_iter();
 
     for late in &late_messages {
@@ -114,6 +115,7 @@ pub(super) fn check(history: &History, tracks: &Tracks, is_exactly_once: bool) -
             continue;
         }
 
+        // A blind operation that began in time could have taken this message in place of another.
         overtaken.has_rival = tracks.blind.first().is_some_and(|blind| blind.start < late.deadline);
         let taker = takers.next().expect("each excusable message has an entry");
         match taker {
@@ -179,6 +181,7 @@ fn late_messages(successors: &[Option<Overtaker>], removals: &[MessageRemoval]) 
 fn removals(history: &History, tracks: &Tracks) -> Vec<MessageRemoval> {
     let mut removals = Vec::with_capacity(tracks.by_id.len());
     for track in &tracks.by_id {
+        // An indeterminate operation that names the message may have taken it as soon as it began.
         let earliest = track.receipts.iter().copied().min().unwrap_or(usize::MAX);
         removals.push(MessageRemoval { earliest, batch_overtaker: None });
     }
@@ -194,16 +197,15 @@ fn removals(history: &History, tracks: &Tracks) -> Vec<MessageRemoval> {
             let taken_after = newest.map_or(delivery.start, |enqueue| enqueue.start.max(delivery.start));
             removal.earliest = removal.earliest.min(taken_after);
 
+            // Only the first delivery of a message has a place in the order.
             if !is_seen[id]
-                && let Some(newest) = newest
+                && let Some(ahead) = newest
             {
-                let is_older = track.acknowledged.first().is_some_and(|end| *end < newest.start);
-                if is_older && !may_be_taken_earlier(history, track, delivery) {
-                    removal.batch_overtaker = Some(Overtaker { end: delivery.end, id: newest.id });
-                }
+                removal.batch_overtaker = batch_overtaker(history, track, delivery, ahead);
             }
             is_seen[id] = true;
 
+            // In an unordered batch, no message is ahead of another.
             if delivery.is_ordered
                 && let Some(start) = enqueued_at(track)
             {
@@ -212,6 +214,16 @@ fn removals(history: &History, tracks: &Tracks) -> Vec<MessageRemoval> {
         }
     }
     removals
+}
+
+/// Returns the message `ahead`, which precedes the message of `track` in the batch `delivery`, if it should have
+/// followed: it was enqueued later, and no other operation can have taken the older message first.
+fn batch_overtaker(history: &History, track: &Track, delivery: &Delivery, ahead: SoleEnqueue) -> Option<Overtaker> {
+    let is_older = track.acknowledged.first().is_some_and(|end| *end < ahead.start);
+    if !is_older || may_be_taken_earlier(history, track, delivery) {
+        return None;
+    }
+    Some(Overtaker { end: delivery.end, id: ahead.id })
 }
 
 /// Returns whether another operation that got the message began before `delivery` completed.

@@ -252,6 +252,7 @@ impl Tracks {
     /// Returns the reason why the lists in the history may not mean what `report` took them for.
     pub(super) fn ambiguity(&self, history: &History, report: &QueueReport) -> Option<String> {
         let is_valid = report.verdict() == Verdict::True;
+        // If the history is valid and no dequeue returned a batch, reading each list as one message is safe.
         let does_meaning_matter = self.has_batches || !is_valid;
         if does_meaning_matter && let Some(list) = &self.double_meaning {
             return Some(format!(
@@ -270,6 +271,7 @@ impl Tracks {
         {
             return Some(reason);
         }
+        // A message that seems invented may only be a real message in an envelope.
         let (wrapper, message) = report.invented().find_map(|it| Some((it, self.undelivered_within(&it.message)?)))?;
         Some(format!(
             "operation {} returned {}, which no client enqueued, but which contains the message {}. Return the \

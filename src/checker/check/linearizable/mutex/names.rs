@@ -181,27 +181,32 @@ impl Naming {
             return LockAssignment { names: vec![only_name.clone()], lock_ids: vec![Some(0); operations.len()] };
         }
 
-        // For each thread and lock, the number of successful acquires that have no release yet.
-        let mut held_by_thread = BTreeMap::<u64, BTreeMap<usize, usize>>::new();
-        for (op, lock_id) in operations.iter().zip(&mut lock_ids) {
-            let held = held_by_thread.entry(op.thread).or_default();
-            if lock_id.is_none() && !op.is_acquire && held.len() == 1 {
-                *lock_id = held.keys().next().copied();
-            }
+        infer_released_locks(operations, &mut lock_ids);
+        LockAssignment { names: names.values().to_vec(), lock_ids }
+    }
+}
 
-            let Some(lock_id) = *lock_id else { continue };
-            if op.is_successful_acquire() {
-                *held.entry(lock_id).or_default() += 1;
-            } else if op.may_have_released()
-                && let Some(count) = held.get_mut(&lock_id)
-            {
-                *count -= 1;
-                if *count == 0 {
-                    held.remove(&lock_id);
-                }
+/// Fills in the unknown lock of each release whose thread holds exactly one lock at that time.
+fn infer_released_locks(operations: &[Operation<'_>], lock_ids: &mut [Option<usize>]) {
+    // For each thread and lock, the number of successful acquires that have no release yet.
+    let mut held_by_thread = BTreeMap::<u64, BTreeMap<usize, usize>>::new();
+    for (op, lock_id) in operations.iter().zip(lock_ids) {
+        let held = held_by_thread.entry(op.thread).or_default();
+        if lock_id.is_none() && !op.is_acquire && held.len() == 1 {
+            *lock_id = held.keys().next().copied();
+        }
+
+        let Some(lock_id) = *lock_id else { continue };
+        if op.is_successful_acquire() {
+            *held.entry(lock_id).or_default() += 1;
+        } else if op.may_have_released()
+            && let Some(count) = held.get_mut(&lock_id)
+        {
+            *count -= 1;
+            if *count == 0 {
+                held.remove(&lock_id);
             }
         }
-        LockAssignment { names: names.values().to_vec(), lock_ids }
     }
 }
 
@@ -259,10 +264,12 @@ fn returns_names(operations: &[Operation<'_>], is_fenced: bool) -> bool {
     if are_numbers && matched == 0 {
         return false;
     }
+    // The results must pair up as many releases with their acquires as a single lock would.
     matched >= Naming::OneLock.matched_releases(operations)
 }
 
 /// Returns the readings of a history in which releases have values, but no value is both acquired and released.
+/// Returns `None` for any other history.
 fn without_common_names(operations: &[Operation<'_>]) -> Option<Vec<Naming>> {
     let acquires = || operations.iter().filter(|op| op.is_acquire);
     let acquired_names = identities(acquires().filter_map(stated_name));
@@ -278,6 +285,7 @@ fn without_common_names(operations: &[Operation<'_>]) -> Option<Vec<Naming>> {
         return Some(vec![Naming::Holder]);
     }
 
+    // A name would repeat, so values that never do are request IDs, as are UUIDs.
     let are_unique =
         operations.len() >= MIN_REQUEST_IDS && acquired_names.len() + released_names.len() == operations.len();
     let are_request_ids = are_unique || operations.iter().all(|op| is_uuid(&op.invocation.value));

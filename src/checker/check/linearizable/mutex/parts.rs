@@ -2,7 +2,7 @@
 //!
 //! Such a part never decides a verdict. If telling locks apart by it removes every conflict, the history is refused.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::names::{LOCK_KEY, LockAssignment, NAME_KEYS, Naming, REQUEST_KEYS, stated_name};
 use super::operations::{OWNER_KEYS, Operation, TOKEN_KEYS};
@@ -107,22 +107,20 @@ impl<'a> Part<'a> {
         let releases = || operations.iter().filter(|op| op.is_successful_release());
         let Some(values) = acquires().map(|op| self.of_acquire(op)).collect::<Option<Vec<_>>>() else { return false };
 
-        // A value that no two threads share may be an owner.
-        let mut first_users = BTreeMap::new();
-        let mut is_shared = false;
-        for (op, value) in acquires().zip(&values) {
-            let first_user = *first_users.entry(value.identity()).or_insert(op.thread);
-            is_shared |= first_user != op.thread;
+        // A constant tells no locks apart.
+        let distinct: BTreeSet<_> = values.iter().map(Value::identity).collect();
+        if distinct.len() <= 1 {
+            return false;
         }
+
+        // A value that no two threads share may be an owner, unless its key calls it a name.
         let is_labeled = self.place.is_labeled_as_name();
-        let may_be_owner = !is_shared && !is_labeled;
-        let is_constant = first_users.len() <= 1;
-        if is_constant || may_be_owner {
+        if !is_labeled && !is_shared_by_threads(acquires().zip(&values)) {
             return false;
         }
 
         let is_repeated_by_release =
-            releases().flat_map(|op| self.of_release(op)).any(|value| first_users.contains_key(&value.identity()));
+            releases().flat_map(|op| self.of_release(op)).any(|value| distinct.contains(&value.identity()));
         if is_repeated_by_release {
             return true;
         }
@@ -130,6 +128,7 @@ impl<'a> Part<'a> {
         if naming != Naming::OneLock && releases().any(|op| stated_name(op).is_some()) {
             return false;
         }
+        // Without a label, numbers that mostly grow are tokens or terms.
         is_labeled || !is_counter(&values)
     }
 
@@ -165,6 +164,18 @@ impl<'a> Part<'a> {
         }
         LockAssignment { names: names.values().to_vec(), lock_ids }
     }
+}
+
+/// Returns whether operations of two different threads have the same value.
+fn is_shared_by_threads<'a>(uses: impl Iterator<Item = (&'a Operation<'a>, &'a Value)>) -> bool {
+    let mut first_users = BTreeMap::new();
+    for (op, value) in uses {
+        let first_user = *first_users.entry(value.identity()).or_insert(op.thread);
+        if first_user != op.thread {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns whether the values are integers that rarely decrease, like tokens or terms.

@@ -16,7 +16,7 @@ enum Move {
     Skip,
 }
 
-/// The result of a move, before the search advances to its next choice.
+/// The point to which a move leads, and the calls that lead there.
 #[derive(Clone, Copy)]
 struct MoveResult<S> {
     point: Point<S>,
@@ -161,7 +161,8 @@ impl<'a, M: Model> DepthFirst<'a, M> {
                     return Ok(Progress::Reached(config));
                 }
             } else if frame.has_listed_optional {
-                self.backtrack(budget.max_memo_entries)?;
+                self.backtrack();
+                self.limit_memo(budget.max_memo_entries)?;
             } else {
                 frame.has_listed_optional = true;
                 self.list_optional_moves(budget);
@@ -232,6 +233,7 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         }
         let used = self.used[pool];
         if !schedule.has_more_than(pool, used, point.completing) {
+            // The pool has run out, so a visit that has used fewer of its calls might succeed here (rule 5).
             inherit_shortages(&mut self.path, &[Shortage { pool, used }], None);
             return None;
         }
@@ -263,6 +265,7 @@ impl<'a, M: Model> DepthFirst<'a, M> {
 
         // An earlier failure at this point recurs if the pools that ran out then are at least as empty now (rule 5).
         for shortages in self.memo.failures(&point) {
+            // A point can have many conditional failures, so comparing one counts as a step.
             if !shortages.is_empty() {
                 budget.spent += 1;
             }
@@ -274,6 +277,14 @@ impl<'a, M: Model> DepthFirst<'a, M> {
 
         // A chain of timed-out calls lasts until an acknowledged call is linearized.
         let is_in_chain = pool.is_some() && point == moved.point;
+        self.push_frame(MoveResult { point, last, pool }, is_in_chain);
+        None
+    }
+
+    /// Extends the path by a frame, and pushes the moves that the frame tries first. A frame that continues a chain of
+    /// timed-out calls shares the origin of its parent.
+    fn push_frame(&mut self, advanced: MoveResult<M::State>, is_in_chain: bool) {
+        let MoveResult { point, last, pool } = advanced;
         self.path.push(Frame {
             point,
             last,
@@ -285,8 +296,16 @@ impl<'a, M: Model> DepthFirst<'a, M> {
             shortages: Vec::new(),
         });
         self.chain_states.push(point.state);
-        self.list_required_moves(&point, is_in_chain);
-        None
+        self.list_required_moves(&point);
+
+        // An optional call that completes here began before the window. It is either linearized now, or skipped as
+        // already linearized. Skipping needs no state, so a chain cannot help it.
+        if self.is_optional(point.completing) {
+            self.moves.push(Move::Call(point.completing));
+            if !is_in_chain {
+                self.moves.push(Move::Skip);
+            }
+        }
     }
 
     /// Linearizes the open reads that are legal (rule 1), and passes the completions of linearized calls. Updates
@@ -294,6 +313,7 @@ impl<'a, M: Model> DepthFirst<'a, M> {
     fn advance(&self, mut point: Point<M::State>, last: &mut Option<usize>) -> Point<M::State> {
         let schedule = self.schedule;
         loop {
+            // These reads are legal in any order. The one that was invoked last counts as the last.
             let mut latest_read = None;
             for (_, call) in schedule.open(point.completing) {
                 let is_pending_read = call.is_read() && !point.has_linearized(call);
@@ -324,12 +344,14 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         index >= self.goal || self.schedule.acknowledged[index].invocation < self.since
     }
 
-    /// Adds the moves for the completing call and for the open calls that are not optional. The completing call is
-    /// tried first, then the calls that make it legal, then the others in completion order.
-    fn list_required_moves(&mut self, point: &Point<M::State>, is_in_chain: bool) {
+    /// Pushes the moves for the open calls that are not optional. The completing call is tried first, then the calls
+    /// that make it legal, then the others in completion order.
+    fn list_required_moves(&mut self, point: &Point<M::State>) {
         let schedule = self.schedule;
         let completing_op = schedule.acknowledged[point.completing].op;
         let base = self.moves.len();
+
+        // Build `moves[base..]` in the order of trying: the preferred calls, and then the others.
         let mut preferred_end = base;
         for (index, call) in schedule.open(point.completing) {
             if point.has_linearized(call) || self.is_optional(index) {
@@ -337,9 +359,7 @@ impl<'a, M: Model> DepthFirst<'a, M> {
             }
             let Some(state) = schedule.model.step(point.state, call.op) else { continue };
             // Among calls with equal operations, only the one that completes first is tried (rule 2).
-            let has_same_op =
-                |listed: &Move| matches!(listed, Move::Call(other) if schedule.acknowledged[*other].op == call.op);
-            if self.moves[base..].iter().any(has_same_op) {
+            if self.has_call_with(&self.moves[base..], call.op) {
                 continue;
             }
 
@@ -351,37 +371,44 @@ impl<'a, M: Model> DepthFirst<'a, M> {
                 self.moves.push(Move::Call(index));
             }
         }
-        // Moves are popped from the end.
-        self.moves[base..].reverse();
 
-        // An optional call that completes here began before the window, so it may also have been linearized there.
-        if self.is_optional(point.completing) {
-            self.moves.push(Move::Call(point.completing));
-            if !is_in_chain {
-                self.moves.push(Move::Skip);
-            }
-        }
+        // `moves` is a stack, so the first move to try must end up on top.
+        self.moves[base..].reverse();
     }
 
-    /// Adds the moves for the optional and timed-out calls that can lead to a state which an open call requires
-    /// (rule 3). Timed-out calls are tried last, because they stay useful forever, and short chains before long ones.
-    fn list_optional_moves(&mut self, budget: &mut StepBudget<'_>) {
-        let schedule = self.schedule;
-        let point = self.top().point;
-        let base = self.moves.len();
+    /// Returns whether one of `moves` linearizes an acknowledged call whose operation is `op`.
+    fn has_call_with(&self, moves: &[Move], op: M::Op) -> bool {
+        moves.iter().any(|it| matches!(it, Move::Call(index) if self.schedule.acknowledged[*index].op == op))
+    }
 
+    /// Pushes the moves for the optional and timed-out calls that can lead to a *wanted* state: one that an open call
+    /// requires (rule 3). Timed-out calls stay useful forever, so they go on the stack first and are tried last.
+    fn list_optional_moves(&mut self, budget: &mut StepBudget<'_>) {
+        let point = self.top().point;
         let are_requirements_known = self.want_required_states(&point);
-        let wants_every_state = !are_requirements_known || schedule.has_general_pool;
+
+        let wants_every_state = !are_requirements_known || self.schedule.has_general_pool;
         if wants_every_state {
-            let begun_pools = (0..schedule.pools.len()).take_while(|pool| schedule.has_begun(*pool, point.completing));
-            self.moves.extend(begun_pools.map(Move::Pool));
-            budget.spent += (self.moves.len() - base) as u64;
+            self.list_begun_pools(&point, budget);
         } else {
             self.list_wanted_pools(&point, budget);
         }
+        self.list_optional_calls(&point, wants_every_state);
+        self.clear_wanted();
+    }
 
-        // The pools may have added wanted states, so the optional calls are chosen afterwards, and inserted in front.
-        for (index, call) in schedule.open(point.completing) {
+    /// Pushes a move for each pool that has an invoked call at `point`, with the oldest pool on top.
+    fn list_begun_pools(&mut self, point: &Point<M::State>, budget: &mut StepBudget<'_>) {
+        let schedule = self.schedule;
+        let count = (0..schedule.pools.len()).take_while(|pool| schedule.has_begun(*pool, point.completing)).count();
+        self.moves.extend((0..count).rev().map(Move::Pool));
+        budget.spent += count as u64;
+    }
+
+    /// Pushes a move for each pending optional call that may result in a wanted state. The completing call is left out,
+    /// because the frame has already tried it.
+    fn list_optional_calls(&mut self, point: &Point<M::State>, wants_every_state: bool) {
+        for (index, call) in self.schedule.open(point.completing) {
             if point.has_linearized(call) || index == point.completing || !self.is_optional(index) {
                 continue;
             }
@@ -390,13 +417,13 @@ impl<'a, M: Model> DepthFirst<'a, M> {
                 Access::General => true,
             };
             if is_wanted {
-                self.moves.insert(base, Move::Call(index));
+                self.moves.push(Move::Call(index));
             }
         }
-        // Moves are popped from the end.
-        self.moves[base..].reverse();
+    }
 
-        // Leave the queue empty for the next frame.
+    /// Empties the queue of wanted states, whose memory all frames share.
+    fn clear_wanted(&mut self) {
         for id in self.wanted.drain(..) {
             self.is_wanted[id] = false;
         }
@@ -420,28 +447,37 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         are_all_known
     }
 
-    /// Adds a move for each pool that is legal at `point` and starts a chain to a wanted state. Searches backward from
-    /// the wanted states, breadth first, and queues the intermediate states as wanted, too.
+    /// Pushes a move for each pool that is legal at `point` and starts a chain to a wanted state. Searches backward
+    /// from the wanted states, breadth first, and queues the intermediate states as wanted, too.
     fn list_wanted_pools(&mut self, point: &Point<M::State>, budget: &mut StepBudget<'_>) {
-        let schedule = self.schedule;
+        let base = self.moves.len();
         let mut next = 0;
         while let Some(&target) = self.wanted.get(next) {
+            self.list_producers(target, point, budget);
             next += 1;
-            let target_base = self.moves.len();
-            for &pool in &schedule.producers[target] {
-                // The pools are in invocation order, so the remaining ones have not begun either.
-                if !schedule.has_begun(pool, point.completing) {
-                    break;
+        }
+        // The shortest chains were found first, and belong on top of the stack.
+        self.moves[base..].reverse();
+    }
+
+    /// Appends a move for each legal pool that results in the state `target`, best first. If such a pool is legal only
+    /// in another state, queues that state as wanted instead.
+    fn list_producers(&mut self, target: usize, point: &Point<M::State>, budget: &mut StepBudget<'_>) {
+        let schedule = self.schedule;
+        let target_base = self.moves.len();
+        for &pool in &schedule.producers[target] {
+            // The pools are in invocation order, so the remaining ones have not begun either.
+            if !schedule.has_begun(pool, point.completing) {
+                break;
+            }
+            budget.spent += 1;
+            match schedule.pools[pool].access {
+                // A transition is tried before an overwrite, which is always legal and so more useful later.
+                Access::Transition(from, _) if schedule.states[from] == point.state => {
+                    self.moves.insert(target_base, Move::Pool(pool));
                 }
-                budget.spent += 1;
-                match schedule.pools[pool].access {
-                    // A transition is tried before an overwrite, which is always legal and so more useful later.
-                    Access::Transition(from, _) if schedule.states[from] == point.state => {
-                        self.moves.insert(target_base, Move::Pool(pool));
-                    }
-                    Access::Transition(from, _) => self.want(from, point.state),
-                    Access::Overwrite(_) | Access::General => self.moves.push(Move::Pool(pool)),
-                }
+                Access::Transition(from, _) => self.want(from, point.state),
+                Access::Overwrite(_) | Access::General => self.moves.push(Move::Pool(pool)),
             }
         }
     }
@@ -455,7 +491,7 @@ impl<'a, M: Model> DepthFirst<'a, M> {
     }
 
     /// Pops the top frame, whose moves have all failed, and records the failure (rules 4 and 5).
-    fn backtrack(&mut self, max_memo_entries: usize) -> Result<(), SearchLimit> {
+    fn backtrack(&mut self) {
         let frame = self.path.pop().expect("the caller checked that a frame is left");
         let is_origin = frame.origin == self.path.len();
         // A state that failed without a shortage stays closed to the other chains from the same origin.
@@ -471,7 +507,10 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         if is_origin {
             self.memo.insert(&frame.point, &frame.shortages);
         }
+    }
 
+    /// Clears the memo if it is full. Fails if the search has not advanced since the memo was last cleared.
+    fn limit_memo(&mut self, max_memo_entries: usize) -> Result<(), SearchLimit> {
         if self.memo.entries() >= max_memo_entries {
             // Forgetting failures only costs time, and a search that is advancing rarely needs the old ones.
             if self.cleared_at == self.furthest {
