@@ -342,6 +342,10 @@ impl TestConfig {
     /// Returns all problems with this configuration, except those that [`TestConfig::workload_problems`] reports.
     pub fn problems(&self) -> Vec<ConfigProblem> {
         let mut problems = self.values_out_of_range();
+        // Only the test kit can ask for this tree. The option's own requirement lists the names on the command line.
+        if self.topology == Topology::Tree(0) {
+            problems.push(ConfigProblem::Value("topology", "have at least one child per node".to_owned()));
+        }
         if let Err(error) = WorkloadKind::check_models(Some(self.workload), &self.consistency_models) {
             problems.push(ConfigProblem::Models(error.to_string()));
         }
@@ -360,5 +364,28 @@ impl TestConfig {
             problems.push(ConfigProblem::Conflict(error.to_string()));
         }
         problems
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tree_may_have_any_positive_number_of_children() {
+        let tree = |children| TestConfig {
+            workload: WorkloadKind::Broadcast,
+            topology: Topology::Tree(children),
+            ..TestConfig::default()
+        };
+        let refusal = ConfigProblem::Value("topology", "have at least one child per node".to_owned());
+        assert_eq!(tree(0).problems(), [refusal]);
+
+        for (children, last_node) in [(1, r#""n5":["n4"]"#), (5, r#""n5":["n1"]"#), (usize::MAX, r#""n5":["n1"]"#)] {
+            let config = tree(children);
+            assert!(config.problems().is_empty() && config.workload_problems().is_empty());
+            let request = config.set_up_request().expect("broadcast nodes get a topology");
+            assert!(request.body.contains(last_node), "{}", request.body);
+        }
     }
 }

@@ -7,7 +7,7 @@ pub enum Topology {
     Grid,
     /// A line in which each node is connected to its predecessor and its successor.
     Line,
-    /// A tree with this many children per node. The nodes are numbered as in a heap.
+    /// A tree with this many children per node, at least one. The nodes are numbered as in a heap.
     Tree(usize),
     /// Each node is connected to all others.
     Total,
@@ -86,7 +86,7 @@ fn tree_neighbors(node: usize, branches: usize, count: usize) -> Vec<usize> {
         let parent = (node - 1) / branches;
         neighbors.push(parent);
     }
-    let first_child = branches * node + 1;
+    let first_child = branches.saturating_mul(node).saturating_add(1);
     neighbors.extend((first_child..count).take(branches));
     neighbors
 }
@@ -108,6 +108,7 @@ mod tests {
         assert_eq!(Topology::Tree(2).neighbors(1, 5), [0, 3, 4]);
         assert_eq!(Topology::Tree(4).neighbors(0, 25), [1, 2, 3, 4]);
         assert_eq!(Topology::Tree(4).neighbors(5, 25), [1, 21, 22, 23, 24]);
+        assert_eq!(Topology::Tree(usize::MAX).neighbors(2, 5), [0]);
     }
 
     #[test]
