@@ -124,8 +124,8 @@ fn invalid_history(outcome: &Outcome, config: &TestConfig, budget: SearchBudget)
     if has_anomaly { Some(Box::new(assessment)) } else { None }
 }
 
-/// Checks the history of a test even if nodes crashed. The test kit needs this because its report always includes
-/// results.
+/// Runs all checks of a test, applies the excuses, and adds remarks on what the test did not cover. Unlike [`judge`],
+/// it does so even if nodes crashed, because the test kit's report always includes results.
 pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Assessment {
     let mode = Mode::of(config);
     let options = checker_options(outcome, config, budget);
@@ -151,13 +151,13 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let early_end = outcome.aborted_by.as_ref().map(EarlyEnd::of);
     let mut assessment = Assessment::new(results, reviewed, mode.standard, early_end);
 
-    let mut remarks = remarks::collect(outcome, config, mode, &assessment);
-    // The trials of a majority say nothing new about a cluster that has stalled or lost its quorum.
-    if kept_working {
-        remarks.extend(majority::remark(outcome, config));
-    }
+    let remarks = remarks::collect(outcome, config, mode, &assessment);
     let extended = assessment.results.extended.as_mut().expect("a run has extended results");
     extended.remarks.extend(remarks);
+    // That a majority did not serve is no news if the whole cluster has stalled or lost its quorum.
+    if kept_working {
+        extended.remarks.extend(majority::remark(outcome, config));
+    }
     assessment
 }
 
@@ -181,9 +181,11 @@ fn run_checkers<'a>(
     options: &CheckerOptions,
 ) -> (Results, Cow<'a, History>) {
     let history = &outcome.history;
-    let layout_if_excused = if config.excuses_kills() { Some(Layout::of(config)) } else { None };
+    // Given a layout, the checker discounts the data that killed nodes may have lost.
+    let layout_for_discount = if config.excuses_kills() { Some(Layout::of(config)) } else { None };
+    // The whole history also has the operations that tested whether a majority serves.
     let with_trials = if config.needs_majority { outcome.whole_history.as_ref() } else { None };
-    let checked = check_with_trials(config.workload, history, with_trials, options, layout_if_excused);
+    let checked = check_with_trials(config.workload, history, with_trials, options, layout_for_discount);
     let has_other_history = checked.differs_from(history);
 
     // A user's checker program expects a finished history.
@@ -228,18 +230,13 @@ fn check_run(
     progress: CheckOutcome,
 ) -> Vec<CheckOutcome> {
     let completion = evidence_checks::completion(outcome);
-    let mut evidence = evidence_checks::check(outcome, config, results, &progress);
-    // A failure of any of these checks would already explain missing final reads. An unserved main phase would not, so
-    // it is examined afterwards.
+    let evidence = evidence_checks::check(outcome, config, results, &progress);
+
+    // A failure of any of these checks would already explain missing final reads.
     let expects_final_reads =
         [&completion, &evidence, &progress].iter().all(|check| check.result == CheckResult::Passed);
-    if evidence.result == CheckResult::Passed
-        && let Some(unserved) = evidence_checks::unserved_main_phase(outcome, mode)
-    {
-        evidence = unserved;
-    }
 
-    let mut checks = vec![completion, evidence, progress];
+    let mut checks = vec![completion, require_served_main_phase(evidence, outcome, mode), progress];
     checks.extend(majority::check(outcome, config));
     checks.extend(challenge::checks(outcome, config, mode, results));
     checks.extend(result_checks::joined_messages(outcome, config));
@@ -249,6 +246,14 @@ fn check_run(
     checks.extend(advice::timeouts(outcome, config, mode));
     checks.extend(advice::init_replies(outcome));
     checks
+}
+
+/// Turns a passed `evidence` check into an undecided one if a swarm's test served nothing in its main phase.
+fn require_served_main_phase(evidence: CheckOutcome, outcome: &Outcome, mode: Mode) -> CheckOutcome {
+    if evidence.result != CheckResult::Passed {
+        return evidence;
+    }
+    evidence_checks::unserved_main_phase(outcome, mode).unwrap_or(evidence)
 }
 
 impl Judgement {

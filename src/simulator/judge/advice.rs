@@ -7,24 +7,25 @@ use super::{Check, CheckOutcome, Mode};
 use crate::network::{Fate, SECOND_INIT_OK};
 use crate::runner::{Outcome, RequestRecord, RequestResult, TestConfig};
 
-/// Warns if most requests of the main phase timed out. A plan may consist only of such requests.
+/// Warns if most requests of the main phase timed out. A plan is exempt, because it may consist only of such requests.
 pub(super) fn timeouts(outcome: &Outcome, config: &TestConfig, mode: Mode) -> Option<CheckOutcome> {
     let log = &outcome.requests;
+    let main_requests = &log.requests[..log.main_phase];
     let has_timed_out = |request: &&RequestRecord| request.result == RequestResult::Timeout;
-    let main_timeouts = log.requests[..log.main_phase].iter().filter(has_timed_out).count();
-    if mode.is_plan || main_timeouts <= log.main_phase / 2 {
+    let main_timeouts = main_requests.iter().filter(has_timed_out).count();
+    if mode.is_plan || main_timeouts <= main_requests.len() / 2 {
         return None;
     }
 
-    // The warning counts the whole history if most of its requests timed out too.
-    let timed_out: Vec<_> = log.requests.iter().take(log.recorded).filter(has_timed_out).collect();
-    let requests = if timed_out.len() > log.recorded / 2 {
-        format!("{} of {} requests", timed_out.len(), log.recorded)
+    // The history consists of the first `recorded` requests. Quote its figures if most of those timed out too.
+    let history_timeouts: Vec<_> = log.requests.iter().take(log.recorded).filter(has_timed_out).collect();
+    let requests = if history_timeouts.len() > log.recorded / 2 {
+        format!("{} of {} requests", history_timeouts.len(), log.recorded)
     } else {
-        format!("in the main phase, {main_timeouts} of {} requests", log.main_phase)
+        format!("in the main phase, {main_timeouts} of {} requests", main_requests.len())
     };
 
-    let first = timed_out.first()?;
+    let first = history_timeouts.first()?;
     let dropped = describe_dropped(first, outcome, config).unwrap_or_default();
     let sentence = format!("{requests} got no reply in time{dropped}");
     Some(CheckOutcome::of(Check::Timeouts, &[violation("timeouts", sentence)], &[]))

@@ -64,11 +64,7 @@ impl Assessment {
     ) -> Self {
         excuse_if_stopped(&mut outcomes, standard, early_end);
 
-        // If no operation succeeded, Maelstrom's stats check has usually reported that already.
-        let fails_stats = outcomes.iter().any(|it| it.check == Check::Stats && it.result == CheckResult::Failed);
-        if fails_stats && standard != Standard::Strict {
-            outcomes.retain(|it| it.anomaly_names() != [NO_SUCCESS]);
-        }
+        drop_repeated_lack_of_success(&mut outcomes, standard);
 
         let mut checks = Vec::new();
         let mut strict_findings = Vec::new();
@@ -147,6 +143,15 @@ impl Assessment {
             (comes_last, outcome.check.row().rank)
         })?;
         Some(Failure::of_check(cause))
+    }
+}
+
+/// Drops the finding that no operation succeeded if Maelstrom's stats check has reported that already. The strict
+/// standard keeps both.
+fn drop_repeated_lack_of_success(outcomes: &mut Vec<CheckOutcome>, standard: Standard) {
+    let fails_stats = outcomes.iter().any(|it| it.check == Check::Stats && it.result == CheckResult::Failed);
+    if fails_stats && standard != Standard::Strict {
+        outcomes.retain(|it| it.anomaly_names() != [NO_SUCCESS]);
     }
 }
 

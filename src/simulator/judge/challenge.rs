@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use gossip_gloomers_checker::check::Violation;
 use gossip_gloomers_checker::history::{History, Op, OpKind, TxnStep, txn_steps};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -111,31 +110,29 @@ fn limited_metrics(
 
 /// Fails if no transaction read the write of another, or if no node ever got the write of another node.
 fn check_replication(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
-    let with_violations = |found: &[Violation]| CheckOutcome::of(Check::Replication, found, &["history.txt"]);
-    let reach = reach(&outcome.history, Layout::of(config));
-    if reach == Some(Reach::Transaction) {
-        return with_violations(&[violation("nothing-stored", "no write was ever read".to_owned())]);
-    }
-
+    let passed = CheckOutcome::of(Check::Replication, &[], &["history.txt"]);
+    let failed = |anomaly, why: &str| {
+        CheckOutcome::of(Check::Replication, &[violation(anomaly, why.to_owned())], &["history.txt"])
+    };
     let replicas_share_nothing =
         matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Values { equal: 0, .. })));
-    if reach == Some(Reach::Cluster) || !replicas_share_nothing {
-        return with_violations(&[]);
-    }
-
     // Nodes that sent messages may have tried to replicate, so they fail only after enough reads and enough time.
-    if outcome.counts.servers.send > 0 {
-        let has_too_few_reads = reach.is_none();
-        if has_too_few_reads {
-            return with_violations(&[]);
-        }
-        if !had_time_to_replicate(&outcome.requests) {
+    let may_have_tried = outcome.counts.servers.send > 0;
+
+    match reach(&outcome.history, Layout::of(config)) {
+        Some(Reach::Transaction) => failed("nothing-stored", "no write was ever read"),
+        Some(Reach::Cluster) => passed,
+        // The reads do not prove replication, but a failure also needs the evidence of the final replicas.
+        Some(Reach::Node) | None if !replicas_share_nothing => passed,
+        // There were too few reads to tell.
+        None if may_have_tried => passed,
+        Some(Reach::Node) if may_have_tried && !had_time_to_replicate(&outcome.requests) => {
             let why = "no value was replicated, but the nodes had little time without a fault; try another seed, or \
                        raise --time-limit";
-            return CheckOutcome::undecided(Check::Replication, "not-checked", why.to_owned());
+            CheckOutcome::undecided(Check::Replication, "not-checked", why.to_owned())
         }
+        Some(Reach::Node) | None => failed("nothing-replicated", "no value was replicated"),
     }
-    with_violations(&[violation("nothing-replicated", "no value was replicated".to_owned())])
 }
 
 /// Returns whether, after some request, the main phase went on for [`MIN_TIME_TO_REPLICATE`] without a fault.
@@ -158,6 +155,7 @@ enum Reach {
 
 /// Returns how far the writes of a history reached, or `None` if there were too few reads to tell.
 fn reach(history: &History, layout: Layout<'_>) -> Option<Reach> {
+    // Each value is written only once per key, so the pair identifies its transaction.
     let mut writers = BTreeMap::new();
     for (invocation, _) in history.pairs() {
         for write in txn_steps(&invocation.value).filter(TxnStep::is_write).filter_map(key_and_value) {

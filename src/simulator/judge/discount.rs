@@ -90,6 +90,15 @@ fn indeterminate(completion: &Op, invocation: &Op) -> Op {
     Op { kind: OpKind::Info, value: invocation.value.clone(), error: None, ..completion.clone() }
 }
 
+/// Returns whether a successful operation, invoked at this position, shows that its node holds state. One that began
+/// before the node's kill does not, because the reply may have been sent before the kill too.
+fn proves_state(invoked_at: Option<usize>, previous: HeldState) -> bool {
+    match previous {
+        HeldState::Initial | HeldState::Present => true,
+        HeldState::Lost { killed_at } => invoked_at.is_some_and(|position| position >= killed_at),
+    }
+}
+
 /// Follows the state of each node through the history, and calls `condition` after each entry. Returns the first
 /// position at which the condition holds.
 fn first_position_where(
@@ -102,17 +111,9 @@ fn first_position_where(
     for (position, op) in history.ops().iter().enumerate() {
         if op.kind == OpKind::Ok
             && let Some(node) = layout.node_of(op)
+            && proves_state(history.partner(position), states[node])
         {
-            // A reply that arrives after a kill may have been sent before it.
-            let proves_state = match states[node] {
-                HeldState::Initial | HeldState::Present => true,
-                HeldState::Lost { killed_at } => {
-                    history.partner(position).is_some_and(|invoked_at| invoked_at >= killed_at)
-                }
-            };
-            if proves_state {
-                states[node] = HeldState::Present;
-            }
+            states[node] = HeldState::Present;
         }
 
         while let Some(kill) = pending_kills.next_if(|kill| kill.position <= position) {

@@ -35,6 +35,7 @@ impl FailureKind {
 pub fn failures_by_kind(outcome: &Outcome, judgement: &Judgement) -> Vec<(FailureKind, Failure)> {
     let failures: Vec<Failure> = match judgement {
         Judgement::Checked(assessment) => check_failures(outcome, assessment),
+        // The test could not start.
         Judgement::Broken { failure, .. } if outcome.crashes.is_empty() => vec![failure.clone()],
         Judgement::Broken { invalid_history, .. } => crashed_test_failures(outcome, invalid_history.as_deref()),
     };
@@ -67,6 +68,7 @@ fn crashed_test_failures(outcome: &Outcome, invalid_history: Option<&Assessment>
 
     for crash in &outcome.crashes {
         let mut failure = Failure::of_crashes(std::slice::from_ref(crash)).expect("there is a crash");
+        // An earlier release gave all crashes after the history one name, which `--known` still accepts.
         if outcome.has_late_crash() {
             failure.aliases.caller_name = Some(FailureKind::of_late_crash());
         }
@@ -88,22 +90,29 @@ fn check_failures(outcome: &Outcome, assessment: &Assessment) -> Vec<Failure> {
 
     let mut failures = Vec::new();
     for failed in &failed_checks {
-        if failed_checks.iter().any(|cause| failed.check.follows_from(cause.check)) {
-            continue;
-        }
-
-        let violations = single_violations(failed, outcome, &assessment.results);
-        if violations.len() > 1 {
-            failures.extend(failure_per_violation(failed.check, violations));
-        } else if failed.check == Check::Completed
-            && let Some(error) = &outcome.aborted_by
-        {
-            failures.push(Failure::of_check(failed).with_caller_name(error));
-        } else {
-            failures.push(Failure::of_check(failed));
+        let is_consequence = failed_checks.iter().any(|cause| failed.check.follows_from(cause.check));
+        if !is_consequence {
+            failures.extend(split_by_violation(failed, outcome, &assessment.results));
         }
     }
     failures
+}
+
+/// Returns a failure for each violation if a failed check has several, and otherwise the failure of the whole check.
+fn split_by_violation(failed: &CheckOutcome, outcome: &Outcome, results: &Results) -> Vec<Failure> {
+    let violations = single_violations(failed, outcome, results);
+    if violations.len() > 1 {
+        return failure_per_violation(failed.check, violations);
+    }
+
+    let mut failure = Failure::of_check(failed);
+    // The error that cut the test short may be a crash, which `--known` also accepts under an older name.
+    if failed.check == Check::Completed
+        && let Some(error) = &outcome.aborted_by
+    {
+        failure = failure.with_caller_name(error);
+    }
+    vec![failure]
 }
 
 /// Returns the single violations behind a failed check, if the check has a report.
@@ -113,6 +122,7 @@ fn single_violations(failed: &CheckOutcome, outcome: &Outcome, results: &Results
     } else if let Some(added) = results.added.iter().find(|added| added.check == failed.check) {
         added.report.violations()
     } else {
+        // The outcome names only the first few assertions or facts, so it must not filter them.
         return reported_violations(failed.check, outcome);
     };
 

@@ -177,15 +177,17 @@ impl<'a> Excuses<'a> {
     /// Returns an excuse if the workload's checker only had too little to check.
     fn excuse_workload(&self, outcome: &CheckOutcome) -> Option<Excuse> {
         let has_empty_graph = outcome.anomaly_names() == [Anomaly::EmptyGraph.name()];
-        let lacks_writes = outcome.result == CheckResult::Undecided && self.results.check_error().is_none();
-        if self.mode.is_plan {
-            let never_writes = lacks_writes && self.only_reads_a_set();
-            if has_empty_graph || never_writes {
-                return Some(Excuse::SmallPlan);
-            }
+        if has_empty_graph && self.mode.is_plan {
+            return Some(Excuse::SmallPlan);
         }
 
-        // Discounting may have left the checker no writes to check, but the replica comparison still covered them.
+        // A checker that is undecided without an error is taken to have found no write to check.
+        let lacks_writes = outcome.result == CheckResult::Undecided && self.results.check_error().is_none();
+        if lacks_writes && self.mode.is_plan && self.only_reads_a_set() {
+            return Some(Excuse::SmallPlan);
+        }
+
+        // The writes of killed nodes are hidden from the checker, but the comparison of the replicas covered them.
         let has_converged = self.outcome.extended.convergence == Some(Convergence::Equal);
         if lacks_writes && self.loss == LossOnKill::Values && has_converged {
             return self.describe_kills().map(Excuse::LostState);
@@ -201,6 +203,7 @@ impl<'a> Excuses<'a> {
 
     /// Returns the weakest excuse among the types of operation that never succeeded, if each type has one.
     fn excuse_lack_of_success(&self) -> Option<Excuse> {
+        // The failures of nodes that stalled are their own fault.
         if self.has_stalled {
             return None;
         }
@@ -214,6 +217,7 @@ impl<'a> Excuses<'a> {
 
         let has_evidence = if self.mode.is_plan { self.has_tested_plan() } else { self.results.stats.total.ok > 0 };
         if has_evidence {
+            // Only a plan without any operation has no excuse to choose from.
             return Some(weakest.unwrap_or(Excuse::SmallPlan));
         }
 
@@ -244,28 +248,41 @@ impl<'a> Excuses<'a> {
 
     /// Returns the excuse for a type of operation that succeeded in none of its `attempts`.
     fn excuse_operation(&self, operation: &str, attempts: usize) -> Option<Excuse> {
-        let Mode { excuses_faults, is_plan, .. } = self.mode;
-        let fallback = if excuses_faults { Some(Excuse::TooFewSuccesses) } else { None };
-        if !self.config.guarantees().obeys_generator {
-            // The requests of client programs have no type, and a client decides for itself what a failure means.
-            let is_small_plan = is_plan && attempts <= MAX_DECLINED_IN_PLAN;
-            return if is_small_plan { Some(Excuse::SmallPlan) } else { fallback };
+        if self.config.guarantees().obeys_generator {
+            return self.excuse_requests(operation);
         }
 
-        let requests: Vec<_> = self.recorded().filter(|request| request.f == Some(operation)).collect();
-        let declined = requests.iter().filter(|request| request.result == RequestResult::Declined).count();
-        let max_declined = if excuses_faults { MAX_DECLINED } else { MAX_DECLINED_IN_PLAN };
-        if declined > max_declined {
-            return None;
+        // The requests of client programs have no type, and a client decides for itself what a failure means.
+        if self.mode.is_plan && attempts <= MAX_DECLINED_IN_PLAN {
+            Some(Excuse::SmallPlan)
+        } else if self.mode.excuses_faults {
+            Some(Excuse::TooFewSuccesses)
+        } else {
+            None
         }
+    }
 
-        // A declined request was served, as is a `cas` that finds another value.
-        let unserved: Vec<_> = requests.into_iter().filter(|request| !request.result.is_served()).collect();
-        let must_explain_unserved = !excuses_faults && !unserved.is_empty();
-        if declined > 0 && !must_explain_unserved {
-            return Some(Excuse::Chance);
+    /// Returns the excuse for an operation of the built-in clients that never succeeded. A declined request, such as a
+    /// `cas` that finds another value, counts as served, and a limited number of them can be chance.
+    fn excuse_requests(&self, operation: &str) -> Option<Excuse> {
+        let requests = || self.recorded().filter(|request| request.f == Some(operation));
+        let declined = requests().filter(|request| request.result == RequestResult::Declined).count();
+        let unserved: Vec<_> = requests().filter(|request| !request.result.is_served()).collect();
+
+        if self.mode.excuses_faults {
+            match declined {
+                0 => Some(self.excuse_unserved(&unserved).unwrap_or(Excuse::TooFewSuccesses)),
+                1..=MAX_DECLINED => Some(Excuse::Chance),
+                _ => None,
+            }
+        } else {
+            // In a plan without `--excuse-faults`, every unserved request needs an explanation.
+            match declined {
+                1..=MAX_DECLINED_IN_PLAN if unserved.is_empty() => Some(Excuse::Chance),
+                0..=MAX_DECLINED_IN_PLAN => self.excuse_unserved(&unserved),
+                _ => None,
+            }
         }
-        self.excuse_unserved(&unserved).or(fallback)
     }
 
     /// Returns an excuse for the unserved requests of one type of operation, if there are any, and if a fault or the
@@ -282,6 +299,7 @@ impl<'a> Excuses<'a> {
         let log = &self.outcome.requests;
         let has_recovered =
             log.requests.iter().any(|it| it.f == last.f && it.sent >= last.sent && it.result.is_served());
+        // `Recovered` lets the test pass, which suits only a plan: failing during a fault may be all that it asks for.
         if self.mode.is_plan && has_recovered { Some(Excuse::Recovered(cause)) } else { Some(Excuse::Disturbed(cause)) }
     }
 

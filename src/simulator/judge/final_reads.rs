@@ -28,7 +28,7 @@ pub(super) fn check(history: &History, config: &TestConfig, results: &Results) -
 /// Finds the first final read that failed or differs from the earlier ones. If all agree, and are `expected` to be
 /// complete, looks for a lost write.
 fn first_violation(history: &History, config: &TestConfig, expected: Agreement) -> Option<Violation> {
-    // Each client thread performs one final read.
+    // The final reads are the last reads of the history, one for each client thread.
     let reads: Vec<_> = history.pairs().filter(|(invocation, _)| invocation.f == "read").collect();
     let final_start = reads.len().checked_sub(config.concurrency)?;
 

@@ -66,6 +66,7 @@ fn budget(so_far: &Outcome, config: &TestConfig) -> SearchBudget {
     if config.workload.descriptor().data != Data::Registers {
         return SearchBudget::Steps;
     }
+    // The search polls its budget at regular intervals, so this keeps its cost proportional to that of the run.
     let max_polls = so_far.work / WORK_PER_POLL + so_far.history.ops().len() as u64 / ENTRIES_PER_POLL;
     let polls = Cell::new(0);
     SearchBudget::until(move || {
@@ -77,13 +78,15 @@ fn budget(so_far: &Outcome, config: &TestConfig) -> SearchBudget {
 
 /// Returns whether a fault, even a later one, could excuse a failure of this check.
 pub(super) fn may_be_excused(check: Check, outcome: &Outcome, config: &TestConfig, mode: Mode) -> bool {
+    // A fault can delay a reply until its client has left, which gets a correct node muted.
     let excuses_late_replies = mode.excuses_faults && !mode.is_challenge;
     if check == Check::Muted {
         return excuses_late_replies && outcome.extended.muted.iter().all(|it| it.late_reply);
     }
     if excuses_late_replies && check.needs(Premise::NoMuting) {
-        // A node that is muted later cannot have caused a flood.
-        return check != Check::Flood || !outcome.extended.muted.is_empty();
+        // A node may still be muted later, but that cannot explain a flood that has already happened.
+        let is_flood_before_muting = check == Check::Flood && outcome.extended.muted.is_empty();
+        return !is_flood_before_muting;
     }
     kill_may_excuse(check, config)
 }

@@ -25,7 +25,8 @@ pub(super) struct Muting<'a> {
 impl<'a> Muting<'a> {
     /// Returns `None` unless a node was muted for a late reply that a fault or the network may have delayed.
     pub(super) fn of(outcome: &'a Outcome, config: &'a TestConfig, mode: Mode) -> Option<Self> {
-        // A challenge's only fault is a partition, which delays no reply to a client unless the node waits for a peer.
+        // A program, or a node that waits for its disk, can be held up before it replies. A challenge excuses none of
+        // that: its only fault is a partition, which delays no reply unless the node waits for a peer.
         let may_reply_late = (config.has_programs() || config.durable) && !mode.is_challenge;
         let was_delayed = outcome.requests.fault_free.had_faults() || config.latency.mean_ms > 0;
         if !mode.excuses_faults || !may_reply_late || !was_delayed {
@@ -41,6 +42,7 @@ impl<'a> Muting<'a> {
             .collect();
         let first_muted = *muted_nodes.first()?;
 
+        // A node may depend on a muted one if messages connect them, even through other nodes or a service.
         let receiver_count = config.nodes.len() + Services::NAMES.len();
         let is_affected = connected(muted_nodes, &outcome.journal, receiver_count);
         let mut independent = outcome.requests.clone();

@@ -77,10 +77,9 @@ impl Need {
         Some(Self::Fact(violation.name().to_owned()))
     }
 
-    /// Returns the need that a test of version 3 could not list. Such a test has only the text of its finding.
-    ///
-    /// A corpus may mix versions, so the `listed` needs decide. Version 3 listed only programs, assertions and facts,
-    /// and the finding of an assertion or a fact may contain these words by chance.
+    /// Infers from the text of its finding that a saved test needs virtual time, which format version 3 could not list.
+    /// The version is not known here, so this applies to any test whose `listed` needs are only programs. Other tests
+    /// are newer, or are about an assertion or a fact, whose text may match by chance.
     pub(crate) fn of_stored_finding(finding: &str, listed: &[Self]) -> Option<Self> {
         let may_lack_need = listed.iter().all(|need| matches!(need, Self::Program | Self::Client | Self::Checker));
         let is_virtual = ["the nodes flood", "did not converge"].iter().any(|it| finding.contains(it));

@@ -153,6 +153,7 @@ fn node_stall(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig
         None => Duration::MAX,
     };
 
+    // The gravest symptom wins: first no replies at all, then only errors, and then errors for one operation.
     if let Some(stall) = trailing_stall(requests, log, RECOVERY, |result| result != RequestResult::Timeout)
         && stall.since <= latest_start
     {
@@ -253,16 +254,10 @@ fn trailing_stall(
     margin: Duration,
     is_good: impl Fn(RequestResult) -> bool,
 ) -> Option<Stall> {
-    // The series consists of the requests that were sent after the last good one had ended.
-    let failed = match requests.iter().rposition(|request| is_good(request.result)) {
-        Some(last_good) => {
-            let good_until = requests[last_good].ended;
-            requests[last_good + 1..].iter().copied().filter(|request| request.sent >= good_until).collect()
-        }
-        None => requests.to_vec(),
-    };
+    let failed = after_last_good(requests, is_good);
     let fair: Vec<_> = failed.iter().filter(|it| log.fault_free.covers(it.sent..it.ended, margin)).collect();
 
+    // A stall may begin during a fault, but only a request with a fair chance shows that it outlasted the fault.
     let since = failed.iter().map(|request| request.sent).min()?;
     let until = fair.iter().map(|request| request.ended).max()?;
     if failed.len() < MIN_TIMEOUTS || until < since + MIN_DURATION {
@@ -271,6 +266,18 @@ fn trailing_stall(
 
     let nodes = fair.iter().map(|request| request.node).collect();
     Some(Stall { since, requests: failed.len(), fair_requests: fair.len(), nodes })
+}
+
+/// Returns the requests that were sent after the last good one had ended, or all requests if none was good.
+fn after_last_good<'a>(
+    requests: &[&'a RequestRecord],
+    is_good: impl Fn(RequestResult) -> bool,
+) -> Vec<&'a RequestRecord> {
+    let Some(last_good) = requests.iter().rposition(|request| is_good(request.result)) else {
+        return requests.to_vec();
+    };
+    let good_until = requests[last_good].ended;
+    requests[last_good + 1..].iter().copied().filter(|request| request.sent >= good_until).collect()
 }
 
 /// Returns a clause that rules out the faults as the cause of a stall, or an empty string if there were no faults.

@@ -40,17 +40,22 @@ fn is_sequential(outcome: &Outcome) -> bool {
     }
 
     // Without latency and jitter, only the history shows that operations of the same instant overlap.
+    !has_overlap_in_history(outcome)
+}
+
+/// Returns whether a client operation of the main phase was invoked while another one was open.
+fn has_overlap_in_history(outcome: &Outcome) -> bool {
     let ops = outcome.history.ops();
     let main_phase_length = outcome.recording.main_phase_end.map_or(ops.len(), |end| end.history_length);
     let mut has_open_operation = false;
     for op in ops.iter().take(main_phase_length).filter(|op| op.is_client()) {
         let is_invocation = op.kind == OpKind::Invoke;
         if is_invocation && has_open_operation {
-            return false;
+            return true;
         }
         has_open_operation = is_invocation;
     }
-    true
+    false
 }
 
 /// Returns the option that would most likely make operations overlap.

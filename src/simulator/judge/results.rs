@@ -177,22 +177,16 @@ impl Results {
     /// Returns the map of one of Maelstrom's checks, adjusted if the test ended early.
     fn entry(&self, check: Check, report: &dyn CheckReport) -> Value {
         let mut map = report.to_edn();
+        // Scripts rely on the keys of a whole run, even if a failure or an error ended this one.
         let has_ended_early = self.is_partial || self.extended.as_ref().is_some_and(run_entries::has_ended_early);
         if check == Check::Workload && has_ended_early {
             result_keys::complete(&mut map, self.workload_kind);
         }
-        if !self.is_partial || check.row().subject != Subject::Successes {
-            return map;
-        }
-
         // The rest of an unfinished test might have changed the share of successes.
-        let mut entries = map.entries().expect("a report is a map").to_vec();
-        for (key, value) in &mut entries {
-            if key.as_keyword() == Some("valid?") {
-                *value = Verdict::Unknown.to_value();
-            }
+        if self.is_partial && check.row().subject == Subject::Successes {
+            set_unknown_verdict(&mut map);
         }
-        Value::Map(entries)
+        map
     }
 
     /// Returns the full results map, with the `judged` entries under `:gloomers` and `verdict` as `:valid?`.
@@ -205,6 +199,16 @@ impl Results {
         }
         entries.push(("valid?", verdict.to_value()));
         Value::record(entries)
+    }
+}
+
+/// Overwrites `:valid?` in the map of a report.
+fn set_unknown_verdict(report: &mut Value) {
+    let Value::Map(entries) = report else { unreachable!("a report is a map") };
+    for (key, value) in entries {
+        if key.as_keyword() == Some("valid?") {
+            *value = Verdict::Unknown.to_value();
+        }
     }
 }
 

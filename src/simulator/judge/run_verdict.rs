@@ -46,7 +46,7 @@ impl RunVerdict {
             return Self::without_new_failure(config, outcome, judgement, needs, &known_failures);
         };
 
-        // Nodes that refuse the writes of a plan have kept it from its bug, and have not shown another one.
+        // If the nodes only refused the writes of a plan, the run neither reached the saved bug nor showed a new one.
         let mode = Mode::of(config);
         let only_lacks_success = new_failures.iter().all(|(kind, _)| kind.is_lack_of_success());
         if mode.is_plan
@@ -79,27 +79,14 @@ impl RunVerdict {
             return Self::Undecided { reason: describe_hiding(kind), is_broken: false };
         };
 
-        let is_broken = assessment.results.has_broken_check();
-        for (kind, _) in known_failures {
-            if outcome.aborted_by.is_some() || kind.row().is_some_and(|row| row.hides_failures) {
-                return Self::Undecided { reason: describe_hiding(kind), is_broken };
-            }
-        }
-        if let Some(reason) = undecided_check(outcome, assessment) {
-            return Self::Undecided { reason, is_broken };
-        }
-
         let mode = Mode::of(config);
-        if mode.is_plan
-            && let Some(reason) = untested_plan(outcome)
-        {
-            return Self::Undecided { reason: reason.to_owned(), is_broken };
+        let doubt = hiding_failure(outcome, known_failures)
+            .or_else(|| undecided_check(outcome, assessment))
+            .or_else(|| missing_exercise(config, mode, outcome, needs));
+        match doubt {
+            Some(reason) => Self::Undecided { reason, is_broken: assessment.results.has_broken_check() },
+            None => Self::Passed { has_idle_partition: mode.is_plan && !idle_partition_ends(outcome).is_empty() },
         }
-        if let Some(reason) = needs.iter().find_map(|need| need.missing(config, mode, outcome)) {
-            return Self::Undecided { reason, is_broken };
-        }
-
-        Self::Passed { has_idle_partition: mode.is_plan && !idle_partition_ends(outcome).is_empty() }
     }
 
     pub const fn is_pass(&self) -> bool {
@@ -109,6 +96,23 @@ impl RunVerdict {
     pub const fn failure(&self) -> Option<&Failure> {
         if let Self::Failed(failure) = self { Some(failure) } else { None }
     }
+}
+
+/// Describes the first known failure that may have hidden others. In a run that was cut short, any failure may have.
+fn hiding_failure(outcome: &Outcome, known_failures: &[(FailureKind, Failure)]) -> Option<String> {
+    let was_cut_short = outcome.aborted_by.is_some();
+    let mut kinds = known_failures.iter().map(|(kind, _)| kind);
+    kinds.find(|kind| was_cut_short || kind.row().is_some_and(|row| row.hides_failures)).map(describe_hiding)
+}
+
+/// Describes why a run could not have reached its bug: its plan tested nothing, or one of its `needs` was not met.
+fn missing_exercise(config: &TestConfig, mode: Mode, outcome: &Outcome, needs: &[Need]) -> Option<String> {
+    if mode.is_plan
+        && let Some(reason) = untested_plan(outcome)
+    {
+        return Some(reason.to_owned());
+    }
+    needs.iter().find_map(|need| need.missing(config, mode, outcome))
 }
 
 fn describe_hiding(known: &FailureKind) -> String {
@@ -129,6 +133,7 @@ fn undecided_check(outcome: &Outcome, assessment: &Assessment) -> Option<String>
     {
         return Some(reason);
     }
+    // A broken checker program and malformed facts were handled above, which leaves the assertions.
     if assessment.results.has_broken_check() {
         return Some("an assertion could not be read".to_owned());
     }
@@ -137,12 +142,13 @@ fn undecided_check(outcome: &Outcome, assessment: &Assessment) -> Option<String>
 
 /// Describes why the run of a plan has tested nothing, if that is so.
 fn untested_plan(outcome: &Outcome) -> Option<&'static str> {
-    // A plan's own operations may all be declined, but the fault-free period then follows.
+    // This includes the fault-free period after the plan, in which working nodes must succeed.
     if !outcome.requests.has_success() {
         return Some("no operation succeeded, not even after the plan");
     }
 
-    // A partition may drop nothing, because a correct node may send nothing. But then it must have met a working node.
+    // A partition that dropped nothing still counts as a test, because a correct node may send nothing. It tested
+    // nothing only if it healed before the nodes began to serve.
     let partition_ends = idle_partition_ends(outcome);
     let serving_since = first_success(outcome)?;
     let all_healed_earlier = partition_ends.iter().all(|end| end.is_some_and(|healed| healed < serving_since));

@@ -95,7 +95,7 @@ pub fn judge_stored(
 
     let standard = Standard::of(rules.is_strict);
     let mut checks = result_checks::check_all(&results, standard);
-    count_requested_violations(&mut checks, &results);
+    enforce_requested_property(&mut checks, &results);
 
     let run_findings = rules.run_findings.iter().map(RunFinding::outcome);
     if options.is_partial {
@@ -103,7 +103,12 @@ pub fn judge_stored(
         keep_final_and_requested(&mut checks, standard);
     } else {
         // Coverage concerns only the history, so the run's findings are added afterwards.
-        require_coverage(&mut checks, history, options, &results, rules);
+        if rules.has_client_programs {
+            require_client_coverage(&mut checks, history, options, &results, rules);
+        } else {
+            require_coverage(&mut checks, history, options, &results, standard);
+        }
+        // This comes second, because a gap in the coverage is a reason to skip the statistics.
         if skips_stats(&checks, &results, rules) {
             replace_stats_with_note(&mut checks, &mut notes);
         }
@@ -120,31 +125,37 @@ fn keep_final_and_requested(checks: &mut Vec<CheckOutcome>, standard: Standard) 
     checks.extend(requested);
 }
 
-/// Adds an undecided check if no check refutes the history and the checker had nothing to check.
-fn require_coverage(
+/// Adds an undecided check if nothing has failed, but the client programs gave the checker nothing to check.
+fn require_client_coverage(
     checks: &mut Vec<CheckOutcome>,
     history: &History,
     options: &CheckerOptions,
     results: &Results,
     rules: &StoredRules,
 ) {
-    // The history of a test with client programs is judged by the rules of that test.
-    if rules.has_client_programs {
-        let is_ignored = |check: Check| check == Check::Stats && rules.ignores_stats;
-        let has_failed = checks.iter().any(|it| it.verdict() == Verdict::False && !is_ignored(it.check));
-        if !has_failed {
-            checks.extend(coverage::check_client_programs(history, options, results));
-        }
-        return;
+    let is_ignored = |check: Check| check == Check::Stats && rules.ignores_stats;
+    let has_failed = checks.iter().any(|it| it.verdict() == Verdict::False && !is_ignored(it.check));
+    if !has_failed {
+        checks.extend(coverage::check_client_programs(history, options, results));
     }
+}
 
-    // An empty dependency graph is no finding, but at most a gap in the coverage.
+/// Adds an undecided check if no check refutes the history and the checker had nothing to check. Also removes the
+/// finding that the dependency graph is empty, which is at most such a gap.
+fn require_coverage(
+    checks: &mut Vec<CheckOutcome>,
+    history: &History,
+    options: &CheckerOptions,
+    results: &Results,
+    standard: Standard,
+) {
     let had_empty_graph = checks.iter().any(is_empty_graph);
     checks.retain(|outcome| !is_empty_graph(outcome));
-    if checks.iter().any(|outcome| refutes_history(outcome, Standard::of(rules.is_strict))) {
+    if checks.iter().any(|outcome| refutes_history(outcome, standard)) {
         return;
     }
 
+    // A requested guarantee can be checked even without a dependency graph.
     let has_checked_guarantees = results.workload_as::<TxnReport>().is_some_and(|it| it.has_checked_guarantees);
     if let Some(gap) = coverage::find_gap(history, options, results) {
         checks.push(gap.outcome());
@@ -169,6 +180,7 @@ fn skips_stats(checks: &[CheckOutcome], results: &Results, rules: &StoredRules) 
     if rules.ignores_stats {
         return true;
     }
+    // Such a history is judged like the test that produced it, which applied the rule.
     if rules.has_client_programs {
         return false;
     }
@@ -219,7 +231,7 @@ impl StoredJudgement {
 
 /// Moves the violations of the requested property from the workload's strict check to a check that always affects the
 /// verdict.
-fn count_requested_violations(checks: &mut Vec<CheckOutcome>, results: &Results) {
+fn enforce_requested_property(checks: &mut Vec<CheckOutcome>, results: &Results) {
     let requested = results.workload.requested_violations();
     if requested.is_empty() {
         return;

@@ -93,6 +93,7 @@ impl RegressionTest {
     /// has made another node the leader.
     pub(super) fn rotations(&self) -> u32 {
         let TestConfig { nodes, concurrency, scenario, .. } = &self.config;
+        // Nodes can swap parts only if each has the same number of built-in clients.
         let is_symmetric = self.config.guarantees().obeys_generator && concurrency.is_multiple_of(nodes.len());
         if scenario.plan().is_none() || !is_symmetric || self.repetitions <= 1 {
             return 0;
@@ -159,6 +160,7 @@ impl SavedTest {
 
     /// Fails with the first reason why the configuration that was read from this test cannot run.
     fn check_config(&self, config: &TestConfig) -> Result<(), String> {
+        // The workload can be checked only if all options are valid.
         let mut problems = config.problems();
         if problems.is_empty() {
             problems = config.workload_problems();
@@ -175,6 +177,7 @@ impl SavedTest {
         if config.scenario.is_empty() && !self.options.contains_key("time-limit") {
             return Err("the test has no steps; a test without a plan needs the option time-limit".to_owned());
         }
+        // The options were applied to a test in virtual time, so one of them has changed the clock.
         if !config.virtual_time {
             return Err("a saved test cannot choose its clock; use --real".to_owned());
         }

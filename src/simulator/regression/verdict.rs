@@ -29,23 +29,17 @@ pub struct RegressionResult<T> {
 impl RegressionTest {
     /// Combines the verdicts of the [runs](Self::runs), in their order, and takes no further verdict after a failure.
     /// Returns `None` if the verdicts end before the result is known.
+    ///
+    /// A failed or broken repetition decides at once. Otherwise the first pass stands for the test if enough
+    /// repetitions passed, and the first undecided one if not.
     pub fn decide<T>(&self, verdicts: impl IntoIterator<Item = (RunVerdict, T)>) -> Option<RegressionResult<T>> {
         let mut verdicts = verdicts.into_iter();
         let mut passed = 0;
         let mut first_passed = None;
         let mut first_undecided = None;
-        for index in 0..self.repetitions + self.rotations() {
+        for index in 0..self.repetitions {
             let (run_verdict, data) = verdicts.next()?;
             let result = RegressionResult { run_verdict, seed: self.seed_of(index), data, runs: index + 1, passed };
-
-            // A rotation can fail the test, but does not count towards a pass.
-            let is_rotation = index >= self.repetitions;
-            if is_rotation {
-                if fails_in_rotation(&result.run_verdict) {
-                    return Some(result);
-                }
-                continue;
-            }
 
             match result.run_verdict {
                 RunVerdict::Failed(_) | RunVerdict::Undecided { is_broken: true, .. } => return Some(result),
@@ -59,6 +53,21 @@ impl RegressionTest {
             }
         }
 
+        // The remaining runs rotate the nodes. They can fail the test, but do not count towards a pass.
+        for index in self.repetitions..self.repetitions + self.rotations() {
+            let (run_verdict, data) = verdicts.next()?;
+            if fails_in_rotation(&run_verdict) {
+                return Some(RegressionResult {
+                    run_verdict,
+                    seed: self.seed_of(index),
+                    data,
+                    runs: index + 1,
+                    passed,
+                });
+            }
+        }
+
+        // Every repetition passed or was undecided, so too few passes imply an undecided one.
         let deciding = if passed >= self.needed_passes() { first_passed } else { first_undecided };
         Some(RegressionResult { runs: self.repetitions, passed, ..deciding.expect("a test has at least one run") })
     }
