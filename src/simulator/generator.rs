@@ -131,7 +131,8 @@ impl Generator for RandomGenerator {
         let drawn = if self.due().is_some() { self.next(threads, now) } else { None };
         self.mix.avoid_values_of(&invocation);
 
-        // A plan does not list the marks that only describe the state of the generator, but a matching draw has them.
+        // If the draw is the planned operation, prefer the draw: it also has the extra history fields, such as kafka's
+        // `:unseen`, which a plan does not store.
         match drawn {
             Some((_, drawn)) if drawn.f == invocation.f && drawn.value == invocation.value => drawn,
             _ => invocation,

@@ -43,14 +43,15 @@ impl TestConfig {
     /// first problem, worded to follow the step.
     fn step_problem(&self, step: &ScenarioStep) -> Option<String> {
         let has_built_in_clients = self.guarantees().obeys_generator;
-        let needed_clients = step.action.needed_clients(self.nodes.len());
-        if needed_clients > 0 && has_built_in_clients {
+        let needed_programs = step.action.needed_clients(self.nodes.len());
+        if needed_programs > 0 && has_built_in_clients {
             return Some("needs --client; the built-in clients have no faults".to_owned());
         }
-        if needed_clients > self.concurrency {
-            return Some(format!("needs --concurrency {needed_clients} or more"));
+        if needed_programs > self.concurrency {
+            return Some(format!("needs --concurrency {needed_programs} or more"));
         }
 
+        // The main phase of a plan lasts until its last step, whatever the time limit is.
         let is_bound_by_time_limit = step.action.is_timed() && self.scenario.plan().is_none();
         if is_bound_by_time_limit && step.at >= self.time_limit {
             let limit = self.time_limit.as_secs_f64();

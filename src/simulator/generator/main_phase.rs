@@ -56,6 +56,7 @@ impl MainPhase {
     /// limit.
     pub fn new(client_due: Option<Time>, nemesis: NemesisSchedule, limit: Duration, now: Time) -> Self {
         let NemesisSchedule { streams, interval } = nemesis;
+        // The time limit counts from the first operation, but idle clients would never start it.
         let began = if client_due.is_none() { Some(now) } else { None };
         Self { client_due, nemesis: vec![Stagger::new(interval); streams], limit, began, awaits_clients: true }
     }
@@ -120,16 +121,15 @@ impl MainPhase {
             return PhaseStep::Over;
         }
 
-        // An operation is outstanding. Even a phase that abandons its clients at the deadline waits for the nemesis.
         if self.awaits_clients {
-            PhaseStep::Wait(None)
-        } else if has_time_left {
-            PhaseStep::Wait(deadline)
-        } else if nemesis_free {
-            PhaseStep::Over
-        } else {
-            PhaseStep::Wait(None)
+            return PhaseStep::Wait(None);
         }
+
+        // This phase abandons busy clients at the deadline, but always lets the nemesis finish its operation.
+        if has_time_left {
+            return PhaseStep::Wait(deadline);
+        }
+        if nemesis_free { PhaseStep::Over } else { PhaseStep::Wait(None) }
     }
 
     /// Returns whether `at` is before the time limit.

@@ -49,10 +49,11 @@ pub struct ReadBack {
     /// For each node, the reads that wait for one of its clients.
     pending: Vec<VecDeque<Invocation>>,
     /// Whether no write has been acknowledged since the last fault.
-    awaits_write: bool,
+    awaits_write_after_fault: bool,
     run: OperationRun,
-    /// The number of final reads that have begun, once the final phase has.
-    final_reads: Option<usize>,
+    is_in_final_phase: bool,
+    /// The index in `reads` of the next final read.
+    next_final_read: usize,
 }
 
 impl ReadBack {
@@ -66,9 +67,10 @@ impl ReadBack {
             acknowledged: HashSet::new(),
             latest: None,
             pending: vec![VecDeque::new(); nodes],
-            awaits_write: false,
+            awaits_write_after_fault: false,
             run: OperationRun { node: None, remaining: 0 },
-            final_reads: None,
+            is_in_final_phase: false,
+            next_final_read: 0,
         }
     }
 
@@ -114,6 +116,18 @@ impl ReadBack {
         (0..threads.count()).find(|&thread| threads.is_free(thread) && !self.pending[self.node_of(thread)].is_empty())
     }
 
+    /// Keeps the `read` of a write that the node `writer` has acknowledged, for the next fault. The first write after a
+    /// fault is also read from the other nodes at once, because a deposed leader is stale only briefly.
+    fn on_acknowledged_write(&mut self, writer: usize, read: Invocation) {
+        if self.awaits_write_after_fault {
+            self.awaits_write_after_fault = false;
+            for node in (0..self.node_count()).filter(|&node| node != writer) {
+                self.queue(node, &read);
+            }
+        }
+        self.latest = Some(read);
+    }
+
     /// Remembers the `reads` that cover the keys of a completed write, for later faults and for the final phase.
     fn remember_reads(&mut self, reads: &[Invocation], outcome: OpKind) {
         for read in reads {
@@ -152,7 +166,8 @@ impl Generator for ReadBack {
         Some((thread, read))
     }
 
-    /// A recorded plan lists the added reads too, and those took no draw from the random generator.
+    /// Changes the state as the recorded run did when it invoked this operation: a read that this generator added
+    /// leaves its queue, and any other operation takes a random draw.
     fn on_planned(&mut self, threads: &Threads, now: Time, invocation: Invocation) -> Invocation {
         if let Some(thread) = self.ready_thread(threads) {
             let node = self.node_of(thread);
@@ -170,7 +185,7 @@ impl Generator for ReadBack {
 
     /// Queues a read on every node: usually of the latest acknowledged write, and sometimes of a random key.
     fn on_fault(&mut self) {
-        self.awaits_write = true;
+        self.awaits_write_after_fault = true;
         // A series of faults without a write in between needs no further reads.
         let Some(latest) = self.latest.take() else { return };
         for node in 0..self.node_count() {
@@ -182,28 +197,21 @@ impl Generator for ReadBack {
         }
     }
 
+    /// If the operation tried to write, remembers how to read its keys back. An acknowledged write may also queue
+    /// reads.
     fn on_completion(&mut self, thread: usize, op: &Op) {
         self.random.on_completion(thread, op);
+
         let reads = self.random.mix.reads_after(op);
-        let is_final_phase = self.final_reads.is_some();
-        if !is_final_phase {
+        // The list of final reads is fixed once they have begun.
+        if !self.is_in_final_phase {
             self.remember_reads(&reads, op.kind);
         }
-
-        if op.kind != OpKind::Ok {
-            return;
+        if op.kind == OpKind::Ok
+            && let Some(read) = reads.into_iter().next()
+        {
+            self.on_acknowledged_write(self.node_of(thread), read);
         }
-        let Some(read) = reads.into_iter().next() else { return };
-        // The first acknowledged write after a fault is read from the other nodes at once, because a deposed leader is
-        // stale only briefly.
-        if self.awaits_write {
-            self.awaits_write = false;
-            let writer = self.node_of(thread);
-            for node in (0..self.node_count()).filter(|&node| node != writer) {
-                self.queue(node, &read);
-            }
-        }
-        self.latest = Some(read);
     }
 
     fn repeat(&mut self, refused: Invocation) -> Invocation {
@@ -220,20 +228,19 @@ impl Generator for ReadBack {
 
     /// Reads each key once, unless the workload has final reads of its own, which already cover everything.
     fn next_final(&mut self, threads: &Threads, elapsed: Duration) -> FinalStep {
-        // The counter is set in both cases, because it also records that the final phase has begun.
-        let reads_begun = self.final_reads.get_or_insert(0);
+        self.is_in_final_phase = true;
         if self.random.has_final_phase() {
             return self.random.next_final(threads, elapsed);
         }
 
-        let Some(read) = self.reads.get(*reads_begun) else { return FinalStep::Over };
+        let Some(read) = self.reads.get(self.next_final_read) else { return FinalStep::Over };
         let Some(thread) = threads.round_robin() else { return FinalStep::Wait(None) };
-        *reads_begun += 1;
+        self.next_final_read += 1;
         FinalStep::Begin(thread, read.clone())
     }
 
     fn begin_fault_free_period(&mut self, interval: Duration) {
-        // Every node must show that it has recovered.
+        // Spread all further operations evenly, because every node must show that it has recovered.
         self.run = OperationRun { node: None, remaining: u32::MAX };
         self.random.begin_fault_free_period(interval);
     }

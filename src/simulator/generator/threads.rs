@@ -64,7 +64,7 @@ impl Threads {
         Self { free, pointer: self.pointer }
     }
 
-    /// Marks a client thread as busy.
+    /// Marks a client thread as busy, and advances the round-robin position. The extra position is the nemesis's turn.
     pub fn begin(&mut self, thread: usize) {
         self.free[thread] = false;
         self.pointer = (self.pointer + 1) % (self.free.len() + 1);

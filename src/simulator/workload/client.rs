@@ -280,9 +280,9 @@ pub struct ClientSession {
     pub node: usize,
     name: Rc<str>,
     /// The `msg_id` of the last request, or 0 before the first.
-    sent: u64,
+    last_sent_id: u64,
     /// The `msg_id` of the last request that got a reply.
-    answered: u64,
+    last_answered_id: u64,
     waiting: Option<Waiting>,
 }
 
@@ -309,15 +309,15 @@ impl ClientSession {
     /// Creates a client that has not sent any request.
     #[must_use]
     pub fn new(owner: usize, node: usize, name: &str) -> Self {
-        Self { owner, node, name: name.into(), sent: 0, answered: 0, waiting: None }
+        Self { owner, node, name: name.into(), last_sent_id: 0, last_answered_id: 0, waiting: None }
     }
 
     /// Starts a request at `now` and returns the body to send.
     pub fn start_request(&mut self, request: &Request, now: Time) -> String {
-        self.sent += 1;
+        self.last_sent_id += 1;
         self.waiting = Some(Waiting { deadline: now + request.timeout, timeout: request.timeout, stray: None });
         let unclosed = request.body.strip_suffix('}').expect("a request body is a JSON object");
-        format!("{unclosed},\"msg_id\":{}}}", self.sent)
+        format!("{unclosed},\"msg_id\":{}}}", self.last_sent_id)
     }
 
     /// Returns the time at which the outstanding request times out.
@@ -334,13 +334,15 @@ impl ClientSession {
 
     /// Handles a message from `src`. `array` is the long integer list in the body, if the network has already parsed
     /// one. Returns `None` if the message is not the reply to the outstanding request.
+    ///
+    /// The reply ends the request. Another message may be kept as a hint, in case the request times out.
     pub fn receive(&mut self, src: &Rc<str>, body: &str, array: Option<&EmbeddedList>) -> Option<ClientReply> {
         let waiting = self.waiting.as_mut()?;
         // The list is cut out of the text, so that it is not parsed a second time.
         let elided = array.map(|array| array.elide(body));
         let received = ReceivedBody::parse(elided.as_deref().unwrap_or(body))?;
 
-        if let Some(mismatch) = mismatch(received.raw("in_reply_to"), self.sent) {
+        if let Some(mismatch) = mismatch(received.raw("in_reply_to"), self.last_sent_id) {
             waiting.note_stray(StrayMessage {
                 src: Rc::clone(src),
                 dest: Rc::clone(&self.name),
@@ -353,7 +355,7 @@ impl ClientSession {
         }
 
         self.waiting = None;
-        self.answered = self.sent;
+        self.last_answered_id = self.last_sent_id;
         match received.to_reply(array) {
             Ok(reply) => Some(reply),
             Err(error) => Some(ClientReply::Unreadable { why: error.to_string(), body: quote(body) }),
@@ -364,7 +366,7 @@ impl ClientSession {
     /// reply.
     #[must_use]
     pub fn expects(&self, in_reply_to: u64) -> bool {
-        (1..=self.sent).contains(&in_reply_to) && in_reply_to != self.answered
+        (1..=self.last_sent_id).contains(&in_reply_to) && in_reply_to != self.last_answered_id
     }
 
     /// Abandons the outstanding request, if there is one.
@@ -379,7 +381,7 @@ impl ClientSession {
         let elided = array.map(|array| array.elide(body));
         let Some(received) = ReceivedBody::parse(elided.as_deref().unwrap_or(body)) else { return };
 
-        let answers_request = mismatch(received.raw("in_reply_to"), self.sent).is_none();
+        let answers_request = mismatch(received.raw("in_reply_to"), self.last_sent_id).is_none();
         if answers_request {
             waiting.note_stray(StrayMessage {
                 src: Rc::clone(src),

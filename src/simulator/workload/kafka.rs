@@ -136,6 +136,8 @@ fn send(key: i64, message: i64) -> Invocation {
 }
 
 impl OperationMix for LogOperations {
+    /// Draws a client crash, an assignment, a send or a poll. An assignment postpones the drawn send or poll to a later
+    /// call.
     fn next(&mut self, threads: &Threads, now: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.round_robin()?;
         if let Some(crash) = self.draw_crash(threads, now, rng) {
@@ -164,6 +166,7 @@ impl OperationMix for LogOperations {
         send(key, message)
     }
 
+    /// Tracks the offsets that successful sends and polls reveal, which later assignments and the final polls aim at.
     fn on_completion(&mut self, thread: usize, op: &Op) {
         if op.kind != OpKind::Ok {
             return;
@@ -298,6 +301,8 @@ impl Consumers {
 }
 
 impl Protocol for Consumers {
+    /// Starts an operation. It fits one of the forms of [`KAFKA`], because it comes from the generator or from a
+    /// validated plan.
     fn begin(&mut self, thread: usize, invocation: &Invocation) -> ClientAction {
         let consumer = self.consumer(thread);
         // A poll whose commit failed has left its result behind.
@@ -319,6 +324,7 @@ impl Protocol for Consumers {
         }
     }
 
+    /// Updates the thread's consumer and completes the operation, unless a poll must first commit its offsets.
     fn on_reply(&mut self, thread: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
         let node = thread % self.nodes;
         let consumer = self.consumer(thread);

@@ -198,6 +198,8 @@ impl Protocol for RegisterProtocol {
         self.timeout
     }
 
+    /// Sends the request for an operation. The operation fits one of the forms of [`LIN_KV`], because it comes from the
+    /// generator or from a validated plan.
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
         let (key, argument) = as_pair(&invocation.value).expect("a lin-kv invocation is [key argument]");
         let key = key.to_json();

@@ -79,6 +79,7 @@ impl RegisterUpdate {
 }
 
 impl OperationMix for UniqueRegisters {
+    /// Draws an update and reserves its value. Draws a read instead if no writer is free, and sometimes by chance.
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         // The first client of each node only reads, so that blocked writes do not keep a node from being read.
         let free_writer = threads.round_robin_of(|thread| thread >= self.nodes);

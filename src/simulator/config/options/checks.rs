@@ -109,6 +109,7 @@ fn availability(text: &str) -> Result<Availability, Refusal> {
 /// §4.6). An unknown name is rejected here because the test could not reach a verdict.
 fn models(text: &str, workload: WorkloadKind) -> Result<Vec<String>, Refusal> {
     let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
+    // Any known model is accepted here. `TestConfig::problems` later checks that it fits the workload.
     let Err(problem) = WorkloadKind::check_models(None, &names) else { return Ok(names) };
 
     let known = WorkloadKind::model_names();

@@ -61,26 +61,30 @@ impl Overrides {
     pub fn read(test: TestConfig, values: impl Fn(&TestOption) -> Vec<String>) -> (Self, Vec<InvalidValue>) {
         let mut overrides = Self { given: Vec::new(), test };
         let mut invalid = Vec::new();
-        let (node_options, other_options): (Vec<_>, Vec<_>) =
-            all().partition(|option| NODE_OPTIONS.contains(&option.name));
 
-        // The nodes come first, because other values refer to them. Together, their options replace the default nodes.
-        let default_nodes = take(&mut overrides.test.nodes);
-        for option in node_options {
-            // `--node-count` overrides `--nodes`, and precedes it in the table.
-            if option.name == "nodes" && overrides.has("node-count") {
-                continue;
-            }
-            overrides.add_all(option, values(option), &mut invalid);
-        }
-        if overrides.test.nodes.is_empty() {
-            overrides.test.nodes = default_nodes;
-        }
-
-        for option in other_options {
+        // The nodes come first, because other values refer to them.
+        overrides.add_nodes(&values, &mut invalid);
+        for option in all().filter(|option| !NODE_OPTIONS.contains(&option.name)) {
             overrides.add_all(option, values(option), &mut invalid);
         }
         (overrides, invalid)
+    }
+
+    /// Replaces the test's nodes with those that the [`NODE_OPTIONS`] name together, unless they name none. Appends
+    /// refused values to `invalid`.
+    fn add_nodes(&mut self, values: impl Fn(&TestOption) -> Vec<String>, invalid: &mut Vec<InvalidValue>) {
+        let default_nodes = take(&mut self.test.nodes);
+        for option in all().filter(|option| NODE_OPTIONS.contains(&option.name)) {
+            // `--node-count` precedes `--nodes` in the table, so it has been read by then.
+            let is_overridden = option.name == "nodes" && self.has("node-count");
+            if !is_overridden {
+                self.add_all(option, values(option), invalid);
+            }
+        }
+
+        if self.test.nodes.is_empty() {
+            self.test.nodes = default_nodes;
+        }
     }
 
     /// Reads all occurrences of an option, and appends those that it refuses to `invalid`.

@@ -106,7 +106,11 @@ fn reconcile_pairs(data: Data, ops: &mut [Op], facts: &[EntryFacts]) -> Result<(
         let Some(invoked_at) = entry.partner.filter(|&partner| partner < position) else { continue };
         let [invocation, completion] = ops.get_disjoint_mut([invoked_at, position]).expect("a pair has two entries");
         reconcile_marks(invocation, completion)?;
-        reconcile_values(invocation, completion)?;
+        if WITH_ARGUMENT.contains(&&*completion.f) {
+            reconcile_argument(invocation, completion)?;
+        } else {
+            fill_missing_result(invocation, completion);
+        }
         if reads_other_key(data, invocation, completion) {
             return Err(bad_field(completion, FieldProblem::OtherKey));
         }
@@ -169,23 +173,21 @@ fn reconcile_marks(invocation: &mut Op, completion: &mut Op) -> Result<(), BadFi
     Ok(())
 }
 
-/// Gives both entries of a pair the operation's argument, and gives a completion without a result the value of its
-/// invocation. Fails if a successful completion states a different argument.
-fn reconcile_values(invocation: &mut Op, completion: &mut Op) -> Result<(), BadField> {
-    let succeeded = completion.kind == OpKind::Ok;
-    if !WITH_ARGUMENT.contains(&&*completion.f) {
-        // A read that did not succeed has no result, although some tools store the error as its value.
-        let lacks_result = !succeeded && (completion.f == "read" || completion.value.is_nil());
-        if lacks_result {
-            completion.value = invocation.value.clone();
-        }
-        return Ok(());
+/// Gives a completion that has no result the value of its invocation.
+fn fill_missing_result(invocation: &Op, completion: &mut Op) {
+    // A read that did not succeed has no result, although some tools store the error as its value.
+    let lacks_result = completion.kind != OpKind::Ok && (completion.f == "read" || completion.value.is_nil());
+    if lacks_result {
+        completion.value = invocation.value.clone();
     }
+}
 
+/// Gives both entries of a pair the operation's argument. Fails if a successful completion states a different one.
+fn reconcile_argument(invocation: &mut Op, completion: &mut Op) -> Result<(), BadField> {
     if invocation.value.is_nil() {
         invocation.value = completion.value.clone();
     }
-    let completion_states_argument = succeeded && !completion.value.is_nil();
+    let completion_states_argument = completion.kind == OpKind::Ok && !completion.value.is_nil();
     if !completion_states_argument {
         completion.value = invocation.value.clone();
     } else if !invocation.value.same(&completion.value) {
@@ -226,8 +228,10 @@ fn normalize_keys(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
 /// Rewrites the values of client operations, which must all have a `:key`. Afterwards a register's value is
 /// `[key value]`, and a set's value has no key. Fails if a read names a second key in its value.
 fn normalize_keyed_values(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
-    // One pair may begin with its key by chance, so the whole history decides.
+    // Some tools repeat the `:key` in the value, as `[key value]`. A single value may look like that by chance, so all
+    // values must.
     let values_repeat_keys = client_ops(ops).all(|op| op.value.is_nil() || repeats_key(op));
+    // A read has no argument, so a pair in its invocation can only name a key.
     let asks_for_key = |op: &&Op| op.f == "read" && op.is_invocation() && is_pair(&op.value);
     if !values_repeat_keys && let Some(read) = client_ops(ops).find(asks_for_key) {
         return Err(bad_field(read, FieldProblem::TwoKeys));
