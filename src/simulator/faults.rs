@@ -135,8 +135,11 @@ impl Injector {
         let name = transition.name();
         let family = transition.fault().family();
 
+        // Exits that have already happened must precede this operation in the history.
         self.record_exits(testbed);
         testbed.record_nemesis(name, invocation_value);
+
+        // No fault-free period begins if the fault ends on some hosts and stays active on others.
         let is_partial_end = matches!(transition, FaultTransition::Ends(_)) && testbed.active_faults.has(family);
         if !is_partial_end {
             testbed.log.fault_free.on_transition(transition, testbed.elapsed());
@@ -147,6 +150,7 @@ impl Injector {
         if self.is_idle() {
             testbed.record_nemesis_with(name, outcome, extra_fields);
         } else {
+            // The operation has restarted nodes, so `complete_restart` records its completion.
             self.restart.name = name;
             self.restart.outcome = outcome;
         }
@@ -234,7 +238,8 @@ impl Injector {
         Ok(())
     }
 
-    /// Handles the result of a restarted node's `init` or setup request.
+    /// Handles the result of a restarted node's `init` or setup request. Fails on a bad reply or a timeout. Otherwise
+    /// sends the setup request if that is still due, or else admits clients to the node.
     pub(crate) fn on_restarted(
         &mut self,
         testbed: &mut Testbed<'_>,

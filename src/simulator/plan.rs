@@ -73,11 +73,7 @@ impl FinishedRun<'_> {
         test.reads_back = false;
 
         // Steps now heal the faults that the run healed after its main phase.
-        let transitions = entries[main_phase_end.history_length..].iter().filter_map(|op| FaultTransition::of(&op.f));
-        let mut healed: Vec<_> = transitions.map(FaultTransition::fault).collect();
-        // The history has two entries for each operation.
-        healed.dedup();
-        for fault in healed {
+        for fault in faults_in(&entries[main_phase_end.history_length..]) {
             test.scenario.add(ScenarioStep::of(main_phase_end.at, ScenarioAction::Fault(fault.end()), &config.nodes));
         }
         Some(test)
@@ -220,6 +216,7 @@ impl FinishedRun<'_> {
     fn final_wait(self) -> Option<Duration> {
         let Some(end) = self.outcome.recording.main_phase_end else { return self.wait_for_failure() };
         if self.config.scenario.plan().is_some() {
+            // The steps of the run's own plan, which include any wait, end the main phase at the same time again.
             return None;
         }
 
@@ -252,6 +249,15 @@ impl FinishedRun<'_> {
 fn is_replaced_by_listed_messages(action: &ScenarioAction, style: Messages) -> bool {
     let is_replaced_partition = style == Messages::WithoutPartitions && action.fault().is_some_and(Fault::cuts);
     is_replaced_partition || matches!(action, ScenarioAction::Message { .. } | ScenarioAction::Loss(_))
+}
+
+/// Returns the faults that these entries of a history begin or end, in order.
+fn faults_in(entries: &[Op]) -> Vec<Fault> {
+    let transitions = entries.iter().filter_map(|op| FaultTransition::of(&op.f));
+    let mut faults: Vec<_> = transitions.map(FaultTransition::fault).collect();
+    // Each operation has two entries: its invocation and its completion.
+    faults.dedup();
+    faults
 }
 
 const fn time_of(op: &Op) -> Duration {

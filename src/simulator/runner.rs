@@ -108,7 +108,8 @@ pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Wa
     execute_with_referee(config, host, watch, None)
 }
 
-/// Like [`execute`], for a test that a `referee` may end early.
+/// Like [`execute`], for a test that a `referee` may end early. If a node ignores `init`, the nodes may be started once
+/// more, to find out whether they need a second CPU.
 pub(crate) fn execute_with_referee(
     config: &TestConfig,
     host: &HostResources<'_>,
@@ -118,7 +119,7 @@ pub(crate) fn execute_with_referee(
     match execute_once(config, host, watch, referee) {
         Ok(outcome) => Ok(outcome),
         Err(EarlyError { mut error, is_node_silent }) => {
-            // A replay with a probe only looks for the source lines of this very run.
+            // A run with a probe replays a known failure to find its source lines, and needs no explanation.
             if is_node_silent && host.probe.is_none() {
                 second_cpu::explain(&mut error, config, watch);
             }
@@ -287,6 +288,7 @@ impl<'a> Test<'a> {
     /// Runs all phases that follow the setup. Fails only if the test is aborted before its first operation.
     fn run_operations(&mut self) -> Result<Outcome, TestError> {
         let end = match self.run_recorded_phases() {
+            // The outcome reports the crash of every node like any other crash.
             Ok(()) | Err(TestError::Deserted) => HistoryEnd::Finished,
             Err(TestError::Settled) => HistoryEnd::Settled,
             Err(error) if self.testbed.recorder.history_length() == 0 => return Err(error),
@@ -362,7 +364,8 @@ impl<'a> Test<'a> {
         self.injector.inject(&mut self.testbed, action)
     }
 
-    /// Heals all faults, lets the nodes recover, and performs the final operations.
+    /// Ends the main phase, and runs the trial of a majority if it is due. If the workload has final operations, then
+    /// heals all faults, lets the nodes recover, and performs those operations without jitter.
     fn run_final_phase(&mut self) -> Result<(), TestError> {
         self.testbed.end_main_phase();
         self.try_majority_first()?;
@@ -377,18 +380,21 @@ impl<'a> Test<'a> {
             self.recover()?;
         }
 
-        // Without jitter, a message that circulates on a network without latency would stop the clock.
-        if self.config.has_programs() && !self.testbed.router.may_be_looping() {
-            // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
-            // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
-            // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.
-            self.testbed.router.end_jitter();
-        }
-
+        self.end_jitter_for_final_operations();
         self.testbed.enter_phase(Phase::Final);
         self.run_final_operations()?;
         self.testbed.log.end_final_phase();
         Ok(())
+    }
+
+    /// Turns the jitter of programs off. Final reads have no writes to race with, and a final poll may call a service
+    /// for each of thousands of messages. A real, warmed-up machine does that within the timeout, but a simulated
+    /// machine with the wake-up delays of an idle one does not.
+    fn end_jitter_for_final_operations(&mut self) {
+        // Without jitter, a message that circulates on a network without latency would stop the clock.
+        if self.config.has_programs() && !self.testbed.router.may_be_looping() {
+            self.testbed.router.end_jitter();
+        }
     }
 
     /// Heals all faults and waits for the recovery period.
@@ -413,7 +419,7 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    /// Like [`Self::invoke`]. A turn is also recorded, because the history does not show it.
+    /// Like [`Self::invoke`], but also records the turn of a client program, which the history does not show.
     fn invoke_in_main_phase(&mut self, thread: usize, invocation: Invocation) {
         if !self.config.guarantees().obeys_generator {
             let seed = invocation.value.as_int().and_then(|seed| seed.try_into().ok()).expect("a main turn has a seed");
@@ -491,6 +497,7 @@ impl<'a> Test<'a> {
         loop {
             self.pass_checkpoint()?;
             self.stop_at_late_crash()?;
+
             self.injector.restart_stopped_nodes(&mut self.testbed)?;
             let has_run_steps = self.run_due_steps()?;
             if has_run_steps && self.generator.has_unscheduled(&self.threads) {
@@ -503,6 +510,7 @@ impl<'a> Test<'a> {
             let next_break = self.next_break();
             self.await_event(earlier(until, next_break))?;
 
+            // Go round again only if the wait ended for nothing but the break.
             let now = self.testbed.now();
             let is_break_due = next_break.is_some_and(|due| due <= now);
             let caller_has_work = until.is_some_and(|until| until <= now) || self.testbed.router.has_replies();

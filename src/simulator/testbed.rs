@@ -204,7 +204,9 @@ impl<'a> Testbed<'a> {
         self.log.fault_free.on_instant(self.elapsed());
     }
 
-    /// Records a fault if messages are being kept, or if a step has just met a message that it selected by its type.
+    /// Interrupts the fault-free period while the network keeps messages back, and when a step has just hit a message
+    /// that it selected by its type. Once anything has been late, clients tolerate late replies for good, because a
+    /// node cannot know the age of the message that it answers.
     pub(crate) fn note_message_faults(&mut self) {
         let keeps_messages = self.router.network.keeps_messages();
         self.log.fault_free.on_kept_messages(keeps_messages, self.elapsed());

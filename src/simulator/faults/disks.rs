@@ -104,6 +104,7 @@ impl Disks {
         }
         self.faults[node] = Some(fault);
         if fault == DiskFault::Stall {
+            // A node that waits for its disk cannot withdraw the replies that it has already prepared.
             testbed.tolerates_late_replies = true;
         }
         testbed.router.cluster.set_disk_fault(node, Some(fault));

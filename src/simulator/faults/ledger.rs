@@ -204,7 +204,7 @@ impl FaultLedger {
     pub(crate) fn on_nemesis_action(&mut self, recorded: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
         if let FaultTransition::Begins(fault) = action.transition {
             let entry = self.add(RequestedFault::Nemesis(fault), Source::Nemesis, Some(recorded));
-            self.inject(entry, action, testbed);
+            self.credit_action(entry, action, testbed);
         }
     }
 
@@ -217,7 +217,7 @@ impl FaultLedger {
         testbed: &mut Testbed<'_>,
     ) {
         let entry = self.add(kind_of(action), Source::of(step), Some(recorded));
-        self.inject(entry, action, testbed);
+        self.credit_action(entry, action, testbed);
     }
 
     /// Records a step that was skipped for this reason.
@@ -277,7 +277,7 @@ impl FaultLedger {
     }
 
     /// Credits the effects of an action to `entry`: the immediate one now, and later ones through their counter.
-    fn inject(&mut self, entry: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
+    fn credit_action(&mut self, entry: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
         self.entries[entry].was_injected = true;
         for counter in Counter::all_of(&action.effect) {
             self.hand_over(counter, entry, testbed);
@@ -287,7 +287,7 @@ impl FaultLedger {
         }
     }
 
-    /// Credits further increases of a counter to `entry`.
+    /// Makes `entry` the owner of a counter's further increases, and credits the previous owner with those so far.
     fn hand_over(&mut self, counter: Counter, entry: usize, testbed: &Testbed<'_>) {
         let Some(total) = counter.read(testbed) else {
             // A fault whose effects are not counted must not be called ineffective.
@@ -447,7 +447,7 @@ impl FaultLedger {
             };
 
             let is_preemption = matches!(&entry.source, Source::Step(step) if step.action.is_preemption());
-            // A power failure also leaves connections open and clears shared memory.
+            // A power failure that undid no write may still have left connections open or cleared shared memory.
             let is_only_of_files = entry.kind == RequestedFault::PowerLoss && has_kills && config.has_programs();
             let reason = reason(entry, testbed, ending, has_kills);
             faults.push(IneffectiveFault { request, is_required, is_preemption, is_only_of_files, reason });
@@ -463,6 +463,7 @@ fn takes_effect_now(action: &NemesisAction, testbed: &mut Testbed<'_>) -> bool {
     let replaces_fault = testbed.active_faults.has(family);
 
     match &action.effect {
+        // The effects of these faults show only in their counters.
         FaultEffect::Partition(_) | FaultEffect::Disk(..) | FaultEffect::Damage(..) => false,
         FaultEffect::Hold(_) | FaultEffect::Lag(..) => replaces_fault,
         FaultEffect::Kill(hosts) => hosts.iter().any(|&host| testbed.is_running(host)),
@@ -534,6 +535,7 @@ const fn why_not_injected(kind: RequestedFault) -> &'static str {
 
 /// Returns a clause on the limits that may have kept an injected fault from having an effect, or an empty string.
 fn limits_of(fault: Fault, entry: &LedgerEntry, config: &TestConfig) -> &'static str {
+    // Only an option has no recorded step. A step chooses its own victims, so no minority limits it.
     let is_from_option = entry.recorded.is_none();
     let has_no_minority = is_from_option && config.damages_minority && config.nodes.len() < 3;
     if fault.cuts() && config.hosts().len() == 1 {

@@ -63,14 +63,23 @@ impl<'a> Checkpoints<'a> {
     }
 
     /// Notes the number of incidents so far. Returns whether the referee must see them, which is the case if one is
-    /// new, and once more at the end of the main phase.
+    /// new, and once more at the end of the main phase, when an earlier crash can become final.
     const fn note_incidents(&mut self, incidents: usize, ends_main_phase: bool) -> bool {
         let has_new_incident = incidents > self.incidents;
         self.incidents = incidents;
         has_new_incident || (ends_main_phase && incidents > 0)
     }
 
-    /// Books a check of the history if the run can afford it. Returns whether it can.
+    /// Notes whether the main phase is over. Returns whether it has ended since the last call.
+    const fn note_main_phase(&mut self, is_over: bool) -> bool {
+        let has_just_ended = is_over && !self.has_left_main_phase;
+        self.has_left_main_phase |= is_over;
+        has_just_ended
+    }
+
+    /// Books a check of the history if one of two schedules allows it, and returns whether one does. The checks at
+    /// doubled lengths and at the end of the main phase share a budget. A steady check is outside that budget, because
+    /// the run's work since the last check has paid for it.
     const fn book(&mut self, check: &ProposedCheck, ends_main_phase: bool) -> bool {
         let is_doubling_due = check.length >= 2 * self.checked_length || ends_main_phase;
         let is_within_budget = self.spent + check.cost <= check.expected_work / WORK_PER_DOUBLING_CHECK;
@@ -103,15 +112,14 @@ impl Test<'_> {
     pub(super) fn pass_checkpoint(&mut self) -> Result<(), TestError> {
         let Some(referee) = self.checkpoints.referee else { return Ok(()) };
         let recorder = &self.testbed.recorder;
+        let is_history_under_way = !recorder.is_closed() && recorder.history_length() > 0;
         // A node that fails while it restarts ends the test with an error of its own.
-        if recorder.is_closed() || recorder.history_length() == 0 || !self.injector.is_idle() {
+        let is_restarting = !self.injector.is_idle();
+        if !is_history_under_way || is_restarting {
             return Ok(());
         }
 
-        let ends_main_phase = recorder.main_phase_end().is_some() && !self.checkpoints.has_left_main_phase;
-        if ends_main_phase {
-            self.checkpoints.has_left_main_phase = true;
-        }
+        let ends_main_phase = self.checkpoints.note_main_phase(recorder.main_phase_end().is_some());
         let has_incident = self.checkpoints.note_incidents(self.testbed.count_incidents(), ends_main_phase);
         let checks_history = self.schedule_history_check(ends_main_phase);
         if !has_incident && !checks_history {
@@ -136,7 +144,8 @@ impl Test<'_> {
         ruling
     }
 
-    /// Returns whether the history is to be checked now, and if so records the cost of that check.
+    /// Returns whether the history is to be checked now, and if so books that check. A check is considered once for
+    /// each length of the history, and once more at the end of the main phase.
     fn schedule_history_check(&mut self, ends_main_phase: bool) -> bool {
         let length = self.testbed.recorder.history_length();
         if length == self.checkpoints.seen_length && !ends_main_phase {
@@ -144,18 +153,24 @@ impl Test<'_> {
         }
         self.checkpoints.seen_length = length;
 
-        let Some(cost_per_entry) = self.config.workload.descriptor().data.prefix_check_cost() else { return false };
+        let Some(check) = self.propose_check(length, ends_main_phase) else { return false };
+        self.checkpoints.book(&check, ends_main_phase)
+    }
+
+    /// Estimates a check of a history of this length. Returns `None` if the workload cannot check a partial history,
+    /// if a finding would lack context so early, or if the check would hold up nodes that run in real time.
+    fn propose_check(&self, length: usize, ends_main_phase: bool) -> Option<ProposedCheck> {
+        let cost_per_entry = self.config.workload.descriptor().data.prefix_check_cost()?;
         let cost = FIXED_COST + cost_per_entry * length as u64;
         let elapsed = self.testbed.elapsed();
         let is_too_early = length < FIRST_LENGTH && elapsed < FIRST_TIME && !ends_main_phase;
         let is_too_slow = !self.config.virtual_time && cost > MAX_REAL_TIME_COST;
         if is_too_early || is_too_slow {
-            return false;
+            return None;
         }
 
         let work = if self.config.virtual_time { self.testbed.router.work() } else { micros(elapsed) };
-        let check = ProposedCheck { length, cost, work, expected_work: self.expected_work(work, elapsed) };
-        self.checkpoints.book(&check, ends_main_phase)
+        Some(ProposedCheck { length, cost, work, expected_work: self.expected_work(work, elapsed) })
     }
 
     /// Estimates the work of the whole run from the `work` so far.

@@ -136,7 +136,7 @@ fn describe_unique_values(unique_values: &[(String, Vec<Value>); 2]) -> String {
 /// Formats a sample of at most [`MAX_LISTED`] values.
 fn list_values(values: &[Value]) -> String {
     let mut texts: Vec<_> = values.iter().map(brief).collect();
-    // A full list may have been cut, so a mark stands for its last value and any others.
+    // A sample of the maximum size may be incomplete, so an ellipsis replaces its last value.
     if let Some(last) = texts.get_mut(MAX_LISTED - 1) {
         "…".clone_into(last);
     }
@@ -187,7 +187,8 @@ impl Test<'_> {
         self.probe_replicas(probes, max_values)
     }
 
-    /// Sends every probe to every running node, reading at most about `max_values` values per probe.
+    /// Sends every probe to every running node, reading at most about `max_values` values per probe. Returns the first
+    /// divergence, or `None` if the nodes agree.
     fn probe_replicas(
         &mut self,
         probes: &[Box<dyn ConvergenceProbe>],
@@ -196,7 +197,7 @@ impl Test<'_> {
         let mut survey = ReplicaSurvey::new(&mut self.testbed, probes, max_values);
         loop {
             survey.start_readers(&mut self.testbed);
-            if survey.busy == 0 {
+            if survey.busy_readers == 0 {
                 return Ok(survey.into_divergence());
             }
 
@@ -276,7 +277,7 @@ struct ReplicaSurvey<'a> {
     /// The number of readers that have been started.
     started: usize,
     /// The number of readers with an outstanding request.
-    busy: usize,
+    busy_readers: usize,
     /// For each probe, the values of the first node that completed it.
     first_replies: Vec<Option<Rc<[Value]>>>,
     /// The first node that has used up its attempts. After that, no further request is sent.
@@ -301,7 +302,7 @@ impl<'a> ReplicaSurvey<'a> {
             may_refuse: config.can_find_leader() && config.availability != Some(Availability::Total),
             readers,
             started: 0,
-            busy: 0,
+            busy_readers: 0,
             first_replies: vec![None; probes.len()],
             unresponsive: None,
         }
@@ -312,10 +313,10 @@ impl<'a> ReplicaSurvey<'a> {
         if self.unresponsive.is_some() {
             return;
         }
-        while self.busy < MAX_CONCURRENT_PROBES && self.started < self.readers.len() {
+        while self.busy_readers < MAX_CONCURRENT_PROBES && self.started < self.readers.len() {
             self.readers[self.started].send(testbed, &*self.probes[0]);
             self.started += 1;
-            self.busy += 1;
+            self.busy_readers += 1;
         }
     }
 
@@ -340,7 +341,7 @@ impl<'a> ReplicaSurvey<'a> {
         let reader = &mut self.readers[index];
         match self.probes.get(reader.current_probe()) {
             Some(probe) if self.unresponsive.is_none() => reader.send(testbed, probe.as_ref()),
-            _ => self.busy -= 1,
+            _ => self.busy_readers -= 1,
         }
     }
 

@@ -71,6 +71,7 @@ impl Test<'_> {
         }
 
         if !is_healed {
+            // A plan of this run must recover here too, even if it lacks the random faults that made that necessary.
             self.testbed.recorder.note_recovery_for_check();
         }
         self.recover()
@@ -172,18 +173,24 @@ impl Test<'_> {
                 return self.drain();
             }
 
-            let due = self.generator.due().map_or(end, |due| due.min(end));
-            if now < due {
-                self.turn(Some(due))?;
-                continue;
-            }
-
-            let threads = self.threads.only(|thread| is_asked(thread % self.config.nodes.len()));
-            match self.generator.next(&threads, now) {
-                Some((thread, invocation)) => self.invoke(thread, invocation),
-                None => self.turn(Some(end))?,
-            }
+            self.invoke_or_wait(&is_asked, now, end)?;
         }
+    }
+
+    /// Invokes the next operation if it is due and a node that `is_asked` has a free thread for it. Otherwise waits for
+    /// an event, at most until `end`.
+    fn invoke_or_wait(&mut self, is_asked: impl Fn(usize) -> bool, now: Time, end: Time) -> Result<(), TestError> {
+        let due = self.generator.due().map_or(end, |due| due.min(end));
+        if now < due {
+            return self.turn(Some(due));
+        }
+
+        let threads = self.threads.only(|thread| is_asked(thread % self.config.nodes.len()));
+        match self.generator.next(&threads, now) {
+            Some((thread, invocation)) => self.invoke(thread, invocation),
+            None => self.turn(Some(end))?,
+        }
+        Ok(())
     }
 
     /// Heals the faults, gives the values with the rule `converge` time to catch up, and judges them.

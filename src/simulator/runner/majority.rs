@@ -66,10 +66,11 @@ pub enum MajorityResult {
 }
 
 impl Test<'_> {
-    /// Runs the trial in place of the first heal, if the test has it there.
+    /// Runs the trial right after the main phase, so that the majority must recover from the faults on its own. This
+    /// applies to even seeds under `--availability majority`, if the test would heal its faults here anyway.
     pub(super) fn try_majority_first(&mut self) -> Result<(), TestError> {
         let config = self.config;
-        // Every other seed has the trial after all other checks.
+        // Odd seeds have the trial after all other checks.
         if !config.needs_majority || !config.seed.is_multiple_of(2) {
             return Ok(());
         }
@@ -88,6 +89,7 @@ impl Test<'_> {
     /// Runs the trial after all other checks, if the test has it there. The other checks do not see its requests.
     pub(super) fn try_majority_last(&mut self) -> Result<(), TestError> {
         let config = self.config;
+        // Only some short tests have a trial that they did not ask for, which keeps a swarm cheap.
         let is_sampled = !config.has_short_recovery || config.seed.is_multiple_of(SHORT_TESTS_ONE_IN);
         let is_tried_by_default =
             config.rules.checks_progress && config.virtual_time && is_sampled && config.can_try_majority();
@@ -130,7 +132,8 @@ impl Test<'_> {
         minority
     }
 
-    /// Heals all faults, cuts each node of the `minority` off, and records whether the other nodes serve requests.
+    /// Heals all faults, cuts each node of the `minority` off, records whether the other nodes serve requests, and
+    /// heals that partition again.
     fn try_majority(&mut self, minority: &[usize]) -> Result<(), TestError> {
         self.heal()?;
         self.first_cut_at.get_or_insert(self.testbed.elapsed());

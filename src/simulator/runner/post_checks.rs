@@ -4,10 +4,24 @@ use super::{Convergence, Divergence, Outcome, Phase, Test, TestError};
 use crate::testbed::error::{client_failure, is_requested};
 use crate::workload::Data;
 
+/// What the comparison of the replicas, and the test before it, mean for the remaining checks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ClusterCondition {
+    /// The nodes flood the network. More operations would feed the flood.
+    Flooding,
+    /// Further operations must show that the nodes make progress.
+    ProgressUnproven,
+    Normal,
+}
+
 impl Test<'_> {
     /// Runs the checks, and adds their results to the outcome.
     pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome) {
         self.testbed.continue_journal(&outcome.journal);
+        if self.compares_replicas() || self.owes_progress_check() {
+            self.testbed.enter_phase(Phase::Observing);
+        }
+
         let checked = self.run_each_post_check(outcome).and_then(|()| self.await_dying_nodes());
         match checked {
             Ok(()) => {}
@@ -52,49 +66,76 @@ impl Test<'_> {
         if !self.testbed.recorder.is_closed() || !self.counts_late_crashes() {
             return Ok(());
         }
+        // This runs in every turn, so the cheap count comes before the query of every host.
         let has_exit = self.testbed.router.crash_count() > 0;
         if has_exit && self.testbed.has_crashes() { Err(TestError::Settled) } else { Ok(()) }
     }
 
-    /// Compares the replicas, checks for progress, looks for a slow flood, and cuts minorities off.
+    /// Compares the replicas, and then runs the other checks, whose operations could repair a difference.
     fn run_each_post_check(&mut self, outcome: &mut Outcome) -> Result<(), TestError> {
-        // Without a final state, the check for progress has been a part of the history.
-        let needs_progress = self.config.rules.checks_progress && self.has_final_state();
         // This is decided first, because the comparison adds requests of its own to the log.
-        let may_have_stalled = self.may_have_stalled();
-        if self.compares_replicas() || needs_progress {
-            self.testbed.enter_phase(Phase::Observing);
-        }
-
+        let must_show_progress = self.owes_progress_check() || self.may_have_stalled();
         if self.compares_replicas() {
             outcome.extended.convergence = self.compare(outcome.history.ops())?;
         }
-        let is_flooding = self.testbed.router.has_expensive_flood();
-        outcome.extended.was_cut_by_flood = self.is_shortened || is_flooding;
-        if matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Aborted(_)))) {
-            return Ok(());
-        }
 
-        // More operations would feed a flood.
-        let needs_operations = (needs_progress || may_have_stalled) && !is_flooding;
-        if needs_operations {
+        let condition = if self.testbed.router.has_expensive_flood() {
+            ClusterCondition::Flooding
+        } else if must_show_progress {
+            ClusterCondition::ProgressUnproven
+        } else {
+            ClusterCondition::Normal
+        };
+        outcome.extended.was_cut_by_flood = self.is_shortened || condition == ClusterCondition::Flooding;
+
+        match outcome.extended.convergence {
+            // An error has ended the run, and is reported as the result of the comparison.
+            Some(Convergence::Different(Divergence::Aborted(_))) => Ok(()),
+            _ => self.run_checks_after_comparison(outcome, condition),
+        }
+    }
+
+    /// Checks progress and converging facts. Unless a crash has failed the test by then, also looks for a slow flood
+    /// and cuts minorities off. That comes last because it injects new faults.
+    fn run_checks_after_comparison(
+        &mut self,
+        outcome: &mut Outcome,
+        condition: ClusterCondition,
+    ) -> Result<(), TestError> {
+        if condition == ClusterCondition::ProgressUnproven {
             self.run_fault_free_period()?;
         }
         if self.testbed.has_crashes() {
             return Ok(());
         }
+
         self.await_converging_facts(outcome)?;
         if self.testbed.has_crashes() {
             return Ok(());
         }
 
         if self.config.virtual_time {
-            // The final reads and the comparison each follow a recovery period, but new operations need another.
-            let has_final_reads = self.has_final_state() && self.generator.has_final_phase();
-            let has_recovered = (has_final_reads || outcome.extended.convergence.is_some()) && !needs_operations;
+            let has_recovered = self.has_recovered_since_writes(outcome, condition);
             outcome.extended.slow_flood = self.find_slow_flood(has_recovered)?;
         }
-        if is_flooding { Ok(()) } else { self.try_majority_last() }
+        if condition != ClusterCondition::Flooding {
+            self.try_majority_last()?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a recovery period has followed the clients' writes. The final reads and the comparison each
+    /// begin with one, but the check for progress writes again.
+    fn has_recovered_since_writes(&self, outcome: &Outcome, condition: ClusterCondition) -> bool {
+        let has_final_reads = self.has_final_state() && self.generator.has_final_phase();
+        let has_compared = outcome.extended.convergence.is_some();
+        let has_written_again = condition == ClusterCondition::ProgressUnproven;
+        (has_final_reads || has_compared) && !has_written_again
+    }
+
+    /// Returns whether `--check-progress` is still due. Without a final state, it has been a part of the history.
+    fn owes_progress_check(&self) -> bool {
+        self.config.rules.checks_progress && self.has_final_state()
     }
 
     /// Returns whether the requests so far suggest a stall, in a test that has the time to find out.

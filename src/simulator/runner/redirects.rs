@@ -87,6 +87,7 @@ impl Redirects {
         self.latest[thread % self.latest.len()]
     }
 
+    /// Returns whether this thread's node last answered as a leader does, which includes reporting a conflict.
     fn serves(&self, thread: usize) -> bool {
         self.latest_of(thread).is_some_and(|result| result.is_served() || result == RequestResult::Conflict)
     }
@@ -101,6 +102,7 @@ impl Redirects {
 
     /// Returns the threads for the next operation of the main phase, if it is to avoid some nodes.
     pub(super) fn preferred(&self, threads: &Threads) -> Option<Threads> {
+        // The first thread of each node has the index of that node.
         let nodes = self.latest.len();
         let knows_leader = (0..nodes).any(|node| self.avoids(node)) && (0..nodes).any(|node| self.serves(node));
         if !knows_leader {
@@ -145,7 +147,8 @@ impl Redirects {
         [same_rank, node].into_iter().find(|candidate| *candidate < thread_count)
     }
 
-    /// Takes note of the result of an operation's last request. `repeat` returns the operation for the next attempt.
+    /// Notes the result of an operation's last request, if it sent one, and queues another attempt if the result calls
+    /// for that. `repeat` returns the operation for that attempt.
     pub(super) fn on_completion(
         &mut self,
         thread: usize,
@@ -166,18 +169,20 @@ impl Redirects {
             operation.conflicts += 1;
             operation.untried.push(thread);
         }
-        if operation.untried.is_empty() {
-            if is_final_read {
-                self.unserved.push(operation.invocation);
-            }
-            return;
-        }
 
-        // The main phase does not wait for room, so it gives up the oldest operation.
+        if !operation.untried.is_empty() {
+            operation.invocation = repeat(operation.invocation);
+            self.enqueue(operation);
+        } else if is_final_read {
+            self.unserved.push(operation.invocation);
+        }
+    }
+
+    /// Queues an operation. The main phase does not wait for room, so it gives up the oldest one of a full queue.
+    fn enqueue(&mut self, operation: RetriedOperation) {
         if self.scope == RetryScope::MainPhase && self.is_full() {
             self.waiting.pop_front();
         }
-        operation.invocation = repeat(operation.invocation);
         self.waiting.push_back(operation);
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::operation_queue::OperationQueue;
 use super::{Test, TestError};
@@ -131,23 +131,34 @@ impl Test<'_> {
 
             let now = self.testbed.now();
             self.throughput.duration = now.since(start);
-            let is_played = self.scenario.operations.is_empty() && self.scenario.next_timed_step().is_none();
-            let is_late = deadline.is_some_and(|deadline| deadline <= now);
-            let awaits_clients = !self.threads.all_free() && !is_late;
-            if is_played && self.injector.is_idle() && !awaits_clients {
+            let is_past_deadline = deadline.is_some_and(|deadline| deadline <= now);
+            let awaits_clients = !self.threads.all_free() && !is_past_deadline;
+            if self.has_performed_all_steps() && !awaits_clients {
                 return Ok(());
             }
 
             let next_step = self.next_step().map(|at| self.testbed.zero() + at);
-            if !is_late {
-                self.turn(earlier(next_step, deadline))?;
-            } else if next_step.is_some() || !self.injector.is_idle() {
-                self.turn(next_step)?;
+            if is_past_deadline {
+                self.wait_or_drop_blocked_turns(next_step)?;
             } else {
-                // The remaining turns belong to clients that a fault has blocked.
-                self.scenario.operations = OperationQueue::default();
+                self.turn(earlier(next_step, deadline))?;
             }
         }
+    }
+
+    /// Returns whether every operation has been invoked, and every timed step, including a restart, is complete.
+    fn has_performed_all_steps(&self) -> bool {
+        self.scenario.operations.is_empty() && self.scenario.next_timed_step().is_none() && self.injector.is_idle()
+    }
+
+    /// Waits for the next step or a restart. If there is neither, the remaining turns belong to clients that a fault
+    /// has blocked, and are dropped.
+    fn wait_or_drop_blocked_turns(&mut self, next_step: Option<Time>) -> Result<(), TestError> {
+        if next_step.is_some() || !self.injector.is_idle() {
+            return self.turn(next_step);
+        }
+        self.scenario.operations = OperationQueue::default();
+        Ok(())
     }
 
     /// Returns the time of the next step that can be performed. Operations need a free client, and the other steps have

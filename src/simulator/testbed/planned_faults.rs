@@ -30,6 +30,7 @@ impl Testbed<'_> {
                 // A step with a position applies regardless of its time.
                 network.plan(link, Some(number), message_fault);
             } else if step.action.is_preemption() {
+                // The listed suspensions of threads replace the random ones.
                 self.router.cluster.fix_switches();
             }
         }

@@ -164,11 +164,12 @@ impl<'a> Router<'a> {
         self.nodes() + self.programs
     }
 
-    /// Removes and returns the messages that the aimed nemesis has not seen yet. Packets count as sent now. The first
-    /// call starts the collection.
+    /// Removes and returns the nodes' messages and packets that the aimed nemesis has not seen yet. The first call
+    /// starts the collection.
     pub(crate) fn take_sent(&mut self) -> Vec<Sent> {
         let mut sent = self.sent.replace(Vec::new()).unwrap_or_default();
 
+        // Only the link of a packet is known, so it gets no type and counts as sent now.
         let now = self.cluster.now();
         let links = self.network.socket_links();
         for Link { from, to } in links.take_watched() {
@@ -294,6 +295,7 @@ impl<'a> Router<'a> {
             .send(&client_name(id), &node, &body, now)
             .expect("an open client and a node are both registered with the network");
 
+        // The flood watch counts only the requests that follow the setup.
         let is_setup = matches!(sent.header.kind_or_empty(), "init" | "topology");
         if !is_setup && let Some(flood) = &mut self.flood {
             flood.on_request();
@@ -339,10 +341,13 @@ impl<'a> Router<'a> {
     }
 
     /// Delivers the messages that are due. Then, unless a completed request is waiting, waits until `until` or the next
-    /// event. The nodes' output is read even if `until` has already passed.
+    /// event. The nodes' output is read even if `until` has already passed. Finally handles the hosts that have
+    /// ended, and shows the observer the logged messages.
+    ///
+    /// Fails on an interrupt, a flood, an error of the cluster, or at the observer's limit of work.
     pub(crate) fn turn(&mut self, until: Option<Time>) -> Result<(), Halt> {
         self.check_interrupt()?;
-        self.check_flood()?;
+        self.advance_flood_watch()?;
         if self.watch.work_limit().is_some_and(|limit| self.work() > limit) {
             return Err(Halt::Stopped);
         }
@@ -454,7 +459,8 @@ impl<'a> Router<'a> {
         }
     }
 
-    /// Has a service handle a request that it has received, and sends the reply.
+    /// Has a service handle a request, and sends the reply, if there is one. Tells the flood watch of the exchange, and
+    /// records a stale read in the journal, so that a plan can repeat it.
     fn answer(&mut self, request: &Message) {
         let service = request.receiver.expect("a service is a receiver") - self.nodes();
         let now = self.cluster.now();

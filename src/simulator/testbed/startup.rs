@@ -103,14 +103,7 @@ impl Testbed<'_> {
     pub(crate) fn launch(&mut self, node: usize) -> Result<usize, TestError> {
         let name = &self.config.nodes[node];
         self.router.cluster.start(node).map_err(|source| TestError::Start { node: name.clone(), source })?;
-        if let Some(dead_threads) = &self.router.dead_threads {
-            if self.has_ready_command() {
-                // The command may die until the server is ready, so the watch begins only then.
-                dead_threads.take(node);
-            } else {
-                dead_threads.watch(node);
-            }
-        }
+        self.reset_dead_thread_watch(node);
 
         let id = serde_json::Value::from(name.as_str());
         let body = format!(r#"{{"type":"init","node_id":{id},"node_ids":{}}}"#, self.node_ids);
@@ -119,12 +112,23 @@ impl Testbed<'_> {
         Ok(client)
     }
 
-    /// Returns whether the command of `--ready` shares the nodes' stderr. It may die until its server is ready.
+    /// Watches a node's new process for dead threads. A `--ready` command may print stack traces to the same stderr
+    /// while its server starts, so in that case the old watch is only removed, and [`Self::on_ready`] begins the next.
+    fn reset_dead_thread_watch(&self, node: usize) {
+        let Some(dead_threads) = &self.router.dead_threads else { return };
+        if self.has_ready_command() {
+            dead_threads.take(node);
+        } else {
+            dead_threads.watch(node);
+        }
+    }
+
+    /// Returns whether `--ready` gives a command rather than a port.
     fn has_ready_command(&self) -> bool {
         matches!(&self.config.subject, NodeSource::Server(server) if server.ready.parse::<u16>().is_err())
     }
 
-    /// Notes that a node is ready, after which all of its stderr is its own.
+    /// Begins to watch a ready node for dead threads, if a `--ready` command has shared its stderr until now.
     pub(crate) fn on_ready(&self, node: usize) {
         if let Some(dead_threads) = &self.router.dead_threads
             && self.has_ready_command()
@@ -244,6 +248,7 @@ impl Testbed<'_> {
         // `init` is the first request of its client.
         let reply = format!(r#"{{"src":{src},"dest":"{dest}","body":{{"type":"init_ok","in_reply_to":1}}}}"#);
 
+        // More time would not help a node that waits for input or is held up.
         let more_time =
             if is_idle || is_held_up { "" } else { ". If it needs more time to start, use --init-timeout SECONDS" };
         format!("{opening} must print the line {reply} and flush stdout{more_time}")

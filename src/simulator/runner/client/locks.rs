@@ -45,7 +45,7 @@ impl HeldLocks {
     /// Returns the invocation and the indeterminate completion of a release of the newest lock.
     pub(super) fn next_release(&self) -> Option<LockEntries> {
         let acquire = self.acquires.last()?.clone();
-        // A map may name the lock or its owner.
+        // If the `acquire` returned a map, the release repeats it, because it may name the lock or its owner.
         let has_returned_map = acquire.completion.value.entries().is_some();
         let value = if has_returned_map { acquire.completion.value } else { acquire.invocation.value.clone() };
 

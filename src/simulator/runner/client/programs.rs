@@ -96,6 +96,7 @@ impl Client for ClientPrograms {
     }
 
     /// Gives an idle client a turn of the main or the final phase. The turn completes later, in [`Self::poll`].
+    /// The turn of a killed client is postponed until it has been restarted and set up.
     fn invoke(&mut self, testbed: &mut Testbed<'_>, index: usize, invocation: Invocation) -> Option<Completion> {
         if !self.is_ready(testbed, index) {
             self.clients[index].postponed = Some(invocation);
@@ -225,6 +226,7 @@ impl ClientPrograms {
             self.complete_open_operation(testbed, index, |_| killed(completion));
         }
 
+        // A setup turn occupies no thread.
         let turn = self.clients[index].turn.take()?;
         if turn.phase == Turns::SETUP { None } else { Some(Completion { thread: index, op: None, result: None }) }
     }
@@ -332,7 +334,7 @@ impl ClientPrograms {
         let recorded = Op { process: Process::Client(self.clients[index].process), extra, ..admitted };
         self.open_operation(testbed, index, reported, recorded);
 
-        // A client must wait for the acknowledgment. An exit is reported as an error of its own.
+        // Further output shows that the client did not wait for the acknowledgment. An exit gets an error of its own.
         if testbed.router.pending_events(index).any(|event| *event != ClientEvent::Exit) {
             return Err(LineError::DidNotWait);
         }
@@ -346,10 +348,12 @@ impl ClientPrograms {
         testbed.record(recorded);
     }
 
-    /// Completes a client's open operation, if it has one. `completion` derives the entry from the invocation.
+    /// Completes a client's open operation, if it has one, and updates its held locks. `completion` derives the entry
+    /// from the invocation, whose process and extra fields it always keeps.
     fn complete_open_operation(&mut self, testbed: &mut Testbed<'_>, index: usize, completion: impl FnOnce(Op) -> Op) {
         let client = &mut self.clients[index];
         let Some(OpenOperation { recorded, at, .. }) = client.open.take() else { return };
+        // `completion` consumes the invocation, which is copied only if the locks need it.
         let has_locks = testbed.config.workload.descriptor().has_locks();
         let lock_invocation = if has_locks { Some(recorded.clone()) } else { None };
         let op = Op { process: recorded.process, extra: recorded.extra.clone(), ..completion(recorded) };

@@ -80,6 +80,7 @@ impl Router<'_> {
 
     /// Returns the earliest [stop time](Self::stop_time) of any node.
     pub(crate) fn next_stop_time(&self) -> Option<Time> {
+        // This runs in every turn, so skip the search if no node is watched.
         self.dead_threads.as_ref()?;
         (0..self.nodes()).filter_map(|node| self.stop_time(node)).min()
     }
@@ -134,6 +135,7 @@ impl Router<'_> {
             return;
         }
 
+        // The exit of a node with a dead thread is a crash, whatever its status.
         let may_leave = self.allows_exit && self.stop_time(node).is_none();
         if may_leave && matches!(self.cluster.status(node), Status::Dead(status) if status == CLEAN_EXIT) {
             self.cluster.kill(node);

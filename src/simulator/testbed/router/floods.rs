@@ -30,22 +30,27 @@ impl Router<'_> {
         self.flood.as_ref().is_some_and(|flood| flood.holds(node, self.cluster.now()))
     }
 
-    /// Advances the check for floods. Fails if a flood cuts the test short.
-    pub(crate) fn check_flood(&mut self) -> Result<(), Halt> {
+    /// Advances the flood watch, and switches the nodes' jitter off or on if that begins or ends an experiment. Fails
+    /// if a flood cuts the test short.
+    pub(crate) fn advance_flood_watch(&mut self) -> Result<(), Halt> {
         let now = self.cluster.now();
         let work = self.work();
         let Some(flood) = &mut self.flood else { return Ok(()) };
         let is_any_node_stopped = || self.down.contains(&true) || self.paused.contains(&true);
         flood.check(now, work, &self.network, is_any_node_stopped).map_err(std::io::Error::other)?;
 
-        // The nodes have no jitter for as long as an experiment runs.
+        self.suspend_or_restore_jitter();
+        Ok(())
+    }
+
+    /// Keeps the nodes' jitter off for as long as an experiment runs, so that slow nodes finish their backlog at once.
+    fn suspend_or_restore_jitter(&mut self) {
         let has_experiment = self.experiment_due().is_some();
         if has_experiment != self.is_jitter_suspended {
             self.is_jitter_suspended = has_experiment;
             let delays = if has_experiment { Delays::default() } else { (self.node_delays)() };
             self.cluster.delay(delays);
         }
-        Ok(())
     }
 
     /// Returns the flood watch of a test in virtual time.
