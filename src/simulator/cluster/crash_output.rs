@@ -112,7 +112,7 @@ pub fn own_location(lines: &[String]) -> Option<(String, u32)> {
 #[must_use]
 pub fn package_location(lines: &[String]) -> Option<(String, u32)> {
     let trace = TraceParser::last_in(lines)?;
-    if let Some(location) = identity::in_first_line(&trace) {
+    if let Some(location) = identity::package_location_in_heading(&trace) {
         return file_and_line(location);
     }
     let package = trace.package_frame()?;

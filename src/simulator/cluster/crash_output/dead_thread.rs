@@ -99,7 +99,9 @@ impl DeadThread {
     }
 
     /// Adds a line to a trace of Rust or Java if it belongs there, and decides whether more lines may follow.
-    fn read_frame(&mut self, line: &str) {
+    /// Indented lines that are no frames, such as the functions in a Rust backtrace, are skipped.
+    fn continue_trace(&mut self, line: &str) {
+        // Rust prints the message on the line after `panicked at src/main.rs:3:5:`.
         let is_panic_message =
             self.death == Death::Panic && matches!(&self.trace[..], [heading] if heading.ends_with(':'));
         if is_panic_message || is_frame(line) || line.starts_with("Caused by: ") {
@@ -127,12 +129,13 @@ pub(in crate::cluster) struct DeadThreadParser {
 }
 
 impl DeadThreadParser {
-    /// Parses the next line or traceback.
+    /// Parses the next line or traceback. A line may both end its writer's unfinished trace and start a new one. Only
+    /// the first dead thread of each origin is kept.
     pub(in crate::cluster) fn read(&mut self, at: Time, writer: Option<Writer>, piece: &Piece<'_>) {
         let dead = match piece {
             Piece::Line(line) => {
                 if let Some(unfinished) = self.found.iter_mut().find(|it| it.awaits_frames && it.writer == writer) {
-                    unfinished.read_frame(line);
+                    unfinished.continue_trace(line);
                 }
                 DeadThread::of_line(at, writer, line)
             }
@@ -163,7 +166,8 @@ fn rust_heading(line: &str) -> Option<(Death, String)> {
     Some((Death::Panic, format!("{thread}{PANICKED}{location}:")))
 }
 
-/// Recognizes a line such as `Exception in thread "main" java.lang.IllegalStateException: no leader`.
+/// Recognizes a line such as `Exception in thread "main" java.lang.IllegalStateException: no leader`. In other threads
+/// than the main one, only a failed assertion counts.
 fn java_heading(line: &str) -> Option<(Death, String)> {
     const PREFIX: &str = "Exception in thread \"";
 

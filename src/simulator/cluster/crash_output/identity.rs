@@ -41,7 +41,7 @@ impl CrashIdentity {
         let Some(trace) = TraceParser::last_in(stderr) else { return identity };
 
         // If the error arose in an installed package, that place precedes the user's.
-        let package_place = if let Some(location) = in_first_line(&trace) {
+        let package_place = if let Some(location) = package_location_in_heading(&trace) {
             // The backtrace of a Rust panic is optional, so it must not change the identity.
             if identity.error == PANIC {
                 return Self::of_panic(location);
@@ -55,7 +55,8 @@ impl CrashIdentity {
         Self { error: identity.error, place: identity.place.map(|caller| format!("{package_place}@{caller}")) }
     }
 
-    /// Like [`Self::of`], but leaves installed packages out, as release `cd84c258` did.
+    /// Like [`Self::of`], but leaves installed packages out, as release `cd84c258` did. The most specific evidence
+    /// decides: a data race, a place in the first line, a frame, a runtime's message, and finally the exit status.
     pub fn in_own_code(stderr: &[String], status: &str) -> Self {
         let stderr = &ungrouped(stderr);
         let trace = fatal_trace(stderr, status);
@@ -90,6 +91,7 @@ impl CrashIdentity {
     /// Identifies an error by the `messages` of its trace and by the `frame` in which it arose.
     fn of_frame(frame: &LocatedFrame<'_>, messages: &[&str], stderr: &[String]) -> Self {
         let is_python = frame.line.trim_start().starts_with("File \"");
+        // Python's last message always starts with the class, whatever its name.
         let error = match messages.last() {
             Some(last) if is_python => python_class(last),
             _ => error_type(messages).unwrap_or("error"),
@@ -97,13 +99,13 @@ impl CrashIdentity {
 
         let is_go = frame.location.contains(".go:");
         let place = if is_go { go_place(frame, stderr) } else { place(&frame.location, function(frame.line)) };
-        let quoted_source = line_near(stderr, frame.line, 1);
-        Self { error: word(error), place: Some(with_assertion(place, error, quoted_source)) }
+        let quoted_source = source_quoted_below(stderr, frame.line);
+        Self { error: hyphenated(error), place: Some(with_assertion(place, error, quoted_source)) }
     }
 
     /// Identifies a crash that has no place by its signal or exit code, or else by the exception that ended a thread.
     fn of_exit(stderr: &[String], status: &str) -> Self {
-        let error = of_status(status).unwrap_or_else(|| word(uncaught_class(stderr).unwrap_or(status)));
+        let error = signal_or_exit_code(status).unwrap_or_else(|| hyphenated(uncaught_class(stderr).unwrap_or(status)));
         Self { error, place: None }
     }
 
@@ -123,6 +125,11 @@ fn line_near<'a>(stderr: &'a [String], frame: &str, offset: isize) -> Option<&'a
     Some(line.trim())
 }
 
+/// Returns the line below a frame, on which Python quotes its source.
+fn source_quoted_below<'a>(stderr: &'a [String], frame: &str) -> Option<&'a str> {
+    line_near(stderr, frame, 1)
+}
+
 /// Returns the place of a Go frame, or that of its caller if the frame is in an assertion helper.
 fn go_place(frame: &LocatedFrame<'_>, stderr: &[String]) -> String {
     // Go prints two lines for each call, the function and then its location. The caller follows.
@@ -140,7 +147,7 @@ fn go_place(frame: &LocatedFrame<'_>, stderr: &[String]) -> String {
 fn place_in_package(package: &FrameLines, error: &str, stderr: &[String]) -> String {
     let location = StackFrame::of(&package.frame).and_then(|frame| frame.location).unwrap_or_default();
     let function = if location.contains(".go:") { Some(go_function(&package.above)) } else { function(&package.frame) };
-    let quoted_source = line_near(stderr, &package.frame, 1);
+    let quoted_source = source_quoted_below(stderr, &package.frame);
     with_assertion(place(&location, function), error, quoted_source)
 }
 
@@ -153,7 +160,7 @@ fn ungrouped(stderr: &[String]) -> Vec<String> {
 }
 
 /// Returns the location in the first line of a trace of Rust or Ruby, if it is in an installed package.
-pub(super) fn in_first_line(trace: &Trace) -> Option<&str> {
+pub(super) fn package_location_in_heading(trace: &Trace) -> Option<&str> {
     let first = trace.lines.first()?;
     let ruby_location = first.split_once(":in ").map(|(location, _method)| location);
     let location = rust_location(first).or(ruby_location)?;
@@ -187,7 +194,7 @@ fn of_ruby(first_line: &str, stderr: &[String], caller: Option<&LocatedFrame<'_>
         }
         _ => place(location, Some(method)),
     };
-    Some(CrashIdentity { error: word(class), place: Some(place) })
+    Some(CrashIdentity { error: hyphenated(class), place: Some(place) })
 }
 
 /// Returns the method, with its opening quote, in a line such as `a.rb:3:in 'add': text (KeyError)`.
@@ -214,7 +221,7 @@ fn fatal_trace(stderr: &[String], status: &str) -> Vec<String> {
     }
 
     // An uncaught exception ends a program with code 1, but its message or its clean-up may print further lines.
-    let may_be_uncaught = of_status(status).as_deref() == Some("exit-1") && !was_caught(stderr);
+    let may_be_uncaught = signal_or_exit_code(status).as_deref() == Some("exit-1") && !was_caught(stderr);
     if may_be_uncaught
         && let Some(trace) = TraceParser::last_in(stderr)
         && has_frame(&trace.lines)
@@ -248,7 +255,7 @@ fn without_frames(messages: &[&str]) -> Option<CrashIdentity> {
     if !RUNTIME_PREFIXES.iter().any(|prefix| first.starts_with(prefix)) {
         return None;
     }
-    Some(CrashIdentity { error: word(error_type(messages)?), place: None })
+    Some(CrashIdentity { error: hyphenated(error_type(messages)?), place: None })
 }
 
 /// Returns the type of an error, given the lines of its trace that are no frames.
@@ -287,7 +294,7 @@ fn exception_class(message: &str) -> Option<&str> {
 }
 
 /// Returns the signal's name, or the exit code as in `exit-1`.
-fn of_status(status: &str) -> Option<String> {
+fn signal_or_exit_code(status: &str) -> Option<String> {
     let mut words = status.split(|letter: char| !letter.is_alphanumeric());
     if let Some(signal) = words.find(|word| word.starts_with("SIG")) {
         return Some(signal.to_owned());
@@ -341,9 +348,9 @@ fn function(frame: &str) -> Option<&str> {
 /// Returns the file's name without its folder, and the function or else the line.
 fn place(location: &str, function: Option<&str>) -> String {
     let mut parts = location.rsplit('/').next().unwrap_or(location).split(':');
-    let file = word(parts.next().unwrap_or_default());
+    let file = hyphenated(parts.next().unwrap_or_default());
     let line = parts.next().unwrap_or_default();
-    match function.map(word) {
+    match function.map(hyphenated) {
         Some(function) if !function.is_empty() => format!("{file}:{function}"),
         _ => format!("{file}:{line}"),
     }
@@ -356,7 +363,7 @@ fn python_class(message: &str) -> &str {
 }
 
 /// Converts a text to one word that needs no quotes in a shell.
-fn word(text: &str) -> String {
+fn hyphenated(text: &str) -> String {
     let text = text.replace(['(', ')', '*'], "");
     let parts = text.split(|letter: char| !letter.is_alphanumeric() && !"_.".contains(letter));
     parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-")

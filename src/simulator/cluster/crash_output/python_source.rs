@@ -50,7 +50,8 @@ fn may_catch(source: &str, line: u32, error: &str) -> bool {
     let statements = statements(source);
     let Some(raised) = statements.iter().rposition(|it| it.line <= line) else { return true };
 
-    // Visit the statement itself, and then the heads of the blocks around it.
+    // Visit the statement itself, and then the heads of the blocks around it. Going upward, each head is the first
+    // statement that is indented less than the one visited before.
     let mut indent = usize::MAX;
     for (index, statement) in statements[..=raised].iter().enumerate().rev() {
         if statement.indent() >= indent {
@@ -160,7 +161,8 @@ struct Lexer {
 }
 
 impl Lexer {
-    /// Returns the next line without its comment and the contents of its strings.
+    /// Returns the next line without its comment and the contents of its strings. Notes the strings, brackets and
+    /// backslash that it leaves open for the line after it.
     fn code_of(&mut self, line: &str) -> String {
         // Triple quotes come first, because each starts with a single one.
         const QUOTES: [&str; 4] = ["\"\"\"", "'''", "\"", "'"];

@@ -322,3 +322,13 @@ fn a_long_list_of_causes_keeps_the_root_cause() {
     written.extend((0..9).map(|depth| format!("    {depth}: reason")));
     assert_eq!(cause(&excerpt(&written)).as_deref(), Some("Error: bad request; 8: reason"));
 }
+
+#[test]
+fn the_rest_of_a_backtrace_that_another_thread_split_is_no_new_error() {
+    let mut parser = TraceParser::default();
+    let lines = ["thread 'a' panicked at src/a.rs:4:3:", "boom", "a log", "::poll", "   at /lib/task.rs:42:21"];
+    for line in lines {
+        parser.read(Time::ZERO, line);
+    }
+    assert_eq!(parser.found().len(), 1, "{:?}", parser.found());
+}

@@ -59,6 +59,24 @@ impl Traceback {
         let lines = vec![HEADING.to_owned(), class.to_owned()];
         Self { began, lines, class: class.to_owned(), outermost_frame: None, ends_thread: false, is_group: false }
     }
+
+    /// Creates the traceback of a failed assertion that has ended its thread, with its place if that is known.
+    fn of_fatal_assertion(began: Time, place: Option<AssertionFrame>) -> Self {
+        let mut fatal = Self { ends_thread: true, ..Self::of_class(began, ASSERTION_ERROR) };
+        if let Some(AssertionFrame { frame, source }) = place {
+            fatal.lines = vec![HEADING.to_owned(), frame, source, ASSERTION_ERROR.to_owned()];
+        }
+        fatal
+    }
+
+    /// Returns whether this is a failed assertion that is not known to have ended its thread.
+    fn is_undecided_assertion(&self) -> bool {
+        self.class == ASSERTION_ERROR && !self.ends_thread
+    }
+
+    fn is_frameless_assertion(&self) -> bool {
+        self.class == ASSERTION_ERROR && self.outermost_frame.is_none()
+    }
 }
 
 /// The tracebacks of one node whose errors have not been printed yet.
@@ -91,13 +109,10 @@ impl Tracebacks {
         if is_heading {
             self.begin(at, thread);
         }
-        if let Some(target) = thread_target(line)
-            && self.targets.len() < MAX_THREADS
-        {
-            self.targets.insert(truncate_chars(target, MAX_CHARS));
-        }
+        self.note_thread_target(line);
 
-        // A heading, a frame or quoted source is held back until its traceback is complete.
+        // A heading, a frame or quoted source is held back until its traceback is complete. This is decided first,
+        // because `advance` may close the traceback.
         let is_in_traceback = self.shared.is_some() || thread.is_some_and(|it| self.by_thread.contains_key(&it));
         let is_held = is_in_traceback && (is_heading || stack_part(line).is_some());
         let finished = self.advance(at, thread, line);
@@ -109,9 +124,20 @@ impl Tracebacks {
         }
     }
 
-    /// Adds a line to its thread's traceback and to the shared one. Returns the tracebacks that the line completes.
+    /// Remembers the function of a dying thread, if the line announces one.
+    fn note_thread_target(&mut self, line: &str) {
+        if let Some(target) = thread_target(line)
+            && self.targets.len() < MAX_THREADS
+        {
+            self.targets.insert(truncate_chars(target, MAX_CHARS));
+        }
+    }
+
+    /// Adds a line to its thread's traceback and to the shared one, and closes those that are over. Returns the
+    /// tracebacks that the line completes.
     fn advance(&mut self, at: Time, thread: Option<usize>, line: &str) -> Vec<Traceback> {
         // A thread without a traceback has either logged an error of its own, or flushed another thread's last line.
+        // This is decided first, because `read_own` may close the thread's traceback.
         let may_be_foreign = thread.is_some_and(|thread| !self.by_thread.contains_key(&thread));
         let finished_by_thread = thread.and_then(|thread| self.read_own(at, thread, line));
         let Some(shared) = &mut self.shared else { return Vec::from_iter(finished_by_thread) };
@@ -119,6 +145,7 @@ impl Tracebacks {
         let finished = if shared.is_mixed() {
             shared.read_mixed(at, line, finished_by_thread, &self.targets)
         } else {
+            // Report the error only once. The shared copy also has the lines that other threads have flushed.
             let finished_shared = shared.read_single(at, line, may_be_foreign);
             Vec::from_iter(finished_shared.or(finished_by_thread))
         };
@@ -131,8 +158,9 @@ impl Tracebacks {
 
     /// Opens a traceback, both in the shared text and for its thread, if that is known.
     fn begin(&mut self, at: Time, thread: Option<usize>) {
+        // The new traceback mixes with an unfinished one, unless that has stopped growing.
         match &mut self.shared {
-            Some(shared) if at.since(shared.grew) <= MAX_PAUSE => shared.headings += 1,
+            Some(shared) if at.since(shared.last_growth) <= MAX_PAUSE => shared.headings += 1,
             _ => self.shared = Some(OpenTraceback::new(at)),
         }
 
@@ -160,13 +188,13 @@ impl Tracebacks {
 #[derive(Debug, Default)]
 struct OpenTraceback {
     began: Time,
-    grew: Time,
+    last_growth: Time,
     /// The numbers of tracebacks that have begun, that start at the top of a thread, and that have ended.
     headings: usize,
     thread_tops: usize,
     errors: usize,
     /// The number of errors that are failed assertions and may have been caught.
-    stray_assertions: usize,
+    undecided_assertions: usize,
     /// The number of other lines since the last one in `lines`.
     other_lines: usize,
     /// Whether each thread is known to write only its own lines.
@@ -185,7 +213,7 @@ struct AssertionFrame {
 impl OpenTraceback {
     /// Creates a traceback whose heading has just been printed.
     fn new(at: Time) -> Self {
-        Self { began: at, grew: at, headings: 1, ..Self::default() }
+        Self { began: at, last_growth: at, headings: 1, ..Self::default() }
     }
 
     const fn is_mixed(&self) -> bool {
@@ -196,7 +224,8 @@ impl OpenTraceback {
         self.errors >= self.headings || self.other_lines >= MAX_OTHER_LINES
     }
 
-    /// Keeps a line if it is a frame or quoted source. Any other line, except for a heading, is only counted.
+    /// Keeps a line if it is a frame or quoted source, and notes what it tells about the top of the stack. Any other
+    /// line, except for a heading, counts toward the [`MAX_OTHER_LINES`] in a row that end the traceback.
     fn push(&mut self, at: Time, line: &str) {
         let Some(part) = stack_part(line) else {
             if !line.ends_with(HEADING) {
@@ -217,15 +246,16 @@ impl OpenTraceback {
             self.lines.remove(0);
         }
         self.lines.push(part);
-        self.grew = at;
+        self.last_growth = at;
         self.other_lines = 0;
     }
 
-    /// Parses a line of one traceback. If the line `may_be_foreign`, an error counts only if it fits the last frame.
+    /// Adds a line to a single traceback, and returns the traceback if the line is its error. If the line
+    /// `may_be_foreign`, that is from another thread, an error counts only if the last frame can have raised it.
     fn read_single(&mut self, at: Time, line: &str, may_be_foreign: bool) -> Option<Traceback> {
         let error = self.error_part(line);
-        let class = match self.error_in(error) {
-            Some(class) if !may_be_foreign || self.fits(class) => class,
+        let class = match self.error_class_in(error) {
+            Some(class) if !may_be_foreign || self.last_frame_may_raise(class) => class,
             _ => {
                 self.push(at, line);
                 return None;
@@ -247,8 +277,9 @@ impl OpenTraceback {
     fn error_part<'a>(&self, line: &'a str) -> &'a str {
         // The next thread that dies may announce itself in the middle of the line.
         let error = without_bar(line).split("Exception in thread ").next().unwrap_or_default();
-        let is_garbled_assertion =
-            error.starts_with(ASSERTION_ERROR) && self.error_in(error).is_none() && self.fits(ASSERTION_ERROR);
+        let is_garbled_assertion = error.starts_with(ASSERTION_ERROR)
+            && self.error_class_in(error).is_none()
+            && self.last_frame_may_raise(ASSERTION_ERROR);
         if is_garbled_assertion { ASSERTION_ERROR } else { error }
     }
 
@@ -279,27 +310,46 @@ impl OpenTraceback {
     ) -> Vec<Traceback> {
         self.push(at, line);
         let mut finished = match finished_by_thread {
-            Some(mut traceback) => {
-                // Through a shared buffer, the thread may have flushed an error that another thread has caught.
-                if self.max_caught() > 0 && !self.is_unbuffered {
-                    traceback.ends_thread = false;
-                }
-                vec![traceback]
+            Some(traceback) => {
+                let ends_thread = traceback.ends_thread && !self.may_misattribute_caught_error();
+                vec![Traceback { ends_thread, ..traceback }]
             }
+            // Nothing tells which frames belong to the errors in this line.
             None => self.classes_in(line).into_iter().map(|class| Traceback::of_class(self.began, class)).collect(),
         };
         self.errors += finished.len();
-
-        // A stray is a failed assertion that is not yet known to have ended its thread.
-        let new_strays = finished.iter().filter(|it| it.class == ASSERTION_ERROR && !it.ends_thread).count();
-        self.stray_assertions += new_strays;
-        if let Some(fatal) = self.fatal_assertion(new_strays, targets) {
-            // The fatal assertion replaces those of which only the class is known.
-            finished.retain(|it| it.class != ASSERTION_ERROR || it.outermost_frame.is_some());
-            finished.push(fatal);
-            self.stray_assertions = 0;
-        }
+        self.decide_assertions(&mut finished, targets);
         finished
+    }
+
+    /// Returns whether a dying thread may have flushed, from a shared buffer, an error that another thread has caught.
+    const fn may_misattribute_caught_error(&self) -> bool {
+        self.max_caught() > 0 && !self.is_unbuffered
+    }
+
+    /// Counts the `finished` assertions that may have been caught. Once the text proves that one of those counted so
+    /// far has ended its thread, adds a traceback for it to `finished`, and starts the count anew.
+    fn decide_assertions(&mut self, finished: &mut Vec<Traceback>, targets: &BTreeSet<String>) {
+        let new_assertions = finished.iter().filter(|it| it.is_undecided_assertion()).count();
+        self.undecided_assertions += new_assertions;
+
+        let fatal = if self.undecided_assertions > self.max_caught() {
+            // More assertions have failed than can have been caught.
+            Traceback::of_fatal_assertion(self.began, self.sole_assertion())
+        } else if new_assertions > 0
+            && let Some(assertion) = self.sole_assertion()
+            && self.escapes(&assertion.frame, targets)
+        {
+            // The source shows that nothing catches the assertion that has just failed.
+            Traceback::of_fatal_assertion(self.began, Some(assertion))
+        } else {
+            return;
+        };
+
+        // An assertion without frames would only repeat the fatal one.
+        finished.retain(|traceback| !traceback.is_frameless_assertion());
+        finished.push(fatal);
+        self.undecided_assertions = 0;
     }
 
     /// Returns how many of the exceptions may have been caught, because they do not start at the top of a thread.
@@ -307,27 +357,14 @@ impl OpenTraceback {
         self.headings.saturating_sub(self.thread_tops)
     }
 
-    /// Returns a traceback if the mixed text proves that a failed assertion has ended a thread: either more assertions
-    /// have failed than can have been caught, or one has just failed and the source shows that nothing catches it.
-    fn fatal_assertion(&self, new_strays: usize, targets: &BTreeSet<String>) -> Option<Traceback> {
-        let is_proven_by_count = self.stray_assertions > self.max_caught();
-        if !is_proven_by_count && new_strays == 0 {
-            return None;
-        }
-
-        let mut fatal = Traceback { ends_thread: true, ..Traceback::of_class(self.began, ASSERTION_ERROR) };
-        match &self.assertions()[..] {
-            // The place is known only if the frames have exactly one assertion.
-            [AssertionFrame { frame, source }] if is_proven_by_count || self.escapes(frame, targets) => {
-                fatal.lines = vec![HEADING.to_owned(), frame.clone(), source.clone(), ASSERTION_ERROR.to_owned()];
-                Some(fatal)
-            }
-            _ if is_proven_by_count => Some(fatal),
-            _ => None,
-        }
+    /// Returns the assertion among the frames if there is exactly one. Of several, any may be the one that failed.
+    fn sole_assertion(&self) -> Option<AssertionFrame> {
+        let mut assertions = self.assertions();
+        if assertions.len() == 1 { assertions.pop() } else { None }
     }
 
     /// Returns whether calls by name lead from a dying thread's target to an assertion, and no caller can catch it.
+    /// The order of mixed frames means nothing, so callers are found in the source. In doubt, returns false.
     fn escapes(&self, assertion: &str, targets: &BTreeSet<String>) -> bool {
         let frames: BTreeSet<_> = self.lines.iter().map(String::as_str).collect();
         let mut unvisited: Vec<_> = frames.into_iter().filter_map(|frame| Some((frame, source_at(frame)?))).collect();
@@ -367,7 +404,7 @@ impl OpenTraceback {
     }
 
     /// Returns whether the last frame can have raised an exception of this class.
-    fn fits(&self, class: &str) -> bool {
+    fn last_frame_may_raise(&self, class: &str) -> bool {
         let [frame, quoted @ ..] = self.last_frame() else { return false };
         let source = source_at(frame).unwrap_or_else(|| quoted.concat());
         if let Some(name) = raised_name(&source) {
@@ -381,7 +418,8 @@ impl OpenTraceback {
     }
 
     /// Returns the exception's class if this line ends a traceback. A log line such as `Received: 3` does not.
-    fn error_in<'a>(&self, line: &'a str) -> Option<&'a str> {
+    fn error_class_in<'a>(&self, line: &'a str) -> Option<&'a str> {
+        // An error is printed only after its frames.
         if self.lines.is_empty() {
             return None;
         }
@@ -412,30 +450,38 @@ impl OpenTraceback {
     /// Returns the classes of the errors in a mixed line, such as `  ^^KeyErrorTimeoutError: : 7`.
     fn classes_in<'a>(&self, line: &'a str) -> Vec<&'a str> {
         let mut classes = Vec::new();
-        // Python underlines source with `^` and `~`, and these marks may land between the names.
+        // Other threads may add the colon after a class, or the `^` and `~` with which Python underlines source.
         let mut rest = line.trim_start_matches([' ', '^', '~', ':']);
-        while let Some(start) = rest.find("Error") {
-            let (class, after) = rest.split_at(start + "Error".len());
-            let is_name = class.starts_with(char::is_uppercase) && class.chars().all(char::is_alphanumeric);
-            let is_quoted_call = after.starts_with('(');
-            if !is_name || is_quoted_call {
-                break;
-            }
+        while let Some((class, after)) = split_error_class(rest) {
             classes.push(class);
             rest = after.trim_start_matches([' ', '^', '~']);
         }
-        if classes.is_empty() {
-            classes.extend(self.error_in(line));
-        }
 
-        // After other text, the name may be part of a message or of quoted source. It counts only if a frame is an
-        // assertion and no failed assertion is pending.
-        let may_hide_assertion = rest.contains(ASSERTION_ERROR) && !rest.contains("raise AssertionError");
-        if may_hide_assertion && self.stray_assertions == 0 && !self.assertions().is_empty() {
+        // A class such as `queue.Full` is recognized only at the start of an intact line.
+        if classes.is_empty() {
+            classes.extend(self.error_class_in(line));
+        }
+        if self.hides_failed_assertion(rest) {
             classes.push(ASSERTION_ERROR);
         }
         classes
     }
+
+    /// Returns whether a failed assertion is reported in the middle of other text. There the class may also be part of
+    /// a message or of quoted source, so it counts only if a frame is an assertion and no failure is undecided.
+    fn hides_failed_assertion(&self, text: &str) -> bool {
+        let names_class = text.contains(ASSERTION_ERROR) && !text.contains("raise AssertionError");
+        names_class && self.undecided_assertions == 0 && !self.assertions().is_empty()
+    }
+}
+
+/// Splits a text after the class at its start, if that is named like `KeyError`. A call is quoted source, not an error.
+fn split_error_class(text: &str) -> Option<(&str, &str)> {
+    let class_end = text.find("Error")? + "Error".len();
+    let (class, rest) = text.split_at(class_end);
+    let is_name = class.starts_with(char::is_uppercase) && class.chars().all(char::is_alphanumeric);
+    let is_call = rest.starts_with('(');
+    if is_name && !is_call { Some((class, rest)) } else { None }
 }
 
 /// Removes the bar with which each line of an exception group starts.

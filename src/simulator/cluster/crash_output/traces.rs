@@ -199,12 +199,12 @@ impl Trace {
         }
 
         if let Some(package) = self.package_frame() {
-            let index = self.package_frame_index();
-            lines.insert(index, package.frame.clone());
             // In a trace of Go, each frame follows the line that names its function.
-            if self.function.is_some() {
-                lines.insert(index, package.above.clone());
-            }
+            let is_go = self.function.is_some();
+            let package_lines =
+                if is_go { vec![package.above.clone(), package.frame.clone()] } else { vec![package.frame.clone()] };
+            let index = self.package_frame_index();
+            lines.splice(index..index, package_lines);
         }
         lines
     }
@@ -221,7 +221,8 @@ impl Trace {
     /// Returns where the [package's frame](Self::package_frame), which must exist, belongs among the kept lines.
     pub(super) fn package_frame_index(&self) -> usize {
         let user_frame = self.lines.iter().rposition(|line| is_frame(line)).expect("the user's frame is kept");
-        if self.layout == TraceLayout::CauseLast { user_frame + 1 } else { user_frame }
+        // The package's frame is further in than the user's.
+        if self.runs_inward() { user_frame + 1 } else { user_frame }
     }
 
     /// Returns whether the next line may belong to this trace.
@@ -240,7 +241,8 @@ impl Trace {
         }
     }
 
-    /// Returns a key that is equal for traces with the same cause.
+    /// Returns a key that is equal for traces with the same cause. It leaves out what varies between repetitions: the
+    /// numbers in messages, and the headings of a race, which have addresses.
     fn kind(&self) -> Vec<String> {
         let kind = |line: &String| match StackFrame::of(line) {
             Some(frame) => frame.location.unwrap_or_default(),
@@ -261,34 +263,53 @@ impl Trace {
         self.lines.push(truncate_chars(line.trim_end(), MAX_CHARS));
     }
 
-    /// Keeps the innermost frame in the user's own code, or the innermost frame if all are in libraries.
+    /// Returns whether the innermost frame is printed last, as in Python.
+    fn runs_inward(&self) -> bool {
+        self.layout == TraceLayout::CauseLast
+    }
+
+    /// Considers a frame for the trace's location and for its package's frame, unless the location is settled.
     fn take_frame(&mut self, line: &str, frame: &StackFrame, above: &str) {
-        if self.state != ParseState::SeekingLocation {
+        if self.state != ParseState::SeekingLocation || frame.location.is_none() {
             return;
         }
-        let Some(location) = &frame.location else { return };
-        let runs_inward = self.layout == TraceLayout::CauseLast;
-
-        // Track the innermost package's frame. It does not count if the package has called the user's code.
-        let is_in_package = !frame.is_user_code && StackFrame::is_in_package(location);
-        if is_in_package && (runs_inward || self.package.is_none()) {
-            self.package = Some(FrameLines::new(above, line.trim_end()));
-        } else if frame.is_user_code && runs_inward {
-            self.package = None;
-        }
-
-        if let Some(kept) = self.lines.last().and_then(|last| StackFrame::of(last)) {
-            let replaces_kept = frame.is_user_code || (runs_inward && !kept.is_user_code);
-            if !replaces_kept {
-                return;
-            }
-            self.lines.pop();
-        }
-        self.keep(line);
+        self.track_package(line, frame, above);
+        self.keep_best_frame(line, frame);
 
         // If the frames run outward, the first one in the user's code is the innermost.
-        if frame.is_user_code && !runs_inward {
+        if frame.is_user_code && !self.runs_inward() {
             self.state = ParseState::Located;
+        }
+    }
+
+    /// Updates the innermost frame in an installed package that the user's code has called.
+    fn track_package(&mut self, line: &str, frame: &StackFrame, above: &str) {
+        if frame.is_user_code {
+            // Any package further out has called the user's code, and has not failed itself.
+            if self.runs_inward() {
+                self.package = None;
+            }
+            return;
+        }
+
+        let is_in_package = frame.location.as_deref().is_some_and(StackFrame::is_in_package);
+        let is_innermost_so_far = self.runs_inward() || self.package.is_none();
+        if is_in_package && is_innermost_so_far {
+            self.package = Some(FrameLines::new(above, line.trim_end()));
+        }
+    }
+
+    /// Keeps one frame of a call stack: the innermost in the user's code, or the innermost if all are in libraries.
+    fn keep_best_frame(&mut self, line: &str, frame: &StackFrame) {
+        let Some(kept) = self.lines.last().and_then(|last| StackFrame::of(last)) else {
+            self.keep(line);
+            return;
+        };
+
+        let is_inside_kept_library_frame = self.runs_inward() && !kept.is_user_code;
+        if frame.is_user_code || is_inside_kept_library_frame {
+            self.lines.pop();
+            self.keep(line);
         }
     }
 
@@ -300,6 +321,7 @@ impl Trace {
                 self.keep(line);
                 return;
             }
+            // The list of causes is over, and this line is parsed like any other.
             self.state = ParseState::SeekingLocation;
         }
 
@@ -310,55 +332,78 @@ impl Trace {
             if self.lines.last().is_some_and(|last| is_frame(last)) {
                 self.state = ParseState::Located;
             }
-        } else if let Some(next_state) = self.state_after_message(line) {
-            if next_state != ParseState::Ended {
-                self.keep(line);
-            }
-            self.state = next_state;
+        } else if self.layout == TraceLayout::Race {
+            self.read_race_message(line);
+        } else {
+            self.read_error_message(line);
         }
     }
 
-    /// Handles a frame. In a trace of Go, also notes its function, which is on the line `above`.
+    /// Handles a frame. In a trace of Go, also notes the function of the kept frame, which is on the line `above`, and
+    /// the caller of that function if it is an assertion helper.
     fn read_frame(&mut self, line: &str, mut frame: StackFrame, above: &str) {
         // Go's package `main` is the user's, whatever its path.
         frame.is_user_code |= above.trim_start().starts_with("main.");
-        let was_seeking = self.state == ParseState::SeekingLocation;
+        // Once the location is settled, a frame that equals the kept one is only a repetition, as in a recursion.
+        let may_be_kept = self.state == ParseState::SeekingLocation;
         self.take_frame(line, &frame, above);
 
-        let was_kept = was_seeking && self.lines.last().is_some_and(|kept| kept == line.trim_end());
-        if was_kept && line.contains(".go:") {
+        let is_kept = may_be_kept && self.lines.last().is_some_and(|kept| kept == line.trim_end());
+        if is_kept && line.contains(".go:") {
             self.function = Some(above.to_owned());
-        } else if self.caller.is_none() && self.function.as_deref().is_some_and(is_go_assertion) {
+        } else if self.awaits_assertion_caller() {
             self.caller = Some(FrameLines::new(above, line));
         }
     }
 
-    /// Returns the state after a line that is neither blank nor a frame, or `None` if the line is to be skipped.
-    fn state_after_message(&self, line: &str) -> Option<ParseState> {
-        let text = line.trim();
-        if self.layout == TraceLayout::Race {
-            // Each access has its own frames, and a row of equals signs closes the report.
-            if text.starts_with("=====") {
-                return Some(ParseState::Ended);
-            }
-            return if access(text).is_some() { Some(ParseState::SeekingLocation) } else { None };
+    fn awaits_assertion_caller(&self) -> bool {
+        self.caller.is_none() && self.function.as_deref().is_some_and(is_go_assertion)
+    }
+
+    /// Handles a line of a data race report that is neither blank nor a frame.
+    fn read_race_message(&mut self, line: &str) {
+        // A row of equals signs closes the report, and each access has its own frames.
+        if line.trim_start().starts_with("=====") {
+            self.state = ParseState::Ended;
+        } else if access(line).is_some() {
+            self.keep(line);
+            self.state = ParseState::SeekingLocation;
         }
-        if self.layout == TraceLayout::CauseLast && self.state == ParseState::SeekingLocation {
+    }
+
+    /// Handles a line that is neither blank nor a frame. A cause is kept, and unrelated output ends the trace.
+    fn read_error_message(&mut self, line: &str) {
+        let awaits_python_error = self.layout == TraceLayout::CauseLast && self.state == ParseState::SeekingLocation;
+        if awaits_python_error {
             // Python indents the source that it quotes, but not the error.
-            return if is_indented(line) { None } else { Some(ParseState::Located) };
+            if !is_indented(line) {
+                self.keep(line);
+                self.state = ParseState::Located;
+            }
+        } else if line.trim() == CAUSES_HEADING {
+            self.keep(line);
+            self.state = ParseState::ListingCauses;
+        } else if self.is_cause(line) {
+            // Each cause may have frames of its own.
+            self.keep(line);
+            self.state = ParseState::SeekingLocation;
+        } else if self.is_ended_by(line) {
+            self.state = ParseState::Ended;
         }
+    }
 
-        if text == CAUSES_HEADING {
-            return Some(ParseState::ListingCauses);
-        }
+    /// Returns whether a line gives an underlying cause, or the message that the first line announced with a colon.
+    fn is_cause(&self, line: &str) -> bool {
         let continues_first_line = matches!(&self.lines[..], [first] if first.ends_with(':'));
-        if continues_first_line || CAUSE_PREFIXES.iter().any(|prefix| text.starts_with(prefix)) {
-            return Some(ParseState::SeekingLocation);
-        }
+        let text = line.trim();
+        continues_first_line || CAUSE_PREFIXES.iter().any(|prefix| text.starts_with(prefix))
+    }
 
-        // Unrelated output ends a trace, unless the error is fatal.
+    /// Returns whether a line is unrelated output that ends the trace. No output ends the trace of a fatal error.
+    fn is_ended_by(&self, line: &str) -> bool {
+        let text = line.trim();
         let is_related = is_indented(line) || TRAILER_PREFIXES.iter().any(|prefix| text.starts_with(prefix));
-        if is_related || self.layout == TraceLayout::Crash { None } else { Some(ParseState::Ended) }
+        !is_related && self.layout != TraceLayout::Crash
     }
 }
 
@@ -390,16 +435,20 @@ impl TraceParser {
         let mut tracebacks = Tracebacks::default();
         for (at, line) in lines {
             tracebacks.read(at, None, line, &mut |piece| parser.read_piece(at, &piece));
-            let is_first_complete =
-                parser.found.len() > 1 || parser.last().is_some_and(|last| last.state == ParseState::Ended);
-            if is_first_complete {
-                let complete = parser.found.remove(0);
-                if is_wanted(&complete.lines) {
-                    return Some(complete);
-                }
+            if let Some(trace) = parser.take_oldest_complete()
+                && is_wanted(&trace.lines)
+            {
+                return Some(trace);
             }
         }
         None
+    }
+
+    /// Removes the oldest trace if another trace or unrelated output has followed it.
+    fn take_oldest_complete(&mut self) -> Option<Trace> {
+        let (oldest, later) = self.found.split_first()?;
+        let is_complete = !later.is_empty() || oldest.state == ParseState::Ended;
+        if is_complete { Some(self.found.remove(0)) } else { None }
     }
 
     /// Returns the distinct traces.
@@ -436,31 +485,48 @@ impl TraceParser {
         }
     }
 
-    /// Parses the next line, which may start a trace or continue the latest one.
+    /// Parses the next line, and remembers it as context for the lines that follow.
     pub(in crate::cluster) fn read(&mut self, at: Time, line: &str) {
-        let open_trace = self.found.last_mut().filter(|trace| trace.is_open());
-        let was_in_trace = open_trace.is_some();
-        // A Python frame can start a trace, but not in the middle of a traceback.
-        let continues_traceback =
-            open_trace.as_ref().is_some_and(|trace| trace.layout == TraceLayout::CauseLast) && is_indented(line);
+        // Inside a trace only the previous line matters. Outside, any recent line may turn out to be a cause.
+        let context_lines = if self.open_trace().is_some() { 1 } else { MAX_ABOVE };
+        self.update_traces(at, line);
+        self.remember(line, context_lines);
+    }
 
+    /// Returns the latest trace, if the next line may belong to it.
+    fn open_trace(&self) -> Option<&Trace> {
+        self.last().filter(|trace| trace.is_open())
+    }
+
+    /// Lets a line discard, start or continue a trace. Any other output is ignored.
+    fn update_traces(&mut self, at: Time, line: &str) {
         if CHAINED.iter().any(|text| line.starts_with(text)) {
             // Discard the first exception of the chain, which the program caught.
             self.found.pop();
-        } else if !continues_traceback && let Some(layout) = starting_layout(line) {
+        } else if let Some(layout) = self.layout_started_by(line) {
+            // A new trace takes precedence over an open one, because most traces have no closing line.
             self.begin(Trace::new(at, layout), line);
-        } else if let Some(trace) = open_trace {
-            trace.read(line, self.above.back().map_or("", String::as_str));
+        } else if let Some(trace) = self.found.last_mut()
+            && trace.is_open()
+        {
+            let previous_line = self.above.back().map_or("", String::as_str);
+            trace.read(line, previous_line);
         } else if let Some(frame) = StackFrame::of(line)
             && self.is_first_frame(line)
         {
             self.begin_at_frame(at, line, &frame);
         }
+    }
 
-        // Inside a trace only the previous line matters. Outside, any recent line may turn out to be a cause.
-        if was_in_trace {
-            self.above.clear();
-        } else if self.above.len() == MAX_ABOVE {
+    /// Like [`starting_layout`], but a Python frame in the middle of a traceback starts no new trace.
+    fn layout_started_by(&self, line: &str) -> Option<TraceLayout> {
+        let is_in_traceback = self.open_trace().is_some_and(Trace::runs_inward);
+        if is_in_traceback && is_indented(line) { None } else { starting_layout(line) }
+    }
+
+    /// Makes room for a line among at most `max_lines` recent ones, and stores it unless it is blank.
+    fn remember(&mut self, line: &str, max_lines: usize) {
+        while self.above.len() >= max_lines {
             self.above.pop_front();
         }
         if !line.trim().is_empty() {
@@ -519,20 +585,5 @@ fn prune(found: &mut Vec<Trace>) {
         // If all traces are races, the oldest race has to go.
         let oldest = found.iter().position(|trace| trace.layout != TraceLayout::Race).unwrap_or(0);
         found.remove(oldest);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_rest_of_a_backtrace_that_another_thread_split_is_no_new_error() {
-        let mut parser = TraceParser::default();
-        let lines = ["thread 'a' panicked at src/a.rs:4:3:", "boom", "a log", "::poll", "   at /lib/task.rs:42:21"];
-        for line in lines {
-            parser.read(Time::ZERO, line);
-        }
-        assert_eq!(parser.found().len(), 1, "{:?}", parser.found());
     }
 }

@@ -39,6 +39,7 @@ impl Untangler {
         let mut lines = self.lines.remove(&writer).unwrap_or_else(|| LineSplitter::up_to(MAX_STDERR_LINE));
         lines.feed(bytes, |line| self.tracebacks.read(at, thread, &printable(line), emit));
 
+        // Only a writer in the middle of a line is remembered. At the limit, another one's partial line is dropped.
         if !lines.unfinished().is_empty() {
             self.tracebacks.note_partial_line();
             if self.lines.len() == MAX_THREADS {
