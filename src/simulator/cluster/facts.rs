@@ -174,6 +174,29 @@ struct Kept {
 }
 
 impl Kept {
+    /// Returns whether this is another host's first report since its subject restarted. Such a report may rest on a
+    /// reply of the subject's previous process.
+    fn may_predate_restart(&self, previous: Option<&Self>) -> bool {
+        let is_second_hand = self.hosts.reporter != self.hosts.subject;
+        let has_restarted = self.starts > 1;
+        let is_first_about_process = previous.is_none_or(|previous| previous.starts != self.starts);
+        is_second_hand && has_restarted && is_first_about_process
+    }
+
+    /// Returns whether this report breaks a rule, given an `earlier` report of its key.
+    fn violates(&self, rule: Rule, earlier: &Self) -> bool {
+        match rule {
+            Rule::Agree => self.measure != earlier.measure,
+            Rule::Monotonic => {
+                // A restart may reset the value.
+                let is_surely_same_process = self.starts == earlier.starts && !earlier.may_be_stale;
+                is_surely_same_process && self.measure < earlier.measure
+            }
+            Rule::Durable => self.measure < earlier.measure,
+            Rule::Converge => unreachable!("such values are judged at the end"),
+        }
+    }
+
     fn to_report(&self, hosts: &[Host]) -> FactReport {
         let ReportHosts { reporter, subject } = self.hosts;
         FactReport {
@@ -260,7 +283,8 @@ impl FactChecker {
         violations
     }
 
-    /// Returns the results, or `None` if at most roles were reported. `zero` is the start of the history.
+    /// Drops the unfinished lines and takes the results. Returns `None` if nothing but roles was reported. `zero` is
+    /// the start of the history.
     pub(super) fn take(&self, zero: Time) -> Option<Facts> {
         let violations = self.violations(zero);
         let state = &mut *self.0.borrow_mut();
@@ -350,7 +374,8 @@ impl State {
         index.ok_or_else(|| format!("there is no node {}", quote(name)))
     }
 
-    /// Gives a node a role, unless the node is down. Fails for the host of a client.
+    /// Gives a node a role, unless the node is down. A leading role counts for [`FactChecker::leaders`] even then.
+    /// Fails for the host of a client.
     fn set_role(&mut self, subject: usize, role: String) -> Result<(), String> {
         if subject >= self.nodes {
             return Err(format!("only a node has a role; name one, as in `{MARK} for n0 role leader`"));
@@ -391,22 +416,13 @@ impl State {
         }
 
         let old = self.kept.remove(&key);
-        let is_same_process = old.as_ref().is_some_and(|old| old.starts == new.starts);
-        let is_first_since_restart = new.starts > 1 && !is_same_process;
-        // Another host's first report after a restart may rest on a reply of the previous process.
-        new.may_be_stale = new.hosts.reporter != new.hosts.subject && is_first_since_restart;
+        new.may_be_stale = new.may_predate_restart(old.as_ref());
         let Some(old) = old else {
             self.kept.insert(key, new);
             return;
         };
 
-        let is_violated = match key.rule {
-            Rule::Agree => new.measure != old.measure,
-            Rule::Monotonic => new.measure < old.measure && is_same_process && !old.may_be_stale,
-            Rule::Durable => new.measure < old.measure,
-            Rule::Converge => unreachable!("such values are judged at the end"),
-        };
-        if is_violated {
+        if new.violates(key.rule, &old) {
             self.add_violation(&key, &old, &new, None);
         }
 

@@ -21,6 +21,8 @@ const FOR: &str = "for";
 /// The word that introduces the source line of a report.
 const AT: &str = "at";
 
+const OPENING_BRACKETS: [char; 3] = ['{', '[', '('];
+
 /// One report.
 #[derive(Debug)]
 pub(super) struct Fact {
@@ -74,25 +76,32 @@ pub(super) fn of_words(words: &str) -> Result<Fact, String> {
 
 /// Splits `KEY = VALUE` at the first `=`. Fails if another `=` may be meant, or if the value seems to be incomplete.
 fn key_and_value(text: &str) -> Result<(&str, &str), String> {
-    const BRACKETS: [char; 3] = ['{', '[', '('];
-
     let Some((key, value)) = text.split_once('=') else { return Ok((text, "")) };
     let value = value.trim();
 
-    let is_enclosed = value.starts_with(BRACKETS) || value.starts_with('"');
-    let key_clearly_ends = key.ends_with(char::is_whitespace) || (is_enclosed && !value.contains(" = "));
-    // Trailing equals signs do not count, because Base64 ends with them.
-    if !key_clearly_ends && value.trim_end_matches('=').contains('=') {
+    if is_ambiguous_split(key, value) {
         return Err("it is ambiguous which `=` ends the key; write `KEY = VALUE`, with no `=` in the key".to_owned());
     }
-
-    // A pretty-printer breaks the line after the first bracket or after an element.
-    let ends_at_first_bracket = value.find(BRACKETS).is_some_and(|index| index + 1 == value.len());
-    let ends_after_element = value.starts_with(BRACKETS) && value.ends_with(',');
-    if ends_at_first_bracket || ends_after_element {
+    if seems_to_continue(value) {
         return Err("the value seems to continue on the next line; print it on one line".to_owned());
     }
     Ok((key, value))
+}
+
+/// Returns whether a later `=` may have been meant to end the key, as in `leader term=3 = n1`.
+fn is_ambiguous_split(key: &str, value: &str) -> bool {
+    // Both `state = a=1` and `state={a=1}` are clear.
+    let is_enclosed = value.starts_with(OPENING_BRACKETS) || value.starts_with('"');
+    let key_clearly_ends = key.ends_with(char::is_whitespace) || (is_enclosed && !value.contains(" = "));
+    // Trailing equals signs do not count, because Base64 ends with them.
+    !key_clearly_ends && value.trim_end_matches('=').contains('=')
+}
+
+/// Returns whether a value ends where a pretty-printer breaks its first line, as `State {` and `[1,` do.
+fn seems_to_continue(value: &str) -> bool {
+    let ends_at_first_bracket = value.split_once(OPENING_BRACKETS).is_some_and(|(_, after)| after.is_empty());
+    let ends_after_element = value.starts_with(OPENING_BRACKETS) && value.ends_with(',');
+    ends_at_first_bracket || ends_after_element
 }
 
 /// Returns the word after `preposition` if the text starts with that preposition, and the rest of the text.
@@ -118,7 +127,8 @@ fn parse_location(text: &str) -> Result<Location, String> {
     }
 }
 
-/// Parses a line of an SDK. Returns `None` unless the line is an event whose name starts with the word [`MARK`].
+/// Parses an SDK's event such as `{"@fact": {…}}`. A malformed event is an error if its name starts with the word
+/// [`MARK`]. Returns `None` for any other line.
 pub(super) fn of_event(line: &[u8]) -> Option<Result<Fact, String>> {
     // The name is found without a parser, so that a fact is recognized even in invalid JSON.
     let members = line.trim_ascii_start().strip_prefix(b"{")?;

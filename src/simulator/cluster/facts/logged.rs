@@ -15,16 +15,21 @@ const QUOTES: [char; 3] = ['"', '\'', '`'];
 /// Parses a line on stderr. Returns `None` if the line is not meant as a fact.
 pub(super) fn of_stderr(line: &[u8]) -> Option<Result<Fact, String>> {
     // Most lines have no mark, and need not be decoded.
-    marks(line).next()?;
+    if !has_mark(line) {
+        return None;
+    }
     let text = match str::from_utf8(line) {
         Ok(text) => text.to_owned(),
         // Invalid bytes are escaped, because replacing them would make different values equal.
         Err(_) => line.escape_ascii().to_string(),
     };
 
-    let (first_word, _) = line::first_word(&text);
-    let is_plain = first_word == MARK && !text.starts_with(char::is_whitespace);
-    let fact = if is_plain { of_message(&text) } else { of_logger(&text).or_else(|| line::of_event(line))? };
+    let fact = if starts_with_exact_mark(&text) {
+        of_message(&text)
+    } else {
+        // A logger's message is tried first, because its mark would otherwise count as misplaced.
+        of_logger(&text).or_else(|| near_miss(&text)).or_else(|| line::of_event(line))?
+    };
 
     // The length is checked last, because only facts have a limit.
     if line.len() > MAX_LINE_BYTES {
@@ -35,7 +40,17 @@ pub(super) fn of_stderr(line: &[u8]) -> Option<Result<Fact, String>> {
 
 /// Returns whether a line has a second fact, as it does if the first one lacks its newline.
 pub(super) fn has_several_facts(line: &str) -> bool {
-    candidates(line).nth(1).is_some()
+    marks_with_rule(line).nth(1).is_some()
+}
+
+fn has_mark(line: &[u8]) -> bool {
+    marks(line).next().is_some()
+}
+
+/// Returns whether a text starts with the mark as a whole word, correctly spelled and not indented.
+fn starts_with_exact_mark(text: &str) -> bool {
+    let (first_word, _) = line::first_word(text);
+    first_word == MARK && !text.starts_with(char::is_whitespace)
 }
 
 /// Returns the positions of the mark, in upper or lower case.
@@ -45,7 +60,7 @@ fn marks(line: &[u8]) -> impl Iterator<Item = usize> {
 }
 
 /// Returns the positions of the marks that are followed by a rule, even if they are misspelled as in `@facts:`.
-fn candidates(line: &str) -> impl Iterator<Item = usize> {
+fn marks_with_rule(line: &str) -> impl Iterator<Item = usize> {
     const STRAY_SUFFIXES: [char; 6] = ['s', 'S', ':', ',', '-', '_'];
 
     marks(line.as_bytes()).filter(|start| {
@@ -54,28 +69,42 @@ fn candidates(line: &str) -> impl Iterator<Item = usize> {
     })
 }
 
-fn has_candidate(line: &str) -> bool {
-    candidates(line).next().is_some()
+fn has_mark_with_rule(line: &str) -> bool {
+    marks_with_rule(line).next().is_some()
 }
 
-/// Parses a fact that is the message of a structured logger. A fact elsewhere in the line is an error, unless the line
-/// is source code. Returns `None` if the line is not meant as a fact.
+/// Parses a fact that is the message of a JSON or logfmt logger. Returns `None` if the line has no such message.
 fn of_logger(line: &str) -> Option<Result<Fact, String>> {
-    if let Some(start) = marks(line.as_bytes()).find(|&start| opens_message(&line[..start]))
-        && !is_logging_code(&line[..start])
-    {
-        let opening_quote = start - 1;
-        match leading_string(&line[opening_quote..]) {
-            Some(message) if resembles_fact(&message) => return Some(of_message(&message)),
-            None if has_candidate(line) => {
-                return Some(Err("the logger's message is not a valid JSON string".to_owned()));
-            }
-            Some(_) | None => {}
+    let Some(message) = leading_string(quoted_message(line)?) else {
+        // A broken message matters only if a fact would be lost with it.
+        if has_mark_with_rule(line) {
+            return Some(Err("the logger's message is not a valid JSON string".to_owned()));
         }
-    }
+        return None;
+    };
 
-    let start = candidates(line).next()?;
+    // A message such as `@factory started` only happens to begin like the mark.
+    let is_meant_as_fact = starts_with_exact_mark(&message) || has_mark_with_rule(&message);
+    if is_meant_as_fact { Some(of_message(&message)) } else { None }
+}
+
+/// Finds a logger's message that begins with the mark, and returns the rest of the line from its opening quote.
+fn quoted_message(line: &str) -> Option<&str> {
+    let before_mark = marks(line.as_bytes()).map(|start| &line[..start]).find(|before| opens_message(before))?;
+    // A stack trace may quote the call that logs a fact.
+    if is_logging_code(before_mark) {
+        return None;
+    }
+    let opening_quote = before_mark.rfind('"')?;
+    Some(&line[opening_quote..])
+}
+
+/// Rejects a fact whose mark is misspelled or misplaced. Returns `None` if no rule follows any mark, or if the line is
+/// source code.
+fn near_miss(line: &str) -> Option<Result<Fact, String>> {
+    let start = marks_with_rule(line).next()?;
     match &line[..start] {
+        // The mark is in the right place, so the parser explains what is wrong with it.
         "" => Some(of_message(line)),
         before if is_source_code(before) => None,
         _ => Some(Err(format!("`{MARK}` must start the line, or the message of a JSON or logfmt logger"))),
@@ -85,11 +114,6 @@ fn of_logger(line: &str) -> Option<Result<Fact, String>> {
 /// Decodes the quoted string at the start of a text. The common escapes of logfmt are those of JSON.
 fn leading_string(text: &str) -> Option<String> {
     Deserializer::from_str(text).into_iter().next()?.ok()
-}
-
-fn resembles_fact(message: &str) -> bool {
-    let (first_word, _) = line::first_word(message);
-    first_word == MARK || has_candidate(message)
 }
 
 /// Parses a text that must consist of the mark and one fact.
@@ -121,7 +145,8 @@ fn is_source_code(before: &str) -> bool {
     before.ends_with(QUOTES) && (is_indented || has_gutter || is_expression(before))
 }
 
-/// Like [`is_source_code`], for a text that [opens a message](opens_message). Loggers use padding and bars too.
+/// Returns whether a text that [opens a message](opens_message) is source code, as in `log(msg="`. Unlike in
+/// [`is_source_code`], indentation or a `|` is not enough, because loggers print them too.
 fn is_logging_code(before: &str) -> bool {
     let is_keyword_argument =
         before.starts_with([' ', '\t']) && before.ends_with("=\"") && !before.trim().contains(' ');
