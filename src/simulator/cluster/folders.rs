@@ -18,7 +18,7 @@ pub enum Folders {
 }
 
 impl Folders {
-    /// Picks a new temporary path.
+    /// Picks a new temporary path, and marks it for removal in case the process has to exit early.
     pub fn temporary() -> Self {
         let name = format!("gloomers-{:016x}", rand::random::<u64>());
         let root = std::env::temp_dir().join(name);

@@ -246,6 +246,8 @@ impl Cluster for Processes<'_> {
         }
     }
 
+    /// Writes the queued deliveries, and sleeps until a node prints to stdout, exits or accepts input again, or the
+    /// time `until` is reached. Returns at once if that time is so near that the writes are better batched.
     fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt> {
         if until.is_some_and(|until| self.should_coalesce(until)) {
             return Ok(());

@@ -52,7 +52,7 @@ pub struct Launch {
     pub is_server: bool,
     /// Whether the test has an option that real time does not support.
     pub needs_virtual_time: bool,
-    /// The watch that receives each line of the programs' stderr.
+    /// The watch that receives each line or traceback of the programs' stderr.
     pub dead_threads: DeadThreads,
 }
 

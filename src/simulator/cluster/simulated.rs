@@ -132,6 +132,7 @@ impl SimulatedCluster {
         let NodeHost { disk, process: Some(process), .. } = &mut self.hosts[node] else { return };
         let is_stalled = process.held_from.is_some() && disk.fault == Some(DiskFault::Stall);
         if is_stalled {
+            // `set_disk_fault` runs the process again when the stall ends.
             return;
         }
 
@@ -146,29 +147,17 @@ impl SimulatedCluster {
         self.schedule(node);
     }
 
-    /// Lets a process handle the lines and the timers that are due, and write its changes to disk. A pending kill
-    /// strikes during that write.
+    /// Lets a process handle what is due and write its changes to disk, and then releases its facts and its output. A
+    /// pending kill strikes during that write, if the process has woken up.
     fn take_turn(&mut self, node: usize) {
-        let NodeHost { clock, lag, wake_up_delay, disk, process, .. } = &mut self.hosts[node];
-        let process = process.as_mut().expect("only a node with a process gets a turn");
-        let next_timer = process.next_timer(clock, *lag + *wake_up_delay);
-        let is_timer_due = next_timer.is_some_and(|due| self.delays.node(node, due) <= self.now);
-        let is_line_due = process.has_line_due(self.now);
-        let wakes_up = is_timer_due || is_line_due;
+        let process = self.hosts[node].process.as_mut().expect("only a node with a process gets a turn");
         // The output from here on depends on this turn's write, which includes any write that was stalled.
         let output_start = process.held_from.take().unwrap_or(process.machine.output().len());
+        let has_woken_up = self.handle_due_events(node);
 
-        let age = Time::ZERO + clock.at(self.now).since(process.started);
-        process.read_due_lines(self.now, age);
-        // Input makes a node check its timers too, except on a slow node, whose timers must fire late.
-        if is_timer_due || (is_line_due && lag.is_zero()) {
-            process.machine.on_deadline(age);
-        }
-        if wakes_up {
-            *wake_up_delay = self.delays.waking();
-        }
-
-        if wakes_up && process.state == ProcessState::KillPending {
+        let NodeHost { disk, process, .. } = &mut self.hosts[node];
+        let process = process.as_mut().expect("handling events ends no process");
+        if has_woken_up && process.state == ProcessState::KillPending {
             let was_writing = process.tear_write(disk, &mut self.kills);
             // Half of the torn writes simulate a full disk instead of a kill.
             if !was_writing || self.kills.random() {
@@ -184,6 +173,28 @@ impl SimulatedCluster {
         if process.needs_forwarding() && !self.with_output.contains(&node) {
             self.with_output.push(node);
         }
+    }
+
+    /// Feeds a process the lines that are due, and fires its timers. Returns whether anything was due, in which case
+    /// the delay of its next wake-up is drawn anew.
+    fn handle_due_events(&mut self, node: usize) -> bool {
+        let NodeHost { clock, lag, wake_up_delay, process, .. } = &mut self.hosts[node];
+        let process = process.as_mut().expect("only a node with a process gets a turn");
+        let next_timer = process.next_timer(clock, *lag + *wake_up_delay);
+        let is_timer_due = next_timer.is_some_and(|due| self.delays.node(node, due) <= self.now);
+        let is_line_due = process.has_line_due(self.now);
+        if !is_timer_due && !is_line_due {
+            return false;
+        }
+
+        let age = Time::ZERO + clock.at(self.now).since(process.started);
+        process.read_due_lines(self.now, age);
+        // Input makes a node check its timers too, except on a slow node, whose timers must fire late.
+        if is_timer_due || lag.is_zero() {
+            process.machine.on_deadline(age);
+        }
+        *wake_up_delay = self.delays.waking();
+        true
     }
 
     /// Schedules the next event of a node.

@@ -199,7 +199,8 @@ impl TracedCluster {
         spawned.map_err(|error| self.tracer.explain_refusal(error))
     }
 
-    /// Writes the lines that are due to the nodes' stdin. Returns whether anything was written.
+    /// Writes the lines that are due to the nodes' stdin, and draws the next wake-up delay of each node that gets new
+    /// lines. Returns whether anything was written.
     fn feed(&mut self) -> bool {
         let mut has_written = false;
         for (node, host) in self.hosts.iter_mut().enumerate() {
@@ -225,7 +226,8 @@ impl TracedCluster {
         Ok(())
     }
 
-    /// Reads the output of every node that has run.
+    /// Reads the output of every node that has run, updates its backlog and its startup state, and queues the nodes
+    /// that have exited for [`Cluster::take_dead`].
     fn drain(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Drained {
         let now = self.tracer.now();
         let mut drained = Drained::default();
@@ -276,6 +278,7 @@ impl TracedCluster {
         let stderr_reads = if unread.stderr { reads } else { 0 };
         let now = self.tracer.now();
 
+        // The log must know which thread wrote which bytes before it gets them.
         log.next_writers.clear();
         for tracer::StderrSpan { start, thread, process } in self.tracer.take_stderr_spans(node) {
             log.next_writers.push((start, Writer { thread, process }));
@@ -340,6 +343,8 @@ impl Cluster for TracedCluster {
         pipes.lines.push_back((due, line.to_vec()));
     }
 
+    /// Runs the programs and advances the clock, until a node prints a line or exits, a thread is preempted, or the
+    /// time `until` is reached.
     fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt> {
         loop {
             self.feed();

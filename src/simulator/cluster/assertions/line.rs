@@ -162,23 +162,33 @@ fn with_quoted_floats(line: &str) -> Cow<'_, str> {
 
     let mut quoted = String::with_capacity(line.len());
     let mut rest = line;
-    let mut is_in_string = false;
-    let mut is_escaped = false;
     while let Some(next) = rest.chars().next() {
-        if !is_in_string && let Some(word) = WORDS.into_iter().find(|word| rest.starts_with(word)) {
+        if let Some(word) = WORDS.into_iter().find(|word| rest.starts_with(word)) {
             quoted.extend(["\"", word, "\""]);
             rest = &rest[word.len()..];
-            continue;
+        } else {
+            // A string is copied whole, so that the words in it stay as they are.
+            let length = if next == '"' { string_length(rest) } else { next.len_utf8() };
+            let (token, after) = rest.split_at(length);
+            quoted.push_str(token);
+            rest = after;
         }
-
-        match next {
-            _ if is_escaped => is_escaped = false,
-            '\\' => is_escaped = true,
-            '"' => is_in_string = !is_in_string,
-            _ => {}
-        }
-        quoted.push(next);
-        rest = &rest[next.len_utf8()..];
     }
     quoted.into()
+}
+
+/// Returns the length in bytes of the JSON string that starts a text, with its quotes. An unclosed one takes it all.
+fn string_length(text: &str) -> usize {
+    let mut after_opening_quote = text.bytes().enumerate().skip(1);
+    while let Some((index, byte)) = after_opening_quote.next() {
+        match byte {
+            b'"' => return index + 1,
+            b'\\' => {
+                // The escaped byte cannot close the string.
+                after_opening_quote.next();
+            }
+            _ => {}
+        }
+    }
+    text.len()
 }

@@ -89,7 +89,8 @@ impl FilterProcess {
         Ok(Self { process, is_reaped: false, reaper, stderr: Vec::new() })
     }
 
-    /// Serves the pipes until the program exits, and returns its stdout.
+    /// Serves the pipes until the program exits, kills the rest of its process group, and returns its stdout. The end
+    /// of its stderr is kept in `self.stderr`, even after an error.
     fn finish(&mut self, mut input: impl Iterator<Item = String>, limit: Duration) -> Result<Vec<u8>, FilterError> {
         let started = Instant::now();
         let mut pipes = FilterPipes::take_from(&mut self.process)?;
@@ -136,6 +137,7 @@ impl FilterProcess {
             self.is_reaped = true;
             kill_process_group(Pid::from_child(&self.process), Signal::KILL).ok();
             self.process.kill().ok();
+            // The reaper must stop before `wait` frees the group's ID for reuse.
             self.reaper = None;
         }
         self.process.wait()

@@ -159,6 +159,7 @@ impl SignalGuard<'_> {
 impl Drop for SignalGuard<'_> {
     fn drop(&mut self) {
         self.0.uncaught.store(true, Ordering::SeqCst);
+        // After a signal the guard stays counted, so that `is_caught` holds while partial results are reported.
         if !is_raised() {
             GUARDS.fetch_sub(1, Ordering::SeqCst);
         }

@@ -51,6 +51,7 @@ impl RunFiles {
         }
 
         let Some(destination) = &self.files else { return Ok(()) };
+        // These two must not be moved along with the tree below.
         remove_tree(&data_folders);
         remove_tree(&tree.join(SYSTEM));
 

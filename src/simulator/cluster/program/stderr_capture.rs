@@ -100,6 +100,7 @@ impl StderrCapture {
     /// returns the trace's cause and location instead.
     pub(in crate::cluster) fn tail(&self, recent: &RecentLines) -> Vec<String> {
         let lines = recent.lines();
+        // The parser has not seen a traceback that is still held back, so its last trace would be an older one.
         if self.untangler.awaits_error() {
             return lines;
         }
