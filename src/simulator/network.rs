@@ -296,7 +296,8 @@ impl Network {
         self.route(None, src, dest, body, None, now)
     }
 
-    /// Sends a message. `writer` is the node that printed the message, if a node did.
+    /// Creates a message, records it as sent and submits it for delivery. Only messages between servers have latency
+    /// and message faults. `writer` is the node that printed the message, if a node did.
     fn route(
         &mut self,
         writer: Option<usize>,
@@ -315,6 +316,7 @@ impl Network {
         let has_client = touches_client(src, dest);
         let deadline = if has_client { now } else { now + self.latencies.next_latency() };
 
+        // Successive equal bodies, such as the `topology` for each node, share one allocation.
         if *self.latest_body != *body {
             self.latest_body = body.into();
         }
@@ -358,6 +360,7 @@ impl Network {
         let journal = self.journal.as_mut()?;
         journal.count_on_link(Endpoint::new(message.from), Endpoint::new(message.receiver));
         journal.record(has_client, || {
+            // A client's `init` lists all nodes, which would fill the journal of a large cluster.
             let abridged = if message.from.is_none() { abridged_init(&body_without_list) } else { None };
             MessageRecord {
                 id: message.id,
@@ -376,6 +379,7 @@ impl Network {
     /// Removes the next message for `receiver` if it is due by `now`, and returns it with its due time.
     pub fn take(&mut self, receiver: usize, now: Time) -> Option<(Time, Message)> {
         let taken = self.receivers[receiver].inbox.take(now, &mut self.delays);
+        // The inbox may have dropped blocked messages even if it has returned none.
         self.on_inbox_changed(receiver, now, Fate::Partitioned);
         let (due, message) = taken?;
         self.record_received(&message, now);

@@ -26,6 +26,7 @@ impl Network {
             among_nodes.push(senders.iter().copied().filter(|sender| *sender < nodes).collect());
         }
         self.cut(&among_nodes);
+        // `cut` has also set the links, so this must come last to add the client programs to them.
         self.links.cut(grudges);
     }
 

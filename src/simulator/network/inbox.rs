@@ -185,11 +185,11 @@ impl Inbox {
         }
         self.queue.insert((message.deadline, self.pushed), message);
         self.pushed += 1;
-        self.hold(now, ThreadState::Idle, delays);
+        self.hold_next(now, ThreadState::Idle, delays);
     }
 
     /// Returns when a message is due under `Free` delivery: after its jitter, and after any earlier message on its link
-    /// that it must not overtake.
+    /// that it must not overtake. Remembers that time for the link's next message.
     fn schedule_free_delivery(&mut self, message: &Message, order: LinkOrder, delays: &mut Delays) -> Time {
         let planned = message.deadline;
         let mut due = delays.delivery(planned, ThreadState::Sleeping);
@@ -197,6 +197,7 @@ impl Inbox {
             && let Some(from) = message.from
         {
             let previous = self.latest.entry(from).or_default();
+            // Jitter alone must not reorder two messages whose planned deadlines are in order.
             let must_follow_previous = order == LinkOrder::Kept || planned >= previous.planned;
             if must_follow_previous {
                 due = due.max(previous.due);
@@ -207,6 +208,9 @@ impl Inbox {
     }
 
     /// Removes the next message if it is due by `now`, and returns it with its due time.
+    ///
+    /// The messages that a restarted node does not admit yet are set aside. Once it admits them, they go before the
+    /// queue and count as due at `now`.
     pub(super) fn take(&mut self, now: Time, delays: &mut Delays) -> Option<(Time, Message)> {
         if let Some(index) = self.first_admitted() {
             return self.early.remove(index).map(|(_, message)| (now, message));
@@ -214,6 +218,7 @@ impl Inbox {
         loop {
             let (due, message) = self.take_queued(now, delays)?;
             if self.admission.admits(&message) {
+                // This is the awaited `init`, and the node may need other servers to answer it.
                 if matches!(self.admission, Admission::Init(_)) {
                     self.admission = Admission::Servers;
                 }
@@ -227,11 +232,13 @@ impl Inbox {
         self.early.iter().position(|(_, message)| self.admission.admits(message))
     }
 
+    /// Removes the next queued message that is due by `now`, whether or not the node admits it. Drops the blocked
+    /// messages that come to the front of the queue.
     fn take_queued(&mut self, now: Time, delays: &mut Delays) -> Option<(Time, Message)> {
         match self.delivery {
             Delivery::Held => {
                 let taken = self.held.take_if(|(due, _)| *due <= now)?;
-                self.hold(now, ThreadState::Running, delays);
+                self.hold_next(now, ThreadState::Running, delays);
                 Some(taken)
             }
             Delivery::Free => {
@@ -265,8 +272,9 @@ impl Inbox {
         held.chain(self.queue.iter().map(|((due, _), message)| (*due, message)))
     }
 
-    /// With `Held` delivery, lets an idle thread take the next message that is not blocked by a partition.
-    fn hold(&mut self, now: Time, thread: ThreadState, delays: &mut Delays) {
+    /// With `Held` delivery, lets the thread take the next message unless it has one, and drops the blocked messages
+    /// before it. `thread` is the state that determines the jitter if the thread need not sleep for the message.
+    fn hold_next(&mut self, now: Time, thread: ThreadState, delays: &mut Delays) {
         if self.delivery == Delivery::Free {
             return;
         }

@@ -70,6 +70,7 @@ struct NumberedStall {
 impl RecentStalls {
     /// Returns the stall of `owner` with this number, and calls `draw` only if that stall is not cached.
     fn get(&self, owner: u64, number: u64, draw: impl FnOnce() -> Range<Time>) -> Range<Time> {
+        // Each owner has `RECENT_STALLS` consecutive slots, which its stalls use in rotation.
         let index = usize::try_from(owner * RECENT_STALLS + number % RECENT_STALLS).expect("a test has few nodes");
         let mut stalls = self.0.borrow_mut();
         if stalls.len() <= index {

@@ -176,6 +176,7 @@ impl Journal {
     /// Records the fate of one copy of a message.
     pub(super) fn settle(&mut self, slot: Slot, now: Time, fate: Fate) {
         let Some(index) = slot.0.checked_sub(self.earlier.count) else {
+            // The message is in the journal that this one continues. `append` applies the fate there.
             self.earlier.fates.push((slot, now, fate));
             return;
         };

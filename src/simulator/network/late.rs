@@ -82,7 +82,8 @@ impl LateMessages {
         }
     }
 
-    /// Adds random lateness to the random `faults` of a message.
+    /// Adds random lateness to the random `faults` of a message, unless it is dropped. The message counts as late once,
+    /// whether it is postponed, its copy is, or both.
     pub(super) fn draw(&mut self, faults: &mut Faults) {
         if self.share == 0.0 || faults.contains(&MessageFault::Dropped) {
             return;
@@ -174,22 +175,24 @@ impl Network {
         postponed.chain(held).filter(move |(_, message)| message.receiver == Some(receiver))
     }
 
-    /// Puts one copy of a message into its receiver's queue, after `wait` and after the faults of its link.
-    pub(super) fn admit(&mut self, message: Message, mut wait: Duration, now: Time) {
-        let mut is_held = false;
-        let mut predecessor_due = None;
-        if let Some(Link { from, to }) = message.link() {
-            wait = wait.saturating_add(self.links.take_lag(from, to));
-            is_held = self.links.is_held(from, to);
-            if self.late.keeps_order {
-                predecessor_due = self.late.last_on(Link { from, to });
-            }
-        }
+    /// Puts one copy of a message into its receiver's queue, after `wait` and after the faults of its link. A message
+    /// that has to wait meets a hold only when its wait ends.
+    pub(super) fn admit(&mut self, message: Message, wait: Duration, now: Time) {
+        let Some(link) = message.link() else {
+            assert!(wait.is_zero(), "only messages between servers are postponed");
+            self.push(message, now);
+            return;
+        };
+        let wait = wait.saturating_add(self.links.take_lag(link.from, link.to));
 
-        if !wait.is_zero() || predecessor_due.is_some() {
-            let until = predecessor_due.unwrap_or(Time::ZERO).max(now + wait);
-            self.late.postpone(KeptMessage::new(message, now), until);
-        } else if is_held {
+        if self.late.keeps_order
+            && let Some(predecessor_due) = self.late.last_on(link)
+        {
+            // The message must not overtake an earlier one that is still postponed.
+            self.late.postpone(KeptMessage::new(message, now), predecessor_due.max(now + wait));
+        } else if !wait.is_zero() {
+            self.late.postpone(KeptMessage::new(message, now), now + wait);
+        } else if self.links.is_held(link.from, link.to) {
             self.hold_or_release(KeptMessage::new(message, now), now);
         } else {
             self.push(message, now);
@@ -217,6 +220,7 @@ impl Network {
         self.push(Message { deadline: now + latency, ..message }, now);
     }
 
+    /// Puts a message into its receiver's queue, under the rule for overtaking that applies to this test.
     fn push(&mut self, message: Message, now: Time) {
         let receiver = message.receiver.expect("a message is addressed to a client or to a receiver");
         let is_random = self.conditions.latency.shape != Shape::Constant || self.late.has_listed_latencies;

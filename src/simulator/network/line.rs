@@ -175,13 +175,15 @@ pub(super) fn parse_with<'a>(line: &'a str, lists: &mut ListCache) -> Result<Env
     }
 }
 
-/// Parses a line with its first list removed. Returns `None` unless that list is a field of a well-formed body.
+/// Parses a line's first list through the cache, and the rest as JSON with `[]` in the list's place. Returns `None`
+/// unless the line is exactly one valid message and the list is a field of its body.
 fn parse_around_list<'a>(line: &'a str, lists: &mut ListCache) -> Option<Envelope<'a>> {
     let list_start = memchr::memchr(b'[', line.as_bytes())?;
     let (list, length) = lists.read(&line[list_start..], Separator::Comma)?;
     let short_line = with_empty_list(line, list_start, length);
     let Envelope { src, dest, body: short_body, rest, .. } = parse(&short_line).ok()?;
 
+    // The two lines are equal up to the list, so a body that contains it starts at the same offset in both.
     let body_start = offset_in(&short_line, short_body)?;
     let is_in_body = (body_start..body_start + short_body.len()).contains(&list_start);
     if !rest.is_empty() || !is_in_body {
@@ -218,6 +220,7 @@ pub(super) fn parse(line: &str) -> Result<Envelope<'_>, BadLine> {
         return Err(BadLine::ByteOrderMark);
     }
     if !line.starts_with('{') {
+        // The line is no message. It is parsed only to tell malformed JSON from a value of another type.
         let mut values = serde_json::Deserializer::from_str(line).into_iter::<&RawValue>();
         return Err(match values.next() {
             Some(Err(error)) => not_json(&error),
@@ -227,7 +230,7 @@ pub(super) fn parse(line: &str) -> Result<Envelope<'_>, BadLine> {
     parse_object(line)
 }
 
-/// Parses the envelope on a line that begins with a JSON object.
+/// Parses the envelope on a line that begins with a JSON object. A missing or null body counts as an empty one.
 fn parse_object(line: &str) -> Result<Envelope<'_>, BadLine> {
     let (members, rest) = json::members_and_rest(line).map_err(|error| not_json(&error))?;
     let mut src = None;

@@ -37,19 +37,12 @@ impl LineSplitter {
         }
 
         while let Some(end) = memchr::memchr2(b'\n', b'\r', bytes) {
-            if self.partial.is_empty() {
-                on_line(&bytes[..end]);
-            } else {
-                self.keep(&bytes[..end]);
-                on_line(&self.partial);
-                self.partial.clear();
-                self.partial.shrink_to(RETAINED_CAPACITY);
-            }
-            self.unended = 0;
+            self.complete_line(&bytes[..end], &mut on_line);
 
             let ends_with_return = bytes[end] == b'\r';
             bytes = &bytes[end + 1..];
             if ends_with_return {
+                // A `\n` that follows is part of the same terminator, even if it comes with the next call.
                 self.after_return = bytes.is_empty();
                 bytes = bytes.strip_prefix(b"\n").unwrap_or(bytes);
             }
@@ -59,6 +52,20 @@ impl LineSplitter {
         self.keep(bytes);
     }
 
+    /// Passes the buffered start of a line and its `tail` to `on_line`. A line that arrived whole is not copied.
+    fn complete_line(&mut self, tail: &[u8], on_line: &mut impl FnMut(&[u8])) {
+        if self.partial.is_empty() {
+            on_line(tail);
+        } else {
+            self.keep(tail);
+            on_line(&self.partial);
+            self.partial.clear();
+            self.partial.shrink_to(RETAINED_CAPACITY);
+        }
+        self.unended = 0;
+    }
+
+    /// Buffers as many of the bytes as fit within the maximum length.
     fn keep(&mut self, bytes: &[u8]) {
         let capacity = self.max_length.saturating_sub(self.partial.len());
         self.partial.extend_from_slice(&bytes[..bytes.len().min(capacity)]);

@@ -59,16 +59,18 @@ impl Network {
     pub fn plan(&mut self, link: Link, number: Option<u32>, fault: MessageFault) -> MessagePosition {
         let messages_sent = self.journal.as_ref().map_or(0, |journal| journal.count(link));
         let mut packets = self.links.packets();
-        let may_select_packet = messages_sent == 0;
-        let sent = if may_select_packet { packets.sent(link) } else { messages_sent };
-        let position = MessagePosition { link, number: number.unwrap_or(sent.saturating_add(1)) };
+        let has_messages = messages_sent > 0;
+        let has_only_packets = !has_messages && packets.sent(link) > 0;
+        let last_number = if has_only_packets { packets.sent(link) } else { messages_sent };
+        let position = MessagePosition { link, number: number.unwrap_or(last_number.saturating_add(1)) };
 
-        // A number that was derived from the count of packets says nothing about messages.
-        let may_select_message = number.is_some() || sent == messages_sent;
-        if may_select_message {
+        // Until a link has carried a message, either kind of traffic may follow, so the fault is planned for both. The
+        // exception is a number that comes from the count of packets, which says nothing about messages.
+        let is_packet_number = number.is_none() && has_only_packets;
+        if !is_packet_number {
             add(self.faults.planned.entry(position).or_default(), fault, self.faults.combines);
         }
-        if may_select_packet {
+        if !has_messages {
             packets.plan(position, fault, self.faults.combines);
         }
         position
@@ -133,20 +135,24 @@ impl Network {
             }
         }
 
-        // A plan needs these times to repeat the run.
+        self.record_timing(&message, copies, now);
+        self.submit(message, copies, writer, now);
+    }
+
+    /// Records the times of a message that differ from the defaults. A plan needs them to repeat the run.
+    fn record_timing(&mut self, message: &Message, copies: Copies, now: Time) {
         let latency = message.deadline.since(now);
         if latency != Duration::from_millis(self.conditions.latency.mean_ms) {
-            self.record_choice(&message, MessageFault::Delayed(latency));
+            self.record_choice(message, MessageFault::Delayed(latency));
         }
         if !copies.postponed_by.is_zero() {
-            self.record_choice(&message, MessageFault::Postponed(copies.postponed_by));
+            self.record_choice(message, MessageFault::Postponed(copies.postponed_by));
         }
         if let Some(after) = copies.repeated_after
             && !after.is_zero()
         {
-            self.record_choice(&message, MessageFault::RepeatedAfter(after));
+            self.record_choice(message, MessageFault::RepeatedAfter(after));
         }
-        self.submit(message, copies, writer, now);
     }
 
     /// Records in the journal that a message had an unusual latency, was kept for a while, or got a stale reply.
@@ -163,9 +169,11 @@ impl Network {
         }
     }
 
-    /// Returns the faults of a message between servers that was just sent. Scripted faults replace random ones.
+    /// Returns the faults of a message between servers that was just sent. Scripted faults replace random ones, and are
+    /// recorded as applied.
     fn pick_faults(&mut self, message: &Message, now: Time) -> Faults {
         let link = message.link().expect("the message is between servers");
+        // From now on, the steps for this link apply to its messages and not to its packets.
         self.links.packets().on_message(link);
 
         let mut scripted = self.apply_planned_faults(link);
@@ -195,7 +203,8 @@ impl Network {
         faults
     }
 
-    /// Draws the random loss, duplication and lateness of a message on a link.
+    /// Draws and counts the random loss, duplication and lateness of a message on a link. A restarted node may be
+    /// spared loss and lateness until it is set up, but its messages can still be duplicated.
     fn draw_faults(&mut self, link: Link) -> Faults {
         let is_spared = self.faults.spares_setup && (self.is_setting_up(link.from) || self.is_setting_up(link.to));
         let Conditions { loss, duplication, .. } = self.conditions;

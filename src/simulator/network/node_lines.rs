@@ -77,21 +77,33 @@ impl TrailingText {
 pub(super) struct MutedOutput {
     lines: VecDeque<String>,
     /// Whether the node has since printed a line that looks like a message, after which no more lines are kept.
-    is_over: bool,
+    has_trace_ended: bool,
 }
 
 impl MutedOutput {
-    fn keep(&mut self, line: &[u8]) {
-        self.is_over |= line.starts_with(b"{");
-        if self.is_over {
+    /// Adds a line of a possible stack trace, of which only the last [`TRACE_LINES`] lines are kept. The trace ends for
+    /// good at the first line that looks like a JSON message, because the node has then resumed its normal output.
+    fn add_trace_line(&mut self, line: &[u8]) {
+        let looks_like_message = line.starts_with(b"{");
+        if looks_like_message {
+            self.has_trace_ended = true;
+        }
+        if self.has_trace_ended {
             return;
         }
+
         if self.lines.len() == TRACE_LINES {
             self.lines.pop_front();
         }
-        let start = &line[..line.len().min(TRACE_BYTES)];
-        self.lines.push_back(String::from_utf8_lossy(start).replace(char::is_control, " ").trim_end().to_owned());
+        self.lines.push_back(printable_excerpt(line));
     }
+}
+
+/// Returns the first [`TRACE_BYTES`] bytes of a line as text, with spaces in place of control characters.
+fn printable_excerpt(line: &[u8]) -> String {
+    let excerpt = &line[..line.len().min(TRACE_BYTES)];
+    let printable = String::from_utf8_lossy(excerpt).replace(char::is_control, " ");
+    printable.trim_end().to_owned()
 }
 
 impl Network {
@@ -101,7 +113,7 @@ impl Network {
     /// `None`.
     pub fn accept(&mut self, node: usize, line: &[u8], now: Time) -> Result<Option<Message>, &Muted> {
         if let Some(output) = &mut self.receivers[node].muted {
-            output.keep(line);
+            output.add_trace_line(line);
             if let Some(journal) = &mut self.journal {
                 journal.record_ignored(line, self.next_id, now);
             }
@@ -125,7 +137,7 @@ impl Network {
         let message = self.route(Some(node), &envelope.src, &envelope.dest, envelope.body, envelope.array, now)?;
 
         if !envelope.rest.is_empty() {
-            self.note_unread(node, envelope.rest);
+            self.count_trailing_text(node, envelope.rest);
         }
         let Receiver { name, spoofed_src, .. } = &mut self.receivers[node];
         if spoofed_src.is_none() && message.src != *name {
@@ -149,7 +161,7 @@ impl Network {
         self.muted.last().expect("an entry was just pushed")
     }
 
-    fn note_unread(&mut self, node: usize, rest: &str) {
+    fn count_trailing_text(&mut self, node: usize, rest: &str) {
         let name = &self.receivers[node].name;
         match self.unread.iter_mut().find(|unread| unread.node == *name) {
             Some(unread) => unread.lines += 1,

@@ -29,6 +29,7 @@ impl Network {
             Some(node) => self.delays.reading(&mut self.receivers[node].reader, now),
             None => now,
         };
+        // The latency starts only when the network reads the message.
         message.deadline = message.deadline + read_at.since(now);
         let written = Written { message, copies };
 
@@ -78,7 +79,8 @@ impl Network {
         messages.filter(move |(_, message)| message.receiver == Some(receiver))
     }
 
-    /// Puts a message into its client's mailbox, or admits each of its copies to the network.
+    /// Puts a message into its client's mailbox, or admits each of its copies to the network. Partitions of client
+    /// programs drop their messages here, because the inboxes know only the partitions between servers.
     fn enqueue(&mut self, Written { message, copies }: Written, now: Time) {
         if self.is_cut_for_client(&message) {
             self.links.count_partitioned();

@@ -37,12 +37,13 @@ impl PacketFaults {
         }
     }
 
-    /// Counts a packet with data, and returns the faults that apply to it.
+    /// Counts a packet with data, and returns the faults that apply to it. Records for each fault whether it applied.
     pub(super) fn on_packet(&mut self, link: Link, is_datagram: bool) -> Faults {
         let sent = self.sent.entry(link).or_default();
         *sent = sent.saturating_add(1);
         let position = MessagePosition { link, number: *sent };
         let planned = self.planned.remove(&position).unwrap_or_default();
+        // Once a link has carried a message, its planned faults apply only to messages.
         if self.with_messages.contains(&link) {
             return Faults::new();
         }

@@ -62,9 +62,11 @@ impl Selections {
         self.matched[number]
     }
 
-    /// Adds the faults for a message that is sent `now` to `faults`. `kind` is the message's type.
+    /// Counts a message of type `kind` towards the selections of its link whose periods include `now`. Each selection
+    /// that counts down to this message adds its fault to `faults`, and is then finished.
     pub(super) fn apply(&mut self, link: Link, now: Time, kind: &str, faults: &mut Faults) {
-        if self.matched.is_empty() {
+        // Most tests have no selections, and can skip hashing the link.
+        if self.links.is_empty() {
             return;
         }
         let Some(LinkSelections { pending, active }) = self.links.get_mut(&link) else { return };
@@ -80,7 +82,9 @@ impl Selections {
             selection.nth -= 1;
             if selection.nth == 0 {
                 self.matched[*number] = true;
-                self.has_new_fault |= !matches!(selection.fault, MessageFault::Delayed(_) | MessageFault::Stale(_));
+                let occurs_in_healthy_test =
+                    matches!(selection.fault, MessageFault::Delayed(_) | MessageFault::Stale(_));
+                self.has_new_fault |= !occurs_in_healthy_test;
                 faults.push(selection.fault);
             }
         }

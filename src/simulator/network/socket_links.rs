@@ -94,11 +94,12 @@ impl SocketLinks {
         self.0.borrow_mut().loss = share;
     }
 
-    /// Returns the latency of a packet sent now from one node to another, or `None` if the packet is dropped.
+    /// Draws the latency of a packet sent now from one node to another. A dropped packet is counted and has none.
     #[must_use]
     pub fn latency(&self, from: usize, to: usize) -> Option<Duration> {
         let is_cut = self.is_cut(from, to);
         let LinkState { latency, loss, rng, counts, .. } = &mut *self.0.borrow_mut();
+        // The draws are made even on a cut link, because stored seeds depend on them.
         let drawn_latency = latency.draw(rng);
         let is_lost = *loss > 0.0 && rng.random_bool(*loss);
 
