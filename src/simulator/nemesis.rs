@@ -137,12 +137,17 @@ impl Fault {
 
     /// Returns the operation that heals this fault on all nodes.
     pub fn end(self) -> NemesisAction {
-        // Several faults can share an end, which counts as the end of the first of them in the table.
-        NemesisAction {
-            transition: FaultTransition::of(self.spec().operations.end).expect("the name comes from the table"),
-            invocation_value: if self.family().is_of_links() { Value::Nil } else { Value::keyword("all") },
-            effect: FaultEffect::End,
-        }
+        // In the history, the value names the nodes to heal. A fault of links always ends as a whole, so it names none.
+        let invocation_value = if self.family().is_of_links() { Value::Nil } else { Value::keyword("all") };
+        let transition = FaultTransition::Ends(self.first_with_same_end());
+        NemesisAction { transition, invocation_value, effect: FaultEffect::End }
+    }
+
+    /// Returns the first fault in the table that the same operation ends. For example, `start` ends both a kill and a
+    /// wipe. The history stores only the operation's name, so it always reads as the end of a kill.
+    fn first_with_same_end(self) -> Self {
+        let end = self.spec().operations.end;
+        Self::ALL.into_iter().find(|fault| fault.spec().operations.end == end).expect("the table has this fault")
     }
 
     /// Returns the operation that heals this fault on some hosts.

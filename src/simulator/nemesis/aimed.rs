@@ -109,7 +109,7 @@ struct Ambush {
     kind: Option<usize>,
     /// Earlier messages do not count.
     from: Time,
-    /// When the nemesis strikes. A message that it waits for moves this time forward.
+    /// When the nemesis strikes. The awaited message resets this time to shortly after that message.
     at: Time,
     /// That message, once it has been sent.
     found: Option<AwaitedMessage>,
@@ -233,7 +233,8 @@ impl AimedNemesis {
         [self.scheduled.due(), ambush_due, chase_due].iter().flatten().min().copied()
     }
 
-    /// Returns the next action that is due by `now`. `roles` lists the nodes of each role that they have reported.
+    /// Schedules the faults of a strike or a chase whose time has come, and then removes and returns the next action
+    /// that is due by `now`. `roles` lists the nodes of each role that they have reported.
     pub fn next_action(&mut self, now: Time, roles: impl FnOnce() -> Vec<Vec<usize>>) -> Option<NemesisAction> {
         if let Some(ambush) = &self.ambush
             && ambush.at <= now

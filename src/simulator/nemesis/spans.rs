@@ -248,7 +248,7 @@ impl FaultSpans {
         if let Some(index) = self.pending.iter().position(|(_, invocation)| invocation.f == op.f) {
             let (invoked, invocation) = self.pending.remove(index);
             self.complete(op, &invocation.value, invoked, point);
-        } else if op.value.entries().is_some() || links(&op.value).is_some() {
+        } else if is_outcome(&op.value) {
             // A history that was written by hand may have only the outcome.
             self.complete(op, &Value::Nil, point, point);
         } else {
@@ -284,6 +284,7 @@ impl FaultSpans {
             if !is_change(outcome) && damage.is_none() {
                 continue;
             }
+            // An outcome is either a keyword such as `:killed`, or an amount such as `{:late-ms 200}`.
             let is_amount = outcome.entries().is_some();
             let span = FaultSpan {
                 host: Some(host.to_owned()),
@@ -337,6 +338,11 @@ impl FaultSpans {
         }
         self.active.retain(|&index| self.spans[index].end.is_none());
     }
+}
+
+/// Returns whether a value lists the affected hosts or links, as only that of a completion does.
+fn is_outcome(value: &Value) -> bool {
+    value.entries().is_some() || links(value).is_some()
 }
 
 /// Returns whether an operation with this outcome for a host did anything to that host.

@@ -415,6 +415,7 @@ impl Scenario {
     pub fn parse(text: &str, nodes: &[String]) -> Result<ParsedScenario, ScenarioError> {
         let mut reader = Reader::default();
         let scenario = reader.read_all(text, nodes)?;
+        // If the file has no steps, a misspelled key is a more useful error than their absence.
         if scenario.plan().is_some() || scenario.is_empty() {
             reader.deny_ignored_keys()?;
         }

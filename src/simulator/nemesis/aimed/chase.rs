@@ -83,6 +83,7 @@ impl Chase {
     /// Counts a message to the new leader. The cut becomes due with the last allowed answer.
     fn count_answer(&mut self, kind: usize, now: Time) {
         let Some(answers) = &mut self.answers else { return };
+        // The first message to the leader decides which type counts as an answer.
         if answers.kind.is_some_and(|answer_kind| answer_kind != kind) {
             return;
         }
@@ -98,7 +99,9 @@ impl Chase {
     fn on_new_leader(&mut self, leader: usize, now: Time, rng: &mut ChaCha8Rng) {
         self.next = Some(leader);
         self.due = now + INSTANT + self.scale.interval;
-        if rng.random_ratio(1, SPARED_ONE_IN) {
+        // A spared leader serves clients for the whole interval, so that they see any damage.
+        let is_spared = rng.random_ratio(1, SPARED_ONE_IN);
+        if is_spared {
             return;
         }
 

@@ -53,32 +53,40 @@ impl Schedule {
     ///
     /// A fault that replaces an earlier one also replaces its end. Otherwise a host with two faults gets the later end.
     fn add_end(&mut self, at: Time, fault: Fault, mut hosts: Vec<usize>) {
-        let family = fault.family();
-        let replaces_earlier = family.replaces(family);
         let had_hosts = !hosts.is_empty();
-
-        for (other_at, entry) in &mut self.entries {
-            if let Scheduled::End(other, other_hosts) = entry
-                && other.family() == family
-            {
-                if replaces_earlier || *other_at <= at {
-                    other_hosts.retain(|host| !hosts.contains(host));
-                } else {
-                    hosts.retain(|host| !other_hosts.contains(host));
-                }
-            }
-        }
-        // An end of this family is obsolete if it has lost all its hosts, or belongs to an earlier fault of links.
-        self.entries.retain(|(_, entry)| match entry {
-            Scheduled::End(other, other_hosts) => other.family() != family || !other_hosts.is_empty(),
-            Scheduled::Start(..) => true,
-        });
+        self.keep_one_end_per_host(fault.family(), at, &mut hosts);
+        self.remove_ends_without_hosts(fault.family());
 
         let all_hosts_end_later = had_hosts && hosts.is_empty();
         if !all_hosts_end_later {
             hosts.sort_unstable();
             self.insert(at, Scheduled::End(fault, hosts));
         }
+    }
+
+    /// Compares a new end with the scheduled ends of its family. A host that is in both stays only in the end that
+    /// prevails: the new one if the family's faults replace each other, and otherwise the later one.
+    fn keep_one_end_per_host(&mut self, family: Family, new_at: Time, new_hosts: &mut Vec<usize>) {
+        for (old_at, entry) in &mut self.entries {
+            if let Scheduled::End(old_fault, old_hosts) = entry
+                && old_fault.family() == family
+            {
+                let new_end_prevails = family.replaces(family) || *old_at <= new_at;
+                if new_end_prevails {
+                    old_hosts.retain(|host| !new_hosts.contains(host));
+                } else {
+                    new_hosts.retain(|host| !old_hosts.contains(host));
+                }
+            }
+        }
+    }
+
+    /// Removes the ends of a family that have lost all their hosts, or that belong to an earlier fault of links.
+    fn remove_ends_without_hosts(&mut self, family: Family) {
+        self.entries.retain(|(_, entry)| match entry {
+            Scheduled::End(fault, hosts) => fault.family() != family || !hosts.is_empty(),
+            Scheduled::Start(..) => true,
+        });
     }
 
     /// Inserts an entry after all entries that are due at the same time or earlier.

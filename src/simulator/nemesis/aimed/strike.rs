@@ -246,7 +246,7 @@ impl<'a> Strike<'a> {
         let kills_all = self.scale.is_durable && self.rng.random_ratio(1, 3);
         let killed = if kills_all { (0..nodes).collect() } else { stalled.clone() };
         if !killed.contains(&victim) {
-            // The victim still has the data that the others lose.
+            // The victim still has the data that the others lose, so it is cut off when they are killed.
             self.isolate(victim, BlockedDirections::Both, stall_length);
         }
 

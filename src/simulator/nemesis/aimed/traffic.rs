@@ -85,22 +85,32 @@ impl ObservedTraffic {
             return None;
         }
 
-        // A leader that is cut off goes on sending, but it no longer matters to the others.
-        let weight = if sent.is_cut { 0.0 } else { 1.0 };
-        let count = self.activity_of(sent.from, sent.at) + weight;
-        self.activity[sent.from] = DecayingCount { count, counted_at: sent.at };
-
-        let may_add_kind = sent.to != Recipient::Service && self.kinds.len() < MAX_KINDS;
-        if may_add_kind && !self.kinds.contains_key(&sent.kind) {
-            self.kinds.insert(sent.kind.clone(), self.kinds.len());
-        }
-        let index = *self.kinds.get(&sent.kind)?;
+        self.add_activity(sent);
+        let index = self.intern_kind(sent)?;
 
         let usage = self.by_sender.entry((sent.from, index)).or_insert(KindUsage { count: 0, last_sent: sent.at });
         let is_change = usage.count == 0 || sent.at.since(usage.last_sent) >= self.window;
         usage.count += 1;
         usage.last_sent = sent.at;
         Some(ObservedKind { index, is_change })
+    }
+
+    /// Lets the sender's activity decay up to the time of a message, and adds that message.
+    fn add_activity(&mut self, sent: &Sent) {
+        // A leader that is cut off goes on sending, but it no longer matters to the others.
+        let weight = if sent.is_cut { 0.0 } else { 1.0 };
+        let count = self.activity_of(sent.from, sent.at) + weight;
+        self.activity[sent.from] = DecayingCount { count, counted_at: sent.at };
+    }
+
+    /// Returns the index of a message's type. A new type gets the next index, unless the message goes to a service or
+    /// there are already [`MAX_KINDS`] types.
+    fn intern_kind(&mut self, sent: &Sent) -> Option<usize> {
+        let may_add_kind = sent.to != Recipient::Service && self.kinds.len() < MAX_KINDS;
+        if may_add_kind && !self.kinds.contains_key(&sent.kind) {
+            self.kinds.insert(sent.kind.clone(), self.kinds.len());
+        }
+        self.kinds.get(&sent.kind).copied()
     }
 
     /// Returns the index of the type that a node has sent most often, unless the nodes have sent each other nothing.
