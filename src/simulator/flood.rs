@@ -129,13 +129,16 @@ impl FloodWatch {
         self.limit.on_release(messages);
     }
 
-    /// Counts a node's message to a node or a service. `is_disturbed` is whether a fault keeps it from being answered.
+    /// Counts a node's message as an answer, as a call to a service, or as traffic between nodes. `is_disturbed` is
+    /// whether a fault keeps it from being answered.
     pub(crate) fn on_send(&mut self, link: Link, message: &Message, is_disturbed: bool, now: Time) {
         let is_to_service = link.to >= self.nodes;
+        // This must be decided before the message itself is added to the chains of replies.
         let is_answer = self.replies.is_answer(message);
         if !is_to_service {
             self.replies.on_send(message, now);
         }
+        // An answer is explained by its request, so it is no evidence of a flood.
         if is_answer {
             self.meter.on_answer();
             return;
@@ -156,6 +159,7 @@ impl FloodWatch {
         if self.experiment.is_none() {
             self.limit.on_message(link, fingerprint, is_disturbed, traffic_time);
         }
+        // Correct nodes retry on a disturbed link, so its traffic is not measured.
         if !is_disturbed {
             self.meter.on_message(link, fingerprint, now, traffic_time);
         }
@@ -200,11 +204,8 @@ impl FloodWatch {
             self.meter.end_window(now, work);
         }
 
-        let is_during_test = self.expensive_work.is_some();
-        if is_during_test && is_any_node_stopped() {
-            self.end_experiment(now, work);
-            self.meter.forget();
-            self.confirms_at = None;
+        if self.is_test_running() && is_any_node_stopped() {
+            self.discard_pending_evidence(now, work);
         } else if self.experiment.is_some() {
             self.advance_experiment(network, now, work);
         } else if self.is_heavy() {
@@ -215,6 +216,18 @@ impl FloodWatch {
             self.confirms_at = None;
         }
         Ok(())
+    }
+
+    /// Returns whether [`Self::begin_last_measurement`] is still to come.
+    const fn is_test_running(&self) -> bool {
+        self.expensive_work.is_some()
+    }
+
+    /// Abandons any experiment, and forgets for how long the traffic has been heavy or looping.
+    fn discard_pending_evidence(&mut self, now: Time, work: u64) {
+        self.end_experiment(now, work);
+        self.meter.forget();
+        self.confirms_at = None;
     }
 
     /// Advances the running experiment, and ends it once it has a result.
@@ -235,6 +248,7 @@ impl FloodWatch {
 
     /// Keeps the result of an experiment. A loop stays unconfirmed until it has gone on for long enough.
     fn record(&mut self, finding: ExperimentResult, now: Time) {
+        // An open result is examined again once the repeats have grown.
         self.next_repeats = if finding.is_open { Some(REPEAT_GROWTH * self.meter.repeats) } else { None };
         self.found = finding.flood;
 
@@ -242,6 +256,7 @@ impl FloodWatch {
         if let Some(SlowFlood::Forwarding(rate)) = self.found
             && now < confirms_at
         {
+            // `Forwarding` would end the test, but the loop may still stop when a leader is elected.
             self.found = Some(SlowFlood::Messages(rate));
             self.confirms_at = Some(confirms_at);
         } else {
@@ -251,18 +266,20 @@ impl FloodWatch {
 
     /// Begins an experiment during the test, if the traffic is unexplained and has changed enough since the last one.
     fn consider_early_experiment(&mut self, network: &Network, now: Time) {
+        // The threshold is `None` after the test, when only the runner begins an experiment.
         let Some(expensive_work) = self.expensive_work else { return };
         let Some(work) = self.meter.unexplained_work(self.steady_windows) else { return };
         let is_newly_expensive = self.found.is_none() && work >= expensive_work;
-        let is_due_again = self.next_repeats.is_some_and(|repeats| self.meter.repeats >= repeats);
-        let may_confirm = self.confirms_at.is_some_and(|at| now >= at);
-        if !is_newly_expensive && !is_due_again && !may_confirm {
+        let have_repeats_grown = self.next_repeats.is_some_and(|repeats| self.meter.repeats >= repeats);
+        let is_confirmation_due = self.confirms_at.is_some_and(|at| now >= at);
+        if !is_newly_expensive && !have_repeats_grown && !is_confirmation_due {
             return;
         }
 
         let links = network.socket_links();
         let has_fault = (0..self.nodes).any(|one| (0..one).any(|other| links.is_disturbed(one, other)));
         let occasion = if has_fault { Occasion::DuringFault } else { Occasion::DuringTest };
+        // Raising the threshold keeps harmless traffic from being examined again in every window.
         self.expensive_work = Some(WORK_GROWTH * work);
         self.experiment = Experiment::begin(self.meter.heavy_windows(), self.nodes, occasion, now);
     }

@@ -303,6 +303,8 @@ impl Experiment {
         if let Some(sample) = &self.sample {
             return if now >= sample.end { Some(self.conclude(sample)) } else { None };
         }
+
+        // More messages than any backlog explains come from a thread that sends without waiting for deliveries.
         let max_backlog = MAX_BACKLOG_SECONDS * self.baseline.rate as usize * self.nodes;
         if self.backlog > max_backlog {
             return Some(ExperimentResult::NO_LOOP);
@@ -310,27 +312,36 @@ impl Experiment {
 
         let is_silence_broken = self.sent > self.max_sent;
         if is_silence_broken {
-            let has_time_for_another = now.since(self.began) + self.silence <= test.max_hold;
-            if !has_time_for_another || !self.has_cycle_of_waiting_calls(test) {
-                return Some(ExperimentResult::NO_LOOP);
-            }
-            // The messages may come from calls that timed out, so the silence starts again.
-            self.sent = 0;
-            self.end = now + self.silence;
-            return None;
+            self.on_broken_silence(test, now)
+        } else if now >= self.end {
+            self.end_silence(test, now)
+        } else {
+            None
         }
+    }
 
-        if now >= self.end { self.end_silence(test, now) } else { None }
+    /// Concludes that timers drive the traffic, because it has gone on without deliveries. If the messages may instead
+    /// come from calls that timed out, and there is enough time, restarts the silence and returns `None`.
+    fn on_broken_silence(&mut self, test: &Surroundings<'_>, now: Time) -> Option<ExperimentResult> {
+        let has_time_for_another = now.since(self.began) + self.silence <= test.max_hold;
+        if !has_time_for_another || !self.has_cycle_of_waiting_calls(test) {
+            return Some(ExperimentResult::NO_LOOP);
+        }
+        self.sent = 0;
+        self.end = now + self.silence;
+        None
     }
 
     /// Returns the result if the completed silence decides it, and begins the sample otherwise.
     fn end_silence(&mut self, test: &Surroundings<'_>, now: Time) -> Option<ExperimentResult> {
+        // Retries that stop when their refusals are withheld are a loop. Only forwarding needs a sample.
         let watches_refusals = self.caller.is_some();
         if watches_refusals {
             return Some(ExperimentResult { flood: Some(self.suspected.clone()), is_open: false });
         }
 
         let held = self.held(test);
+        // If some loops have ended by themselves, the others may too, so a later experiment decides.
         if self.occasion != Occasion::AfterTest && have_loops_ended(&held, test.meter) {
             return Some(ExperimentResult { flood: None, is_open: true });
         }
@@ -383,6 +394,9 @@ impl Experiment {
     /// those messages that [`Self::conclude`] needs.
     fn begin_sample(&mut self, mut held: Vec<Held>, test: &Surroundings<'_>, now: Time) {
         self.discard_relayed_timers(&mut held, test.meter);
+
+        // The hops are estimated from the number of messages in flight, so this precedes the choice of suspects. After
+        // a restarted silence, that number includes the messages of calls that timed out.
         let was_silence_restarted = self.end != self.began + SETTLING + self.silence;
         self.had_short_hops = !was_silence_restarted && self.has_short_hops(&held, test.latency);
 
@@ -392,11 +406,18 @@ impl Experiment {
             held.retain(|it| test.meter.repeats_within((it.link, it.fingerprint), self.silence));
         }
 
-        // The sample tells forwarding from successive calls, so it does not matter whether the messages get answers.
-        // Cheap traffic after the test needs more messages, or its minimal plan would pass once they have random IDs.
-        let is_expensive_cycle = self.baseline.is_cycling && self.occasion != Occasion::AfterTest;
-        self.has_many_suspects = is_expensive_cycle || held.len() > self.max_tokens(&held);
+        self.has_many_suspects = self.are_more_than_tokens(&held);
         self.sample = Some(Sample::new(held.iter().map(|it| it.id).collect(), self.nodes, now));
+    }
+
+    /// Returns whether the suspects are more than the tokens that may circulate on purpose.
+    ///
+    /// During the test, only expensive traffic is examined, and it is enough that many different messages take turns.
+    /// Whether they get answers does not matter, because the sample tells forwarding from successive calls. Cheap
+    /// traffic after the test needs many messages in flight, or its minimal plan would pass once they have random IDs.
+    fn are_more_than_tokens(&self, suspects: &[Held]) -> bool {
+        let is_expensive_cycle = self.baseline.is_cycling && self.occasion != Occasion::AfterTest;
+        is_expensive_cycle || suspects.len() > self.max_tokens(suspects)
     }
 
     /// Returns how many of the held messages may circulate on purpose.

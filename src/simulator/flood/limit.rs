@@ -15,6 +15,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 const RESEND_INTERVAL: Duration = Duration::from_millis(40);
 /// Copies at shorter intervals are no excess either, if the intervals are pauses that differ by less than this.
 const TIMER_JITTER: Duration = Duration::from_millis(1);
+/// A retry on a disturbed link is hasty if it follows the previous attempt within this time.
+const MAX_HASTY_GAP: Duration = MIN_PAUSE.checked_div(2).expect("the divisor is not zero");
 /// The smallest excess that reaches the limit.
 const MIN_EXCESS: u64 = 10_000;
 /// A smaller excess is enough once it has cost this much work, in approximate microseconds of CPU time. A Python node
@@ -221,7 +223,7 @@ impl WorkLimit {
         let content = (link, fingerprint);
         if is_disturbed {
             let previous_attempt = with_room(&mut self.attempts).insert(content, now);
-            let is_hasty = previous_attempt.is_some_and(|previous| now.since(previous) <= MIN_PAUSE / 2);
+            let is_hasty = previous_attempt.is_some_and(|previous| now.since(previous) <= MAX_HASTY_GAP);
             if !is_hasty {
                 return;
             }
@@ -239,6 +241,7 @@ impl WorkLimit {
             excess.last = now;
         }
 
+        // A sparse message does not count as excess, but its time helps to recognize the copies that a timer sends.
         if let Some(excess) = &mut self.excess {
             excess.add(content, spacing, now);
         }
@@ -271,6 +274,7 @@ impl WorkLimit {
             self.excess = None;
             return Ok(());
         }
+        // An excess that is expensive to simulate is cut short sooner. Its cost is measured from its first check.
         let work_before = *excess.work_before.get_or_insert(work);
         let is_expensive = work - work_before >= MAX_WORK;
         let min_excess = if is_expensive || self.expects_flood { MIN_EXPENSIVE_EXCESS } else { MIN_EXCESS };

@@ -127,21 +127,24 @@ impl PollWatch {
 
     /// Notes a node's request to a service. Slows the request's loop if that is heavy and has gone on for too long.
     pub(super) fn on_call(&mut self, request: &Message, now: Time) {
+        // Only a read that has been answered before can be a poll.
         let Some(read) = self.reads.get_mut(&key_of(request)) else { return };
         let polling = &mut read.current_loop;
         if now.since(read.answered_at) >= MAX_GAP {
-            // A fast timer, or handlers that take turns to sleep, look like a loop until the answers are slow.
+            // The node paused after the last answer. Counting such reads ends a loop that was really a fast timer.
             polling.add_pause();
             return;
         }
         polling.add_poll(now, self.progress);
 
-        let is_overdue = now.since(polling.first) > self.patience || polling.at_once > MAX_POLLS_AT_ONCE;
+        let stops_clock = polling.at_once > MAX_POLLS_AT_ONCE;
+        let is_overdue = stops_clock || now.since(polling.first) > self.patience;
+        // A slowed loop still counts as heavy, although the slow answers have lowered its rate.
         if polling.is_slowed || polling.is_heavy(self.progress) {
             polling.is_slowed |= is_overdue;
             self.last_heavy_poll = Some(now);
         } else if is_overdue {
-            // Normal traffic must not dilute a loop that begins later.
+            // The count starts again, so that this long, light series cannot hide a heavy loop that begins later.
             *polling = PollLoop::default();
         }
     }
@@ -221,7 +224,7 @@ impl PollWatch {
         let Message { src: node, dest: service, .. } = read;
         let key = field(read, "key");
         let since = unchanged_since.since(zero).as_secs_f64();
-        // The body of a message omits its long list.
+        // The fingerprint covers only the length of a long list, so its elements may have changed.
         let value =
             if answer.array.is_some() { "a list of the same length".to_owned() } else { field(answer, "value") };
         Some(format!(

@@ -170,6 +170,7 @@ impl ReplyChains {
             self.on_unlinked_result(message, now);
         }
         // A node that copies each request's `msg_id` into its reply may use the same ID for a request of its own.
+        // The answer to that request must not extend the chain of the earlier reply.
         if let Some(id) = &header.msg_id
             && !self.chains.is_empty()
         {
@@ -177,7 +178,8 @@ impl ReplyChains {
         }
     }
 
-    /// Starts or extends a chain. A reply without a `msg_id` does neither, because no answer can name it.
+    /// Starts or extends a chain, and notes it if it is the first long one or ends in an exchange of results. A reply
+    /// without a `msg_id` is ignored, because no answer can name it.
     fn on_reply(&mut self, reply: &Message, now: Time) {
         let Message { src, dest, header, .. } = reply;
         let Some(id) = &header.msg_id else { return };

@@ -73,13 +73,14 @@ impl Sample {
             return;
         }
 
-        if self.suspects.contains(&receipt.id) {
+        let passes_on_suspect = self.suspects.contains(&receipt.id);
+        if passes_on_suspect {
             self.passed_on.insert(receipt.id);
-        } else if !self.successors.contains(&receipt.id) {
-            return;
         }
-        self.successors.insert(message.id);
-        self.links.insert(link);
+        if passes_on_suspect || self.successors.contains(&receipt.id) {
+            self.successors.insert(message.id);
+            self.links.insert(link);
+        }
     }
 
     /// Returns whether too few of the delivered suspects were passed on for a loop.

@@ -249,7 +249,8 @@ impl Meter {
         let is_known = copies.count > 0;
         copies.add(traffic_time, self.window_start);
 
-        // A known message that is not among the link's latest ones takes turns with more others than tokens explain.
+        // A few tokens may circulate on purpose, and they stay among the link's recent messages. A message that returns
+        // after it has dropped out of those belongs to a larger cycle.
         let history = self.links.entry(link).or_default();
         let is_cycling = is_known && !history.recent.contains(&fingerprint);
         let is_dense = history.last.is_some_and(|last| now.since(last) < DENSE_INTERVAL);
@@ -271,10 +272,14 @@ impl Meter {
         if copies.count_in_window > MAX_RETRIES {
             window.rapid_links.insert(link);
         }
+        self.extend_busy_time(now);
+    }
 
+    /// Notes the time of a message between nodes. The gap since the last one counts as busy, unless it is a pause.
+    fn extend_busy_time(&mut self, now: Time) {
         let gap = now.since(self.last_sent);
         if gap < MIN_PAUSE {
-            window.busy += gap;
+            self.current.busy += gap;
         }
         self.last_sent = now;
     }
@@ -292,6 +297,7 @@ impl Meter {
 
     /// Counts a service's reply. Returns the refusal, if the reply refuses a request that was retried without a pause.
     pub(super) fn on_served(&mut self, request: &Message, reply: &Message, now: Time) -> Option<RefusedCall> {
+        // Only the requests of nodes are measured, although clients can call services too.
         let node = reply.receiver.filter(|node| *node < self.nodes)?;
         let service = request.receiver?;
         let content = (Link { from: node, to: service }, request.header.fingerprint);
@@ -300,7 +306,21 @@ impl Meter {
             return None;
         }
 
+        // `on_delivery` needs this entry to tell when the node has learned of the refusal.
         with_room(&mut self.refusals).insert(reply.id, content);
+        self.count_refusal(content, request, reply, now)
+    }
+
+    /// Counts a refused request in the current window. Returns the refusal only for a prompt retry, which is one that
+    /// followed the previous refusal without a pause. Such a retry is also overdue once it outlasts a client's timeout.
+    fn count_refusal(
+        &mut self,
+        content: Content,
+        request: &Message,
+        reply: &Message,
+        now: Time,
+    ) -> Option<RefusedCall> {
+        let (Link { from: node, .. }, _) = content;
         let first_attempt = Retry { since: now, refused_at: now, is_prompt: false };
         let retry = with_room(&mut self.retries).entry(content).or_insert(first_attempt);
         // A correct node may poll any number of missing keys, as long as it pauses.
@@ -339,7 +359,7 @@ impl Meter {
     }
 
     /// Ends the current window and begins another. A heavy window extends the series of heavy windows, and any other
-    /// window ends that series.
+    /// window ends that series. Also notes whether the window looked like a loop, for [`Self::may_be_looping`].
     pub(super) fn end_window(&mut self, now: Time, work: u64) {
         let mut window = std::mem::take(&mut self.current);
         window.length = now.since(self.window_start);
@@ -396,25 +416,29 @@ impl Meter {
         self.links.keys().copied().filter(repeats).collect()
     }
 
-    /// Returns the work per window, if the traffic has been heavy for this many windows and the clients' requests do
-    /// not explain it.
+    /// Returns the lowest work per window, if the traffic has been heavy for this many windows and the clients'
+    /// requests do not explain it.
     pub(super) fn unexplained_work(&self, windows: usize) -> Option<u64> {
         let first_steady = self.heavy.len().checked_sub(windows)?;
         let steady = &self.heavy[first_steady..];
-        let is_refused = steady.iter().all(|window| window.overdue > CALLS_PER_REQUEST * window.requests);
+        let latest = steady.last()?;
 
-        // A request explains one repeat for each node, or several if the messages are calls.
-        let last = steady.last()?;
-        let per_request = if last.is_answered() { CALLS_PER_REQUEST * self.nodes } else { self.nodes };
-        let is_repeating = last.recurs() && last.repeats as usize > per_request * last.requests;
-        // The nodes may still be working off the requests of earlier windows.
-        let may_be_backlog = self.repeats <= per_request * self.requests;
-
-        if is_refused || (is_repeating && !may_be_backlog) {
+        let has_endless_retries = steady.iter().all(|window| window.overdue > CALLS_PER_REQUEST * window.requests);
+        if has_endless_retries || self.has_unexplained_repeats(latest) {
             steady.iter().map(|window| window.work).min()
         } else {
             None
         }
+    }
+
+    /// Returns whether there are more repeats than the clients' requests explain, both in this window and in the test.
+    fn has_unexplained_repeats(&self, window: &Window) -> bool {
+        // A request explains one repeat for each node, or several if the messages are calls.
+        let per_request = if window.is_answered() { CALLS_PER_REQUEST * self.nodes } else { self.nodes };
+        let is_repeating = window.recurs() && window.repeats as usize > per_request * window.requests;
+        // The nodes may still be working off the requests of earlier windows.
+        let may_be_backlog = self.repeats <= per_request * self.requests;
+        is_repeating && !may_be_backlog
     }
 }
 
