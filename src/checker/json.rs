@@ -148,7 +148,8 @@ fn integers(text: &str) -> Option<Vec<i64>> {
         .split(',')
         .map(|element| {
             let element = element.trim();
-            let is_zero_padded = element.starts_with("00") || element.starts_with("-00");
+            let digits = element.strip_prefix('-').unwrap_or(element);
+            let is_zero_padded = digits.len() > 1 && digits.starts_with('0');
             if is_integer(element) && !is_zero_padded { element.parse().ok() } else { None }
         })
         .collect()
@@ -173,6 +174,14 @@ mod tests {
         assert_eq!(value("5.0").ok(), Some(Value::Float(5.0)));
         assert_eq!(value("99999999999999999999").ok(), Some(Value::Big("99999999999999999999".into())));
         assert!(value("01").is_err());
+    }
+
+    #[test]
+    fn a_leading_zero_is_refused_in_an_array_too() {
+        for text in ["[01]", "[0, -01]", "[001]"] {
+            assert!(value(text).is_err(), "{text}");
+        }
+        assert_eq!(value("[0, -0, 10]").ok(), Some(Value::ints(vec![0, 0, 10])));
     }
 
     #[test]
