@@ -82,7 +82,8 @@ impl OperationErrors {
 
     /// Counts an error. `describe` is called only for the first error of a group.
     fn add(&mut self, f: Cow<'static, str>, kind: String, describe: impl FnOnce() -> ErrorExample) {
-        let kind = if self.groups.len() < MAX_REASONS { kind } else { "other".to_owned() };
+        let has_group = self.groups.iter().any(|group| group.f == f && group.kind == kind);
+        let kind = if has_group || self.groups.len() < MAX_REASONS { kind } else { "other".to_owned() };
         if let Some(group) = self.groups.iter_mut().find(|group| group.f == f && group.kind == kind) {
             group.count += 1;
         } else {
@@ -131,6 +132,15 @@ mod tests {
             "1 × read: no reply within 0 s",
         ];
         assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn a_known_reason_keeps_its_group_at_the_limit() {
+        let mut errors = OperationErrors::default();
+        for code in (0..1_000).chain([0]) {
+            errors.note("read", &FailureReason::Error { code: Some(code), text: Value::Nil });
+        }
+        assert_eq!(errors.iter().next().map(|error| error.count), Some(2));
     }
 
     #[test]
