@@ -136,6 +136,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
 
     let progress = progress::check(&outcome.requests, config);
     let excuses = Excuses::of(outcome, config, mode, &results, &progress);
+    // A remark about a stalled majority adds nothing if the whole cluster has stalled or lost its quorum.
     let kept_working = progress.result == CheckResult::Passed && excuses.lost_quorum().is_none();
 
     // Reports list the checks in this order.
@@ -151,13 +152,12 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let early_end = outcome.aborted_by.as_ref().map(EarlyEnd::of);
     let mut assessment = Assessment::new(results, reviewed, mode.standard, early_end);
 
-    let remarks = remarks::collect(outcome, config, mode, &assessment);
+    let mut remarks = remarks::collect(outcome, config, mode, &assessment);
+    if kept_working {
+        remarks.extend(majority::remark(outcome, config));
+    }
     let extended = assessment.results.extended.as_mut().expect("a run has extended results");
     extended.remarks.extend(remarks);
-    // That a majority did not serve is no news if the whole cluster has stalled or lost its quorum.
-    if kept_working {
-        extended.remarks.extend(majority::remark(outcome, config));
-    }
     assessment
 }
 

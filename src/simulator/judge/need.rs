@@ -40,8 +40,8 @@ impl Need {
         let mut needs = vec![Self::Program, Self::Client, Self::Checker];
         needs.retain(|need| need.missing_option(config).is_none());
 
-        needs.extend(Self::violated_assertion(outcome, kind));
-        needs.extend(Self::violated_fact(outcome, kind));
+        needs.extend(Self::for_violated_assertion(outcome, kind));
+        needs.extend(Self::for_violated_fact(outcome, kind));
         if writes(outcome).any(|write| write.result.is_served()) {
             needs.push(Self::Write);
         }
@@ -59,8 +59,9 @@ impl Need {
         needs
     }
 
-    /// Returns the need for the assertion behind this kind of failure, if a correct program must reach it too.
-    fn violated_assertion(outcome: &Outcome, kind: &FailureKind) -> Option<Self> {
+    /// If `kind` is a violated assertion, requires later runs to reach that assertion, so that deleting it is no fix.
+    /// Returns `None` for an assertion that a correct program need not reach.
+    fn for_violated_assertion(outcome: &Outcome, kind: &FailureKind) -> Option<Self> {
         let violations = &outcome.extended.assertions.as_ref()?.violations;
         let assertion = violations
             .iter()
@@ -71,7 +72,7 @@ impl Need {
     }
 
     /// Returns the need for the fact behind this kind of failure, if there is one.
-    fn violated_fact(outcome: &Outcome, kind: &FailureKind) -> Option<Self> {
+    fn for_violated_fact(outcome: &Outcome, kind: &FailureKind) -> Option<Self> {
         let violations = &outcome.extended.facts.as_ref()?.violations;
         let violation = violations.iter().find(|it| FailureKind::of(Check::Facts, &it.kind()) == *kind)?;
         Some(Self::Fact(violation.name().to_owned()))

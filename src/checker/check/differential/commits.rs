@@ -109,6 +109,7 @@ impl Service for Offsets {
             return (OpKind::Ok, Value::record(fields));
         }
 
+        assert_eq!(f, "poll");
         let offset = rng.random_range(0..OFFSET_COUNT);
         let is_acknowledged = rng.random_bool(SUCCESS_RATE);
         let takes_effect = !is_buggy && (is_acknowledged || rng.random());

@@ -129,6 +129,7 @@ fn first_read_after_nil(steps: &[MicroOp]) -> Option<usize> {
 /// not notice a node that drops or alters writes.
 pub(super) fn mismatched_replies(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     for (txn_id, transaction) in input.transactions.acknowledged() {
+        // The request is kept only if the reply does not match it.
         let Some(request) = &transaction.other_request else { continue };
         let has_invocation = transaction.begin != transaction.end;
         if !has_invocation {

@@ -268,8 +268,8 @@ fn returns_names(operations: &[Operation<'_>], is_fenced: bool) -> bool {
     matched >= Naming::OneLock.matched_releases(operations)
 }
 
-/// Returns the readings of a history in which releases have values, but no value is both acquired and released.
-/// Returns `None` for any other history.
+/// Returns the possible namings of a history in which releases have values, but no value is both acquired and
+/// released. Returns `None` for any other history.
 fn without_common_names(operations: &[Operation<'_>]) -> Option<Vec<Naming>> {
     let acquires = || operations.iter().filter(|op| op.is_acquire);
     let acquired_names = identities(acquires().filter_map(stated_name));
@@ -285,7 +285,7 @@ fn without_common_names(operations: &[Operation<'_>]) -> Option<Vec<Naming>> {
         return Some(vec![Naming::Holder]);
     }
 
-    // A name would repeat, so values that never do are request IDs, as are UUIDs.
+    // A lock's name would occur several times. Values that are all unique, or all UUIDs, are request IDs.
     let are_unique =
         operations.len() >= MIN_REQUEST_IDS && acquired_names.len() + released_names.len() == operations.len();
     let are_request_ids = are_unique || operations.iter().all(|op| is_uuid(&op.invocation.value));
