@@ -8,11 +8,21 @@
 //! messages, and an operation reaches every node within two hops plus one period.
 //!
 //! Operations are retransmitted until they are acknowledged, and acknowledgments are piggybacked on other messages.
-//! `docs/gossip.md` explains the protocol and its lower bound, and `ARCHITECTURE.md` lists the modules.
+//! `docs/gossip.md` explains the protocol and its lower bound.
 //!
 //! Without [storage](crate::storage), an operation is lost if every process that holds it is killed. A node's own
 //! operations are at the greatest risk for one period plus one hop, because they may not have reached another node yet.
 
+// Read the modules in this order:
+//
+// 1. This file and `view` are the interface for nodes.
+// 2. `log` has the operations, and `peer` tracks how much of each other's logs two replicas hold.
+// 3. `packed`, `integers`, `runs`, `header`, `message` and `record` encode messages and stored records.
+// 4. `replica`, `timing` and `pacing` have the state of a replica and its timed events.
+// 5. `receive`, `acks` and `send` handle messages, and `sources` and `audit` recover missing operations.
+// 6. `latency` and `rounds` schedule the rounds, and `mode` and `relay` switch to direct mode and back.
+// 7. `route` and `follow` choose the node to follow.
+// 8. `stability` tracks causal stability, and `incident` logs why an operation was late.
 mod acks;
 mod audit;
 mod follow;
