@@ -8,6 +8,7 @@
 mod case;
 mod checksum;
 mod coverage;
+mod examples;
 mod exposure;
 mod failed;
 mod failover;
@@ -35,16 +36,14 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use crate::report::challenges::Challenge;
 pub(crate) use case::print_command_on_panic;
-use case::{CaseOutcome, corpus_entry, run_case, shrink_in_real_time, shrink_kind, story};
+use case::{CaseOutcome, run_case};
 use coverage::Coverage;
 pub use failed::FailedCase;
 use failover::Failover;
 pub use generate::SwarmGenerator;
-use groups::Standing;
 pub use replay::Replay;
 pub use report::{MergeError, SwarmReport};
 pub use seeds::{Seeds, Shard, ShardError};
-use shrunk::ShrunkCase;
 
 /// The default number of seeds in a swarm.
 pub const DEFAULT_SEEDS: u64 = 1000;
@@ -85,6 +84,12 @@ enum CaseSource {
     Seed(u64),
     /// The test with this index in [`Swarm::stored`].
     Stored(usize),
+}
+
+/// A test that has run.
+struct FinishedCase {
+    source: CaseSource,
+    outcome: CaseOutcome,
 }
 
 /// The parameters of a swarm. A parameter that is `None` is picked at random for each seed.
@@ -158,23 +163,38 @@ impl Swarm {
     /// `swarm merge` compares this text between shard reports, which may come from different releases, so its format
     /// must not change.
     fn options(&self) -> String {
-        let value = |name: &str| match name {
+        let mut parts = vec![self.workload.name().to_owned()];
+        match (self.challenge, self.generator) {
+            (Some(challenge), _) => parts.push(format!("--challenge {}", challenge.id())),
+            (None, SwarmGenerator::Aimed) => parts.push("--generator aimed".to_owned()),
+            // The reports of earlier releases name no generator, and theirs is the classic one.
+            (None, SwarmGenerator::Classic) => {}
+        }
+
+        let first_names: Vec<_> = FIRST_OPTIONS.split_whitespace().collect();
+        let later_names = options::all().map(|option| option.name).filter(|name| !first_names.contains(name));
+        for name in first_names.iter().copied().chain(later_names) {
+            if let Some(value) = self.option_value(name) {
+                parts.push(format!("--{name} {value}").trim_end().to_owned());
+            }
+        }
+
+        if !self.arguments.is_empty() {
+            parts.push(format!("-- {}", self.arguments.join(" ")).trim_end().to_owned());
+        }
+        parts.join(" ")
+    }
+
+    /// Returns the canonical value of an option if it is set. The value of a switch is empty.
+    fn option_value(&self, name: &str) -> Option<String> {
+        match name {
             "node-count" => self.nodes.as_ref().map(|nodes| format!("{}-{}", nodes.start(), nodes.end())),
             "nemesis" => self.faults.as_deref().map(Fault::list),
             "real" => self.is_real.then(String::new),
             "durable" => self.durable.then(String::new),
             "check-timeout" => self.check_timeout.map(|timeout| timeout.as_secs_f64().to_string()),
-            "" => (!self.arguments.is_empty()).then(|| self.arguments.join(" ")),
             _ => self.overrides.canonical(options::named(name).expect("the other options are in the table")),
-        };
-        let first: Vec<_> = FIRST_OPTIONS.split_whitespace().collect();
-        let later = options::all().map(|option| option.name).filter(|name| !first.contains(name));
-        let names = first.iter().copied().chain(later).chain([""]);
-        let options = names.filter_map(|name| Some(format!(" --{name} {}", value(name)?).trim_end().to_owned()));
-        // The reports of earlier releases name no generator, and theirs is the classic one.
-        let generator = if self.generator == SwarmGenerator::Classic { "" } else { " --generator aimed" };
-        let generator = self.challenge.map_or_else(|| generator.to_owned(), |it| format!(" --challenge {}", it.id()));
-        [self.workload.name(), &generator, &options.collect::<String>()].concat()
+        }
     }
 
     /// Returns the test of a case, and the way to print its command.
@@ -190,9 +210,9 @@ impl Swarm {
     }
 
     /// Returns the run that decided the outcome of a case, and the way to print its command.
-    fn deciding_run(&self, case: CaseSource, outcome: &CaseOutcome) -> (TestConfig, Replay) {
-        let (test, replay) = self.test(case);
-        let config = test.run(outcome.seed);
+    fn deciding_run(&self, case: &FinishedCase) -> (TestConfig, Replay) {
+        let (test, replay) = self.test(case.source);
+        let config = test.run(case.outcome.seed);
         let replay = replay.of_run(&test, &config);
         (config, replay)
     }
@@ -215,8 +235,13 @@ impl Swarm {
         const SAMPLED_SEEDS: u64 = 100;
         let nemesis = self.faults.clone().unwrap_or_else(|| Fault::STANDARD.to_vec());
         let mut notes = self.overrides.notes(&TestConfig { nemesis, ..self.overrides.test.clone() });
-        let has_limits = (0..SAMPLED_SEEDS).any(|seed| self.config(seed).limits.is_some());
-        notes.extend(self.challenge.filter(|_| !has_limits).and_then(|it| it.note_on_limits(&self.overrides.test)));
+
+        // Whether a challenge's limits apply depends on the generated test, so a sample of the seeds decides.
+        if let Some(challenge) = self.challenge
+            && (0..SAMPLED_SEEDS).all(|seed| self.config(seed).limits.is_none())
+        {
+            notes.extend(challenge.note_on_limits(&self.overrides.test));
+        }
         notes
     }
 
@@ -244,88 +269,54 @@ impl Swarm {
         should_stop: &(dyn Fn(SwarmPhase) -> bool + Sync),
         is_canceled: &IsCanceled<'_>,
     ) -> SwarmReport {
-        let is_over = || should_stop(SwarmPhase::Tests) || is_canceled();
-        // Coverage is summed up at once, because each test may have thousands of assertions.
         let coverage = Mutex::new(Coverage::default());
-        let cases = self.stored_cases().chain(self.seeds.iter().map(CaseSource::Seed));
-        let run = |case| {
-            let (test, replay) = self.test(case);
-            let command = matches!(case, CaseSource::Seed(_)).then(|| replay.command(&test.config));
-            on_event(SwarmEvent::Started { seed: test.config.seed, command });
-            let mut outcome = run_case(&test, &replay, &self.known, self.check_timeout, is_canceled)?;
-            if let Some(assertions) = outcome.assertions.take() {
-                coverage.lock().expect("merging does not panic").merge(Coverage::of(assertions));
-            }
-            outcome.plan.take_if(|_| !self.keeps_plans);
-            on_event(SwarmEvent::Finished(outcome.failure.as_ref()));
-            Some((case, outcome))
-        };
-        // If a slow test is canceled, the tests that have overtaken it still count.
-        let outcomes = parallel_map(self.jobs, cases, &is_over, |case| Some(run(case)));
-        let mut outcomes: Vec<_> = outcomes.into_iter().flatten().collect();
-        outcomes.sort_by_key(|(_, outcome)| outcome.seed);
+        let sources = self.stored_cases().chain(self.seeds.iter().map(CaseSource::Seed));
+        let is_testing_over = || should_stop(SwarmPhase::Tests) || is_canceled();
+        // The `Some` keeps the tests that have overtaken a canceled one, which `parallel_map` would otherwise drop.
+        let results = parallel_map(self.jobs, sources, &is_testing_over, |source| {
+            Some(self.run_test(source, &coverage, on_event, is_canceled))
+        });
+        let mut cases: Vec<_> = results.into_iter().flatten().collect();
+        cases.sort_by_key(|case| case.outcome.seed);
+        // A swarm that is canceled only while it shrinks has still run its tests.
         let is_complete = !is_canceled();
-        let is_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
-        let entries = self.shrink_each_kind(&mut outcomes, on_event, &is_over, is_canceled);
-        let assertions = self.overrides.test.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
-        SwarmReport { entries, assertions, ..SwarmReport::of(self, &outcomes, is_complete) }
+
+        let is_shrinking_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
+        let entries = self.add_examples(&mut cases, on_event, &is_shrinking_over, is_canceled);
+
+        let mut report = SwarmReport { entries, ..SwarmReport::of(self, &cases, is_complete) };
+        if self.overrides.test.assertions {
+            report.assertions = Some(coverage.into_inner().expect("merging does not panic"));
+        }
+        report
     }
 
-    /// Adds a shrunk test to one failure of each new kind. Returns the [entries](SwarmReport::entries) for the corpus.
-    fn shrink_each_kind(
+    /// Runs one test, reports its start and end, and moves its assertions to `coverage`. Returns `None` if canceled.
+    fn run_test(
         &self,
-        outcomes: &mut [(CaseSource, CaseOutcome)],
+        source: CaseSource,
+        coverage: &Mutex<Coverage>,
         on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
-        is_over: &IsCanceled<'_>,
         is_canceled: &IsCanceled<'_>,
-    ) -> Vec<(u64, RegressionTest)> {
-        let failures: Vec<_> = outcomes.iter().filter_map(|(_, outcome)| outcome.failure.clone()).collect();
-        let mut failing: Vec<_> = outcomes.iter_mut().filter(|(_, outcome)| outcome.failure.is_some()).collect();
-        let groups = groups::by_kind(&failures, &self.known);
-        let chosen = groups::detailed(&groups).filter(|group| group.standing == Standing::New).map(|group| {
-            // An inexact test may not fail again.
-            let mut members: Vec<_> = group.members.iter().collect();
-            members.sort_by_key(|it| (failing[it.index].1.is_inexact, it.rank()));
-            // The alternatives to the best test differ from it only in their length.
-            let (class, _) = members[0].rank();
-            members.retain(|it| it.rank().0 == class);
-            (group, members)
-        });
-        let chosen: Vec<_> = chosen.collect();
-        let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
-        let shrunk = parallel_map(self.jobs, chosen.iter().filter(|_| self.shrinks), is_over, |(group, members)| {
-            on_event(SwarmEvent::Shrinking);
-            if self.is_real {
-                let starts = members.iter().map(|it| failing[it.index].1.shrink_starts.get(it.position)?.clone());
-                return Some(shrink_in_real_time(starts, &group.kind, is_over));
-            }
-            let tests = members.iter().map(|it| &*failing[it.index]).map(|(case, it)| self.deciding_run(*case, it));
-            Some(shrink_kind(tests, &group.kind, min_nodes, is_over))
-        });
-        let corpus: Vec<_> = self.corpus_cases().collect();
-        let (mut shrunk, mut entries) = (shrunk.into_iter(), Vec::new());
-        for (group, members) in chosen {
-            let is_in_corpus = group.members.iter().any(|it| corpus.contains(&failing[it.index].0));
-            let (index, shrunk) = shrunk.next().flatten().unzip();
-            let member = members[index.unwrap_or(0)];
-            let (case, outcome) = &mut *failing[member.index];
-            let shown = shrunk
-                .as_ref()
-                .map_or_else(|| self.deciding_run(*case, outcome).0, |(it, _)| it.minimal.config.clone());
-            let findings = &mut outcome.failure.as_mut().expect("the test has failed").kinds;
-            if let Some(finding) = findings.get_mut(member.position) {
-                finding.story = story(&shown, &group.kind, is_canceled);
-            }
-            if self.keeps_plans && !is_in_corpus {
-                entries.push((outcome.seed, corpus_entry(outcome, member.position, shrunk.as_ref())));
-            }
-            if let Some(shrunk) =
-                shrunk.and_then(|(it, test)| ShrunkCase::of(&group.kind, &it, &test, &self.replay, &self.known))
-            {
-                outcome.failure.as_mut().expect("the test has failed").add_shrunk(shrunk);
-            }
+    ) -> Option<FinishedCase> {
+        let (test, replay) = self.test(source);
+        let command = match source {
+            CaseSource::Seed(_) => Some(replay.command(&test.config)),
+            CaseSource::Stored(_) => None,
+        };
+        on_event(SwarmEvent::Started { seed: test.config.seed, command });
+
+        let mut outcome = run_case(&test, &replay, &self.known, self.check_timeout, is_canceled)?;
+        // Coverage is summed up at once, because each test may have thousands of assertions.
+        if let Some(assertions) = outcome.assertions.take() {
+            coverage.lock().expect("merging does not panic").merge(Coverage::of(assertions));
         }
-        entries
+        if !self.keeps_plans {
+            outcome.plan = None;
+        }
+
+        on_event(SwarmEvent::Finished(outcome.failure.as_ref()));
+        Some(FinishedCase { source, outcome })
     }
 }
 

@@ -18,15 +18,15 @@ use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
 use gossip_gloomers_simulator::judge::{
-    Check, Failure, FailureKind, KindSource, KnownKinds, Premise, failures_by_kind,
+    Check, Failure, FailureKind, Judgement, KindSource, KnownKinds, Premise, failures_by_kind,
 };
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
-use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
 use gossip_gloomers_simulator::workload::Data;
 
 use super::exposure::Exposure;
-use super::failed::{FailedCase, KindFinding};
+use super::failed::FailedCase;
 use super::replay::Replay;
 use super::takeovers::LeaderCounts;
 use super::undecided::UndecidedCase;
@@ -43,6 +43,12 @@ const MAX_SEARCHES: usize = 8;
 const MAX_REAL_TIME_SEARCHES: usize = 2;
 /// No further search begins once those of a kind have cost this much work, which is about five seconds of CPU time.
 const MAX_WORK_OF_SEARCHES: u64 = 5_000_000;
+
+/// The work of a test in real time, for the limits of a search. It leaves them at their minimum.
+const REAL_TIME_WORK: u64 = 0;
+
+/// The quantile that is the maximum.
+const MAX_QUANTILE: f64 = 1.0;
 
 /// The outcome of one test.
 #[derive(Debug, Clone)]
@@ -76,6 +82,72 @@ pub struct CaseOutcome {
     pub assertions: Option<Assertions>,
 }
 
+impl CaseOutcome {
+    /// Collects the figures of a run. The caller adds the failure, or the reason why the run is undecided.
+    fn measure(config: &TestConfig, outcome: &Outcome, judgement: &Judgement) -> Self {
+        let valid_results = if judgement.verdict() == Verdict::True { judgement.results() } else { None };
+        Self {
+            seed: config.seed,
+            failure: None,
+            plan: None,
+            needs: Vec::new(),
+            shrink_starts: Vec::new(),
+            undecided_case: None,
+            exposure: Exposure::of(config, outcome, judgement),
+            leaders: LeaderCounts::of(config, outcome),
+            is_inexact: is_inexact(config, outcome),
+            operations: outcome.history.invocation_count(),
+            succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),
+            staleness_ms: valid_results.and_then(|results| results.workload.stable_latencies()?.at(MAX_QUANTILE)),
+            messages: valid_results.and_then(|results| results.net.as_ref()?.servers_per_op()),
+            assertions: outcome.extended.assertions.clone(),
+        }
+    }
+
+    /// Records the kinds of failure of a run, with everything that is needed to shrink them and to keep them in a
+    /// corpus. [`Self::undecided_case`] must already be set.
+    fn record_failure(
+        &mut self,
+        config: &TestConfig,
+        JudgedRun { outcome, judgement }: JudgedRun,
+        first_failure: &Failure,
+        replay: &Replay,
+    ) {
+        let run = FinishedRun { config, outcome: &outcome };
+        let recorded_plan = run.to_plan(Messages::Seeded);
+        let failed = FailedCase::of(run, &recorded_plan, &judgement, first_failure, replay);
+        let findings = failed.findings();
+        self.failure = Some(FailedCase { is_unchecked: self.undecided_case.is_some(), ..failed });
+
+        let needs_whole_run = findings.iter().any(|it| it.kind.needs(Premise::WholeRun));
+        self.plan = Some(Box::new(if needs_whole_run { config.clone() } else { recorded_plan }));
+        self.needs = findings.iter().map(|it| Need::of(config, &outcome, &it.kind)).collect();
+
+        // A run in real time cannot be repeated, so its searches must start from this outcome.
+        if !config.virtual_time {
+            let test = FinishedTest::new(config, outcome);
+            self.shrink_starts = findings.iter().map(|it| ShrinkStart::of(&test, &judgement, Some(&it.kind))).collect();
+        }
+    }
+}
+
+/// Returns whether a run depended on the real clock. A run that ended before it recorded anything does not count.
+fn is_inexact(config: &TestConfig, outcome: &Outcome) -> bool {
+    if config.virtual_time {
+        outcome.extended.virtual_time && !outcome.extended.is_exact
+    } else {
+        !outcome.history.ops().is_empty()
+    }
+}
+
+/// The smallest plan that was found for one kind of failure.
+pub(super) struct ShrunkKind {
+    /// The index of the test that was shrunk, among those that were offered to the search.
+    pub(super) candidate_index: usize,
+    pub(super) shrunk: Shrunk,
+    pub(super) regression: Regression,
+}
+
 thread_local! {
     /// The command line of the test that this thread is running.
     static COMMAND: RefCell<String> = const { RefCell::new(String::new()) };
@@ -104,26 +176,45 @@ pub fn run_case(
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<CaseOutcome> {
-    let run = |config: TestConfig| {
+    let runs = lazy_runs(test, is_canceled, |config| {
         run_once(&config, &test.needs, &replay.of_run(test, &config), known, check_timeout, is_canceled)
-    };
-    let mut configs = test.runs();
-    let batch = || {
-        if test.config.virtual_time || test.repetitions == 1 {
-            return Vec::from_iter(configs.next().and_then(run));
+    });
+
+    // A run with only known failures passes, but the report must still count it.
+    let mut first_known_failure = None;
+    let runs = runs.inspect(|(verdict, outcome)| {
+        if verdict.is_pass() && outcome.failure.is_some() && first_known_failure.is_none() {
+            first_known_failure = Some(outcome.clone());
         }
-        parallel_map(default_jobs(), configs.by_ref().take(default_jobs()), is_canceled, run)
-    };
-    let runs = std::iter::repeat_with(batch).take_while(|runs| !runs.is_empty()).flatten();
-    let mut first_known = None;
-    let result = test.decide(runs.inspect(|(verdict, outcome)| {
-        if verdict.is_pass() && outcome.failure.is_some() {
-            first_known.get_or_insert_with(|| outcome.clone());
-        }
-    }))?;
-    Some(first_known.filter(|_| result.verdict() == Verdict::True).unwrap_or(result.data))
+    });
+    let result = test.decide(runs)?;
+
+    match first_known_failure {
+        Some(outcome) if result.verdict() == Verdict::True => Some(outcome),
+        Some(_) | None => Some(result.data),
+    }
 }
 
+/// Applies `run` to the runs of a test as the results are consumed. Repetitions in real time run in parallel batches.
+/// `run` returns `None` if it is canceled, and the first batch without a result ends the sequence.
+fn lazy_runs<R: Send>(
+    test: &RegressionTest,
+    is_canceled: &IsCanceled<'_>,
+    run: impl Fn(TestConfig) -> Option<R> + Sync,
+) -> impl Iterator<Item = R> {
+    let is_parallel = !test.config.virtual_time && test.repetitions != 1;
+    let mut configs = test.runs();
+    let batches = std::iter::repeat_with(move || {
+        if is_parallel {
+            parallel_map(default_jobs(), configs.by_ref().take(default_jobs()), is_canceled, &run)
+        } else {
+            configs.by_ref().take(1).filter_map(&run).collect()
+        }
+    });
+    batches.take_while(|batch| !batch.is_empty()).flatten()
+}
+
+/// Performs one run of a test, whose command it gives to the panic hook. Returns `None` if the run was canceled.
 fn run_once(
     config: &TestConfig,
     needs: &[Need],
@@ -135,92 +226,90 @@ fn run_once(
     COMMAND.replace(replay.command(config));
     let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
     let is_new = |kind: &FailureKind, failure: &Failure| !known.contains(kind, &failure.aliases);
-    let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, &is_new, is_canceled).ok()?;
-    let measured = judgement.results().filter(|_| judgement.verdict() == Verdict::True);
-    let verdict = RunVerdict::of(config, &outcome, &judgement, needs, known);
-    let undecided_case = UndecidedCase::of(config, replay, &verdict);
-    let first = RunVerdict::of(config, &outcome, &judgement, needs, &KnownKinds::default()).failure().cloned();
-    let run = FinishedRun { config, outcome: &outcome };
-    let plan = first.as_ref().map(|_| Box::new(run.to_plan(Messages::Seeded)));
-    let failure = first.zip(plan.as_ref()).map(|(first, plan)| FailedCase::of(run, plan, &judgement, &first, replay));
-    let failure = failure.map(|failed| FailedCase { is_unchecked: undecided_case.is_some(), ..failed });
-    let needs_whole_run = failure.iter().flat_map(FailedCase::findings).any(|it| it.kind.needs(Premise::WholeRun));
-    let plan = if needs_whole_run { Some(Box::new(config.clone())) } else { plan };
-    let findings = failure.iter().flat_map(FailedCase::findings);
-    let needs = findings.map(|it| Need::of(config, &outcome, &it.kind)).collect();
-    let mut case = CaseOutcome {
-        seed: config.seed,
-        failure,
-        plan,
-        needs,
-        shrink_starts: Vec::new(),
-        undecided_case,
-        exposure: Exposure::of(config, &outcome, &judgement),
-        leaders: LeaderCounts::of(config, &outcome),
-        is_inexact: if config.virtual_time {
-            outcome.extended.virtual_time && !outcome.extended.is_exact
-        } else {
-            !outcome.history.ops().is_empty()
-        },
-        operations: outcome.history.invocation_count(),
-        succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),
-        staleness_ms: measured.and_then(|results| results.workload.stable_latencies()?.at(1.0)),
-        messages: measured.and_then(|results| results.net.as_ref()?.servers_per_op()),
-        assertions: outcome.extended.assertions.clone(),
-    };
-    if let Some(failed) = case.failure.as_ref().filter(|_| !config.virtual_time) {
-        let test = FinishedTest::new(config, outcome);
-        let start = |it: &KindFinding| ShrinkStart::of(&test, &judgement, Some(&it.kind));
-        case.shrink_starts = failed.findings().iter().map(start).collect();
+    let run = run_and_judge_within(config, None, budget, &is_new, is_canceled).ok()?;
+
+    let verdict = RunVerdict::of(config, &run.outcome, &run.judgement, needs, known);
+    let mut case = CaseOutcome::measure(config, &run.outcome, &run.judgement);
+    case.undecided_case = UndecidedCase::of(config, replay, &verdict);
+
+    // The verdict ignores the known kinds, but the report lists them too.
+    let unfiltered_verdict = RunVerdict::of(config, &run.outcome, &run.judgement, needs, &KnownKinds::default());
+    if let Some(first_failure) = unfiltered_verdict.failure() {
+        case.record_failure(config, run, first_failure, replay);
     }
     Some((verdict, case))
 }
 
 /// Shrinks the first of the `tests` that have a `kind` of failure, and further ones while that is cheap and the plan is
-/// long. Keeps at least `min_nodes` nodes. Returns the index of the test with the smallest plan, that plan and its
-/// regression test, or `None` if no test fails again. If canceled, returns the smallest plan found so far.
+/// long. Keeps at least `min_nodes` nodes. Returns the smallest plan, or `None` if no test fails again. If canceled,
+/// returns the smallest plan found so far.
 pub(super) fn shrink_kind(
     tests: impl IntoIterator<Item = (TestConfig, Replay)>,
     kind: &FailureKind,
     min_nodes: usize,
     is_canceled: &IsCanceled<'_>,
-) -> Option<(usize, (Shrunk, Regression))> {
+) -> Option<ShrunkKind> {
     let tests: Vec<_> = tests.into_iter().take(MAX_SEARCHES).collect();
-    let size = |shrunk: &Shrunk| shrunk.minimal.config.scenario.operations();
-    let (work, mut results) = (AtomicU64::new(0), Vec::new());
+    let total_work = AtomicU64::new(0);
+    let mut results = Vec::new();
     for (index, (config, replay)) in tests.iter().enumerate() {
-        let command = replay.command(config);
-        COMMAND.replace(command.clone());
-        let Ok(JudgedRun { outcome, judgement }) = run_and_judge(config, None, &|found, _| found == kind, is_canceled)
-        else {
-            break;
-        };
-        work.fetch_add(outcome.work, Ordering::Relaxed);
-        let settings = Settings {
-            // Use one thread, because the swarm already shrinks several failures in parallel.
-            limits: Limits { runs: MAX_RUNS_OF_SEARCH, ..Limits::for_cause(MAX_RUNS, 1, outcome.work) },
-            kind: Some(kind),
-            min_nodes,
-            // The report names the plan's kinds of fault, and a lost message would hide that a partition is enough.
-            narrows_partitions: false,
-            is_canceled,
-            // `gloomers test` tries the same variants.
-            before_run: &|_| drop(COMMAND.replace(command.clone())),
-            after_run: &|cost| _ = work.fetch_add(cost.work, Ordering::Relaxed),
-        };
-        let test = FinishedTest::new(config, outcome);
-        let shrunk = shrink(&test, &judgement, settings).filter(|shrunk| shrunk.minimal.failure.is_some());
-        let is_done = shrunk.as_ref().is_some_and(|it| size(it) <= FEW_OPERATIONS)
-            || work.load(Ordering::Relaxed) >= MAX_WORK_OF_SEARCHES;
-        results.extend(shrunk.map(|shrunk| (index, test, shrunk)));
-        if is_done || is_canceled() {
+        COMMAND.replace(replay.command(config));
+        // The swarm keeps no journals, so the test runs again.
+        let Ok(run) = run_and_judge(config, None, &|found, _| found == kind, is_canceled) else { break };
+        total_work.fetch_add(run.outcome.work, Ordering::Relaxed);
+
+        let test = FinishedTest::new(config, run.outcome);
+        if let Some(shrunk) = shrink_test(&test, &run.judgement, kind, min_nodes, &total_work, is_canceled) {
+            let is_short = plan_length(&shrunk) <= FEW_OPERATIONS;
+            results.push((index, test.outcome.work, shrunk));
+            if is_short {
+                break;
+            }
+        }
+        if total_work.load(Ordering::Relaxed) >= MAX_WORK_OF_SEARCHES || is_canceled() {
             break;
         }
     }
-    let (index, test, shrunk) = results.into_iter().min_by_key(|(.., shrunk)| size(shrunk))?;
-    COMMAND.replace(tests[index].1.command(test.config));
-    let regression = regression::make((test.config, test.outcome.work), &shrunk, Some(kind), MAX_RUNS, is_canceled);
-    Some((index, (shrunk, regression)))
+
+    let (candidate_index, test_work, shrunk) = results.into_iter().min_by_key(|(.., shrunk)| plan_length(shrunk))?;
+    let (config, replay) = &tests[candidate_index];
+    // Making the regression test runs the nodes again, so the panic hook must name the chosen test.
+    COMMAND.replace(replay.command(config));
+    let regression = regression::make((config, test_work), &shrunk, Some(kind), MAX_RUNS, is_canceled);
+    Some(ShrunkKind { candidate_index, shrunk, regression })
+}
+
+/// Returns the number of operations in the minimal plan.
+fn plan_length(shrunk: &Shrunk) -> usize {
+    shrunk.minimal.config.scenario.operations()
+}
+
+/// Searches for a minimal plan that fails with this `kind`, starting from the test that this thread has just run. Adds
+/// the work of the search to `total_work`.
+fn shrink_test(
+    test: &FinishedTest<'_>,
+    judgement: &Judgement,
+    kind: &FailureKind,
+    min_nodes: usize,
+    total_work: &AtomicU64,
+    is_canceled: &IsCanceled<'_>,
+) -> Option<Shrunk> {
+    let command = COMMAND.with_borrow(String::clone);
+    let settings = Settings {
+        // Use one thread, because the swarm already shrinks several failures in parallel.
+        limits: Limits { runs: MAX_RUNS_OF_SEARCH, ..Limits::for_cause(MAX_RUNS, 1, test.outcome.work) },
+        kind: Some(kind),
+        min_nodes,
+        // The report names the plan's kinds of fault, and a lost message would hide that a partition is enough.
+        narrows_partitions: false,
+        is_canceled,
+        // The test's command also reproduces a panic in a variant, because `gloomers test` tries the same variants.
+        before_run: &|_| COMMAND.set(command.clone()),
+        after_run: &|cost| {
+            total_work.fetch_add(cost.work, Ordering::Relaxed);
+        },
+    };
+    shrink(test, judgement, settings).filter(|shrunk| shrunk.minimal.failure.is_some())
 }
 
 /// Like [`shrink_kind`], for tests in real time. It tries a further test only if no guess has reproduced the failure.
@@ -228,9 +317,9 @@ pub(super) fn shrink_in_real_time(
     starts: impl Iterator<Item = Option<ShrinkStart>>,
     kind: &FailureKind,
     is_canceled: &IsCanceled<'_>,
-) -> Option<(usize, (Shrunk, Regression))> {
+) -> Option<ShrunkKind> {
     let settings = Settings {
-        limits: Limits::for_cause(MAX_RUNS, MAX_GUESSES, 0),
+        limits: Limits::for_cause(MAX_RUNS, MAX_GUESSES, REAL_TIME_WORK),
         kind: Some(kind),
         min_nodes: 1,
         narrows_partitions: false,
@@ -238,59 +327,70 @@ pub(super) fn shrink_in_real_time(
         before_run: &|_| {},
         after_run: &|_| {},
     };
-    let mut starts = starts.enumerate().filter_map(|(index, start)| Some((index, start?))).take(MAX_REAL_TIME_SEARCHES);
-    let (index, shrunk) = starts.find_map(|(index, start)| Some((index, start.shrink(settings)?)))?;
-    let regression = regression::make((&shrunk.minimal.config, 0), &shrunk, Some(kind), MAX_RUNS, is_canceled);
-    Some((index, (shrunk, regression)))
+
+    let usable_starts = starts.enumerate().filter_map(|(index, start)| Some((index, start?)));
+    for (candidate_index, start) in usable_starts.take(MAX_REAL_TIME_SEARCHES) {
+        if let Some(shrunk) = start.shrink(settings) {
+            let regression =
+                regression::make((&shrunk.minimal.config, REAL_TIME_WORK), &shrunk, Some(kind), MAX_RUNS, is_canceled);
+            return Some(ShrunkKind { candidate_index, shrunk, regression });
+        }
+    }
+    None
+}
+
+/// Returns whether the diagnosis of such a failure may have a story, so that running the test again is worthwhile.
+fn may_have_story(config: &TestConfig, kind: &FailureKind) -> bool {
+    kind.source() == KindSource::Crash
+        || kind.is_of(&[Check::Facts, Check::Assertions, Check::Progress])
+        || matches!(config.workload.descriptor().data, Data::Registers | Data::Lists)
+}
+
+/// Returns whether the report on a run that has this `kind` of failure is certain to start with it. After a crash, that
+/// is assumed only if the run has no other kind.
+fn is_reported_first(kind: &FailureKind, JudgedRun { outcome, judgement }: &JudgedRun) -> bool {
+    let failures = failures_by_kind(outcome, judgement);
+    if outcome.crashes.is_empty() {
+        failures.first().is_some_and(|(first, _)| first == kind)
+    } else {
+        failures.len() == 1
+    }
 }
 
 /// Returns the title and the rows of the story, if the report on this test starts with the `kind` and has a story. The
 /// swarm keeps no journals, so the test runs again.
 pub(super) fn story(config: &TestConfig, kind: &FailureKind, is_canceled: &IsCanceled<'_>) -> Vec<String> {
-    let may_have_story = kind.source() == KindSource::Crash
-        || kind.is_of(&[Check::Facts, Check::Assertions, Check::Progress])
-        || matches!(config.workload.descriptor().data, Data::Registers | Data::Lists);
-    if !config.virtual_time || !may_have_story || is_canceled() {
+    if !config.virtual_time || !may_have_story(config, kind) || is_canceled() {
         return Vec::new();
     }
-    let Ok(JudgedRun { outcome, judgement }) = run_and_judge(config, None, &|found, _| found == kind, is_canceled)
-    else {
-        return Vec::new();
-    };
-    let failures = failures_by_kind(&outcome, &judgement);
-    let is_first = if outcome.crashes.is_empty() {
-        failures.first().is_some_and(|(first, _)| first == kind)
-    } else {
-        failures.len() == 1
-    };
-    if !is_first {
+
+    let Ok(run) = run_and_judge(config, None, &|found, _| found == kind, is_canceled) else { return Vec::new() };
+    if !is_reported_first(kind, &run) {
         return Vec::new();
     }
-    let Some(story) = diagnose(&FinishedTest::new(config, outcome), &judgement).findings.story else {
-        return Vec::new();
-    };
+
+    let diagnosis = diagnose(&FinishedTest::new(config, run.outcome), &run.judgement);
+    let Some(story) = diagnosis.findings.story else { return Vec::new() };
     std::iter::once(format!("story: {}:", story.title())).chain(story.lines()).collect()
 }
 
-/// Returns the best test that a corpus can keep of a failed run, for its kind of failure at this `position`.
-pub(super) fn corpus_entry(
-    outcome: &CaseOutcome,
-    position: usize,
-    shrunk: Option<&(Shrunk, Regression)>,
-) -> RegressionTest {
-    let (failed, whole) = outcome.failure.as_ref().zip(outcome.plan.as_deref()).expect("a failed test has its plan");
-    let mut finding = failed.findings().swap_remove(position).failure;
-    let config = match shrunk {
-        Some((_, Regression::Reliable(test, _))) => return (**test).clone(),
-        // With several processors, a shrunk plan may have addresses, which no other build could pass.
-        Some((Shrunk { minimal, .. }, _)) if minimal.config.processors == 1 => {
-            // With several kinds, the first failure of the minimal test may be of another one.
-            if let (Some(failure), [_]) = (&minimal.failure, &failed.kinds[..]) {
-                finding = failure.to_string();
-            }
-            &minimal.config
-        }
-        Some(_) | None => whole,
+/// Returns the best test that a corpus can keep for the kind at `kind_index` of a failed run: a reliable regression
+/// test, or else the minimal plan, or else the whole plan.
+pub(super) fn corpus_entry(outcome: &CaseOutcome, kind_index: usize, result: Option<&ShrunkKind>) -> RegressionTest {
+    if let Some(ShrunkKind { regression: Regression::Reliable(test, _), .. }) = result {
+        return (**test).clone();
+    }
+
+    let failed = outcome.failure.as_ref().expect("the test has failed");
+    let whole_plan = outcome.plan.as_deref().expect("a failed test has its plan");
+    // With several processors, a shrunk plan may have addresses, which no other build could pass.
+    let minimal = result.map(|it| &it.shrunk.minimal).filter(|minimal| minimal.config.processors == 1);
+    let plan = minimal.map_or(whole_plan, |minimal| &minimal.config);
+
+    // With several kinds, the first failure of the minimal test may be of another one.
+    let finding = match minimal.and_then(|minimal| minimal.failure.as_ref()) {
+        Some(failure) if failed.kinds.len() == 1 => failure.to_string(),
+        Some(_) | None => failed.findings().swap_remove(kind_index).failure,
     };
-    RegressionTest { finding, needs: outcome.needs[position].clone(), ..RegressionTest::single(config.clone()) }
+    RegressionTest { finding, needs: outcome.needs[kind_index].clone(), ..RegressionTest::single(plan.clone()) }
 }

@@ -19,6 +19,7 @@ pub(super) fn build_checksum(config: &TestConfig) -> Option<String> {
             files.extend(config.arguments.iter().map(PathBuf::from).find(|path| path.is_file()));
         }
         NodeSource::Server(server) => {
+            // A file after a redirection is output, not code.
             let words = server.command.split_whitespace().take_while(|word| !word.contains('>'));
             let mut paths = words.map(PathBuf::from);
             files.extend(paths.next());

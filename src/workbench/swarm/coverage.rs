@@ -43,25 +43,29 @@ impl Covered {
 impl Coverage {
     /// Returns the coverage of one test.
     pub(super) fn of(assertions: Assertions) -> Self {
-        let known = assertions.known.into_iter();
-        let known =
-            known.map(|(assertion, it)| Covered { assertion, location: it.location, reached: it.is_reached.into() });
+        let known = assertions.known.into_iter().map(|(assertion, state)| Covered {
+            assertion,
+            location: state.location,
+            reached: usize::from(state.is_reached),
+        });
         Self { known: known.collect(), is_truncated: assertions.is_truncated }
     }
 
     /// Adds the coverage of other tests.
     pub(super) fn merge(&mut self, other: Self) {
-        let mut all = BTreeMap::<Assertion, Covered>::new();
-        for next in self.known.drain(..).chain(other.known) {
-            if let Some(known) = all.get_mut(&next.assertion) {
-                known.reached = known.reached.saturating_add(next.reached);
-                known.location = known.location.take().into_iter().chain(next.location).min();
+        let mut totals = BTreeMap::<Assertion, Covered>::new();
+        for covered in self.known.drain(..).chain(other.known) {
+            if let Some(total) = totals.get_mut(&covered.assertion) {
+                total.reached = total.reached.saturating_add(covered.reached);
+                // Keep the lowest location, so that the order of merging does not matter.
+                total.location = [total.location.take(), covered.location].into_iter().flatten().min();
             } else {
-                all.insert(next.assertion.clone(), next);
+                totals.insert(covered.assertion.clone(), covered);
             }
         }
-        self.is_truncated |= other.is_truncated || all.len() > MAX_ASSERTIONS;
-        self.known.extend(all.into_values().take(MAX_ASSERTIONS));
+
+        self.is_truncated |= other.is_truncated || totals.len() > MAX_ASSERTIONS;
+        self.known.extend(totals.into_values().take(MAX_ASSERTIONS));
     }
 
     fn unreached(&self) -> impl Iterator<Item = &Covered> {
@@ -70,9 +74,12 @@ impl Coverage {
 
     /// Returns a line for each of the first unreached assertions, and a line that counts the others.
     fn listed(&self) -> impl Iterator<Item = String> {
-        let more = self.unreached().skip(MAX_LISTED).count();
-        let more = (more > 0).then(|| format!("and {more} more, which --json lists"));
-        self.unreached().take(MAX_LISTED).map(Covered::describe).chain(more)
+        let mut lines: Vec<_> = self.unreached().take(MAX_LISTED).map(Covered::describe).collect();
+        let omitted = self.unreached().skip(MAX_LISTED).count();
+        if omitted > 0 {
+            lines.push(format!("and {omitted} more, which --json lists"));
+        }
+        lines.into_iter()
     }
 
     fn summary(&self) -> String {
@@ -87,10 +94,9 @@ impl Coverage {
 
     /// Formats the summary and the unreached assertions as Markdown.
     pub(super) fn to_markdown(&self) -> String {
-        let items: String =
-            self.listed().flat_map(|line| ["- ".into(), markdown::escape(&line), "\n".into()]).collect();
-        let gap = if items.is_empty() { "" } else { "\n" };
-        format!("\nAssertions: {}\n{gap}{items}", markdown::escape(&self.summary()))
+        let summary = format!("\nAssertions: {}\n", markdown::escape(&self.summary()));
+        let items: Vec<_> = self.listed().map(|line| format!("- {}\n", markdown::escape(&line))).collect();
+        if items.is_empty() { summary } else { format!("{summary}\n{}", items.concat()) }
     }
 
     /// Returns the summary and the unreached assertions as lines of text.

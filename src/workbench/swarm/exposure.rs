@@ -54,6 +54,19 @@ struct WarningCount {
 }
 
 impl WarningCount {
+    /// Returns the warnings of a test by the name of their check, or none if the test did not pass.
+    fn by_check(seed: u64, judgement: &Judgement) -> BTreeMap<String, Self> {
+        let mut warnings = BTreeMap::new();
+        if let Some(assessment) = judgement.assessment()
+            && assessment.is_valid()
+        {
+            for warning in assessment.strict_findings.iter().chain(&assessment.advice) {
+                warnings.insert(warning.check.name().to_owned(), Self { tests: 1, first: (seed, warning.brief()) });
+            }
+        }
+        warnings
+    }
+
     /// Returns the first stack trace of a test, unless a crash or a faulty disk explains it.
     fn of_stack_trace(seed: u64, outcome: &Outcome) -> Option<Self> {
         let has_crash = !outcome.crashes.is_empty() || matches!(outcome.aborted_by, Some(TestError::Unready { .. }));
@@ -70,33 +83,29 @@ impl WarningCount {
 }
 
 impl Exposure {
+    /// Returns the exposure of one test. The swarm adds the named faults and the takeovers to the sum of its tests.
     pub(super) fn of(config: &TestConfig, outcome: &Outcome, judgement: &Judgement) -> Self {
-        let is_whole = outcome.aborted_by.is_none() && outcome.extended.settled_at.is_none();
-        let has_faults = !config.nemesis.is_empty() && judgement.assessment().is_some() && is_whole;
-        let mut remarks = judgement.results().into_iter().flat_map(|it| &it.extended).flat_map(|it| &it.remarks);
-        let mut warnings = BTreeMap::new();
-        if let Some(assessment) = judgement.assessment().filter(|it| it.is_valid()) {
-            for warning in assessment.strict_findings.iter().chain(&assessment.advice) {
-                let first = (config.seed, warning.brief());
-                warnings.insert(warning.check.name().to_owned(), WarningCount { tests: 1, first });
-            }
+        let ran_to_end = outcome.aborted_by.is_none() && outcome.extended.settled_at.is_none();
+        let has_faults = !config.nemesis.is_empty() && judgement.assessment().is_some() && ran_to_end;
+        let is_exposed = has_faults && had_fault_while_serving(outcome, config);
+
+        let mut majority_stalls = BTreeSet::new();
+        if let Some(extended) = judgement.results().and_then(|results| results.extended.as_ref())
+            && extended.remarks.iter().any(|remark| matches!(remark, Remark::MajorityStalled(_)))
+        {
+            majority_stalls.insert(config.seed);
         }
+
         Self {
-            warnings,
-            stack_traces: WarningCount::of_stack_trace(config.seed, outcome),
-            warned: BTreeSet::new(),
-            takeovers: Takeovers::default(),
-            with_faults: has_faults.into(),
-            exposed: (has_faults && had_fault_while_serving(outcome, config)).into(),
-            is_real_time: !config.virtual_time,
-            named: BTreeSet::new(),
+            with_faults: usize::from(has_faults),
+            exposed: usize::from(is_exposed),
             effective: outcome.extended.effective_faults.iter().map(|fault| fault.name.to_owned()).collect(),
-            majority_trials: outcome.extended.majority.is_some().into(),
-            majority_stalls: remarks
-                .any(|it| matches!(it, Remark::MajorityStalled(_)))
-                .then_some(config.seed)
-                .into_iter()
-                .collect(),
+            majority_trials: usize::from(outcome.extended.majority.is_some()),
+            majority_stalls,
+            is_real_time: !config.virtual_time,
+            warnings: WarningCount::by_check(config.seed, judgement),
+            stack_traces: WarningCount::of_stack_trace(config.seed, outcome),
+            ..Self::default()
         }
     }
 
@@ -104,10 +113,12 @@ impl Exposure {
         *self == Self::default()
     }
 
+    /// Adds the exposure of other tests.
     pub(super) fn merge(&mut self, other: Self) {
         self.with_faults += other.with_faults;
         self.exposed += other.exposed;
         self.is_real_time |= other.is_real_time;
+
         self.warned.extend(other.warned);
         for (check, theirs) in other.warnings {
             let sum = match self.warnings.remove(&check) {
@@ -116,7 +127,11 @@ impl Exposure {
             };
             self.warnings.insert(check, sum);
         }
-        self.stack_traces = self.stack_traces.take().into_iter().chain(other.stack_traces).reduce(WarningCount::merged);
+        self.stack_traces = match (self.stack_traces.take(), other.stack_traces) {
+            (Some(ours), Some(theirs)) => Some(ours.merged(theirs)),
+            (ours, theirs) => ours.or(theirs),
+        };
+
         self.takeovers.merge(other.takeovers);
         self.named.extend(other.named);
         self.effective.extend(other.effective);
@@ -127,40 +142,51 @@ impl Exposure {
     /// Describes why the swarm has shown nothing about its faults, if that is so.
     pub(super) fn missing(&self) -> Option<String> {
         let Self { with_faults, exposed, .. } = *self;
-        (exposed * MAX_TESTS_PER_EXPOSED < with_faults).then(|| {
-            format!(
-                "{exposed} of {with_faults} tests with faults had one while the nodes were serving; run more seeds, or \
-                 if the nodes need time to start, raise --time-limit"
-            )
-        })
+        if exposed * MAX_TESTS_PER_EXPOSED >= with_faults {
+            return None;
+        }
+        Some(format!(
+            "{exposed} of {with_faults} tests with faults had one while the nodes were serving; run more seeds, or \
+             if the nodes need time to start, raise --time-limit"
+        ))
     }
 
     /// Returns the notes on what a pass of the swarm does not show.
-    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
-        let idle =
-            self.named.difference(&self.effective).map(|name| format!("The {name} fault had no effect in any test."));
-        let stalled = self.majority_stalls.first().map(|seed| {
-            format!(
+    pub(super) fn notes(&self) -> Vec<String> {
+        let mut notes = self.takeovers.notes();
+        for name in self.named.difference(&self.effective) {
+            notes.push(format!("The {name} fault had no effect in any test."));
+        }
+        if let Some(seed) = self.majority_stalls.first() {
+            notes.push(format!(
                 "With a minority cut off, the other nodes stopped serving in {} of {} tests, first in seed {seed}. A \
                  fixed primary need not survive that, but consensus must, and --availability majority requires it.",
                 self.majority_stalls.len(),
                 self.majority_trials
-            )
-        });
-        let unchecked = self.is_real_time.then(|| "Tests in real time do not look for message floods.".to_owned());
-        let warned = self.warned.first().map(|seed| {
+            ));
+        }
+
+        if let Some(seed) = self.warned.first() {
             let count = self.warned.len();
-            format!(
+            notes.push(format!(
                 "The strict checks, which a challenge ignores, warned in {count} of the tests, first in seed {seed}."
-            )
-        });
-        let warnings = self.warnings.iter().map(|(check, WarningCount { tests, first: (seed, text) })| {
-            format!("The {check} check warned in {tests} of the tests that passed, first in seed {seed}: {text}.")
-        });
-        let traces = self.stack_traces.iter().map(|WarningCount { tests, first: (seed, text) }| {
-            format!("A program printed a stack trace in {tests} of the tests, first in seed {seed}, {}", one_line(text))
-        });
-        let on_faults = self.takeovers.notes().into_iter().chain(idle).chain(stalled);
-        on_faults.chain(warned).chain(warnings).chain(traces).chain(unchecked)
+            ));
+        }
+        for (check, WarningCount { tests, first: (seed, text) }) in &self.warnings {
+            notes.push(format!(
+                "The {check} check warned in {tests} of the tests that passed, first in seed {seed}: {text}."
+            ));
+        }
+        if let Some(WarningCount { tests, first: (seed, text) }) = &self.stack_traces {
+            notes.push(format!(
+                "A program printed a stack trace in {tests} of the tests, first in seed {seed}, {}",
+                one_line(text)
+            ));
+        }
+
+        if self.is_real_time {
+            notes.push("Tests in real time do not look for message floods.".to_owned());
+        }
+        notes
     }
 }

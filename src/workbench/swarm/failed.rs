@@ -62,6 +62,10 @@ pub struct KindFinding {
 }
 
 impl KindFinding {
+    const fn new(kind: FailureKind, aliases: Aliases, failure: String) -> Self {
+        Self { kind, aliases, failure, story: Vec::new() }
+    }
+
     pub fn is_known(&self, known: &KnownKinds) -> bool {
         known.contains(&self.kind, &self.aliases)
     }
@@ -76,18 +80,22 @@ impl FailedCase {
         failure: &Failure,
         replay: &Replay,
     ) -> Self {
-        let kinds = failures_by_kind(outcome, judgement).into_iter();
+        let kinds = failures_by_kind(outcome, judgement)
+            .into_iter()
+            .map(|(kind, it)| KindFinding::new(kind, it.aliases, it.description))
+            .collect();
         let may_be_solution = !possible_challenges(config).is_empty();
+        let extra_faults =
+            if may_be_solution { Some(extra_faults(recorded).into_iter().map(|it| it.fault).collect()) } else { None };
+
         Self {
             case: SwarmCase::of(config, replay),
             failure: failure.to_string(),
             signature: Some(failure.signature.clone()),
-            kinds: kinds
-                .map(|(kind, it)| KindFinding { kind, aliases: it.aliases, failure: it.description, story: Vec::new() })
-                .collect(),
+            kinds,
             is_unchecked: false,
             operations: Some(outcome.history.invocation_count()),
-            extra_faults: may_be_solution.then(|| extra_faults(recorded).into_iter().map(|it| it.fault).collect()),
+            extra_faults,
             shrunk: None,
             also_shrunk: Vec::new(),
             plan: replay.shared_plan(config),
@@ -101,8 +109,10 @@ impl FailedCase {
 
     /// Returns the first line for a failure of this test, if no search has shown which faults it needs.
     pub(super) fn headline(&self, description: &str) -> String {
-        let clause = extra_fault_clause("may need", self.extra_faults.as_deref().unwrap_or_default());
-        clause.map(|clause| format!("({clause}) ")).unwrap_or_default() + description
+        match extra_fault_clause("may need", self.extra_faults.as_deref().unwrap_or_default()) {
+            Some(clause) => format!("({clause}) {description}"),
+            None => description.to_owned(),
+        }
     }
 
     /// Returns the kinds of failure, of which there is at least one.
@@ -110,17 +120,13 @@ impl FailedCase {
         if !self.kinds.is_empty() {
             return self.kinds.clone();
         }
-        let unclassified = || vec![FailureKind::new(KindSource::Unclassified, "")];
-        let kinds = self.signature.as_ref().map_or_else(unclassified, Signature::stored_kinds);
-        kinds
-            .into_iter()
-            .map(|kind| KindFinding {
-                kind,
-                aliases: Aliases::default(),
-                failure: self.failure.clone(),
-                story: Vec::new(),
-            })
-            .collect()
+
+        // A report from an earlier release has at most a signature.
+        let kinds = match &self.signature {
+            Some(signature) => signature.stored_kinds(),
+            None => vec![FailureKind::new(KindSource::Unclassified, "")],
+        };
+        kinds.into_iter().map(|kind| KindFinding::new(kind, Aliases::default(), self.failure.clone())).collect()
     }
 
     pub(super) fn story_of(&self, kind: &FailureKind) -> &[String] {
@@ -141,8 +147,11 @@ impl FailedCase {
 
     /// Returns the smaller test that has `kind`. A report from an earlier release has at most the test's signature.
     pub(super) fn shrunk_to(&self, kind: &FailureKind) -> Option<&ShrunkCase> {
-        let fits = |it: &ShrunkCase| it.signature.iter().all(|it| it.stored_kinds().contains(kind));
-        self.all_shrunk().find(|it| it.kind.as_ref().map_or_else(|| fits(it), |own| own == kind))
+        self.all_shrunk().find(|shrunk| match (&shrunk.kind, &shrunk.signature) {
+            (Some(preserved_kind), _) => preserved_kind == kind,
+            (None, Some(signature)) => signature.stored_kinds().contains(kind),
+            (None, None) => true,
+        })
     }
 }
 

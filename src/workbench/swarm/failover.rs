@@ -58,35 +58,40 @@ impl Swarm {
     /// Measures the failover, unless the swarm's tests are not to be scaled.
     pub fn measure_failover(&self, is_canceled: &IsCanceled<'_>) -> Failover {
         let config = self.failover_test();
-        let is_fixed = self.is_real || self.challenge.is_some() || self.generator == SwarmGenerator::Classic;
+        let is_never_scaled = self.is_real || self.challenge.is_some() || self.generator == SwarmGenerator::Classic;
         let has_faults = self.seeds.count > 0 && self.faults.as_ref().is_none_or(|faults| !faults.is_empty());
         let may_fail_over = self.workload.descriptor().data.may_have_leader() && config.nodes.len() > 1;
-        if is_fixed || !has_faults || !may_fail_over || !config.problems().is_empty() {
+        if is_never_scaled || !has_faults || !may_fail_over || !config.problems().is_empty() {
             return Failover::default();
         }
+
+        // The leader is unknown, so each node is paused in a run of its own.
         let victims = config.nodes.iter().take(MAX_VICTIMS);
-        let results = parallel_map(self.jobs, victims, is_canceled, |victim| Some(lose(victim, &config, is_canceled)));
+        let results =
+            parallel_map(self.jobs, victims, is_canceled, |victim| Some(run_with_pause(victim, &config, is_canceled)));
         Failover {
             time: results.iter().map(|it| it.time).max().unwrap_or_default(),
+            // All runs are the same until the pause, so the first one speaks for all.
             has_single_server: results.first().is_some_and(|it| it.has_single_server),
         }
     }
 
     /// Returns a test of the swarm's programs with a steady load and no fault.
     fn failover_test(&self) -> TestConfig {
-        let given = self.config_by(SwarmGenerator::Classic, SEED);
+        let generated = self.config_by(SwarmGenerator::Classic, SEED);
         let nodes = self.nodes.as_ref().map_or(NODES, |range| NODES.clamp(*range.start(), *range.end()));
         let config = TestConfig {
             workload: self.workload,
             nodes: TestConfig::numbered_nodes(nodes),
-            concurrency: if given.client.is_some() { nodes } else { nodes * CLIENTS_PER_NODE },
-            subject: given.subject,
-            arguments: given.arguments,
-            client: given.client,
-            durable: given.durable,
-            init_timeout: given.init_timeout,
+            concurrency: if generated.client.is_some() { nodes } else { nodes * CLIENTS_PER_NODE },
+            subject: generated.subject,
+            arguments: generated.arguments,
+            client: generated.client,
+            durable: generated.durable,
+            init_timeout: generated.init_timeout,
             processors: self.overrides.test.processors,
             rate: RATE,
+            // The trial ends the test before this limit, after two waits at most.
             time_limit: 3 * MAX_WAIT,
             client_timeout: Some(CLIENT_TIMEOUT),
             virtual_time: true,
@@ -97,15 +102,15 @@ impl Swarm {
     }
 }
 
-/// Runs the test in which one node is paused.
-fn lose(victim: &str, config: &TestConfig, is_canceled: &IsCanceled<'_>) -> Failover {
+/// Runs the test in which one node is paused. The time is zero if the test cannot run or the outage never ends.
+fn run_with_pause(victim: &str, config: &TestConfig, is_canceled: &IsCanceled<'_>) -> Failover {
     let mut trial = FailoverTrial {
         victim,
         config,
         is_canceled,
         writes: 0,
         paused_at: None,
-        later_clients: BTreeSet::new(),
+        clients_since_pause: BTreeSet::new(),
         outage: None,
     };
     let Ok(outcome) = execute(config, &HostResources::default(), &mut trial) else { return Failover::default() };
@@ -118,10 +123,11 @@ fn lose(victim: &str, config: &TestConfig, is_canceled: &IsCanceled<'_>) -> Fail
 /// Returns whether one node served all writes before the pause, while others refused theirs.
 fn has_single_server(outcome: &Outcome, paused_at: Duration) -> bool {
     let writes = outcome.requests.requests.iter().filter(|it| it.is_write && it.ended < paused_at);
-    let mut since_first = writes.skip_while(|it| !it.result.is_served());
+    // Before the first success, a refusal may only mean that there is no leader yet.
+    let mut since_first_success = writes.skip_while(|it| !it.result.is_served());
     let servers: BTreeSet<_> =
-        since_first.clone().filter(|it| it.result.is_served()).filter_map(|it| it.node).collect();
-    servers.len() == 1 && since_first.any(|it| it.result == RequestResult::Refused)
+        since_first_success.clone().filter(|it| it.result.is_served()).filter_map(|it| it.node).collect();
+    servers.len() == 1 && since_first_success.any(|it| it.result == RequestResult::Refused)
 }
 
 /// Pauses a node once the cluster serves, and ends the test once it serves again.
@@ -133,7 +139,7 @@ struct FailoverTrial<'a> {
     writes: usize,
     paused_at: Option<Duration>,
     /// The processes that have invoked an operation since the pause.
-    later_clients: BTreeSet<u64>,
+    clients_since_pause: BTreeSet<u64>,
     outage: Option<Duration>,
 }
 
@@ -141,17 +147,21 @@ impl Watch for FailoverTrial<'_> {
     fn on_op(&mut self, op: &Op) {
         let Process::Client(client) = op.process else { return };
         if op.kind == OpKind::Invoke && self.paused_at.is_some() {
-            self.later_clients.insert(client);
+            self.clients_since_pause.insert(client);
         }
+
         // A follower may answer reads without a leader.
         if op.kind != OpKind::Ok || !is_write(op) {
             return;
         }
         self.writes += 1;
+
+        // The first write that was both invoked and completed after the pause ends the outage.
         if let Some(pause) = self.paused_at
-            && self.later_clients.contains(&client)
+            && self.clients_since_pause.contains(&client)
         {
-            self.outage.get_or_insert(Duration::from_nanos(op.time.unsigned_abs()).saturating_sub(pause));
+            let now = Duration::from_nanos(op.time.unsigned_abs());
+            self.outage.get_or_insert(now.saturating_sub(pause));
         }
     }
 
@@ -159,13 +169,16 @@ impl Watch for FailoverTrial<'_> {
         Some(STEP)
     }
 
+    /// Waits for the warm-up, pauses the victim, and waits for the failover. Each wait lasts at most [`MAX_WAIT`].
     fn on_stop(&mut self, &TestSnapshot { at, .. }: &TestSnapshot) -> Resume {
-        if self.outage.is_some() || at >= self.paused_at.unwrap_or_default() + MAX_WAIT {
+        let waiting_since = self.paused_at.unwrap_or(Duration::ZERO);
+        if self.outage.is_some() || at >= waiting_since + MAX_WAIT {
             return Resume::End;
         }
         if self.paused_at.is_some() || self.writes < WARM_UP_WRITES {
             return Resume::Until(Some(at + STEP));
         }
+
         self.paused_at = Some(at);
         let pause = ScenarioAction::parse(&format!("pause {}", self.victim), &self.config.nodes);
         Resume::Do(ScenarioStep::of(at, pause.expect("the victim is a node"), &self.config.nodes))

@@ -19,7 +19,7 @@ use gossip_gloomers_simulator::workload::SwarmRules;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
-use super::Swarm;
+use super::{MIN_NODES, Swarm};
 
 /// The random stream used to generate the configuration. The test itself uses other streams of the same seed.
 const STREAM: u64 = 16;
@@ -27,6 +27,13 @@ const STREAM: u64 = 16;
 /// One in this many clusters is large, if the workload supports large clusters.
 const LARGE_ONE_IN: u32 = 25;
 const LARGE_CLUSTER: usize = 25;
+
+/// The smallest cluster in which a minority can be cut off from a majority.
+const MIN_NODES_FOR_MAJORITY: usize = 3;
+
+/// The mean interval between faults is a whole number of steps.
+const INTERVAL_STEPS: RangeInclusive<u64> = 10..=40;
+const INTERVAL_STEP_MS: u64 = 100;
 
 /// The lengths of the main phase in seconds, not counting the warm-up.
 const SECONDS: RangeInclusive<u64> = 5..=25;
@@ -62,47 +69,17 @@ impl Swarm {
         self.config_by(self.generator, seed)
     }
 
-    /// A random value is consumed even for a parameter that the swarm fixes, so that the others do not change.
+    /// Generates the test for a seed: draws a classic test, adapts it to the challenge or the generator and to the
+    /// clock, and applies the user's options last. Stored seeds depend on the order of the draws.
     pub(super) fn config_by(&self, generator: SwarmGenerator, seed: u64) -> TestConfig {
         let rng = &mut stream(seed, STREAM);
-        let SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } = self.rules();
-        let is_large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
-        let nodes = if is_large { LARGE_CLUSTER } else { rng.random_range(2..=max_nodes) };
-        let nodes = self.cluster_size(nodes);
-        let (mean_ms, shape) = (one_of(&LATENCIES_MS, rng), one_of(&SHAPES, rng));
-        let is_allowed = |fault: &Fault| self.faults.as_ref().is_none_or(|allowed| allowed.contains(fault));
-        let default = TestConfig::default();
-        let mut config = TestConfig {
-            workload: self.workload,
-            subject: self.subject.clone(),
-            arguments: self.arguments.clone(),
-            client: self.overrides.test.client.clone(),
-            nodes: TestConfig::numbered_nodes(nodes),
-            concurrency: threads * nodes,
-            latency: Latency { shape, mean_ms },
-            rate: one_of(&RATES, rng),
-            time_limit: self.main_phase(rng.random_range(SECONDS)),
-            delivery: one_of(&DELIVERIES, rng),
-            loss: probability(rng),
-            duplication: if duplication { probability(rng) } else { 0.0 },
-            nemesis: faults.iter().copied().filter(|_| rng.random()).filter(is_allowed).collect(),
-            nemesis_interval: Duration::from_millis(100 * rng.random_range(10..=40)),
-            consistency_models: model.map_or(default.consistency_models, |model| vec![model.to_owned()]),
-            durable: self.durable,
-            virtual_time: true,
-            rules: RULES,
-            has_reliable_setup: generator != SwarmGenerator::Classic,
-            seed,
-            ..default
-        };
-        config.jitter = one_of(&JITTERS, rng).unwrap_or(config.default_jitter());
-        let processors = one_of(&PROCESSORS, rng);
-        config.processors = if config.has_programs() { processors } else { 1 };
-        let is_named = |fault: &Fault| self.faults.as_ref().is_some_and(|named| named.contains(fault));
-        let others = Fault::ALL.into_iter().filter(|fault| !Fault::STANDARD.contains(fault));
-        config.nemesis.extend(others.filter(|_| rng.random()).filter(is_named));
+        let mut config = self.draw_base_test(seed, rng);
+        draw_machine(&mut config, rng);
+        config.nemesis.extend(self.draw_nonstandard_faults(rng));
+        config.has_reliable_setup = generator != SwarmGenerator::Classic;
+
         if let Some(challenge) = self.challenge {
-            config = self.within(challenge, config, rng);
+            config = self.fit_to_challenge(challenge, config, rng);
         } else if generator == SwarmGenerator::Aimed {
             self.aim(&mut config);
             self.scale_to_failover(&mut config);
@@ -111,8 +88,49 @@ impl Swarm {
             config.nemesis.retain(|fault| !fault.is_virtual());
             config = TestConfig { processors: 1, ..config.in_real_time() };
         }
+
         self.apply_overrides(&mut config);
         TestConfig { limits: self.challenge.and_then(|it| it.limits_for(&config)), ..config }
+    }
+
+    /// Draws the cluster, the load, the network and the standard faults. Stored seeds depend on the order of the draws.
+    /// A random value is consumed even for a parameter that the swarm fixes, so that the others do not change.
+    fn draw_base_test(&self, seed: u64, rng: &mut ChaCha8Rng) -> TestConfig {
+        let SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } = self.rules();
+        let is_large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
+        let drawn_size = if is_large { LARGE_CLUSTER } else { rng.random_range(MIN_NODES..=max_nodes) };
+        let nodes = self.cluster_size(drawn_size);
+        let allowed_faults = self.faults.as_deref().unwrap_or(faults);
+
+        let default = TestConfig::default();
+        TestConfig {
+            workload: self.workload,
+            subject: self.subject.clone(),
+            arguments: self.arguments.clone(),
+            client: self.overrides.test.client.clone(),
+            nodes: TestConfig::numbered_nodes(nodes),
+            concurrency: threads * nodes,
+            latency: Latency { mean_ms: one_of(&LATENCIES_MS, rng), shape: one_of(&SHAPES, rng) },
+            rate: one_of(&RATES, rng),
+            time_limit: self.main_phase(rng.random_range(SECONDS)),
+            delivery: one_of(&DELIVERIES, rng),
+            loss: probability(rng),
+            duplication: if duplication { probability(rng) } else { 0.0 },
+            nemesis: draw_half(faults.iter().copied(), allowed_faults, rng),
+            nemesis_interval: Duration::from_millis(INTERVAL_STEP_MS * rng.random_range(INTERVAL_STEPS)),
+            consistency_models: model.map_or(default.consistency_models, |model| vec![model.to_owned()]),
+            durable: self.durable,
+            virtual_time: true,
+            rules: RULES,
+            seed,
+            ..default
+        }
+    }
+
+    /// Draws among the faults that a test gets only if the user names them.
+    fn draw_nonstandard_faults(&self, rng: &mut ChaCha8Rng) -> Vec<Fault> {
+        let nonstandard = Fault::ALL.into_iter().filter(|fault| !Fault::STANDARD.contains(fault));
+        draw_half(nonstandard, self.faults.as_deref().unwrap_or_default(), rng)
     }
 
     fn rules(&self) -> SwarmRules {
@@ -122,7 +140,7 @@ impl Swarm {
 
     /// Maps a random cluster size into the range that `--node-count` allows.
     fn cluster_size(&self, random: usize) -> usize {
-        let random = if self.overrides.test.needs_majority { random.max(3) } else { random };
+        let random = if self.overrides.test.needs_majority { random.max(MIN_NODES_FOR_MAJORITY) } else { random };
         self.nodes.as_ref().map_or(random, |range| range.start() + random % range.clone().count())
     }
 
@@ -130,29 +148,42 @@ impl Swarm {
     fn main_phase(&self, random_seconds: u64) -> Duration {
         let TestConfig { warm_up, scenario, .. } = &self.overrides.test;
         let start = scenario.steps().last().map_or(*warm_up, |step| step.at.max(*warm_up));
-        let start = start.as_secs().saturating_add((start.subsec_nanos() > 0).into());
-        Duration::from_secs(start.saturating_add(random_seconds))
+        let rounded_up_start = start.as_secs().saturating_add(u64::from(start.subsec_nanos() > 0));
+        Duration::from_secs(rounded_up_start.saturating_add(random_seconds))
+    }
+
+    /// Returns the part of the main phase that the warm-up and the scenario take up.
+    fn lead_in(&self) -> Duration {
+        self.main_phase(0)
     }
 
     /// Applies the user's options, and adapts the random values that would conflict with them.
     fn apply_overrides(&self, config: &mut TestConfig) {
         config.concurrency = config.default_concurrency(config.concurrency);
         self.overrides.apply(config);
-        // Only a constant latency can have a mean of zero.
+
+        // Only a constant latency can have a mean of zero. If the user has set both, `problems` reports the conflict.
         if config.latency.mean_ms == 0 && config.latency.shape != Shape::Constant {
-            match (self.overrides.has("latency-dist"), self.overrides.has("latency")) {
-                (false, _) => config.latency.shape = Shape::Constant,
-                (true, false) => config.latency.mean_ms = 1,
-                (true, true) => {}
+            if !self.overrides.has("latency-dist") {
+                config.latency.shape = Shape::Constant;
+            } else if !self.overrides.has("latency") {
+                config.latency.mean_ms = 1;
             }
         }
-        if config.nemesis.is_empty() {
-            (config.warm_up, config.aims_faults) = (Duration::ZERO, false);
-        }
-        config.chases_leaders &= config.aims_faults;
+
+        // An ordered link gets duplicated or late messages only if the user asks for them.
         if config.delivery == DeliveryMode::Ordered {
-            let given = &self.overrides.test;
-            (config.duplication, config.late) = (given.duplication, given.late);
+            config.duplication = self.overrides.test.duplication;
+            config.late = self.overrides.test.late;
+        }
+
+        // Reset the options of faults that this test does not have.
+        if config.nemesis.is_empty() {
+            config.warm_up = Duration::ZERO;
+            config.aims_faults = false;
+        }
+        if !config.aims_faults {
+            config.chases_leaders = false;
         }
         if !config.nemesis.contains(&Fault::Skew) {
             config.max_clock_drift = TestConfig::default().max_clock_drift;
@@ -160,26 +191,65 @@ impl Swarm {
     }
 
     /// Returns the reasons why some seed would generate an invalid test. It validates the longest and busiest test of
-    /// each cluster size.
+    /// each cluster size, up to the first that is invalid.
     pub fn problems(&self) -> Vec<ConfigProblem> {
         let rules = self.rules();
-        let is_drawn = |fault: &Fault| !(self.is_real && fault.is_virtual());
-        let sizes = (2..=rules.max_nodes).chain(rules.large_clusters.then_some(LARGE_CLUSTER));
-        let problems = sizes.map(|size| self.cluster_size(size)).map(|nodes| {
-            let mut config = TestConfig {
-                nodes: TestConfig::numbered_nodes(nodes),
-                concurrency: rules.threads * nodes,
-                rate: MAX_RATE,
-                time_limit: self.main_phase(*SECONDS.end()),
-                nemesis: self.faults.clone().unwrap_or_else(|| rules.faults.iter().copied().filter(is_drawn).collect()),
-                ..self.config(0)
-            };
-            self.apply_overrides(&mut config);
-            let problems = config.problems();
-            if problems.is_empty() { config.workload_problems() } else { problems }
-        });
-        problems.into_iter().find(|problems| !problems.is_empty()).unwrap_or_default()
+        let mut sizes: Vec<_> = (MIN_NODES..=rules.max_nodes).collect();
+        if rules.large_clusters {
+            sizes.push(LARGE_CLUSTER);
+        }
+
+        for size in sizes {
+            let config = self.busiest_test(self.cluster_size(size));
+            let mut problems = config.problems();
+            if problems.is_empty() {
+                problems = config.workload_problems();
+            }
+            if !problems.is_empty() {
+                return problems;
+            }
+        }
+        Vec::new()
     }
+
+    /// Returns a test of this many nodes with the highest rate, the longest main phase and all allowed faults.
+    fn busiest_test(&self, nodes: usize) -> TestConfig {
+        let rules = self.rules();
+        let nemesis = match &self.faults {
+            Some(named) => named.clone(),
+            None if self.is_real => rules.faults.iter().copied().filter(|fault| !fault.is_virtual()).collect(),
+            None => rules.faults.to_vec(),
+        };
+        let mut config = TestConfig {
+            nodes: TestConfig::numbered_nodes(nodes),
+            concurrency: rules.threads * nodes,
+            rate: MAX_RATE,
+            time_limit: self.main_phase(*SECONDS.end()),
+            nemesis,
+            ..self.config(0)
+        };
+        self.apply_overrides(&mut config);
+        config
+    }
+}
+
+/// Draws the jitter and the number of CPUs. Only programs can have several CPUs, but every test consumes the draw.
+fn draw_machine(config: &mut TestConfig, rng: &mut ChaCha8Rng) {
+    config.jitter = one_of(&JITTERS, rng).unwrap_or(config.default_jitter());
+    let processors = one_of(&PROCESSORS, rng);
+    config.processors = if config.has_programs() { processors } else { 1 };
+}
+
+/// Picks each of the `faults` that is `allowed` with a probability of one half. The others consume a draw too.
+fn draw_half(faults: impl Iterator<Item = Fault>, allowed: &[Fault], rng: &mut ChaCha8Rng) -> Vec<Fault> {
+    let mut picked = Vec::new();
+    for fault in faults {
+        let is_drawn: bool = rng.random();
+        if is_drawn && allowed.contains(&fault) {
+            picked.push(fault);
+        }
+    }
+    picked
 }
 
 fn one_of<T: Copy>(choices: &[T], rng: &mut ChaCha8Rng) -> T {

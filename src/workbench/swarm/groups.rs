@@ -10,7 +10,7 @@ use gossip_gloomers_diagnosis::words::counted;
 use gossip_gloomers_simulator::judge::{Aliases, FailureKind, KnownKinds};
 
 use super::failed::{FailedCase, KindFinding};
-use super::rows::{write_command, write_paragraph, write_row};
+use super::rows::{markdown_command, markdown_lines, markdown_paragraph, write_command, write_paragraph, write_row};
 use super::shrunk::{ShrunkCase, extra_fault_clause};
 use crate::report::junit::{self, CaseResult, FailureDetails};
 use crate::report::markdown;
@@ -48,58 +48,87 @@ pub(super) struct KindGroup<'a> {
 #[derive(Debug)]
 pub(super) struct GroupMember<'a> {
     /// The index among the swarm's failures.
-    pub(super) index: usize,
+    pub(super) failure_index: usize,
     /// The index of the group's kind among the kinds of this test.
-    pub(super) position: usize,
+    pub(super) kind_index: usize,
     failed: &'a FailedCase,
     description: String,
     aliases: Aliases,
     is_known: bool,
 }
 
+/// A sort key that is lowest for the best example of a group.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct MemberRank {
+    pub(super) class: MemberClass,
+    /// A short test shrinks fastest.
+    operations: Option<usize>,
+}
+
+/// The part of a [`MemberRank`] that does not depend on the length of the test.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct MemberClass {
+    is_known: bool,
+    /// `gloomers test` explains a test's first kind best.
+    kind_index: usize,
+    /// A bug within a challenge matters most to a student.
+    extra_faults: Option<usize>,
+}
+
 impl GroupMember<'_> {
-    /// Returns a key that is lowest for the best example of the group. `gloomers test` explains a test's first kind
-    /// best, a bug within a challenge matters most to a student, and a short test shrinks fastest.
-    pub(super) fn rank(&self) -> (impl Ord + use<>, Option<usize>) {
-        ((self.is_known, self.position, self.failed.extra_faults.as_ref().map(Vec::len)), self.failed.operations)
+    pub(super) fn rank(&self) -> MemberRank {
+        let extra_faults = self.failed.extra_faults.as_ref().map(Vec::len);
+        let class = MemberClass { is_known: self.is_known, kind_index: self.kind_index, extra_faults };
+        MemberRank { class, operations: self.failed.operations }
     }
 }
 
-/// Groups failures. A test is in the group of each of its kinds.
+/// Groups failures, in the order in which a report lists them. A test is in the group of each of its kinds.
 pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec<KindGroup<'a>> {
-    let mut members = BTreeMap::<_, Vec<_>>::new();
-    for (index, failed) in failures.iter().enumerate() {
-        for (position, KindFinding { kind, aliases, failure, .. }) in failed.findings().into_iter().enumerate() {
-            let is_known = known.contains(&kind, &aliases);
-            members.entry(kind).or_default().push(GroupMember {
-                index,
-                position,
-                failed,
-                description: failure,
-                aliases,
-                is_known,
-            });
+    let mut members_by_kind = BTreeMap::<_, Vec<_>>::new();
+    for (failure_index, failed) in failures.iter().enumerate() {
+        for (kind_index, finding) in failed.findings().into_iter().enumerate() {
+            let is_known = finding.is_known(known);
+            let KindFinding { kind, aliases, failure: description, .. } = finding;
+            let member = GroupMember { failure_index, kind_index, failed, description, aliases, is_known };
+            members_by_kind.entry(kind).or_default().push(member);
         }
     }
-    let mut members: Vec<_> = members.into_iter().collect();
-    members.sort_by_key(|(_, all)| (Reverse(all.len()), all[0].index, all[0].position));
-    let (mut groups, mut covered, mut turns) = (Vec::new(), BTreeSet::new(), BTreeMap::<_, usize>::new());
-    for (kind, members) in members {
-        let is_known = members.iter().all(|it| it.is_known);
-        let mut standing = if is_known { Standing::Known } else { Standing::New };
-        if standing == Standing::New && kind.is_of_history() {
-            if members.iter().all(|it| covered.contains(&it.index)) {
-                standing = Standing::Accompanying;
-            }
-            covered.extend(members.iter().map(|it| it.index));
+
+    let mut groups: Vec<_> = members_by_kind.into_iter().map(|(kind, members)| KindGroup::new(kind, members)).collect();
+    // The next two steps need the most common kinds first. The first occurrence breaks ties.
+    groups.sort_by_key(|group| {
+        let first = &group.members[0];
+        (Reverse(group.members.len()), first.failure_index, first.kind_index)
+    });
+    mark_accompanying(&mut groups);
+    interleave_checks(groups)
+}
+
+/// Marks a new anomaly as accompanying if each of its tests has a new anomaly that comes earlier in `groups`.
+fn mark_accompanying(groups: &mut [KindGroup<'_>]) {
+    let mut covered_tests = BTreeSet::new();
+    for group in groups.iter_mut().filter(|group| group.standing == Standing::New && group.kind.is_of_history()) {
+        if group.members.iter().all(|it| covered_tests.contains(&it.failure_index)) {
+            group.standing = Standing::Accompanying;
         }
-        // The checks take turns, so that the many kinds of one check cannot crowd out another check.
-        let turn = turns.entry((standing, kind.source())).or_default();
+        covered_tests.extend(group.members.iter().map(|it| it.failure_index));
+    }
+}
+
+/// Sorts the groups by standing. Within a standing, the checks take turns, so that the many kinds of one check cannot
+/// crowd out another check.
+fn interleave_checks(groups: Vec<KindGroup<'_>>) -> Vec<KindGroup<'_>> {
+    let mut turns_taken = BTreeMap::<_, usize>::new();
+    let mut numbered = Vec::new();
+    for group in groups {
+        let turn = turns_taken.entry((group.standing, group.kind.source())).or_default();
         *turn += 1;
-        groups.push((*turn, KindGroup { kind, standing, members }));
+        numbered.push((*turn, group));
     }
-    groups.sort_by_key(|(turn, group)| (group.standing, *turn));
-    groups.into_iter().map(|(_, group)| group).collect()
+
+    numbered.sort_by_key(|(turn, group)| (group.standing, *turn));
+    numbered.into_iter().map(|(_, group)| group).collect()
 }
 
 /// Returns the groups that a report prints in full.
@@ -107,25 +136,44 @@ pub(super) fn detailed<'a>(groups: &'a [KindGroup<'a>]) -> impl Iterator<Item = 
     groups.iter().filter(|group| group.standing != Standing::Accompanying).take(MAX_DETAILED)
 }
 
-impl KindGroup<'_> {
+impl<'a> KindGroup<'a> {
+    fn new(kind: FailureKind, members: Vec<GroupMember<'a>>) -> Self {
+        let standing = if members.iter().all(|it| it.is_known) { Standing::Known } else { Standing::New };
+        Self { kind, standing, members }
+    }
+
     /// Returns the test that stands for the group, and its shrunk test if there is one.
     fn example(&self) -> (&GroupMember<'_>, Option<&ShrunkCase>) {
-        let all = self.members.iter().map(|it| (it, it.failed.shrunk_to(&self.kind)));
-        all.min_by_key(|(it, shrunk)| (shrunk.is_none(), it.rank())).expect("a group has a member")
+        let candidates = self.members.iter().map(|it| (it, it.failed.shrunk_to(&self.kind)));
+        candidates.min_by_key(|(it, shrunk)| (shrunk.is_none(), it.rank())).expect("a group has a member")
     }
 
     /// Returns the text of the group's first line.
     fn headline(&self) -> String {
         let (member, shrunk) = self.example();
         let Some(shrunk) = shrunk else { return member.failed.headline(&member.description) };
-        let (verb, needed) =
-            (if shrunk.untried_faults.is_empty() { "needs" } else { "may need" }, shrunk.extra_fault_names());
-        let Some(clause) = extra_fault_clause(verb, &needed) else { return member.description.clone() };
+        let verb = if shrunk.untried_faults.is_empty() { "needs" } else { "may need" };
+        let needed = shrunk.extra_fault_names();
+        let description = &member.description;
+        let Some(clause) = extra_fault_clause(verb, &needed) else { return description.clone() };
+
         // Another bug of the same kind may not need those faults.
-        let lacks_them = |faults: &Vec<String>| !needed.iter().any(|fault| faults.contains(fault));
-        let other = self.members.iter().find(|it| it.failed.extra_faults.as_ref().is_some_and(lacks_them));
-        let other = other.map(|it| format!("; seed {} fails without {}", it.failed.case.seed, needed.join(" or ")));
-        format!("({clause}{}) {}", other.unwrap_or_default(), member.description)
+        match self.seed_without(&needed) {
+            Some(seed) => format!("({clause}; seed {seed} fails without {}) {description}", needed.join(" or ")),
+            None => format!("({clause}) {description}"),
+        }
+    }
+
+    /// Returns the first seed of the group that is known to have none of these extra faults.
+    fn seed_without(&self, faults: &[String]) -> Option<u64> {
+        for GroupMember { failed, .. } in &self.members {
+            if let Some(injected) = &failed.extra_faults
+                && !faults.iter().any(|fault| injected.contains(fault))
+            {
+                return Some(failed.case.seed);
+            }
+        }
+        None
     }
 
     /// Returns whether a value of `--known` matches any of the group's tests.
@@ -138,14 +186,22 @@ impl KindGroup<'_> {
         if !self.kind.is_crash_without_place() {
             return None;
         }
+
+        // The former name of such a crash is derived from its message.
         let mut counts = BTreeMap::<_, usize>::new();
         for name in self.members.iter().filter_map(|it| it.aliases.former_name.as_ref()) {
             *counts.entry(name).or_default() += 1;
         }
-        let covers_all = known.contains(&self.kind, &Aliases::default());
-        if counts.is_empty() || counts.len() == 1 && !covers_all {
+        let is_whole_kind_known = known.contains(&self.kind, &Aliases::default());
+        let needs_note = match counts.len() {
+            0 => false,
+            1 => is_whole_kind_known,
+            _ => true,
+        };
+        if !needs_note {
             return None;
         }
+
         let mut names = Vec::new();
         for (name, count) in counts.iter().take(MAX_MESSAGES) {
             names.push(format!("{} ({})", shell_word(&name.to_string()), counted(*count, "test")));
@@ -193,22 +249,24 @@ impl KindGroup<'_> {
     /// Formats the example with its finding, its plan and its commands.
     pub(super) fn to_markdown(&self) -> String {
         let (GroupMember { failed, .. }, shrunk) = self.example();
-        let sentence = |text: &str| format!("\n{}\n", markdown::escape(text));
-        let code = |language, text: &str| format!("\n{}", markdown::code(language, text));
         let mut text = format!("\n#### {}\n", markdown::escape(&self.title()));
-        text += &sentence(&format!("Seed {}: {}", failed.case.seed, self.headline()));
-        if let story @ [_, ..] = failed.story_of(&self.kind) {
-            text += &code("text", &story.join("\n"));
-        }
-        let Some(shrunk) = shrunk else { return text + &code("console", &failed.case.command) };
-        let paragraphs = [&shrunk.finding, &shrunk.cause].into_iter().filter(|lines| !lines.is_empty());
-        text.extend(paragraphs.map(|lines| code("text", &lines.join("\n"))));
-        text += &code("console", &shrunk.case.command);
+        text += &markdown_paragraph(&format!("Seed {}: {}", failed.case.seed, self.headline()));
+        text += &markdown_lines(failed.story_of(&self.kind));
+        let Some(shrunk) = shrunk else { return text + &markdown_command(&failed.case.command) };
+
+        text += &markdown_lines(&shrunk.finding);
+        text += &markdown_lines(&shrunk.cause);
+        text += &markdown_command(&shrunk.case.command);
+
         if let Some(RegressionOffer { summary, command, .. }) = &shrunk.regression {
-            text += &sentence(summary);
-            text.extend(command.iter().map(|command| code("console", command)));
+            text += &markdown_paragraph(summary);
+            if let Some(command) = command {
+                text += &markdown_command(command);
+            }
         }
-        text.extend(shrunk.notes().map(|note| sentence(&note)));
+        for note in shrunk.notes() {
+            text += &markdown_paragraph(&note);
+        }
         text
     }
 
@@ -220,8 +278,11 @@ impl KindGroup<'_> {
             CaseResult::Skipped(format!("known: {message}"))
         } else {
             // The shrunk test needs a file in the store, which a CI job may not have kept.
-            let whole = shrunk.map(|_| format!("The test before shrinking:\n    {}", one_line(&failed.case.command)));
-            CaseResult::Failed(FailureDetails { message, text: format!("{self}{}", whole.unwrap_or_default()) })
+            let text = match shrunk {
+                Some(_) => format!("{self}The test before shrinking:\n    {}", one_line(&failed.case.command)),
+                None => self.to_string(),
+            };
+            CaseResult::Failed(FailureDetails { message, text })
         };
         junit::Case { name: self.kind.to_string(), result }
     }
@@ -238,18 +299,26 @@ impl fmt::Display for KindGroup<'_> {
             write_command(f, &failed.case.command)?;
             return write_paragraph(f, failed.story_of(&self.kind));
         };
+
         let outcome = if shrunk.failure == *description { "the same failure" } else { &shrunk.failure };
-        let is_mixed = failed.kinds.len() > 1 && shrunk.first_kinds().iter().any(|kind| *kind != self.kind);
-        let others = if is_mixed { ", to a test with several kinds, which starts with" } else { "" };
-        write_row(f, "  shrunk", format_args!("after {}{others}: {outcome}", counted(shrunk.tries, "run")))?;
+        let starts_with_other_kind =
+            failed.kinds.len() > 1 && shrunk.first_kinds().iter().any(|kind| *kind != self.kind);
+        let caveat = if starts_with_other_kind { ", to a test with several kinds, which starts with" } else { "" };
+        write_row(f, "  shrunk", format_args!("after {}{caveat}: {outcome}", counted(shrunk.tries, "run")))?;
         write_command(f, &shrunk.case.command)?;
+
         write_paragraph(f, &shrunk.finding)?;
         write_paragraph(f, &shrunk.cause)?;
         write_paragraph(f, failed.story_of(&self.kind))?;
         if let Some(RegressionOffer { summary, command, .. }) = &shrunk.regression {
             write_row(f, "  regression", summary)?;
-            command.iter().try_for_each(|command| write_command(f, command))?;
+            if let Some(command) = command {
+                write_command(f, command)?;
+            }
         }
-        shrunk.notes().try_for_each(|note| write_row(f, "  note", note))
+        for note in shrunk.notes() {
+            write_row(f, "  note", note)?;
+        }
+        Ok(())
     }
 }

@@ -20,7 +20,8 @@ pub struct Replay {
 impl Replay {
     /// Returns the way to replay a test that has this plan, which is shared under the store's `causes` folder.
     pub(super) fn with_plan(&self, plan: &str) -> Self {
-        Self { scenario: (!plan.is_empty()).then(|| shared_path(self.root(), PLAN, plan)), store: self.store.clone() }
+        let scenario = if plan.is_empty() { None } else { Some(shared_path(self.root(), PLAN, plan)) };
+        Self { scenario, store: self.store.clone() }
     }
 
     /// Returns the way to replay one run of a test, whose steps may differ from those of the first run.
@@ -30,7 +31,9 @@ impl Replay {
 
     /// Returns the text of the test's steps, if its command reads them from the store.
     pub(super) fn shared_plan(&self, config: &TestConfig) -> Option<String> {
-        Some(config.scenario.to_toml()).filter(|plan| !plan.is_empty() && self.with_plan(plan) == *self)
+        let plan = config.scenario.to_toml();
+        let is_read_from_store = !plan.is_empty() && self.with_plan(&plan) == *self;
+        if is_read_from_store { Some(plan) } else { None }
     }
 
     /// Returns the folder of the store.

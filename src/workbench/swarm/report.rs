@@ -1,43 +1,33 @@
 //! The report of a swarm: its failures by kind, and the valid tests with the worst performance.
 
+mod text;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::fmt::{self, Write as _};
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::format::Version;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::words::singular_or_plural;
-use gossip_gloomers_diagnosis::words::counted;
 use gossip_gloomers_simulator::judge::KnownKinds;
 use gossip_gloomers_simulator::regression::RegressionTest;
 use serde::{Deserialize, Serialize};
 
-use super::case::CaseOutcome;
 use super::checksum::build_checksum;
 use super::coverage::Coverage;
 use super::exposure::Exposure;
 use super::failed::FailedCase;
-use super::groups::{self, KindGroup, Standing};
-use super::rows::{write_command, write_row};
+use super::groups::{self, KindGroup};
 use super::seeds::{SwarmCase, UNLIMITED};
 use super::takeovers::Takeovers;
 use super::undecided::UndecidedCase;
-use super::{CaseSource, Seeds, Swarm};
+use super::{CaseSource, FinishedCase, Seeds, Swarm};
 use crate::report::cause::PLAN;
 use crate::report::junit::{self, CaseResult, FailureDetails, Suite};
-use crate::report::markdown;
 use crate::report::regression::REGRESSION_TEST;
-
-/// The `expect` message for writes to a string.
-const INFALLIBLE: &str = "writing to a String cannot fail";
 
 /// The maximum number of worst-performing tests that are kept for each metric.
 const MAX_WORST: usize = 3;
-/// The maximum number of undecided tests of the corpus that are printed.
-const MAX_PRINTED: usize = 10;
-/// The maximum number of rows in the table of kinds, which is about a screenful. JSON and `JUnit` have all kinds.
-const MAX_KINDS: usize = 40;
 
 /// A measurement and the test that produced it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -133,28 +123,12 @@ impl SwarmReport {
         Self { build: build_checksum(&swarm.config(swarm.seeds.first)), ..Self::of(swarm, &[], false) }
     }
 
-    /// Builds the report for `outcomes`.
-    pub(super) fn of(swarm: &Swarm, outcomes: &[(CaseSource, CaseOutcome)], is_complete: bool) -> Self {
+    /// Builds the report on the tests that have run. Unless `is_complete`, the shard counts as interrupted.
+    pub(super) fn of(swarm: &Swarm, cases: &[FinishedCase], is_complete: bool) -> Self {
         let Seeds { first, count, shard, .. } = swarm.seeds;
-        let (done_shards, interrupted_shards) =
-            if is_complete { (vec![shard.number], vec![]) } else { (vec![], vec![shard.number]) };
-        let is_in_range = |case: CaseSource| matches!(case, CaseSource::Seed(seed) if swarm.seeds.is_in_range(seed));
-        let run = outcomes.iter().filter(|(case, _)| is_in_range(*case)).count() as u64;
         let corpus: Vec<_> = swarm.corpus_cases().collect();
-        let generated = outcomes.iter().filter(|(case, _)| !corpus.contains(case));
-        let failures: Vec<_> = outcomes.iter().filter_map(|(_, outcome)| outcome.failure.clone()).collect();
-        let has_failed = failures.iter().any(|failed| !failed.is_known(&swarm.known));
-        let undecided_entry = |entry: &CaseSource| {
-            let (RegressionTest { config, .. }, replay) = swarm.test(*entry);
-            let not_run = || UndecidedCase::new(&config, &replay, "the swarm ended before this test".to_owned());
-            let outcome = outcomes.iter().find(|(case, _)| case == entry);
-            outcome.map_or_else(|| (!has_failed).then(not_run), |(_, outcome)| outcome.undecided_case.clone())
-        };
-        let mut exposure = Exposure::default();
-        generated.clone().for_each(|(_, outcome)| exposure.merge(outcome.exposure.clone()));
-        exposure.takeovers = Takeovers::of(swarm.failover, generated.clone().map(|(_, outcome)| outcome.leaders));
-        let named = swarm.faults.iter().flatten().filter(|_| generated.clone().next().is_some());
-        exposure.named.extend(named.map(|fault| fault.name().to_owned()));
+        let generated: Vec<_> = cases.iter().filter(|case| !corpus.contains(&case.source)).collect();
+
         let mut report = Self {
             version: Version,
             tested: BTreeSet::from([swarm.config(first).describe_nodes()]),
@@ -164,37 +138,49 @@ impl SwarmReport {
             first_seed: first,
             seeds: count,
             shards: shard.total,
-            done_shards,
-            interrupted_shards,
+            done_shards: if is_complete { vec![shard.number] } else { Vec::new() },
+            interrupted_shards: if is_complete { Vec::new() } else { vec![shard.number] },
             is_merged: false,
-            tests: outcomes.len(),
-            skipped_seeds: swarm.seeds.share_of_range().map(|share| share - run).filter(|skipped| *skipped > 0),
-            operations: outcomes.iter().map(|(_, outcome)| outcome.operations).sum(),
-            succeeded: Some(outcomes.iter().map(|(_, outcome)| outcome.succeeded).sum()),
-            undecided: outcomes.iter().filter(|(_, outcome)| outcome.undecided_case.is_some()).count(),
-            undecided_case: UndecidedCase::first(generated.filter_map(|(_, it)| it.undecided_case.clone())),
-            undecided_corpus: corpus.iter().filter_map(undecided_entry).collect(),
-            exposure,
-            inexact: outcomes.iter().filter(|(_, outcome)| outcome.is_inexact).count(),
-            failures,
+            tests: cases.len(),
+            skipped_seeds: skipped_seeds(&swarm.seeds, cases),
+            operations: cases.iter().map(|case| case.outcome.operations).sum(),
+            succeeded: Some(cases.iter().map(|case| case.outcome.succeeded).sum()),
+            undecided: cases.iter().filter(|case| case.outcome.undecided_case.is_some()).count(),
+            undecided_case: UndecidedCase::first(generated.iter().filter_map(|it| it.outcome.undecided_case.clone())),
+            undecided_corpus: undecided_corpus(swarm, cases),
+            exposure: total_exposure(swarm, &generated),
+            inexact: cases.iter().filter(|case| case.outcome.is_inexact).count(),
+            failures: cases.iter().filter_map(|case| case.outcome.failure.clone()).collect(),
             known: swarm.known.clone(),
             entries: Vec::new(),
             stalest: Vec::new(),
             costliest: Vec::new(),
             assertions: None,
         };
-        for (case, outcome) in outcomes.iter().filter(|(_, outcome)| outcome.failure.is_none()) {
-            let (config, replay) = swarm.deciding_run(*case, outcome);
+        report.add_measurements(swarm, cases);
+        report.sort_and_trim();
+        report
+    }
+
+    /// Adds the staleness and the message cost of the valid tests.
+    fn add_measurements(&mut self, swarm: &Swarm, cases: &[FinishedCase]) {
+        for finished in cases.iter().filter(|case| case.outcome.failure.is_none()) {
+            let (config, replay) = swarm.deciding_run(finished);
+            // The command of such a test needs a plan file, which the report does not keep for valid tests.
             if replay.shared_plan(&config).is_some() {
                 continue;
             }
+
             let case = SwarmCase::of(&config, &replay);
-            report.stalest.extend(outcome.staleness_ms.map(|value| Measured { case: case.clone(), value }));
-            let messages = outcome.messages.filter(|messages| *messages > 0.0);
-            report.costliest.extend(messages.map(|value| Measured { case, value }));
+            if let Some(value) = finished.outcome.staleness_ms {
+                self.stalest.push(Measured { case: case.clone(), value });
+            }
+            if let Some(value) = finished.outcome.messages
+                && value > 0.0
+            {
+                self.costliest.push(Measured { case, value });
+            }
         }
-        report.order();
-        report
     }
 
     /// Returns the name and the text of each file that a command of this report refers to.
@@ -202,13 +188,15 @@ impl SwarmReport {
         let all_shrunk = || self.failures.iter().flat_map(FailedCase::all_shrunk);
         let shrunk = all_shrunk().filter_map(|shrunk| shrunk.plan.as_deref());
         let undecided = self.undecided_corpus.iter().filter_map(|case| case.plan.as_deref());
-        let plans = shrunk.chain(undecided).chain(self.failures.iter().filter_map(|failed| failed.plan.as_deref()));
+        let failed = self.failures.iter().filter_map(|case| case.plan.as_deref());
+        let plans = shrunk.chain(undecided).chain(failed);
+
         let tests = all_shrunk().filter_map(|shrunk| shrunk.regression.as_ref()?.text.as_deref());
         plans.map(|plan| (PLAN, plan)).chain(tests.map(|test| (REGRESSION_TEST, test)))
     }
 
     /// Sorts all lists and keeps only the worst of the valid tests.
-    fn order(&mut self) {
+    fn sort_and_trim(&mut self) {
         self.done_shards.sort_unstable();
         self.interrupted_shards.sort_unstable();
         self.failures.sort_by_key(|failed| failed.case.seed);
@@ -224,34 +212,28 @@ impl SwarmReport {
     /// # Errors
     /// Fails if `other` belongs to a different swarm or build, or if this report already contains one of its shards.
     pub fn merge(&mut self, other: Self) -> Result<(), MergeError> {
-        let swarm = |report: &Self| {
-            let Self { options, first_seed, seeds, shards, .. } = report;
-            format!("\"{options}\" ({seeds} seeds from {first_seed}, {shards} shards)")
-        };
-        let (expected, found) = (swarm(self), swarm(&other));
-        if expected != found {
-            return Err(MergeError::DifferentSwarm { expected, found });
-        }
-        let ours: Vec<_> = self.shards().collect();
-        if let Some(duplicate) = other.shards().find(|shard| ours.contains(shard)) {
-            return Err(MergeError::DuplicateShard(duplicate));
-        }
-        match (&self.build, other.build) {
-            (Some(ours), Some(theirs)) if *ours != theirs => return Err(MergeError::DifferentBuild),
-            (Some(_), _) => {}
-            (None, theirs) => self.build = theirs,
+        self.check_mergeable(&other)?;
+
+        if self.build.is_none() {
+            self.build = other.build;
         }
         self.tested.extend(other.tested);
         self.done_shards.extend(other.done_shards);
         self.interrupted_shards.extend(other.interrupted_shards);
+
         self.tests += other.tests;
-        self.skipped_seeds = self.skipped_seeds.into_iter().chain(other.skipped_seeds).reduce(u64::saturating_add);
+        if let Some(theirs) = other.skipped_seeds {
+            self.skipped_seeds = Some(self.skipped_seeds.unwrap_or(0).saturating_add(theirs));
+        }
         self.operations += other.operations;
+        // The sum is unknown if either report is from a release that did not count successes.
         self.succeeded = self.succeeded.zip(other.succeeded).map(|(ours, theirs)| ours + theirs);
+
         self.undecided += other.undecided;
-        let undecided = self.undecided_case.take().into_iter().chain(other.undecided_case);
+        let undecided = [self.undecided_case.take(), other.undecided_case].into_iter().flatten();
         self.undecided_case = UndecidedCase::first(undecided);
         self.undecided_corpus.extend(other.undecided_corpus);
+
         self.exposure.merge(other.exposure);
         self.inexact += other.inexact;
         self.failures.extend(other.failures);
@@ -261,8 +243,35 @@ impl SwarmReport {
         if let Some(coverage) = other.assertions {
             self.assertions.get_or_insert_default().merge(coverage);
         }
-        self.order();
+        self.sort_and_trim();
         Ok(())
+    }
+
+    /// Checks that `other` reports on further shards of the same swarm and build.
+    fn check_mergeable(&self, other: &Self) -> Result<(), MergeError> {
+        let expected = self.describe_swarm();
+        let found = other.describe_swarm();
+        if expected != found {
+            return Err(MergeError::DifferentSwarm { expected, found });
+        }
+
+        let our_shards: Vec<_> = self.shards().collect();
+        if let Some(duplicate) = other.shards().find(|shard| our_shards.contains(shard)) {
+            return Err(MergeError::DuplicateShard(duplicate));
+        }
+
+        if let (Some(ours), Some(theirs)) = (&self.build, &other.build)
+            && ours != theirs
+        {
+            return Err(MergeError::DifferentBuild);
+        }
+        Ok(())
+    }
+
+    /// Describes the parameters that all shards of a swarm share.
+    fn describe_swarm(&self) -> String {
+        let Self { options, first_seed, seeds, shards, .. } = self;
+        format!("\"{options}\" ({seeds} seeds from {first_seed}, {shards} shards)")
     }
 
     /// Returns the shards that this report has results for.
@@ -272,8 +281,8 @@ impl SwarmReport {
 
     /// Returns the shards that were interrupted or are missing.
     fn incomplete_shards(&self) -> Vec<u64> {
-        let all = if self.is_merged { (1..=self.shards).collect() } else { self.interrupted_shards.clone() };
-        all.into_iter().filter(|shard| !self.done_shards.contains(shard)).collect()
+        let expected = if self.is_merged { (1..=self.shards).collect() } else { self.interrupted_shards.clone() };
+        expected.into_iter().filter(|shard| !self.done_shards.contains(shard)).collect()
     }
 
     /// Returns the overall verdict, which is the worst result among the cases of the [suite](Self::to_suite).
@@ -282,67 +291,64 @@ impl SwarmReport {
         self.to_suite().verdict()
     }
 
-    /// Formats the report as Markdown: a summary table, a table of the kinds of failure, and an example of each.
-    #[must_use]
-    pub fn to_markdown(&self) -> String {
-        let Self { workload, tests, failures, .. } = self;
-        let tests = counted(*tests, "test");
-        let mut text = format!("### gloomers swarm: {workload}, {tests}, {} failed", failures.len());
-        text.extend(self.known_clause());
-        text.extend(self.incomplete().map(|what| format!(", incomplete: {what}")));
-        text.push_str("\n\n");
-        for program in &self.tested {
-            writeln!(text, "Tested: {}\n", markdown::escape(program)).expect(INFALLIBLE);
-        }
-        text.push_str("| seeds | operations | undecided | failures |\n|---|--:|--:|--:|\n");
-        let (seeds, operations, undecided) = (self.seeds(), self.operations, self.undecided);
-        writeln!(text, "| {seeds} | {operations} | {undecided} | {} |", failures.len()).expect(INFALLIBLE);
-        let groups = self.groups();
-        if !groups.is_empty() {
-            text.push_str("\n| kind | tests | seeds |\n|---|--:|---|\n");
-        }
-        text.extend(groups.iter().take(MAX_KINDS).map(KindGroup::to_markdown_row));
-        let notes = self.untested().into_iter().chain(unlisted(&groups)).chain(self.notes(&groups));
-        text.extend(notes.map(|note| format!("\n{}\n", markdown::escape(&note))));
-        text.extend(groups::detailed(&groups).map(KindGroup::to_markdown));
-        text.extend(self.undecided_case.iter().chain(self.printed_corpus()).map(UndecidedCase::to_markdown));
-        text.extend(self.assertions.iter().map(Coverage::to_markdown));
-        text
-    }
-
     /// Converts the report to a test suite with one test case per kind of failure. The other seeds are grouped by
-    /// verdict. Undecided seeds are an error only if they are the majority, or if the user's own checks are broken.
+    /// verdict.
     #[must_use]
     pub fn to_suite(&self) -> Suite {
         let groups = self.groups();
-        let failed = groups.iter().map(KindGroup::to_junit);
-        let case = |name: String, result| junit::Case { name, result };
-        let details = |message: String| FailureDetails { text: message.clone(), message };
-        let undecided = (self.undecided > 0).then(|| {
-            let first = self.undecided_case.as_ref().or(self.undecided_corpus.first());
-            let why = first.map_or_else(|| details("the verdict is unknown".to_owned()), UndecidedCase::details);
-            let is_error = self.undecided > self.tests / 2 || first.is_some_and(|first| first.is_broken);
-            let result = if is_error { CaseResult::Undecided(why) } else { CaseResult::Skipped(why.message) };
-            case(format!("undecided seeds ({})", self.undecided), result)
-        });
-        let corpus = self.undecided_corpus.iter();
-        let corpus =
-            corpus.map(|it| case(format!("corpus seed {}", it.case.seed), CaseResult::Undecided(it.details())));
-        let incomplete = self.incomplete().map(|what| details(format!("incomplete: {what}")));
-        let incomplete = incomplete.map(|why| case("all seeds".to_owned(), CaseResult::Undecided(why)));
-        let untested = self.untested().map(|why| case("faults".to_owned(), CaseResult::Undecided(details(why))));
-        let checked_failures = self.failures.iter().filter(|failed| !failed.is_unchecked).count();
-        let valid = self.tests.saturating_sub(checked_failures + self.undecided);
-        let valid = case(format!("valid seeds ({valid})"), CaseResult::Passed);
         let mut output: Vec<_> = self.tested.iter().map(|program| format!("tested: {}", one_line(program))).collect();
-        output.extend(self.assertions.iter().flat_map(Coverage::lines));
+        if let Some(coverage) = &self.assertions {
+            output.extend(coverage.lines());
+        }
         output.extend(self.notes(&groups));
+
         Suite {
             name: format!("gloomers.swarm.{}", self.workload),
             seed: Some(self.first_seed),
             seconds: None,
-            cases: failed.chain(corpus).chain(undecided).chain(incomplete).chain(untested).chain([valid]).collect(),
+            cases: self.junit_cases(&groups),
             output,
+        }
+    }
+
+    /// Returns a case for each kind of failure, one for each reason why a verdict is missing, and one for valid seeds.
+    fn junit_cases(&self, groups: &[KindGroup<'_>]) -> Vec<junit::Case> {
+        let mut cases: Vec<_> = groups.iter().map(KindGroup::to_junit).collect();
+        let mut add = |name, result| cases.push(junit::Case { name, result });
+
+        for entry in &self.undecided_corpus {
+            add(format!("corpus seed {}", entry.case.seed), CaseResult::Undecided(entry.details()));
+        }
+        if self.undecided > 0 {
+            add(format!("undecided seeds ({})", self.undecided), self.result_of_undecided_seeds());
+        }
+        if let Some(missing) = self.incomplete() {
+            add("all seeds".to_owned(), CaseResult::Undecided(plain_details(format!("incomplete: {missing}"))));
+        }
+        if let Some(reason) = self.untested() {
+            add("faults".to_owned(), CaseResult::Undecided(plain_details(reason)));
+        }
+
+        // An unchecked failure is already among the undecided tests.
+        let checked_failures = self.failures.iter().filter(|failed| !failed.is_unchecked).count();
+        let valid = self.tests.saturating_sub(checked_failures + self.undecided);
+        add(format!("valid seeds ({valid})"), CaseResult::Passed);
+        cases
+    }
+
+    /// Undecided seeds are an error only if they are the majority, or if the user's own checks are broken.
+    fn result_of_undecided_seeds(&self) -> CaseResult {
+        let example = self.undecided_case.as_ref().or(self.undecided_corpus.first());
+        let details = match example {
+            Some(case) => case.details(),
+            None => plain_details("the verdict is unknown".to_owned()),
+        };
+        let are_majority = self.undecided > self.tests / 2;
+        let has_broken_check = example.is_some_and(|case| case.is_broken);
+        if are_majority || has_broken_check {
+            CaseResult::Undecided(details)
+        } else {
+            CaseResult::Skipped(details.message)
         }
     }
 
@@ -350,134 +356,89 @@ impl SwarmReport {
         groups::by_kind(&self.failures, &self.known)
     }
 
-    /// Says how many of the failed tests have only known kinds, if any.
-    fn known_clause(&self) -> Option<String> {
-        let known = self.failures.iter().filter(|failed| failed.is_known(&self.known)).count();
-        (known > 0).then(|| format!(" ({known} known)"))
-    }
-
     /// Describes why a swarm without a new failure has shown nothing about its faults, if that is so.
     fn untested(&self) -> Option<String> {
-        self.exposure.missing().filter(|_| self.failures.iter().all(|failed| failed.is_known(&self.known)))
+        let reason = self.exposure.missing()?;
+        let has_new_failure = self.failures.iter().any(|failed| !failed.is_known(&self.known));
+        if has_new_failure { None } else { Some(reason) }
     }
 
     /// Returns the notes on the faults and the crashes, and a note for each value of `--known` that matches no failure.
-    fn notes(&self, groups: &[KindGroup<'_>]) -> impl Iterator<Item = String> {
-        let unused = self.known.0.iter().filter(|pattern| !groups.iter().any(|group| group.matches(pattern)));
-        let note =
-            |it| format!("--known {it} matches no failure. Check its spelling, or remove it if the bug is fixed.");
-        let messages = groups.iter().filter_map(|group| group.note_on_messages(&self.known));
-        self.exposure.notes().chain(messages).chain(unused.map(note))
-    }
+    fn notes(&self, groups: &[KindGroup<'_>]) -> Vec<String> {
+        let mut notes = self.exposure.notes();
+        notes.extend(groups.iter().filter_map(|group| group.note_on_messages(&self.known)));
 
-    fn printed_corpus(&self) -> impl Iterator<Item = &UndecidedCase> {
-        self.undecided_corpus.iter().take(MAX_PRINTED)
+        let KnownKinds(patterns) = &self.known;
+        for pattern in patterns {
+            if !groups.iter().any(|group| group.matches(pattern)) {
+                notes.push(format!(
+                    "--known {pattern} matches no failure. Check its spelling, or remove it if the bug is fixed."
+                ));
+            }
+        }
+        notes
     }
 
     /// Describes the part of the swarm that did not run, if that leaves it without a verdict.
     fn incomplete(&self) -> Option<String> {
         let numbers: Vec<_> = self.incomplete_shards().iter().map(u64::to_string).collect();
-        let shards = || match self.shards {
-            1 => "interrupted".to_owned(),
-            all => {
-                let noun = singular_or_plural(numbers.len(), "shard", "shards");
-                format!("{noun} {} of {all} (interrupted or missing)", numbers.join(", "))
-            }
-        };
-        let has_run_nothing = self.tests == 0 && (self.skipped_seeds.is_some() || self.seeds >= UNLIMITED);
-        (!numbers.is_empty()).then(shards).or_else(|| has_run_nothing.then(|| "no test ran".to_owned()))
-    }
-
-    /// Describes the seeds that were run: their count, their range and the shards.
-    fn seeds(&self) -> String {
-        let Self { tests, first_seed, seeds, shards, .. } = self;
-        let last = first_seed.wrapping_add(*seeds).wrapping_sub(1);
-        let range = if *seeds < UNLIMITED { format!("{first_seed} to {last}") } else { format!("{first_seed} and up") };
-        let text = match self.shards().collect::<Vec<_>>().as_slice() {
-            _ if *shards == 1 => format!("{tests} (range {range})"),
-            [one] => format!("{tests} (range {range}, shard {one}/{shards})"),
-            _ => format!("{tests} (range {range}, {} of {shards} shards)", self.done_shards.len()),
-        };
-        // Earlier releases did not count the skipped seeds, and their shards could overlap if they shared a corpus.
-        let has_all_shards = self.shards().count() as u64 == *shards && *seeds < UNLIMITED;
-        let shortfall = seeds.checked_sub(*tests as u64).filter(|shortfall| has_all_shards && *shortfall > 0);
-        if *shards > 1 && self.failures.windows(2).any(|pair| pair[0].case == pair[1].case) {
-            format!("{text}; the shards repeated some seeds, and may have skipped others")
-        } else if let Some(skipped) = self.skipped_seeds.max(shortfall) {
-            format!("{text}; {skipped} of the range did not run")
-        } else {
-            text
+        if numbers.is_empty() {
+            let had_seeds_to_run = self.skipped_seeds.is_some() || self.seeds >= UNLIMITED;
+            return if self.tests == 0 && had_seeds_to_run { Some("no test ran".to_owned()) } else { None };
         }
+        if self.shards == 1 {
+            return Some("interrupted".to_owned());
+        }
+
+        let noun = singular_or_plural(numbers.len(), "shard", "shards");
+        Some(format!("{noun} {} of {} (interrupted or missing)", numbers.join(", "), self.shards))
     }
 }
 
-/// Says how many kinds do not fit into the table, if any.
-fn unlisted(groups: &[KindGroup<'_>]) -> Option<String> {
-    (groups.len() > MAX_KINDS)
-        .then(|| format!("--json and --junit have {}.", counted(groups.len() - MAX_KINDS, "more kind")))
+/// Returns details that consist only of their message.
+fn plain_details(message: String) -> FailureDetails {
+    FailureDetails { text: message.clone(), message }
 }
 
-/// Formats the report that `gloomers swarm` prints: an example of each kind of failure, then the figures.
-impl fmt::Display for SwarmReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let groups = self.groups();
-        groups::detailed(&groups).try_for_each(|group| writeln!(f, "{group}"))?;
-        if groups.iter().any(|group| group.standing == Standing::New) {
-            writeln!(f, "A swarm does not save run folders. Run one of the commands above for a full report.")?;
-            writeln!(
-                f,
-                "To see seed N, add --first-seed N --seeds 1, without --shard. To set a kind aside, add --known KIND.\n"
-            )?;
+/// Returns how many of the shard's seeds in a limited range did not run, if any.
+fn skipped_seeds(seeds: &Seeds, cases: &[FinishedCase]) -> Option<u64> {
+    let in_range = cases.iter().filter(|case| matches!(case.source, CaseSource::Seed(seed) if seeds.is_in_range(seed)));
+    let skipped = seeds.share_of_range()? - in_range.count() as u64;
+    if skipped > 0 { Some(skipped) } else { None }
+}
+
+/// Returns the undecided tests of the corpus. A test that did not run counts too, unless the swarm fails anyway.
+fn undecided_corpus(swarm: &Swarm, cases: &[FinishedCase]) -> Vec<UndecidedCase> {
+    let mut failures = cases.iter().filter_map(|case| case.outcome.failure.as_ref());
+    let has_new_failure = failures.any(|failed| !failed.is_known(&swarm.known));
+
+    let mut undecided = Vec::new();
+    for source in swarm.corpus_cases() {
+        if let Some(case) = cases.iter().find(|case| case.source == source) {
+            undecided.extend(case.outcome.undecided_case.clone());
+        } else if !has_new_failure {
+            let (test, replay) = swarm.test(source);
+            undecided.push(UndecidedCase::new(&test.config, &replay, "the swarm ended before this test".to_owned()));
         }
-        if !self.stalest.is_empty() {
-            writeln!(f, "valid tests with the highest stable latency")?;
-        }
-        for Measured { case, value } in &self.stalest {
-            write_row(f, &format!("  seed {}", case.seed), format_args!("{value} ms"))?;
-            write_command(f, &case.command)?;
-        }
-        if !self.costliest.is_empty() {
-            writeln!(f, "valid tests with the most server messages per operation")?;
-        }
-        for Measured { case, value } in &self.costliest {
-            write_row(f, &format!("  seed {}", case.seed), format_args!("{value:.2}"))?;
-            write_command(f, &case.command)?;
-        }
-        if !self.stalest.is_empty() || !self.costliest.is_empty() {
-            writeln!(f)?;
-        }
-        for program in &self.tested {
-            write_row(f, "tested", one_line(program))?;
-        }
-        write_row(f, "workload", &self.workload)?;
-        write_row(f, "seeds", self.seeds())?;
-        write_row(f, "operations", self.operations)?;
-        if let Some(succeeded) = self.succeeded {
-            write_row(f, "succeeded", succeeded)?;
-        }
-        if self.undecided > 0 {
-            write_row(f, "undecided", self.undecided)?;
-        }
-        self.undecided_case.iter().try_for_each(|case| case.write(f))?;
-        if !self.undecided_corpus.is_empty() {
-            write_row(f, "corpus", format_args!("{} had no verdict", counted(self.undecided_corpus.len(), "test")))?;
-        }
-        self.printed_corpus().try_for_each(|case| case.write(f))?;
-        self.assertions.iter().try_for_each(|coverage| coverage.fmt(f))?;
-        if self.inexact > 0 {
-            let reason = "depended on the real clock and may not replay exactly";
-            write_row(f, "not exact", format_args!("{} {reason}", counted(self.inexact, "test")))?;
-        }
-        if let Some(what) = self.incomplete() {
-            write_row(f, "incomplete", what)?;
-        }
-        self.untested().iter().try_for_each(|why| write_row(f, "no verdict", why))?;
-        write_row(f, "failures", format_args!("{}{}", self.failures.len(), self.known_clause().unwrap_or_default()))?;
-        for group in groups.iter().take(MAX_KINDS) {
-            write_row(f, &format!("  {}", group.size()), group.summary())?;
-        }
-        unlisted(&groups).into_iter().chain(self.notes(&groups)).try_for_each(|note| write_row(f, "  note", note))
     }
+    undecided
+}
+
+/// Sums up the exposure of the tests that the swarm has generated.
+fn total_exposure(swarm: &Swarm, generated: &[&FinishedCase]) -> Exposure {
+    let mut exposure = Exposure::default();
+    for case in generated {
+        exposure.merge(case.outcome.exposure.clone());
+    }
+    exposure.takeovers = Takeovers::of(swarm.failover, generated.iter().map(|case| case.outcome.leaders));
+
+    // Without a test, every named fault would be reported as having had no effect.
+    if let Some(named) = &swarm.faults
+        && !generated.is_empty()
+    {
+        exposure.named.extend(named.iter().map(|fault| fault.name().to_owned()));
+    }
+    exposure
 }
 
 #[cfg(test)]

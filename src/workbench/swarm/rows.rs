@@ -1,10 +1,12 @@
-//! The layout of a swarm's printed report: labeled rows, and commands below them.
+//! The layout of a swarm's report: labeled rows with commands below them, or blocks of Markdown.
 
 use std::fmt;
 
-use crate::report::screen::Screen;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::explain::text::INDENT;
+
+use crate::report::markdown;
+use crate::report::screen::Screen;
 
 /// The width of the label column in the printed report.
 const LABEL_WIDTH: usize = 16;
@@ -22,11 +24,29 @@ pub(super) fn write_command(f: &mut fmt::Formatter<'_>, command: &str) -> fmt::R
 
 /// Writes the lines of an explanation. The topic in its title becomes the label, and its steps line up with the text.
 pub(super) fn write_paragraph(f: &mut fmt::Formatter<'_>, lines: &[String]) -> fmt::Result {
-    let Some((title, steps)) = lines.split_first() else { return Ok(()) };
-    let (topic, title) = title.split_once(": ").unwrap_or(("", title));
+    let Some((heading, steps)) = lines.split_first() else { return Ok(()) };
+    let (topic, title) = heading.split_once(": ").unwrap_or(("", heading));
     write_row(f, &format!("  {}", topic.trim_start()), title)?;
+
+    // The steps already have an indent of their own.
     let margin = " ".repeat(LABEL_WIDTH - INDENT);
-    steps
-        .iter()
-        .try_for_each(|step| writeln!(f, "{}", Screen::Redirected.wrap(&format!("{margin}{step}"), LABEL_WIDTH)))
+    for step in steps {
+        writeln!(f, "{}", Screen::Redirected.wrap(&format!("{margin}{step}"), LABEL_WIDTH))?;
+    }
+    Ok(())
+}
+
+/// Formats a Markdown paragraph, after a blank line.
+pub(super) fn markdown_paragraph(text: &str) -> String {
+    format!("\n{}\n", markdown::escape(text))
+}
+
+/// Formats a command as a Markdown code block, after a blank line.
+pub(super) fn markdown_command(command: &str) -> String {
+    format!("\n{}", markdown::code("console", command))
+}
+
+/// Formats the lines, if there are any, as a Markdown code block after a blank line.
+pub(super) fn markdown_lines(lines: &[String]) -> String {
+    if lines.is_empty() { String::new() } else { format!("\n{}", markdown::code("text", &lines.join("\n"))) }
 }

@@ -56,10 +56,15 @@ impl FromStr for Shard {
     type Err = ShardError;
 
     fn from_str(text: &str) -> Result<Self, ShardError> {
-        let numbers = text.split_once('/').and_then(|(number, total)| number.parse().ok().zip(total.parse().ok()));
-        let shard = numbers.map(|(number, total)| Self { number, total });
-        let is_valid = |shard: &Self| (1..=shard.total).contains(&shard.number) && shard.total <= MAX_SHARDS;
-        shard.filter(is_valid).ok_or_else(|| ShardError::Invalid(text.to_owned()))
+        if let Some((number, total)) = text.split_once('/')
+            && let Ok(number) = number.parse()
+            && let Ok(total) = total.parse()
+            && (1..=total).contains(&number)
+            && total <= MAX_SHARDS
+        {
+            return Ok(Self { number, total });
+        }
+        Err(ShardError::Invalid(text.to_owned()))
     }
 }
 
@@ -86,8 +91,12 @@ impl Seeds {
 
     /// Returns how many seeds of the range belong to the shard, or `None` if the range is unlimited.
     pub(super) fn share_of_range(&self) -> Option<u64> {
-        let (count, Shard { number, total }) = (self.count, self.shard);
-        (count < UNLIMITED).then(|| count / total + u64::from(number <= count % total))
+        if self.count >= UNLIMITED {
+            return None;
+        }
+        let Shard { number, total } = self.shard;
+        let gets_leftover_seed = number <= self.count % total;
+        Some(self.count / total + u64::from(gets_leftover_seed))
     }
 
     pub(super) const fn is_in_range(&self, seed: u64) -> bool {
@@ -102,7 +111,7 @@ impl Seeds {
 
     /// Returns the shard's seeds in the order in which they run.
     pub fn iter(&self) -> impl Iterator<Item = u64> + Send + use<'_> {
-        let range = (0..self.count).map(|more| self.first.wrapping_add(more));
+        let range = (0..self.count).map(|offset| self.first.wrapping_add(offset));
         let is_new = |seed: &u64| !self.corpus.contains(seed);
         self.corpus.iter().copied().chain(range.filter(is_new)).filter(|seed| self.is_in_shard(*seed))
     }

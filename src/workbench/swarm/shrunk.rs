@@ -71,27 +71,43 @@ pub struct ExtraFault {
     pub left_out_by: String,
 }
 
+impl ExtraFault {
+    fn of_nemesis(fault: Fault) -> Self {
+        Self { fault: fault.name().to_owned(), left_out_by: format!("--nemesis {}", USED_BY_CHALLENGES.name()) }
+    }
+
+    /// Describes a fault of single messages, whose probability this `option` sets.
+    fn of_option(option: &str) -> Self {
+        Self { fault: option.to_owned(), left_out_by: format!("--{option} 0") }
+    }
+}
+
 impl ShrunkCase {
+    /// Describes the result of a search for this `kind`. Returns `None` if its minimal test does not fail.
     pub(super) fn of(
         kind: &FailureKind,
-        shrunk @ Shrunk { minimal, early_stop, runs, .. }: &Shrunk,
+        shrunk: &Shrunk,
         regression: &Regression,
         replay: &Replay,
         known: &KnownKinds,
     ) -> Option<Self> {
-        let (Failure { kinds, signature, description: failure, .. }, config) =
-            (minimal.failure.clone()?, &minimal.config);
+        let Shrunk { minimal, early_stop, runs, .. } = shrunk;
+        let Failure { kinds, signature, description: failure, .. } = minimal.failure.clone()?;
+        let config = &minimal.config;
         let plan = config.scenario.to_toml();
-        let speaks_maelstrom = config.guarantees().speaks_maelstrom;
-        let extra = extra_faults(config).into_iter().filter(|_| speaks_maelstrom);
-        let (extra_faults, untried): (Vec<_>, Vec<_>) = extra.partition(|_| early_stop.is_none());
+
+        // The challenges concern only nodes that speak Maelstrom's protocol.
+        let faults = if config.guarantees().speaks_maelstrom { extra_faults(config) } else { Vec::new() };
+        // A search that stopped early has not shown that the failure needs these faults.
+        let (needed, untried) = if early_stop.is_none() { (faults, Vec::new()) } else { (Vec::new(), faults) };
+
         Some(Self {
             case: SwarmCase::of(config, &replay.with_plan(&plan)),
             failure,
             signature: Some(signature),
             kinds,
             tries: *runs,
-            extra_faults,
+            extra_faults: needed,
             untried_faults: untried.into_iter().map(|it| it.fault).collect(),
             challenges: possible_challenges(config),
             plan: Some(plan),
@@ -104,8 +120,11 @@ impl ShrunkCase {
 
     /// Returns the kinds of the failure that the shrunk test's report starts with.
     pub(super) fn first_kinds(&self) -> Vec<FailureKind> {
-        let stored = self.signature.iter().filter(|_| self.kinds.is_empty()).flat_map(Signature::stored_kinds);
-        self.kinds.iter().cloned().chain(stored).collect()
+        match &self.signature {
+            // A report from an earlier release has only the signature.
+            Some(signature) if self.kinds.is_empty() => signature.stored_kinds(),
+            Some(_) | None => self.kinds.clone(),
+        }
     }
 
     /// Returns the names of the plan's faults that no challenge uses.
@@ -114,14 +133,17 @@ impl ShrunkCase {
     }
 
     /// Returns the notes on how to stay within a challenge, or else on how to leave out each extra fault.
-    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
-        let ids = Some(self.challenges.join(" or ")).filter(|ids| !ids.is_empty());
-        let faults = self.extra_faults.iter().filter(|_| self.challenges.is_empty());
-        faults
+    pub(super) fn notes(&self) -> Vec<String> {
+        if !self.challenges.is_empty() {
+            let ids = self.challenges.join(" or ");
+            return vec![format!("To test only what a challenge asks, use --challenge {ids}.")];
+        }
+        self.extra_faults
+            .iter()
             .map(|ExtraFault { fault, left_out_by }| {
                 format!("If the nodes need not tolerate the {fault} fault, disable it with {left_out_by}.")
             })
-            .chain(ids.map(|ids| format!("To test only what a challenge asks, use --challenge {ids}.")))
+            .collect()
     }
 }
 
@@ -133,32 +155,50 @@ pub(super) fn possible_challenges(config: &TestConfig) -> Vec<String> {
 
 /// Returns the clause for a failure's first line that names its faults outside the challenges, if it has any.
 pub(super) fn extra_fault_clause(verb: &str, faults: &[String]) -> Option<String> {
-    (!faults.is_empty()).then(|| format!("{verb} {}, which no challenge uses", list(faults)))
+    if faults.is_empty() {
+        return None;
+    }
+    Some(format!("{verb} {}, which no challenge uses", list(faults)))
 }
 
 /// Returns the faults of a test that no partition could replace. A partition can drop a message too.
 pub(super) fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
-    let steps = || config.scenario.steps().iter().map(|step| &step.action);
-    let injects = |fault: &Fault| steps().any(|action| action.begins(*fault));
-    let extra = |fault: &str, left_out_by| ExtraFault { fault: fault.to_owned(), left_out_by };
-    // A user who gives a program a disk means it to survive a kill.
-    let is_intended = |fault: Fault| fault == Fault::Kill && config.has_programs() && config.has_disks();
-    let of_nemesis = Fault::ALL.into_iter().filter(|fault| !fault.cuts() && !is_intended(*fault)).filter(injects);
-    let of_nemesis = of_nemesis.map(|fault| extra(fault.name(), format!("--nemesis {}", USED_BY_CHALLENGES.name())));
-    let has = |action| {
-        steps().any(|it| matches!(it, ScenarioAction::Message { message_fault, .. } if message_fault.name() == action))
-    };
+    let mut faults = Vec::new();
+    for fault in Fault::ALL {
+        // A user who gives a program a disk means it to survive a kill.
+        let is_intended = fault == Fault::Kill && config.has_programs() && config.has_disks();
+        if !fault.cuts() && !is_intended && actions(config).any(|action| action.begins(fault)) {
+            faults.push(ExtraFault::of_nemesis(fault));
+        }
+    }
+
     // No partition separates a node from a service.
-    let is_service_lost = steps().any(|it| {
-        let ScenarioAction::Message { link, message_fault: MessageFault::Dropped, .. } = it else { return false };
-        link.from.max(link.to) >= config.nodes.len()
-    });
-    let random = [
-        ("loss", is_service_lost || config.loss > 0.0),
-        ("duplication", has("repeat") || config.duplication > 0.0),
-        ("late", has("postpone") || config.late > 0.0),
-    ];
-    of_nemesis
-        .chain(random.into_iter().filter(|(_, has)| *has).map(|(name, _)| extra(name, format!("--{name} 0"))))
-        .collect()
+    if config.loss > 0.0 || drops_service_message(config) {
+        faults.push(ExtraFault::of_option("loss"));
+    }
+    if config.duplication > 0.0 || has_message_fault(config, "repeat") {
+        faults.push(ExtraFault::of_option("duplication"));
+    }
+    if config.late > 0.0 || has_message_fault(config, "postpone") {
+        faults.push(ExtraFault::of_option("late"));
+    }
+    faults
+}
+
+fn actions(config: &TestConfig) -> impl Iterator<Item = &ScenarioAction> {
+    config.scenario.steps().iter().map(|step| &step.action)
+}
+
+/// Returns whether a step of the test applies the fault with this name to a message.
+fn has_message_fault(config: &TestConfig, name: &str) -> bool {
+    actions(config)
+        .any(|it| matches!(it, ScenarioAction::Message { message_fault, .. } if message_fault.name() == name))
+}
+
+/// Returns whether a step of the test drops a message from or to a service. Services are numbered after the nodes.
+fn drops_service_message(config: &TestConfig) -> bool {
+    actions(config).any(|action| {
+        let ScenarioAction::Message { link, message_fault: MessageFault::Dropped, .. } = action else { return false };
+        link.from >= config.nodes.len() || link.to >= config.nodes.len()
+    })
 }

@@ -20,6 +20,7 @@ pub struct LeaderCounts {
 }
 
 impl LeaderCounts {
+    /// Counts the leaders of a test. A count of 0 means that the test says nothing about takeovers.
     pub(super) fn of(config: &TestConfig, outcome: &Outcome) -> Self {
         if config.nemesis.is_empty() || config.nodes.len() == 1 {
             return Self::default();
@@ -27,9 +28,11 @@ impl LeaderCounts {
         let requests = &outcome.requests.requests[..outcome.requests.main_phase];
         let writes = requests.iter().filter(|it| it.is_write && it.result == RequestResult::Success);
         let servers: BTreeSet<_> = writes.filter_map(|it| it.node).collect();
-        // A test that failed early might still have had a takeover.
-        let known = |count| if count > 1 || outcome.recording.main_phase_end.is_some() { count } else { 0 };
-        Self { by_roles: known(outcome.recording.leaders), by_replies: known(servers.len()) }
+
+        // A test that ended early with a single leader might still have had a takeover.
+        let ran_to_end = outcome.recording.main_phase_end.is_some();
+        let if_conclusive = |leaders| if leaders > 1 || ran_to_end { leaders } else { 0 };
+        Self { by_roles: if_conclusive(outcome.recording.leaders), by_replies: if_conclusive(servers.len()) }
     }
 }
 
@@ -46,17 +49,21 @@ pub struct Takeovers {
 }
 
 impl Takeovers {
+    /// Counts the tests whose leaders are known, and those among them in which the leader changed.
     pub(super) fn of(failover: Failover, tests: impl Iterator<Item = LeaderCounts>) -> Self {
-        let mut all = Self::default();
+        let mut takeovers = Self::default();
         if failover.scale() > 1 {
-            all.scaled = Some((failover.time.as_millis().try_into().unwrap_or(u32::MAX), failover.scale()));
+            let failover_ms = u32::try_from(failover.time.as_millis()).unwrap_or(u32::MAX);
+            takeovers.scaled = Some((failover_ms, failover.scale()));
         }
+
         for LeaderCounts { by_roles, by_replies } in tests {
+            // If the roles are unknown and only the leader serves, the replies show who led.
             let leaders = if by_roles == 0 && failover.has_single_server { by_replies } else { by_roles };
-            all.tests += usize::from(leaders > 0);
-            all.taken_over += usize::from(leaders > 1);
+            takeovers.tests += usize::from(leaders > 0);
+            takeovers.taken_over += usize::from(leaders > 1);
         }
-        all
+        takeovers
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -83,7 +90,10 @@ impl Takeovers {
         if tests > 0 {
             notes.push(format!("Another node took over in {taken_over} of {} with faults.", counted(tests, "test")));
         }
-        if tests >= MAX_TESTS_PER_TAKEOVER && taken_over * MAX_TESTS_PER_TAKEOVER < tests {
+
+        let has_enough_tests = tests >= MAX_TESTS_PER_TAKEOVER;
+        let are_takeovers_rare = taken_over * MAX_TESTS_PER_TAKEOVER < tests;
+        if has_enough_tests && are_takeovers_rare {
             notes.push(
                 "If the nodes should fail over, shorten their election timeouts, or raise --nemesis-interval and \
                  --time-limit."

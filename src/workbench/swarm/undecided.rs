@@ -7,10 +7,9 @@ use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
 use super::replay::Replay;
-use super::rows::{write_command, write_row};
+use super::rows::{markdown_command, markdown_paragraph, write_command, write_row};
 use super::seeds::SwarmCase;
 use crate::report::junit::FailureDetails;
-use crate::report::markdown;
 
 /// An undecided test.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +49,7 @@ impl UndecidedCase {
 
     /// Formats the seed, the reason and the command as Markdown.
     pub(super) fn to_markdown(&self) -> String {
-        format!("\n{}\n\n{}", markdown::escape(&self.describe()), markdown::code("console", &self.case.command))
+        markdown_paragraph(&self.describe()) + &markdown_command(&self.case.command)
     }
 
     /// Writes the rows of the printed report.

@@ -23,25 +23,28 @@ const MAX_NODE_OPERATIONS: u32 = 2_500;
 const NEMESIS_OPERATIONS: [u32; 3] = [2, 4, 8];
 
 impl Swarm {
-    /// Removes the random network and faults from a `drawn` test. The challenge's options are applied later.
-    pub(super) fn within(&self, challenge: &Challenge, drawn: TestConfig, rng: &mut ChaCha8Rng) -> TestConfig {
+    /// Removes the random network and faults from a `drawn` test, and gives it a load that is cheap to run. The
+    /// challenge's options are applied later.
+    pub(super) fn fit_to_challenge(
+        &self,
+        challenge: &Challenge,
+        drawn: TestConfig,
+        rng: &mut ChaCha8Rng,
+    ) -> TestConfig {
         let plain = TestConfig::default();
-        let number = |name| challenge.value(name).map(|text| text.parse::<f64>().expect("the table has a number"));
-        let given_rate = self.overrides.has("rate").then_some(self.overrides.test.rate);
-        let full_rate = given_rate.or_else(|| number("rate")).unwrap_or(plain.rate);
-        let full_length = number("time-limit").expect("every challenge has a time limit");
-        let seconds = f64::from(one_of(&LENGTHS_MS, rng)) / 1e3;
-        let seconds = seconds.max(f64::from(MIN_OPERATIONS) / full_rate).min(full_length);
-        let time_limit = if self.overrides.has("time-limit") {
-            self.overrides.test.time_limit
+        let full_rate = if self.overrides.has("rate") {
+            self.overrides.test.rate
         } else {
-            self.main_phase(0) + Duration::from_secs_f64(seconds)
+            numeric_option(challenge, "rate").unwrap_or(plain.rate)
         };
+        let time_limit = self.draw_time_limit(challenge, full_rate, rng);
         let nodes = u32::try_from(drawn.nodes.len()).expect("the number of nodes is bounded");
         let operations = (MAX_NODE_OPERATIONS / nodes).clamp(MIN_OPERATIONS, MAX_OPERATIONS);
+        let affordable_rate = (f64::from(operations) / time_limit.as_secs_f64()).ceil();
+
         TestConfig {
             time_limit,
-            rate: (f64::from(operations) / time_limit.as_secs_f64()).ceil().min(full_rate),
+            rate: affordable_rate.min(full_rate),
             concurrency: drawn.nodes.len(),
             latency: plain.latency,
             delivery: plain.delivery,
@@ -55,6 +58,23 @@ impl Swarm {
             ..drawn
         }
     }
+
+    /// Draws a length that allows [`MIN_OPERATIONS`] at `full_rate`, but is at most the challenge's own. The user's
+    /// time limit takes precedence, and still consumes the draw.
+    fn draw_time_limit(&self, challenge: &Challenge, full_rate: f64, rng: &mut ChaCha8Rng) -> Duration {
+        let drawn_seconds = f64::from(one_of(&LENGTHS_MS, rng)) / 1e3;
+        if self.overrides.has("time-limit") {
+            return self.overrides.test.time_limit;
+        }
+
+        let min_seconds = f64::from(MIN_OPERATIONS) / full_rate;
+        let max_seconds = numeric_option(challenge, "time-limit").expect("every challenge has a time limit");
+        self.lead_in() + Duration::from_secs_f64(drawn_seconds.max(min_seconds).min(max_seconds))
+    }
+}
+
+fn numeric_option(challenge: &Challenge, name: &str) -> Option<f64> {
+    challenge.value(name).map(|text| text.parse().expect("the table has a number"))
 }
 
 #[cfg(test)]

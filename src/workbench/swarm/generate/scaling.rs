@@ -26,17 +26,20 @@ impl Swarm {
 
         let has_slow_clock = !config.seed.is_multiple_of(FAST_CLOCK_ONE_IN);
         let usual_interval = config.nemesis_interval;
-        let start = self.main_phase(0);
+        let lead_in = self.lead_in();
         config.nemesis_interval *= scale;
         if self.overrides.has("time-limit") {
+            // The length is fixed, so the faults grow only as far as they fit into it.
             let longest = self.overrides.test.time_limit / MIN_INTERVALS;
             config.nemesis_interval = longest.clamp(usual_interval, config.nemesis_interval);
         } else if has_slow_clock && !self.overrides.has("rate") {
-            config.time_limit = start + config.time_limit.saturating_sub(start) * scale;
+            // Spread the same operations over a longer time.
+            config.time_limit = lead_in + config.time_limit.saturating_sub(lead_in) * scale;
             // Two decimals keep the printed command short.
             config.rate = (config.rate * 100.0 / f64::from(scale)).ceil() / 100.0;
         } else {
-            config.time_limit = config.time_limit.max(start + config.nemesis_interval * MIN_INTERVALS);
+            // The rate stays, so the test grows only as far as its faults need.
+            config.time_limit = config.time_limit.max(lead_in + config.nemesis_interval * MIN_INTERVALS);
         }
 
         // The user's time limit may have kept the faults from growing by the whole scale.

@@ -2,6 +2,7 @@
 
 use gossip_gloomers_simulator::judge::{Aliases, FailureKind, Signature};
 
+use super::text::MAX_KINDS;
 use super::*;
 use crate::swarm::failed::KindFinding;
 use crate::swarm::groups::{MAX_DETAILED, MAX_MESSAGES};
@@ -12,10 +13,9 @@ fn case(seed: u64) -> SwarmCase {
 
 /// Creates a failure as the first releases stored it, without a signature or kinds.
 fn failed(seed: u64) -> FailedCase {
-    let (case, failure) = (case(seed), "something is lost".into());
     FailedCase {
-        case,
-        failure,
+        case: case(seed),
+        failure: "something is lost".into(),
         signature: None,
         kinds: vec![],
         is_unchecked: false,
@@ -38,10 +38,12 @@ fn with_kinds(tests: &[&str], known: &[&str]) -> SwarmReport {
             story: Vec::new(),
         }
     };
-    let test =
-        |(seed, kinds): (u64, &&str)| FailedCase { kinds: kinds.split(' ').map(finding).collect(), ..failed(seed) };
+    let mut failures = Vec::new();
+    for (seed, kinds) in (1..).zip(tests) {
+        failures.push(FailedCase { kinds: kinds.split(' ').map(finding).collect(), ..failed(seed) });
+    }
     let known = KnownKinds(known.iter().map(|name| (*name).to_owned()).collect());
-    SwarmReport { failures: (1..).zip(tests).map(test).collect(), known, ..report(1, 1, []) }
+    SwarmReport { failures, known, ..report(1, 1, []) }
 }
 
 fn summaries(report: &SwarmReport) -> Vec<String> {
@@ -225,7 +227,7 @@ fn crashes_without_a_place_list_their_messages_and_each_can_be_known_alone() {
         for (failed, letter) in report.failures.iter_mut().zip('a'..) {
             failed.kinds[0].aliases.former_name = Some(format!("crashed:{letter}").into());
         }
-        (report.verdict(), report.notes(&report.groups()).collect::<String>())
+        (report.verdict(), report.notes(&report.groups()).concat())
     };
     let (verdict, notes) = with_messages(2, "crashed:a");
     assert!(verdict == Verdict::False && notes.contains("crashed:a (1 test), crashed:b (1 test)."), "{notes}");

@@ -42,26 +42,35 @@ fn broadcast(incarnation: u64, seed: u64) -> Box<dyn StateMachine> {
 /// Asserts that the swarm finds and shrinks a failure in the mutant, and finds no failure in the correct nodes.
 pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u64) -> SwarmReport {
     let correct = swarm(workload, seeds, 2);
-    let swarm = Swarm { subject: mutant, ..correct.clone() };
-    let found = report(&swarm);
+    let faulty = Swarm { subject: mutant, ..correct.clone() };
+    let found = report(&faulty);
+    assert_shrunk_reproducibly(&faulty, &found);
+
+    let passed = report(&correct);
+    assert!(passed.failures.is_empty(), "{passed}");
+    found
+}
+
+/// Asserts that the report has a shrunk failure, that a second search gives the same small plan, and that it fails.
+fn assert_shrunk_reproducibly(swarm: &Swarm, found: &SwarmReport) {
+    const MAX_OPERATIONS: usize = 10;
     let first = found.failures.iter().find_map(|failed| Some((failed, failed.shrunk.as_ref()?)));
     let (first, printed) = first.unwrap_or_else(|| panic!("the swarm did not find the bug\n{found}"));
     let config = swarm.config(first.case.seed);
     let kind = printed.kind.as_ref().expect("a new report has kinds");
     assert_eq!(failure(&config).map(|failure| failure.signature), first.signature);
-    let (_, (Shrunk { minimal, runs, .. }, _)) =
-        shrink_kind([(config.clone(), swarm.replay.clone())], kind, MIN_NODES, &|| false).expect("it is shrunk");
+
+    let Shrunk { minimal, runs, .. } =
+        shrink_kind([(config.clone(), swarm.replay.clone())], kind, MIN_NODES, &|| false).expect("it is shrunk").shrunk;
     assert_eq!((printed.plan.clone(), printed.tries), (Some(minimal.config.scenario.to_toml()), runs));
     assert!(
-        minimal.config.scenario.operations() <= 10 && minimal.config.nodes.len() <= config.nodes.len(),
+        minimal.config.scenario.operations() <= MAX_OPERATIONS && minimal.config.nodes.len() <= config.nodes.len(),
         "{printed:?}"
     );
+
     assert_eq!(failure(&minimal.config), minimal.failure, "{found}");
     let replayed = run_and_judge(&minimal.config, None, &|_, _| false, &|| false).expect("the test is never canceled");
     assert!(kind.find(&replayed.outcome, &replayed.judgement).is_some(), "{found}");
-    let passed = report(&correct);
-    assert!(passed.failures.is_empty(), "{passed}");
-    found
 }
 
 /// A node that replies `broadcast_ok` immediately but merges the value later. If a second value arrives in between, the

@@ -1,0 +1,130 @@
+//! Turns one failed test of each new kind into the kind's example, with a minimal plan, a story and a corpus entry.
+
+use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
+use gossip_gloomers_simulator::judge::FailureKind;
+use gossip_gloomers_simulator::regression::RegressionTest;
+
+use super::case::{ShrunkKind, corpus_entry, shrink_in_real_time, shrink_kind, story};
+use super::groups::{self, GroupMember, KindGroup, Standing};
+use super::shrunk::ShrunkCase;
+use super::{FinishedCase, MIN_NODES, Swarm, SwarmEvent};
+
+/// The tests that may become the example of one kind.
+struct KindCandidates<'a> {
+    group: &'a KindGroup<'a>,
+    /// At least one member of the group, the best first.
+    members: Vec<&'a GroupMember<'a>>,
+}
+
+impl<'a> KindCandidates<'a> {
+    /// Selects the group's best test, and the tests that rank lower only because they are longer or inexact.
+    fn select(group: &'a KindGroup<'a>, failed_cases: &[&mut FinishedCase]) -> Self {
+        let mut members: Vec<_> = group.members.iter().collect();
+        // An inexact test comes last, because it may not fail again.
+        members.sort_by_key(|it| (failed_cases[it.failure_index].outcome.is_inexact, it.rank()));
+        let best_class = members[0].rank().class;
+        members.retain(|it| it.rank().class == best_class);
+        Self { group, members }
+    }
+}
+
+impl Swarm {
+    /// Adds a story and a shrunk test to one failure of each new kind. Returns the
+    /// [entries](super::SwarmReport::entries) for the corpus. `is_over` ends only the shrinking.
+    pub(super) fn add_examples(
+        &self,
+        cases: &mut [FinishedCase],
+        on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
+        is_over: &IsCanceled<'_>,
+        is_canceled: &IsCanceled<'_>,
+    ) -> Vec<(u64, RegressionTest)> {
+        let mut failed_cases: Vec<_> = cases.iter_mut().filter(|case| case.outcome.failure.is_some()).collect();
+        // The groups borrow copies, in the same order, so that the cases themselves can be changed.
+        let failures: Vec<_> = failed_cases.iter().filter_map(|case| case.outcome.failure.clone()).collect();
+        let groups = groups::by_kind(&failures, &self.known);
+        let new_kinds: Vec<_> = groups::detailed(&groups)
+            .filter(|group| group.standing == Standing::New)
+            .map(|group| KindCandidates::select(group, &failed_cases))
+            .collect();
+        let results = self.shrink_kinds(&new_kinds, &failed_cases, on_event, is_over);
+
+        let corpus: Vec<_> = self.corpus_cases().collect();
+        let mut entries = Vec::new();
+        for (KindCandidates { group, members }, result) in new_kinds.into_iter().zip(results) {
+            let is_in_corpus = group.members.iter().any(|it| corpus.contains(&failed_cases[it.failure_index].source));
+            // If no candidate was shrunk, the first and best one is the example.
+            let example = members[result.as_ref().map_or(0, |it| it.candidate_index)];
+            let case = &mut *failed_cases[example.failure_index];
+
+            self.add_story_and_plan(case, &group.kind, example.kind_index, result.as_ref(), is_canceled);
+            if self.keeps_plans && !is_in_corpus {
+                entries.push((case.outcome.seed, corpus_entry(&case.outcome, example.kind_index, result.as_ref())));
+            }
+        }
+        entries
+    }
+
+    /// Shrinks the kinds in parallel. Returns one result for each kind, which is `None` if it was not shrunk.
+    fn shrink_kinds(
+        &self,
+        kinds: &[KindCandidates<'_>],
+        failed_cases: &[&mut FinishedCase],
+        on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
+        is_over: &IsCanceled<'_>,
+    ) -> Vec<Option<ShrunkKind>> {
+        let mut results = Vec::new();
+        if self.shrinks {
+            // The `Some` keeps the results after a failed search, which `parallel_map` would otherwise drop.
+            results = parallel_map(self.jobs, kinds.iter(), is_over, |candidates| {
+                on_event(SwarmEvent::Shrinking);
+                Some(self.shrink_candidates(candidates, failed_cases, is_over))
+            });
+        }
+        results.resize_with(kinds.len(), || None);
+        results
+    }
+
+    /// Searches for a minimal plan of one kind, with the search that fits the swarm's clock.
+    fn shrink_candidates(
+        &self,
+        KindCandidates { group, members }: &KindCandidates<'_>,
+        failed_cases: &[&mut FinishedCase],
+        is_over: &IsCanceled<'_>,
+    ) -> Option<ShrunkKind> {
+        if self.is_real {
+            let starts = members.iter().map(|member| {
+                let outcome = &failed_cases[member.failure_index].outcome;
+                outcome.shrink_starts.get(member.kind_index).cloned().flatten()
+            });
+            return shrink_in_real_time(starts, &group.kind, is_over);
+        }
+
+        let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
+        let tests = members.iter().map(|member| self.deciding_run(failed_cases[member.failure_index]));
+        shrink_kind(tests, &group.kind, min_nodes, is_over)
+    }
+
+    /// Stores the story and the minimal plan of a `kind` in a failed case, which has that kind at `kind_index`.
+    fn add_story_and_plan(
+        &self,
+        case: &mut FinishedCase,
+        kind: &FailureKind,
+        kind_index: usize,
+        result: Option<&ShrunkKind>,
+        is_canceled: &IsCanceled<'_>,
+    ) {
+        // The story is about the test that the report shows.
+        let (whole_test, _) = self.deciding_run(case);
+        let shown_test = result.map_or(&whole_test, |it| &it.shrunk.minimal.config);
+        let failed = case.outcome.failure.as_mut().expect("the test has failed");
+        if let Some(finding) = failed.kinds.get_mut(kind_index) {
+            finding.story = story(shown_test, kind, is_canceled);
+        }
+
+        if let Some(ShrunkKind { shrunk, regression, .. }) = result
+            && let Some(shrunk_case) = ShrunkCase::of(kind, shrunk, regression, &self.replay, &self.known)
+        {
+            failed.add_shrunk(shrunk_case);
+        }
+    }
+}
