@@ -49,7 +49,7 @@ use gossip_gloomers_simulator::runner::{
 use gossip_gloomers_simulator::scenario::Scenario;
 use gossip_gloomers_simulator::{judge, nemesis, network};
 use report::Repeat;
-use summary::ShortReport;
+use summary::{ShortReport, describe_panic};
 
 pub use faults::{Fault, HostFault};
 pub use gossip_gloomers_checker::check::{Availability, Verdict};
@@ -65,6 +65,8 @@ pub use jitter::Jitter;
 pub use regression::RegressionReport;
 pub use report::Report;
 pub use workload::WorkloadKind as Workload;
+
+const NANOS_PER_MILLI: u32 = 1_000_000;
 
 /// The former name of [`TestError`].
 #[deprecated(note = "renamed to `TestError`")]
@@ -151,7 +153,8 @@ impl Simulation {
     pub fn of_handler<R: Requests + 'static>(
         handler: impl FnMut(R::Of<'_>, &mut Handle<'_>) + Clone + Send + Sync + 'static,
     ) -> Self {
-        let (requests, function) = (as_imported(type_name::<R>()), type_name_of_val(&handler));
+        let requests = as_imported(type_name::<R>());
+        let function = type_name_of_val(&handler);
         let calls = format!("Simulation::of_handler::<{requests}>({function})");
         let factory = move |count, seed, arguments: &[String]| {
             let mut options = Handler::parse(&mut arguments.iter().cloned())?;
@@ -192,7 +195,8 @@ impl Simulation {
 
     /// Creates a simulation from a configuration. `calls` is the Rust source that builds the same simulation.
     pub(crate) fn configured(config: TestConfig, calls: String) -> Self {
-        let threads = Some(config.concurrency).filter(|threads| *threads != config.nodes.len());
+        // One client per node stands for the default, which follows a later change of the nodes.
+        let threads = if config.concurrency == config.nodes.len() { None } else { Some(config.concurrency) };
         let latency = Duration::from_millis(config.latency.mean_ms);
         // A program is slow to run again, and the tracer already notices when a run depends on more than the seed.
         let repeat = if config.has_programs() { Repeat::Never } else { Repeat::ToExplain };
@@ -342,7 +346,8 @@ impl Simulation {
     /// Sets the availability that the nodes must achieve.
     #[must_use]
     pub fn availability(mut self, availability: Availability) -> Self {
-        (self.config.availability, self.config.needs_majority) = (Some(availability), false);
+        self.config.availability = Some(availability);
+        self.config.needs_majority = false;
         self.with_call(format_args!("availability(Availability::{availability:?})"))
     }
 
@@ -365,7 +370,8 @@ impl Simulation {
     /// transactions and kafka logs.
     #[must_use]
     pub fn keys(mut self, live: u64, max_writes: u64) -> Self {
-        (self.config.key_count, self.config.max_writes_per_key) = (live, max_writes);
+        self.config.key_count = live;
+        self.config.max_writes_per_key = max_writes;
         self.with_call(format_args!("keys({live}, {max_writes})"))
     }
 
@@ -472,31 +478,26 @@ impl Simulation {
         test: impl FnOnce(&TestConfig) -> Result<Outcome, TestError>,
     ) -> Result<Report, TestError> {
         let replay = format!("{self:?}.run(Workload::{:?})", config.workload);
-        let print = |finding: &str, warnings: &Warnings| {
-            let mut summary = ShortReport::new(&config);
-            summary.line(finding);
-            summary.warnings(warnings);
-            summary.replay(&replay);
-            print_test_output(&summary.to_string());
-        };
         let Captured { result, panicked, mut warnings } = capture(&config.nodes, requested_level(), || test(&config));
+        let result = result.unwrap_or_else(|panic| {
+            print_summary(&config, &describe_panic(panicked), &warnings, &replay);
+            resume_unwind(panic)
+        });
+
         let error = match result {
-            Ok(Ok(mut outcome)) => {
+            Ok(mut outcome) => {
                 warnings.add_stderr(&outcome.journal);
                 match outcome.aborted_by.take() {
                     Some(error) => error,
-                    None => return Ok(Report::new(replay, config, outcome, warnings, repeat)),
+                    None => return Ok(Report::judge(replay, config, outcome, warnings, repeat)),
                 }
             }
-            Ok(Err(error)) => error,
-            Err(panic) => {
-                let place = panicked.map_or_else(|| "the simulation".to_owned(), |node| node.to_string());
-                print(&format!("panicked: {place}"), &warnings);
-                resume_unwind(panic)
-            }
+            Err(error) => error,
         };
-        if !is_requested(&error) && !matches!(error, TestError::InvalidConfig(_)) {
-            print(&format!("aborted: {}", judge::Failure::of_error(&error)), &warnings);
+
+        let is_caused_by_caller = is_requested(&error) || matches!(error, TestError::InvalidConfig(_));
+        if !is_caused_by_caller {
+            print_summary(&config, &format!("aborted: {}", judge::Failure::of_error(&error)), &warnings, &replay);
         }
         Err(error)
     }
@@ -510,14 +511,26 @@ impl Simulation {
             let parsed = Scenario::parse(text, &config.nodes);
             config.scenario = parsed.map_err(|error| TestError::InvalidConfig(format!("scenario: {error}")))?.scenario;
         }
-        let whole = self.latency.subsec_nanos().is_multiple_of(1_000_000);
-        let mut refused: Vec<_> = config.problems().into_iter().map(describe).collect();
-        refused.extend((!whole).then(|| "latency: it must be a whole number of milliseconds".to_owned()));
-        if refused.is_empty() {
-            refused.extend(config.workload_problems().into_iter().map(describe));
+
+        let mut problems: Vec<_> = config.problems().into_iter().map(describe).collect();
+        if !self.latency.subsec_nanos().is_multiple_of(NANOS_PER_MILLI) {
+            problems.push("latency: it must be a whole number of milliseconds".to_owned());
         }
-        if refused.is_empty() { Ok(config) } else { Err(TestError::InvalidConfig(refused.join("; "))) }
+        // The workload is asked only about a configuration that is otherwise valid.
+        if problems.is_empty() {
+            problems.extend(config.workload_problems().into_iter().map(describe));
+        }
+        if problems.is_empty() { Ok(config) } else { Err(TestError::InvalidConfig(problems.join("; "))) }
     }
+}
+
+/// Prints the finding, the warnings and the builder calls of a test that ended without a report.
+fn print_summary(config: &TestConfig, finding: &str, warnings: &Warnings, replay: &str) {
+    let mut summary = ShortReport::new(config);
+    summary.line(finding);
+    summary.warnings(warnings);
+    summary.replay(replay);
+    print_test_output(&summary.to_string());
 }
 
 /// Describes a problem with the configuration in terms of the builder method that caused it.
@@ -546,35 +559,4 @@ impl fmt::Debug for Simulation {
 }
 
 #[cfg(test)]
-mod tests {
-    use gossip_gloomers_simulator::runner::Convergence;
-
-    use super::*;
-
-    #[test]
-    fn the_convergence_probe_changes_neither_history_nor_counts() {
-        let config = TestConfig {
-            workload: Workload::TxnRwRegister.kind(),
-            nodes: TestConfig::numbered_nodes(3),
-            concurrency: 3,
-            rate: 100.0,
-            time_limit: Duration::from_secs(5),
-            nemesis: vec![nemesis::Fault::Partition, nemesis::Fault::Kill],
-            nemesis_interval: Duration::from_secs(1),
-            seed: 3,
-            ..TestConfig::default()
-        };
-        let outcome = |virtual_time| {
-            let config = TestConfig { virtual_time, ..config.clone() };
-            let mut nodes = SimulatedCluster::of::<gossip_gloomers_runtime::nodes::Txn>(
-                3,
-                3,
-                &gossip_gloomers_runtime::gossip::Settings::default(),
-            );
-            run(&config, &mut nodes, &mut Unwatched).expect("it runs")
-        };
-        let (with, without) = (outcome(true), outcome(false));
-        assert_eq!((with.extended.convergence, without.extended.convergence), (Some(Convergence::Equal), None));
-        assert_eq!((with.history, with.counts), (without.history, without.counts));
-    }
-}
+mod tests;

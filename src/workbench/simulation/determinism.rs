@@ -50,13 +50,21 @@ pub(super) struct OwnedMessage {
 
 impl OwnedMessage {
     fn of(record: &MessageRecord, journal: &Journal) -> Self {
-        let [src, dest, body] = [&record.src, &record.dest, &record.body].map(ToString::to_string);
-        Self { sent: record.sent.since(journal.zero()), src, dest, body, list: record.array.clone() }
+        Self {
+            sent: record.sent.since(journal.zero()),
+            src: record.src.to_string(),
+            dest: record.dest.to_string(),
+            body: record.body.to_string(),
+            list: record.array.clone(),
+        }
     }
 
+    /// Returns the whole body, including the list that the journal stores separately.
     pub(super) fn body(&self) -> String {
-        let Self { body, list, .. } = self;
-        list.as_ref().map_or_else(|| body.clone(), |list| list.reinsert(body, list.original_length(body)))
+        match &self.list {
+            Some(list) => list.reinsert(&self.body, list.original_length(&self.body)),
+            None => self.body.clone(),
+        }
     }
 }
 
@@ -89,6 +97,8 @@ impl FirstRun {
             Ok(thread) => thread,
             Err(error) => return SecondRun::NotStarted(error),
         };
+
+        // The run signals each step, and drops the sender when it ends.
         loop {
             match steps.recv_timeout(MAX_STALL) {
                 Ok(()) => {}
@@ -98,6 +108,7 @@ impl FirstRun {
         }
     }
 
+    /// Runs the test again, and returns its first difference from this run.
     fn difference(&self, mut watch: impl Watch) -> Option<Difference> {
         // The observer is dropped with the run, so that a long comparison does not count as a stall.
         let run = move || execute(&self.config, &HostResources::default(), &mut watch);
@@ -109,15 +120,20 @@ impl FirstRun {
         if let Some(error) = &second.aborted_by {
             return Some(Difference::Error(error.to_string()));
         }
+
         let records = second.journal.records();
         for index in 0..self.messages.len().max(records.len()) {
-            let (one, other) = (self.messages.get(index), records.get(index));
-            let other = other.map(|record| OwnedMessage::of(record, &second.journal));
-            if one != other.as_ref() {
-                return Some(Difference::Message(Box::new([one.cloned(), other])));
+            let original = self.messages.get(index);
+            let repeated = records.get(index).map(|record| OwnedMessage::of(record, &second.journal));
+            if original != repeated.as_ref() {
+                return Some(Difference::Message(Box::new([original.cloned(), repeated])));
             }
         }
-        (self.ops != second.history.ops() || self.counts != second.counts).then_some(Difference::Totals)
+
+        if self.ops != second.history.ops() || self.counts != second.counts {
+            return Some(Difference::Totals);
+        }
+        None
     }
 }
 

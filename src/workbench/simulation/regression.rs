@@ -12,7 +12,7 @@ use gossip_gloomers_simulator::regression::{Need, RunVerdict, read_all};
 use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched};
 
 use super::Simulation;
-use super::summary::ShortReport;
+use super::summary::{ShortReport, describe_panic};
 
 /// The results of [`Simulation::regress`]. `Debug` and `Display` print a line for each test.
 #[must_use = "assert that the report is valid"]
@@ -46,24 +46,21 @@ impl Simulation {
     /// # Errors
     /// Returns [`TestError::InvalidConfig`] if there is no test, or if a file cannot be read or run with these nodes.
     pub fn regress(&self, path: impl AsRef<Path>) -> Result<RegressionReport, TestError> {
-        let saved = read_all(path.as_ref()).map_err(TestError::InvalidConfig)?;
-        if saved.is_empty() {
-            return Err(TestError::InvalidConfig(format!(
-                "there are no regression tests in {}",
-                path.as_ref().display()
-            )));
+        let path = path.as_ref();
+        let saved_tests = read_all(path).map_err(TestError::InvalidConfig)?;
+        if saved_tests.is_empty() {
+            return Err(TestError::InvalidConfig(format!("there are no regression tests in {}", path.display())));
         }
-        let (mut is_valid, mut summary) = (true, ShortReport::new(&self.config));
-        for saved in saved {
-            let (test, name) = (saved.bind(&self.config).map_err(TestError::InvalidConfig)?, saved.name);
-            if !self.config.has_programs() && test.config.durable != self.config.durable {
-                let (disks, call) = if test.config.durable { ("with", "of_durable") } else { ("without", "of") };
-                let why = format!("{name}: this test was saved for nodes {disks} disks; use Simulation::{call}");
-                return Err(TestError::InvalidConfig(why));
-            }
-            let result = test.decide(test.runs().map(|config| run(&config, &test.needs)));
-            let Some(result) = result else { unreachable!("every run has a verdict") };
-            summary.line(format_args!("{} {name}: {result}", result.word()));
+
+        let mut is_valid = true;
+        let mut summary = ShortReport::new(&self.config);
+        for saved in saved_tests {
+            let test = saved.bind(&self.config).map_err(TestError::InvalidConfig)?;
+            self.check_disks(&saved.name, &test.config)?;
+
+            let runs = test.runs().map(|config| run(&config, &test.needs));
+            let Some(result) = test.decide(runs) else { unreachable!("every run has a verdict") };
+            summary.line(format_args!("{} {}: {result}", result.word(), saved.name));
             if !result.run_verdict.is_pass() {
                 is_valid = false;
                 summary.warnings(&result.data);
@@ -71,28 +68,36 @@ impl Simulation {
         }
         Ok(RegressionReport { is_valid, text: summary.to_string() })
     }
+
+    /// Checks that the nodes have disks exactly if those of a saved test had. A program can run either way.
+    fn check_disks(&self, name: &str, saved: &TestConfig) -> Result<(), TestError> {
+        if self.config.has_programs() || saved.durable == self.config.durable {
+            return Ok(());
+        }
+        Err(TestError::InvalidConfig(if saved.durable {
+            format!("{name}: this test was saved for nodes with disks; use Simulation::of_durable")
+        } else {
+            format!("{name}: this test was saved for nodes without disks; use Simulation::of")
+        }))
+    }
 }
 
+/// Performs one run of a regression test, up to its first failure of any kind. A panic counts as a crash.
 fn run(config: &TestConfig, needs: &[Need]) -> (RunVerdict, Warnings) {
     let host = HostResources { log_stderr: requested_level().is_some(), ..HostResources::default() };
     let Captured { result, panicked, mut warnings } =
         capture(&config.nodes, requested_level(), || execute_until(config, &host, &mut Unwatched, &|_, _| true));
+
     let verdict = match result {
         Ok(Ok(outcome)) => {
             warnings.add_stderr(&outcome.journal);
-            RunVerdict::of(
-                config,
-                &outcome,
-                &judge(&outcome, config, SearchBudget::Steps),
-                needs,
-                &KnownKinds::default(),
-            )
+            let judgement = judge(&outcome, config, SearchBudget::Steps);
+            RunVerdict::of(config, &outcome, &judgement, needs, &KnownKinds::default())
         }
         Ok(Err(error)) => RunVerdict::Failed(Failure::of_error(&error)),
         Err(_) => {
-            let place = panicked.map_or_else(|| "the simulation".to_owned(), |node| node.to_string());
             let panic = CrashIdentity { error: "panic".to_owned(), place: None };
-            RunVerdict::Failed(Failure::of_identities(&[panic], format!("panicked: {place}")))
+            RunVerdict::Failed(Failure::of_identities(&[panic], describe_panic(panicked)))
         }
     };
     (verdict, warnings)

@@ -50,7 +50,8 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new(
+    /// Judges a finished run. With [`Repeat::Always`], that includes running the test a second time.
+    pub(super) fn judge(
         replay: String,
         config: TestConfig,
         outcome: Outcome,
@@ -60,13 +61,16 @@ impl Report {
         let crash = Failure::of_crashes(&outcome.crashes);
         let assessment = assess(&outcome, &config, SearchBudget::default());
         let edn = assessment.to_edn();
+
         let Outcome { history, counts, journal, .. } = outcome;
         let second_run = match repeat {
             Repeat::Always => FirstRun::new(&config, &journal, &history, counts).repeat(Unwatched).into(),
             Repeat::Never | Repeat::ToExplain => OnceCell::new(),
         };
+
+        // Keep the journal only if formatting the report will compare it with a second run.
         let has_failed = crash.is_some() || assessment.strict_verdict() != Verdict::True;
-        let journal = (repeat == Repeat::ToExplain && has_failed).then_some(journal);
+        let journal = if repeat == Repeat::ToExplain && has_failed { Some(journal) } else { None };
         Self { config, replay, assessment, crash, edn, history, counts, warnings, repeat, journal, second_run }
     }
 
@@ -123,10 +127,17 @@ impl Report {
     /// Returns one sentence for each failed check, including the extended checks.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
-        let failed = self.assessment.not_passed().chain(&self.assessment.strict_findings);
-        let failed = failed.map(|outcome| format!("{}: {}", outcome.check.name(), outcome.why));
-        let failed = failed.chain(self.fails_determinism_check().then(|| NONDETERMINISTIC.to_owned()));
-        self.crash.iter().map(|crash| format!("crashed: {crash}")).chain(failed).collect()
+        let mut violations = Vec::new();
+        if let Some(crash) = &self.crash {
+            violations.push(format!("crashed: {crash}"));
+        }
+        for outcome in self.assessment.not_passed().chain(&self.assessment.strict_findings) {
+            violations.push(format!("{}: {}", outcome.check.name(), outcome.why));
+        }
+        if self.fails_determinism_check() {
+            violations.push(NONDETERMINISTIC.to_owned());
+        }
+        violations
     }
 
     /// Returns the results of the workload's checker, which are the `:workload` entry of [`Report::results`].
@@ -165,18 +176,24 @@ impl fmt::Display for Report {
         } else {
             summary.findings(self.crash.as_ref(), &self.assessment);
         }
-        // A difference is a finding, so it precedes the warnings.
-        let mut second_run = self.second_run();
-        if let Some(different) = second_run.take_if(|it| matches!(it, SecondRun::Differs(_))) {
-            summary.second_run(different);
+
+        match self.second_run() {
+            // A difference is a finding, so it precedes the warnings.
+            Some(second_run @ SecondRun::Differs(_)) => {
+                summary.second_run(second_run);
+                summary.warnings(&self.warnings);
+            }
+            Some(second_run) => {
+                summary.warnings(&self.warnings);
+                summary.second_run(second_run);
+            }
+            None => summary.warnings(&self.warnings),
         }
-        summary.warnings(&self.warnings);
-        if let Some(second_run) = second_run {
-            summary.second_run(second_run);
-        }
-        if self.config.has_programs() && self.assessment.results.extended.as_ref().is_some_and(|it| !it.is_exact) {
+        let is_inexact = self.assessment.results.extended.as_ref().is_some_and(|it| !it.is_exact);
+        if self.config.has_programs() && is_inexact {
             summary.line("determinism: the seed may not reproduce this run; the full results have the reason");
         }
+
         summary.replay(&self.replay);
         if f.alternate() {
             return write!(f, "{summary}\n{}", Filter::default().apply(&pretty(&self.edn)));

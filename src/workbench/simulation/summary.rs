@@ -24,6 +24,23 @@ const CONTEXT: usize = 60;
 /// The finding of a failed determinism check.
 pub(super) const NONDETERMINISTIC: &str = "nondeterministic: a second run with the same seed differed";
 
+/// Returns the finding of a run that panicked, with the node that was running if there was one.
+pub(super) fn describe_panic(node: Option<impl Display>) -> String {
+    match node {
+        Some(node) => format!("panicked: {node}"),
+        None => "panicked: the simulation".to_owned(),
+    }
+}
+
+/// Returns the word that opens a report whose first finding is this check.
+fn opening_word(outcome: &CheckOutcome) -> &'static str {
+    if outcome.verdict() == Verdict::False && outcome.check.is_caveat() {
+        outcome.check.caveat().word
+    } else {
+        outcome.verdict().word()
+    }
+}
+
 /// The lines of a short report. No text from a node can add a line or control the terminal.
 pub(super) struct ShortReport<'a> {
     config: &'a TestConfig,
@@ -48,18 +65,16 @@ impl<'a> ShortReport<'a> {
             // Any other finding may be a consequence of the crash.
             checks.retain(|it| it.check == Check::Facts);
         }
+
         for outcome in checks.iter().take(MAX_CHECKS) {
             let is_first = self.lines.is_empty();
-            let label = match outcome.verdict() {
-                _ if !is_first => "also",
-                Verdict::False if outcome.check.is_caveat() => outcome.check.caveat().word,
-                Verdict::False | Verdict::Unknown | Verdict::True => outcome.verdict().word(),
-            };
+            let label = if is_first { opening_word(outcome) } else { "also" };
             self.line(format_args!("{label}: {}", outcome.reason()));
             if is_first && outcome.check.row().subject == Subject::History {
                 self.explanation(outcome, &assessment.results.workload.paragraphs());
             }
         }
+
         if checks.len() > MAX_CHECKS {
             let names: Vec<_> = checks[MAX_CHECKS..].iter().map(|it| it.check.name()).collect();
             self.line(format_args!("also not passed: {}", names.join(", ")));
@@ -88,9 +103,10 @@ impl<'a> ShortReport<'a> {
         }
     }
 
+    /// Adds a line for each warning, without truncating it, and says how much was left out.
     pub(super) fn warnings(&mut self, Warnings { kept, omitted, unread_lines }: &Warnings) {
         for Warning { text, first, count, nodes } in kept {
-            let place = first.as_ref().map_or_else(String::new, |first| format!("{first}: "));
+            let place = first.as_ref().map(|first| format!("{first}: ")).unwrap_or_default();
             let repeats = match (count, nodes.len()) {
                 (1, _) => String::new(),
                 (_, 0 | 1) => format!(" ({count} like this)"),
@@ -135,18 +151,21 @@ impl<'a> ShortReport<'a> {
     }
 
     /// Adds the first message in which two runs differ. Long bodies are trimmed around the difference.
-    fn messages(&mut self, messages: &[Option<OwnedMessage>; 2]) {
-        let [one, other] = messages.each_ref().map(|it| it.as_ref().map(OwnedMessage::body).unwrap_or_default());
-        let same = one.chars().zip(other.chars()).position(|(a, b)| a != b).unwrap_or(0);
-        let skipped = same.saturating_sub(CONTEXT);
-        for (run, message, body) in [(1, &messages[0], one), (2, &messages[1], other)] {
+    fn messages(&mut self, [first, second]: &[Option<OwnedMessage>; 2]) {
+        let first_body = first.as_ref().map(OwnedMessage::body).unwrap_or_default();
+        let second_body = second.as_ref().map(OwnedMessage::body).unwrap_or_default();
+        let first_difference = first_body.chars().zip(second_body.chars()).position(|(a, b)| a != b);
+        let skipped = first_difference.unwrap_or(0).saturating_sub(CONTEXT);
+        let ellipsis = if skipped > 0 { "…" } else { "" };
+
+        for (run, message, body) in [(1, first, first_body), (2, second, second_body)] {
             let Some(OwnedMessage { sent, src, dest, .. }) = message else {
                 self.line(format_args!("  run {run}: no further message"));
                 continue;
             };
-            let rest: String = (skipped > 0).then_some('…').into_iter().chain(body.chars().skip(skipped)).collect();
-            let (seconds, excerpt) = (sent.as_secs_f64(), truncate_chars(&rest, 2 * CONTEXT));
-            self.line(format_args!("  run {run}: {src} > {dest} at {seconds:.6} s: {excerpt}"));
+            let rest: String = body.chars().skip(skipped).collect();
+            let excerpt = truncate_chars(&format!("{ellipsis}{rest}"), 2 * CONTEXT);
+            self.line(format_args!("  run {run}: {src} > {dest} at {:.6} s: {excerpt}", sent.as_secs_f64()));
         }
     }
 

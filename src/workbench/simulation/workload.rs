@@ -67,6 +67,7 @@ impl WorkloadKind {
     /// The inverse of [`Self::kind`].
     #[cfg(feature = "command")]
     pub(crate) const fn of(kind: workload::WorkloadKind) -> Self {
+        // A `const fn` can use neither iterators nor `PartialEq`.
         let mut index = 0;
         while Self::ALL[index].kind() as u8 != kind as u8 {
             index += 1;
