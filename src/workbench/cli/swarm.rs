@@ -11,13 +11,14 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Args, Subcommand};
-use gossip_gloomers_checker::words::singular_or_plural;
+use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_diagnosis::real_time::default_jobs;
 use gossip_gloomers_diagnosis::workers::default_threads;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::config::options::{self, BareNumber, Command, Group, Overrides};
+use gossip_gloomers_simulator::judge::KnownKinds;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{HostResources, MAX_NODES, NodeSource, TestConfig, TestError};
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -31,6 +32,7 @@ use super::options::{
 use super::output::warn;
 use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
+use crate::report::challenges::Challenge;
 use crate::report::{junit, markdown, store};
 use crate::swarm::{
     DEFAULT_SEEDS, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator, SwarmPhase, SwarmReport,
@@ -158,84 +160,173 @@ struct StopConditions {
     at_failure: bool,
 }
 
-/// Validates the arguments.
-fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
-    let SwarmArguments { table, selection, common, .. } = arguments;
-    let mut reader = OptionReader::of(&arguments.config);
-    let WithChallenge { challenge, table, node_arguments } =
-        arguments.challenge.complete(table, &arguments.arguments, &["rate", "time-limit"], &mut reader)?;
-    if !table.has("workload") && !table.has("client") {
-        return Err(Rejection::error("Missing required argument: --workload NAME"));
+/// The values of [`SeedArguments`]. The defaults of the count and the jobs depend on the clock, and are set later.
+struct SeedSelection {
+    count: Option<u64>,
+    jobs: Option<u16>,
+    ends: StopConditions,
+    shard: Shard,
+    known: KnownKinds,
+}
+
+impl SeedSelection {
+    /// Converts the arguments, and records their errors in `reader`.
+    fn read(arguments: &SeedArguments, reader: &mut OptionReader) -> Self {
+        let count = reader.count("seeds", arguments.seeds.as_ref(), u64::MAX);
+        let jobs = reader.count("jobs", arguments.jobs.as_ref(), u16::MAX);
+        let budget = reader.duration(("time-budget", BareNumber::Refused), arguments.time_budget.as_ref(), |budget| {
+            if budget.is_zero() { Some("be positive") } else { None }
+        });
+        let shard = reader.value("shard", arguments.shard.as_ref(), read_shard).unwrap_or(Shard::WHOLE);
+        let known = arguments.known.read(reader);
+        Self { count, jobs, ends: StopConditions { budget, at_failure: arguments.until_failure }, shard, known }
     }
-    let node_count = arguments.node_count.clone().or_else(|| challenge?.value("node-count").map(str::to_owned));
-    let nodes = reader.value("node-count", node_count.as_ref(), read_nodes);
-    // A scenario must fit the smallest cluster.
-    let smallest = TestConfig::numbered_nodes(nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start()));
-    let base = TestConfig { workload: WorkloadKind::Custom, nodes: smallest, seed: 1, ..TestConfig::default() };
-    let mut overrides = reader.table(&table, TestConfig { arguments: node_arguments, virtual_time: true, ..base });
-    reader.errors.extend(remove_fixed_switches(&mut overrides, challenge.is_some()));
-    let check_timeout = reader.check_timeout(&arguments.check_timeout);
-    let count = reader.count("seeds", selection.seeds.as_ref(), u64::MAX);
-    let jobs = reader.count("jobs", selection.jobs.as_ref(), u16::MAX);
-    let budget = reader.duration(("time-budget", BareNumber::Refused), selection.time_budget.as_ref(), |budget| {
-        budget.is_zero().then_some("be positive")
-    });
-    let shard = reader.value("shard", selection.shard.as_ref(), read_shard).unwrap_or(Shard::WHOLE);
-    let known = selection.known.read(&mut reader);
-    reader.check()?;
 
-    let is_real = is_real_time(&overrides, overrides.test.has_programs());
-    let given = TestConfig { virtual_time: !is_real, ..overrides.test.clone() };
-    reader.errors.extend(node_errors(&given, given.durable));
-    let is_built_in = given.subject == NodeSource::Builtin;
-    reader.errors.extend((is_built_in && given.power_loss).then(|| "--power-loss needs --bin or --server".to_owned()));
-    reader.check()?;
+    /// Sets the seeds, the jobs and the known kinds of a swarm whose clock has been chosen.
+    fn apply(&self, swarm: &mut Swarm) {
+        let count = match self.count {
+            Some(count) => count,
+            None if self.ends.budget.is_some() => u64::MAX,
+            None if swarm.is_real => REAL_TIME_SEEDS,
+            None => DEFAULT_SEEDS,
+        };
+        swarm.seeds = Seeds { first: swarm.overrides.test.seed, count, corpus: Vec::new(), shard: self.shard };
+        swarm.jobs = match self.jobs {
+            Some(jobs) => usize::from(jobs),
+            None if swarm.is_real => default_jobs(),
+            None => default_threads(),
+        };
+        swarm.known = self.known.clone();
+    }
+}
 
-    let default_count = if is_real { REAL_TIME_SEEDS } else { DEFAULT_SEEDS };
-    let count = count.unwrap_or(if budget.is_some() { u64::MAX } else { default_count });
+/// The options that determine the tests of a swarm, completed by those of its challenge.
+struct SwarmTestOptions {
+    challenge: Option<&'static Challenge>,
+    nodes: Option<RangeInclusive<usize>>,
+    overrides: Overrides,
+}
+
+impl SwarmTestOptions {
+    /// Converts the arguments, and records invalid values in `reader`. Fails at once if the challenge is invalid or
+    /// the workload is missing.
+    fn read(arguments: &SwarmArguments, reader: &mut OptionReader) -> Result<Self, Rejection> {
+        let drawn_per_seed = ["rate", "time-limit"];
+        let WithChallenge { challenge, table, node_arguments } =
+            arguments.challenge.complete(&arguments.table, &arguments.arguments, &drawn_per_seed, reader)?;
+        if !table.has("workload") && !table.has("client") {
+            return Err(Rejection::error("Missing required argument: --workload NAME"));
+        }
+
+        let node_count = arguments.node_count.clone().or_else(|| challenge?.value("node-count").map(str::to_owned));
+        let nodes = reader.value("node-count", node_count.as_ref(), read_nodes);
+
+        let defaults = TestConfig {
+            workload: WorkloadKind::Custom,
+            // A scenario must fit the smallest cluster.
+            nodes: TestConfig::numbered_nodes(nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start())),
+            seed: 1,
+            arguments: node_arguments,
+            virtual_time: true,
+            ..TestConfig::default()
+        };
+        let mut overrides = reader.table(&table, defaults);
+        reader.errors.extend(remove_fixed_switches(&mut overrides, challenge));
+        Ok(Self { challenge, nodes, overrides })
+    }
+
+    /// Returns the errors of nodes that cannot run with these options on the chosen clock.
+    fn node_errors(&self, is_real: bool) -> Vec<String> {
+        let given = TestConfig { virtual_time: !is_real, ..self.overrides.test.clone() };
+        let mut errors = node_errors(&given, given.durable);
+        if given.subject == NodeSource::Builtin && given.power_loss {
+            errors.push("--power-loss needs --bin or --server".to_owned());
+        }
+        errors
+    }
+
+    /// Returns the file of the scenario, unless the scenario is empty.
+    fn scenario_file(&self) -> Option<PathBuf> {
+        if self.overrides.test.scenario.is_empty() { None } else { self.overrides.text("scenario").map(PathBuf::from) }
+    }
+
+    /// Creates a swarm of these tests, with the defaults for everything else.
+    fn into_swarm(self) -> Swarm {
+        let Self { challenge, nodes, mut overrides } = self;
+        let given = overrides.test.clone();
+        let durable = if overrides.has("durable") { given.durable } else { is_durable_by_default(&given) };
+        let names_faults = overrides.has("nemesis") || challenge.is_some();
+        let faults = if names_faults { Some(given.nemesis) } else { None };
+
+        // The swarm uses these values to generate its tests, so they must not replace the result.
+        for name in ["virtual-time", "real", "workload", "seed", "nemesis", "durable"] {
+            overrides.remove(name);
+        }
+        Swarm {
+            subject: given.subject,
+            arguments: given.arguments,
+            nodes,
+            challenge,
+            faults,
+            durable,
+            overrides,
+            ..Swarm::of(given.workload)
+        }
+    }
+}
+
+/// Returns whether the nodes get disks without `--durable`.
+fn is_durable_by_default(given: &TestConfig) -> bool {
     // With a client program, the judge cannot tell which operations a killed node was allowed to lose.
-    let needs_disks = given.has_disk_faults() || given.client.is_some() && given.workload.has_durable_node();
-    // The swarm uses these values to generate its tests, so they must not replace the result.
-    let [.., has_faults, has_durable] =
-        ["virtual-time", "real", "workload", "seed", "nemesis", "durable"].map(|it| overrides.remove(it));
-    let scenario = overrides.text("scenario").filter(|_| !given.scenario.is_empty()).map(PathBuf::from);
+    let must_lose_nothing = given.client.is_some() && given.workload.has_durable_node();
+    given.subject == NodeSource::Builtin && (given.has_disk_faults() || must_lose_nothing)
+}
+
+/// Validates the arguments, and reads the corpus. The single values are checked first, then the nodes, and then the
+/// generated tests, because each stage relies on the one before.
+fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
+    let SwarmArguments { selection, common, report, .. } = arguments;
+    let mut reader = OptionReader::of(&arguments.config);
+    let tests = SwarmTestOptions::read(arguments, &mut reader)?;
+    let check_timeout = reader.check_timeout(&arguments.check_timeout);
+    let seeds = SeedSelection::read(selection, &mut reader);
+    reader.check()?;
+
+    let is_real = is_real_time(&tests.overrides, tests.overrides.test.has_programs());
+    reader.errors.extend(tests.node_errors(is_real));
+    reader.check()?;
+
     let mut swarm = Swarm {
-        subject: given.subject,
-        arguments: given.arguments,
-        seeds: Seeds { first: given.seed, count, corpus: Vec::new(), shard },
         generator: selection.generator,
         keeps_plans: selection.corpus.is_some(),
         shrinks: !selection.no_shrink,
-        known,
-        jobs: jobs.map_or_else(if is_real { default_jobs } else { default_threads }, usize::from),
         is_real,
-        nodes,
-        challenge,
-        faults: (has_faults || challenge.is_some()).then_some(given.nemesis),
-        durable: if has_durable { given.durable } else { is_built_in && needs_disks },
-        overrides,
         check_timeout,
-        replay: Replay { scenario, store: common.store() },
-        ..Swarm::of(given.workload)
+        replay: Replay { scenario: tests.scenario_file(), store: common.store() },
+        ..tests.into_swarm()
     };
+    seeds.apply(&mut swarm);
     reader.problems(&swarm.overrides, swarm.problems());
     reader.check()?;
-    selection.corpus.iter().try_for_each(|path| corpus::read(path, &mut swarm)).map_err(Rejection::error)?;
-    let ends = StopConditions { budget, at_failure: selection.until_failure };
-    Ok(SwarmPlan {
-        swarm,
-        ends,
-        quiet: common.quiet,
-        corpus: selection.corpus.clone(),
-        report: arguments.report.clone(),
-    })
+
+    let corpus = selection.corpus.clone();
+    if let Some(path) = &corpus {
+        corpus::read(path, &mut swarm).map_err(Rejection::error)?;
+    }
+    Ok(SwarmPlan { swarm, ends: seeds.ends, quiet: common.quiet, corpus, report: report.clone() })
 }
 
 /// Removes the switches that are the same in every swarm. Returns an error for each that asks for the opposite.
-fn remove_fixed_switches(overrides: &mut Overrides, has_challenge: bool) -> Vec<String> {
+fn remove_fixed_switches(overrides: &mut Overrides, challenge: Option<&Challenge>) -> Vec<String> {
     let mut errors = Vec::new();
-    let fixed = options::all().filter(|option| !(has_challenge && option.name == "strict"));
-    for (name, is_on) in fixed.filter_map(|option| Some((option.name, option.fixed_in_swarm?))) {
+    for option in options::all() {
+        let name = option.name;
+        let Some(is_on) = option.fixed_in_swarm else { continue };
+        // A challenge's rules take the place of --strict, which is then the user's choice.
+        if name == "strict" && challenge.is_some() {
+            continue;
+        }
+
         if overrides.text(name).is_some_and(|text| text != is_on.to_string()) {
             errors.push(format!("--{name} is always {} in a swarm", if is_on { "on" } else { "off" }));
         }
@@ -244,13 +335,16 @@ fn remove_fixed_switches(overrides: &mut Overrides, has_challenge: bool) -> Vec<
     errors
 }
 
+/// Parses a number of nodes, or a range such as `3-5`.
 fn read_nodes(text: &str) -> Result<RangeInclusive<usize>, String> {
     let (min, max) = text.split_once('-').unwrap_or((text, text));
-    let range = min.parse().ok().zip(max.parse().ok()).map(|(min, max)| min..=max);
-    let range = range.filter(|range| *range.start() > 0 && !range.is_empty() && *range.end() <= MAX_NODES);
-    range.ok_or(format!("Must be a positive integer, at most {MAX_NODES}, or a range such as 3-5"))
+    match (min.parse(), max.parse()) {
+        (Ok(min), Ok(max)) if 0 < min && min <= max && max <= MAX_NODES => Ok(min..=max),
+        _ => Err(format!("Must be a positive integer, at most {MAX_NODES}, or a range such as 3-5")),
+    }
 }
 
+/// Parses `K/N`, or `auto/N`, which takes K from the environment.
 fn read_shard(text: &str) -> Result<Shard, ShardError> {
     match text.strip_prefix("auto/").map(str::parse) {
         Some(Ok(total)) => Shard::of_task(total, |name| std::env::var(name).ok()),
@@ -267,34 +361,54 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
         Ok(plan) => plan,
         Err(rejection) => return reject(&rejection, output),
     };
-    let nemesis = plan.swarm.faults.clone().unwrap_or_default();
-    clock_note(&TestConfig { nemesis, ..plan.swarm.config(0) }).iter().for_each(warn);
-    plan.swarm.notes().iter().for_each(warn);
-    // Replace the report of an earlier swarm, which `swarm merge` would take for this one's. A pipe keeps no report.
+    warn_about_options(&plan.swarm);
+
     let at_start = SwarmReport::at_start(&plan.swarm);
-    if let Some(path) = &plan.report.json.json_file
-        && (path.is_file() || path.is_dir() || !path.exists())
-        && !write_json(&at_start, path, output)?
-    {
+    if !replace_old_report(&at_start, &plan.report, output)? {
         return Ok(BROKEN);
     }
-    if let Err(error) = plan.swarm.config(0).resolved() {
+
+    // All seeds have the same programs.
+    let any_test = plan.swarm.config(0);
+    if let Err(error) = any_test.resolved() {
         output.print(error)?;
         return Ok(BROKEN);
     }
+
     // A swarm that is interrupted reports its results once any node has started, even if only as a trial.
     let handlers = SignalHandlers::new()?;
     let _caught = handlers.catch();
-    if !plan.swarm.config(0).has_programs() {
+    if !any_test.has_programs() {
         print_command_on_panic();
     } else if let Err(error) = try_program(&plan.swarm, &handlers) {
         output.print(error)?;
         return Ok(BROKEN);
     }
+
     let activity = Activity::begin("measuring how long a failover takes");
     plan.swarm.failover = plan.swarm.measure_failover(&interrupts::is_raised);
     drop(activity);
     run(&plan, at_start.build, output)
+}
+
+/// Prints the notes on the clock, and on options that have no effect.
+fn warn_about_options(swarm: &Swarm) {
+    let nemesis = swarm.faults.clone().unwrap_or_default();
+    if let Some(note) = clock_note(&TestConfig { nemesis, ..swarm.config(0) }) {
+        warn(note);
+    }
+    for note in swarm.notes() {
+        warn(note);
+    }
+}
+
+/// Replaces the JSON report of an earlier swarm, which `swarm merge` would take for this one's. Returns false after
+/// printing an error.
+fn replace_old_report(at_start: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<bool> {
+    let Some(path) = &files.json.json_file else { return Ok(true) };
+    // A pipe or a device keeps no report.
+    let is_stream = path.exists() && !path.is_file() && !path.is_dir();
+    if is_stream { Ok(true) } else { write_json(at_start, path, output) }
 }
 
 /// The reason why the program under test cannot be started.
@@ -314,34 +428,53 @@ fn try_program(swarm: &Swarm, handlers: &SignalHandlers) -> Result<(), StartErro
     let config = swarm.config(swarm.seeds.first);
     let mut cluster = config.cluster(&HostResources { interrupts: Some(handlers), ..HostResources::default() })?;
     // The first host is a node, and the last one is a client if the test has a client program.
-    let hosts = [0, config.hosts().len() - 1];
-    let started = hosts.into_iter().try_for_each(|host| cluster.start(host));
-    started.map_err(|source| StartError::Spawn { program: config.describe_nodes(), source })
+    for host in [0, config.hosts().len() - 1] {
+        cluster.start(host).map_err(|source| StartError::Spawn { program: config.describe_nodes(), source })?;
+    }
+    Ok(())
 }
 
-fn run(plan: &SwarmPlan, build: Option<String>, output: &mut Output<'_>) -> io::Result<u8> {
-    let SwarmPlan { swarm, ends, .. } = plan;
-    let seeds = swarm.test_count();
-    let progress = SwarmProgress::new(swarm, plan.quiet);
-    let is_late = |budget: Option<Duration>| budget.is_some_and(|budget| progress.elapsed() >= budget);
-    let extra = if swarm.is_real { REAL_TIME_SHRINKING } else { Duration::ZERO };
-    let ends = |phase| match phase {
-        SwarmPhase::Tests => ends.at_failure && progress.has_new_failures() || is_late(ends.budget),
-        SwarmPhase::Shrinking => is_late(ends.budget.map(|budget| (budget * 3 / 2).saturating_add(extra))),
+/// Returns whether a phase must start no more tests, because of `--until-failure` or `--time-budget`.
+fn is_phase_over(plan: &SwarmPlan, phase: SwarmPhase, progress: &SwarmProgress) -> bool {
+    if phase == SwarmPhase::Tests && plan.ends.at_failure && progress.has_new_failures() {
+        return true;
+    }
+
+    let Some(budget) = plan.ends.budget else { return false };
+    let deadline = match phase {
+        SwarmPhase::Tests => budget,
+        SwarmPhase::Shrinking => {
+            // As the help says, shrinking may add half of the budget.
+            let extended = budget * 3 / 2;
+            if plan.swarm.is_real { extended.saturating_add(REAL_TIME_SHRINKING) } else { extended }
+        }
     };
-    let report = progress.during(|| swarm.run(&|event| progress.on_event(event), &ends, &interrupts::is_raised));
+    progress.elapsed() >= deadline
+}
+
+/// Runs the swarm, extends its corpus, delivers its report, and returns the exit status. `build` is the checksum that
+/// the programs had at the start.
+fn run(plan: &SwarmPlan, build: Option<String>, output: &mut Output<'_>) -> io::Result<u8> {
+    let swarm = &plan.swarm;
+    let progress = SwarmProgress::new(swarm, plan.quiet);
+    let should_stop = |phase| is_phase_over(plan, phase, &progress);
+    let report = progress.during(|| swarm.run(&|event| progress.on_event(event), &should_stop, &interrupts::is_raised));
     let report = SwarmReport { build, ..report };
+
     if let Some(path) = &plan.corpus
         && let Err(error) = corpus::add(path, swarm, &report)
     {
         warn(format_args!("Cannot write {}: {error}", path.display()));
     }
+
     let status = finish(&report, &plan.report, output)?;
     writeln!(output.writer, "{:<16}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
     if interrupts::is_raised() {
-        let of = seeds.map(|seeds| format!(" of {seeds}")).unwrap_or_default();
-        let unit = singular_or_plural(seeds.unwrap_or(report.tests as u64), "seed", "seeds");
-        writeln!(output.writer, "Interrupted after {}{of} {unit}.", report.tests)?;
+        let seeds = match swarm.test_count() {
+            Some(total) => format!("{} of {}", report.tests, counted(total, "seed")),
+            None => counted(report.tests, "seed"),
+        };
+        writeln!(output.writer, "Interrupted after {seeds}.")?;
         return Ok(INTERRUPTED);
     }
     Ok(status)
@@ -358,210 +491,32 @@ fn write_json(report: &SwarmReport, path: &Path, output: &mut Output<'_>) -> io:
 
 /// Prints a report, writes it to the requested files, and returns the exit status.
 fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
-    for error in report.files().filter_map(|(name, text)| store::share(output.store, name, text).err()) {
-        warn(error);
+    // The report's commands refer to these files in the store.
+    for (name, text) in report.files() {
+        if let Err(error) = store::share(output.store, name, text) {
+            warn(error);
+        }
     }
     write!(output.writer, "{report}")?;
-    let mut is_written = true;
+
+    // A file that cannot be written does not keep the others from being written.
+    let mut are_all_written = true;
     if let Some(path) = &files.json.json_file {
-        is_written = write_json(report, path, output)?;
+        are_all_written = write_json(report, path, output)?;
     }
     if let Some(path) = &files.markdown_file
         && let Err(error) = markdown::append(path, &report.to_markdown())
     {
         output.print(format_args!("Cannot write {}: {error}", path.display()))?;
-        is_written = false;
+        are_all_written = false;
     }
     if let Some(error) = junit::write(&[report.to_suite()], files.junit.as_deref()) {
         output.print(error)?;
-        is_written = false;
+        are_all_written = false;
     }
-    Ok(if is_written { status_of(report.verdict()) } else { BROKEN })
+
+    Ok(if are_all_written { status_of(report.verdict()) } else { BROKEN })
 }
 
 #[cfg(test)]
-mod tests {
-    use gossip_gloomers_simulator::nemesis::Fault;
-
-    use super::*;
-    use crate::cli::options::parse;
-
-    /// Wraps the swarm arguments so that they can be parsed as a standalone command.
-    #[derive(Debug, clap::Parser)]
-    struct CommandLine {
-        #[command(flatten)]
-        arguments: SwarmArguments,
-    }
-
-    fn swarm(line: &str) -> Result<Swarm, Rejection> {
-        let (line, _): (CommandLine, _) = parse(line.split_whitespace().map(Into::into))?;
-        read(&line.arguments).map(|plan| plan.swarm)
-    }
-
-    fn seeds(swarm: &Swarm) -> (u64, u64) {
-        (swarm.seeds.first, swarm.seeds.count)
-    }
-
-    #[test]
-    fn a_time_budget_removes_the_default_seed_limit() {
-        let plan = |line: &str| {
-            let (line, _): (CommandLine, _) = parse(line.split_whitespace().map(Into::into)).expect("valid input");
-            read(&line.arguments).expect("valid input")
-        };
-        for (text, seconds) in [("90s", 90), ("10m", 600), ("1.5h", 5400), ("2000ms", 2)] {
-            let plan = plan(&format!("-w echo --time-budget {text}"));
-            assert_eq!((plan.ends.budget, plan.swarm.seeds.count), (Some(Duration::from_secs(seconds)), u64::MAX));
-        }
-        let plan = plan("-w echo --time-budget 5s --seeds 7 --until-failure --shard 2/3");
-        assert_eq!((plan.ends.at_failure, plan.swarm.seeds.count), (true, 7));
-        assert_eq!(plan.swarm.seeds.shard, Shard { number: 2, total: 3 });
-    }
-
-    #[test]
-    fn the_default_is_a_thousand_seeds_from_1_on_all_cores() {
-        let swarm = swarm("-w broadcast").expect("valid input");
-        assert_eq!((swarm.workload, seeds(&swarm)), (WorkloadKind::Broadcast, (1, 1000)));
-        assert!(swarm.jobs > 0 && !swarm.overrides.has("time-limit") && swarm.arguments.is_empty());
-    }
-
-    #[test]
-    fn numeric_options_and_node_arguments_are_applied() {
-        let line = "-w g-set --seeds 5 --first-seed 70 --jobs 3 --time-limit 4 -- --max-staleness 1s";
-        let swarm = swarm(line).expect("valid input");
-        assert_eq!((seeds(&swarm), swarm.jobs), ((70, 5), 3));
-        assert_eq!(swarm.config(70).arguments, ["--max-staleness", "1s"]);
-        assert_eq!(swarm.config(71).time_limit, Duration::from_secs(4));
-    }
-
-    #[test]
-    fn a_challenge_gives_its_options_to_a_test_and_its_conditions_to_every_seed() {
-        let test = |line: &str| {
-            let words = std::iter::once("--virtual-time").chain(line.split_whitespace()).map(Into::into);
-            crate::cli::options::TestOptions::parse(words).expect("valid input").config
-        };
-        assert_eq!(test("--challenge 4 --nodes a,b").nodes, ["a", "b"]);
-        for challenge in &crate::report::challenges::ALL {
-            let (line, own) = (format!("--challenge {}", challenge.id()), test(&challenge.command()));
-            let with_rules = TestConfig { has_challenge_rules: true, ..own.clone() };
-            assert_eq!(test(&line), TestConfig { limits: challenge.limits_for(&with_rules), ..with_rules });
-            let swarm = swarm(&line).expect("valid input");
-            for drawn in (0..30).map(|seed| swarm.config(seed)) {
-                let TestConfig { seed, rate, time_limit, nemesis_interval, jitter, rules, .. } = drawn;
-                assert!(rate <= own.rate && time_limit <= own.time_limit && !rules.is_strict, "{drawn:?}");
-                let mut wanted = TestConfig { seed, rate, time_limit, nemesis_interval, jitter, rules, ..own.clone() };
-                (wanted.has_challenge_rules, wanted.has_short_recovery, wanted.has_reliable_setup) = (true, true, true);
-                assert_eq!(drawn, wanted);
-            }
-        }
-    }
-
-    #[test]
-    fn nodes_and_faults_can_be_limited() {
-        let swarm = swarm("-w broadcast --node-count 3-5 --nemesis kill,skew").expect("valid input");
-        let generated: Vec<_> = (0..200).map(|seed| swarm.config(seed)).collect();
-        for nodes in 3..=5 {
-            assert!(generated.iter().any(|config| config.nodes.len() == nodes));
-        }
-        let is_allowed = |fault: &Fault| matches!(fault, Fault::Kill | Fault::Skew);
-        assert!(generated.iter().all(|config| (3..=5).contains(&config.nodes.len())));
-        assert!(generated.iter().all(|config| config.nemesis.iter().all(is_allowed)));
-        assert!(generated.iter().any(|config| config.nemesis.len() == 2));
-        let swarm = super::tests::swarm("-w broadcast --node-count 1 --nemesis none").expect("valid input");
-        assert_eq!((swarm.config(7).nodes.len(), &*swarm.config(7).nemesis), (1, &[][..]));
-    }
-
-    #[test]
-    fn disabling_loss_and_duplication_leaves_the_rest_of_a_test_unchanged() {
-        let [all, without] =
-            ["", "--loss 0 --duplication 0"].map(|line| swarm(&format!("-w g-set {line}")).expect("valid input"));
-        assert!((0..20).any(|seed| all.config(seed) != without.config(seed)));
-        for seed in 0..20 {
-            assert_eq!(without.config(seed), TestConfig { loss: 0.0, duplication: 0.0, ..all.config(seed) });
-        }
-    }
-
-    #[test]
-    fn the_options_of_a_test_apply_to_every_seed_as_they_do_to_a_test() {
-        if !crate::cli::tests::has_tracer() {
-            return;
-        }
-        let line = "-w txn-list-append --concurrency 3n --rate 7 --init-timeout 30 --client-timeout 0.5 --latency 3 \
-                    --latency-dist uniform --delivery free --topology line --nemesis-interval 6 --warm-up 30.5 \
-                    --availability 0.5 --consistency-models serializable --key-count 2 --max-txn-length 3 \
-                    --max-writes-per-key 9 --strict --excuse-faults --check-progress --check-timeout 4 \
-                    --client c --client-arg a --checker k --assertions";
-        let (swarm, plain) =
-            (swarm(line).expect("valid input"), swarm("-w txn-list-append --client c").expect("valid input"));
-        assert_eq!(swarm.check_timeout, Some(Duration::from_secs(4)));
-        for seed in 0..20 {
-            let (config, random) = (swarm.config(seed), plain.config(seed));
-            let limit = random.time_limit.as_secs() + 31;
-            let random = TestConfig { time_limit: Duration::from_secs(limit), ..random };
-            let arguments = random.to_arguments(None).into_iter().chain(line.split_whitespace().map(str::to_owned));
-            let test = crate::cli::options::TestOptions::parse(arguments.map(Into::into)).expect("valid input").config;
-            let warm_up = if test.nemesis.is_empty() { Duration::ZERO } else { test.warm_up };
-            assert_eq!(config, TestConfig { warm_up, ..test });
-        }
-    }
-
-    #[test]
-    fn a_fixed_latency_or_distribution_never_conflicts_with_a_random_one() {
-        for line in ["-w echo --latency 0", "-w echo --latency-dist exponential"] {
-            let swarm = swarm(line).expect("valid input");
-            assert!((0..50).all(|seed| swarm.config(seed).workload_problems().is_empty()), "{line}");
-        }
-    }
-
-    #[test]
-    fn the_spellings_of_a_test_mean_the_same() {
-        for (theirs, ours) in [
-            ("--seed 3 --test-count 2", "--first-seed 3 --seeds 2"),
-            ("--durable=false --virtual-time --strict --real=false", ""),
-            ("--durable=true", "--durable"),
-        ] {
-            let [theirs, ours] = [theirs, ours].map(|line| swarm(&format!("-w g-set {line}")).expect("valid input"));
-            assert_eq!((seeds(&theirs), theirs.config(1)), (seeds(&ours), ours.config(1)));
-        }
-    }
-
-    #[test]
-    fn bad_arguments_are_rejected() {
-        for line in [
-            "",
-            "-w ecko",
-            "-w echo --seeds 0",
-            "-w echo --jobs none",
-            "-w echo --time-limit 0",
-            "-w echo --test-count 0",
-            "-w echo --real --nemesis skew",
-            "-w echo --strict=false",
-            "-w echo --processors 0",
-            "-w g-set --nemesis disk-full --durable=false",
-            "-w echo --rate -1",
-            "-w echo --rate 1e9",
-            "-w echo --client-timeout 0",
-            "-w echo --latency 0 --latency-dist uniform",
-            "-w echo --warm-up 5 --time-limit 5",
-            "-w lin-kv --concurrency 6",
-            "-w txn-list-append --consistency-models serialisable",
-            "-w echo --node-count 0",
-            "-w echo --node-count 5-3",
-            "-w echo --nemesis kil",
-            "-w echo --nemesis disk-full",
-            "-w echo --loss 1.5",
-            "-w echo --duplication often",
-            "-w echo --jitter loud",
-            "-w echo --time-budget 5",
-            "-w echo --time-budget 0s",
-            "-w echo --shard 4/3",
-            "-w echo --shard auto/x",
-            "-w echo --known *",
-            "-w echo --known flood,",
-            "merge",
-            "-w echo -- --fast",
-        ] {
-            assert!(matches!(swarm(line), Err(Rejection::Errors(errors)) if errors.len() == 1), "{line}");
-        }
-        assert!(matches!(swarm("--help"), Err(Rejection::Help(text)) if text.to_string().contains("--first-seed")));
-    }
-}
+mod tests;

@@ -11,6 +11,7 @@ use gossip_gloomers_checker::text_file;
 use gossip_gloomers_diagnosis::words::counted;
 use gossip_gloomers_simulator::regression::corpus::{self, CorpusEntry};
 use gossip_gloomers_simulator::regression::{RegressionTest, read_all};
+use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use crate::cli::output::warn;
@@ -18,28 +19,42 @@ use crate::swarm::{Swarm, SwarmReport};
 
 /// Adds the tests of the swarm's workload to the swarm. A path that does not exist is an empty corpus.
 pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), String> {
+    // All seeds have the same programs.
     let programs = swarm.config(0);
-    if path.is_dir() {
-        for saved in read_all(path)? {
-            let workload = saved.test.workload().and_then(|name| WorkloadKind::named(name).ok());
-            if workload.is_none_or(|workload| workload == swarm.workload) {
-                swarm.stored.push(saved.bind(&programs)?);
-            }
+    if path.is_dir() { read_folder(path, &programs, swarm) } else { read_file(path, &programs, swarm) }
+}
+
+/// Adds the tests in a folder to the swarm, except those that name another workload.
+fn read_folder(path: &Path, programs: &TestConfig, swarm: &mut Swarm) -> Result<(), String> {
+    for saved in read_all(path)? {
+        let workload = saved.test.workload().and_then(|name| WorkloadKind::named(name).ok());
+        if workload.is_none_or(|workload| workload == swarm.workload) {
+            swarm.stored.push(saved.bind(programs)?);
         }
-        return Ok(());
     }
+    Ok(())
+}
+
+/// Adds each distinct entry of the swarm's workload in a file to the swarm. A missing file has no entries.
+fn read_file(path: &Path, programs: &TestConfig, swarm: &mut Swarm) -> Result<(), String> {
     let content = match text_file::read(path) {
         Ok(content) => content,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(format!("Cannot read {}: {error}", path.display())),
     };
+
     let mut seen = BTreeSet::new();
     for CorpusEntry { place, workload, seed, test } in corpus::parse(path, &content)? {
-        if workload != swarm.workload || !seen.insert((seed, test.clone())) {
+        if workload != swarm.workload {
+            continue;
+        }
+        let is_new = seen.insert((seed, test.clone()));
+        if !is_new {
             continue;
         }
         match test {
-            Some(test) => swarm.stored.push(test.bind(&programs).map_err(|why| format!("{place}: {}", abridge(&why)))?),
+            Some(test) => swarm.stored.push(test.bind(programs).map_err(|why| format!("{place}: {}", abridge(&why)))?),
+            // Earlier releases stored only the seed.
             None => swarm.add_classic_seed(seed),
         }
     }
@@ -51,26 +66,42 @@ pub(super) fn add(path: &Path, swarm: &Swarm, report: &SwarmReport) -> io::Resul
     // Options that have no effect are not saved, so tests are compared by their text.
     let mut saved: BTreeSet<_> = swarm.stored.iter().map(RegressionTest::to_toml).collect();
     let is_folder = path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
-    let add = if is_folder { add_file } else { corpus::append };
-    let new: Vec<_> = report.entries.iter().filter(|(_, test)| saved.insert(test.to_toml())).collect();
-    new.iter().try_for_each(|(seed, test)| add(path, *seed, test))?;
-    let replays = new.iter().filter(|(_, test)| test.repetitions == 1).count();
-    if replays > 0 {
-        let (failures, path) = (counted(replays, "failure"), path.display());
+
+    let mut single_runs: usize = 0;
+    for (seed, test) in &report.entries {
+        let is_new = saved.insert(test.to_toml());
+        if !is_new {
+            continue;
+        }
+        if is_folder {
+            add_file(path, *seed, test)?;
+        } else {
+            corpus::append(path, *seed, test)?;
+        }
+        if test.repetitions == 1 {
+            single_runs += 1;
+        }
+    }
+
+    if single_runs > 0 {
+        let failures = counted(single_runs, "failure");
+        let path = path.display();
         warn(format_args!("For {failures}, {path} got only a single run, which may miss the bug after an edit."));
     }
     Ok(())
 }
 
-/// Writes a test to a new file, whose name has the workload and the swarm's seed.
+/// Writes a test to a new file, whose name has the workload and the swarm's seed, and a number if it is taken.
 fn add_file(folder: &Path, seed: u64, test: &RegressionTest) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let mut number = 1;
     loop {
         let suffix = if number == 1 { String::new() } else { format!("-{number}") };
-        match fs::File::create_new(folder.join(format!("{}-{seed}{suffix}.toml", test.config.workload.name()))) {
+        let name = format!("{}-{seed}{suffix}.toml", test.config.workload.name());
+        match fs::File::create_new(folder.join(name)) {
+            Ok(mut file) => return file.write_all(test.to_toml().as_bytes()),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-            file => return file?.write_all(test.to_toml().as_bytes()),
+            Err(error) => return Err(error),
         }
     }
 }

@@ -43,23 +43,32 @@ pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::
     if arguments.quiet {
         supervisor::be_quiet();
     }
+    match merge_files(&arguments.files) {
+        Ok(report) => finish(&report, &arguments.report, output),
+        Err(rejection) => reject(&rejection, output),
+    }
+}
+
+/// Reads and merges the reports in `files`, of which there must be at least one.
+fn merge_files(files: &[PathBuf]) -> Result<SwarmReport, Rejection> {
     let mut merged = None;
-    // The first file that has the checksum of a build.
-    let mut first_build: Option<&Path> = None;
-    for file in &arguments.files {
+    // The first file that has the checksum of a build, which an error about another build names.
+    let mut file_with_build: Option<&Path> = None;
+    for file in files {
         if let Err(error) = add(&mut merged, file) {
             let mut why = error.to_string();
-            if let (ShardFileError::Conflict(MergeError::DifferentBuild), Some(other)) = (error, first_build) {
+            if let (ShardFileError::Conflict(MergeError::DifferentBuild), Some(other)) = (error, file_with_build) {
                 why = format!("{why} than {}; remove old reports, and give every shard one build", other.display());
             }
-            return reject(&Rejection::error(format_args!("{} cannot be merged: {why}", file.display())), output);
+            return Err(Rejection::error(format_args!("{} cannot be merged: {why}", file.display())));
         }
         if merged.as_ref().is_some_and(|report| report.build.is_some()) {
-            first_build.get_or_insert(file);
+            file_with_build.get_or_insert(file);
         }
     }
+
     let merged = merged.expect("clap requires at least one file");
-    finish(&SwarmReport { is_merged: true, ..merged }, &arguments.report, output)
+    Ok(SwarmReport { is_merged: true, ..merged })
 }
 
 /// Reads the shard report in `file` and adds it to `merged`.

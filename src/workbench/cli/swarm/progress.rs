@@ -23,6 +23,11 @@ use crate::swarm::{FailedCase, Swarm, SwarmEvent};
 /// The bounds on the interval between status lines. The interval grows with the elapsed time, to keep logs short.
 const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_LINE_INTERVAL: Duration = Duration::from_secs(60);
+/// Between those bounds, the interval is the elapsed time divided by this.
+const LINE_INTERVAL_DIVISOR: u32 = 10;
+
+/// In real time, a usual test takes up to a minute, so a test must run this many times as long to count as slow.
+const REAL_TIME_DELAY_FACTOR: u32 = 12;
 
 /// The interval at which the display looks for slow tests.
 const TICK: Duration = Duration::from_millis(100);
@@ -55,16 +60,18 @@ enum ProgressMode {
 
 impl SwarmProgress {
     pub(super) fn new(swarm: &Swarm, quiet: bool) -> Self {
-        let (seeds, known) = (swarm.test_count(), swarm.known.clone());
-        // In real time, a usual test takes up to a minute.
-        let delay = progress_delay() * if swarm.is_real { 12 } else { 1 };
-        let display = match quiet {
-            true => ProgressMode::Hidden,
-            false if io::stderr().is_terminal() && io::stdout().is_terminal() => ProgressMode::Bar(bar(seeds)),
-            false => ProgressMode::Lines,
+        let seeds = swarm.test_count();
+        let display = if quiet {
+            ProgressMode::Hidden
+        } else if io::stderr().is_terminal() && io::stdout().is_terminal() {
+            ProgressMode::Bar(bar(seeds))
+        } else {
+            ProgressMode::Lines
         };
+
+        let delay = if swarm.is_real { progress_delay() * REAL_TIME_DELAY_FACTOR } else { progress_delay() };
         let counts = Mutex::new(SwarmCounts { slow: SlowSeeds::new(delay), ..SwarmCounts::default() });
-        Self { display, seeds, known, counts, started_at: Instant::now() }
+        Self { display, seeds, known: swarm.known.clone(), counts, started_at: Instant::now() }
     }
 
     /// Returns the time since the swarm started.
@@ -89,39 +96,46 @@ impl SwarmProgress {
         }
     }
 
-    /// Records that a test has finished, with its failure if it failed.
+    /// Counts and shows a test that has finished, with its failure if it failed.
     fn on_outcome(&self, failed: Option<&FailedCase>) {
-        let findings = failed.into_iter().flat_map(FailedCase::findings);
-        let mut counts = self.counts();
-        counts.slow.finish(self.elapsed());
-        counts.done += 1;
-        counts.failed += u64::from(failed.is_some());
-        let kinds_before = counts.new_kinds.len();
-        counts.new_kinds.extend(findings.filter(|it| !it.is_known(&self.known)).map(|it| it.kind));
-        let first_of_kind = failed.filter(|_| counts.new_kinds.len() > kinds_before);
-        drop(counts);
-        match (&self.display, first_of_kind) {
+        let is_first_of_kind = self.count_outcome(failed);
+        match (&self.display, failed) {
             (ProgressMode::Bar(bar), _) => {
                 bar.set_message(self.state());
                 bar.inc(1);
             }
-            (ProgressMode::Lines, Some(failed)) => print(&failed.to_string()),
+            (ProgressMode::Lines, Some(failed)) if is_first_of_kind => print(&failed.to_string()),
             (ProgressMode::Lines | ProgressMode::Hidden, _) => {}
         }
+    }
+
+    /// Counts a finished test. Returns whether it is the first with some kind of failure that is not known.
+    fn count_outcome(&self, failed: Option<&FailedCase>) -> bool {
+        let mut counts = self.counts();
+        counts.slow.finish(self.elapsed());
+        counts.done += 1;
+
+        let Some(failed) = failed else { return false };
+        counts.failed += 1;
+        let kinds_before = counts.new_kinds.len();
+        let new_findings = failed.findings().into_iter().filter(|it| !it.is_known(&self.known));
+        counts.new_kinds.extend(new_findings.map(|it| it.kind));
+        counts.new_kinds.len() > kinds_before
     }
 
     /// Runs `work` and prints periodic status lines until it returns.
     pub(super) fn during<T>(&self, work: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
-            let (is_working, is_over) = mpsc::channel::<()>();
+            // Nothing is sent. Dropping the sender ends the ticking thread.
+            let (sender, receiver) = mpsc::channel::<()>();
             scope.spawn(move || {
-                let mut next_line = progress_delay();
-                while is_over.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
-                    self.tick(&mut next_line);
+                let mut next_status_at = progress_delay();
+                while receiver.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+                    self.tick(&mut next_status_at);
                 }
             });
             let result = work();
-            drop(is_working);
+            drop(sender);
             if let ProgressMode::Bar(bar) = &self.display {
                 bar.finish_and_clear();
             }
@@ -129,8 +143,8 @@ impl SwarmProgress {
         })
     }
 
-    /// Prints the note on a slow test and the status, if they are due.
-    fn tick(&self, next_line: &mut Duration) {
+    /// Prints the note on a slow test and the status, if they are due, and schedules the next status.
+    fn tick(&self, next_status_at: &mut Duration) {
         let now = self.elapsed();
         let note = self.counts().slow.next_note(now);
         match (&self.display, note) {
@@ -138,8 +152,9 @@ impl SwarmProgress {
             (ProgressMode::Lines | ProgressMode::Hidden, Some(note)) => print(&note),
             (_, None) => {}
         }
-        if now >= *next_line {
-            *next_line = now + (now / 10).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL);
+
+        if now >= *next_status_at {
+            *next_status_at = now + (now / LINE_INTERVAL_DIVISOR).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL);
             match &self.display {
                 ProgressMode::Bar(bar) => bar.set_message(self.state()),
                 ProgressMode::Lines => print(&format!("{:>4} s  {}\n", now.as_secs(), self.state())),
@@ -151,10 +166,10 @@ impl SwarmProgress {
     /// Returns the status text, such as `40 of 1000 seeds, 2 failed`.
     fn state(&self) -> String {
         let SwarmCounts { done, failed, is_shrinking, slow, .. } = &*self.counts();
-        let of = self.seeds.map_or_else(String::new, |seeds| format!(" of {seeds}"));
+        let of_total = self.seeds.map(|seeds| format!(" of {seeds}")).unwrap_or_default();
         let activity =
             if *is_shrinking { Some(", shrinking failures".to_owned()) } else { slow.clause(self.elapsed()) };
-        format!("{done}{of} seeds, {failed} failed{}", activity.unwrap_or_default())
+        format!("{done}{of_total} seeds, {failed} failed{}", activity.unwrap_or_default())
     }
 }
 
@@ -166,6 +181,8 @@ fn print(text: &str) {
 fn bar(seeds: Option<u64>) -> ProgressBar {
     let bar = ProgressBar::with_draw_target(seeds, ProgressDrawTarget::stderr());
     let template = if seeds.is_some() { "{bar:30} {msg}, {eta} left" } else { "{msg}, {elapsed}" };
-    ProgressStyle::with_template(template).map(|style| bar.set_style(style)).ok();
+    if let Ok(style) = ProgressStyle::with_template(template) {
+        bar.set_style(style);
+    }
     bar
 }

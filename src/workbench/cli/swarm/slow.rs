@@ -50,8 +50,10 @@ impl SlowSeeds {
         }
     }
 
+    /// Returns the running time from which a test is slow.
     fn threshold(&self) -> Duration {
-        (self.spent / self.finished.max(1) * MIN_MEANS).max(self.delay * MIN_DELAYS)
+        let mean = self.spent / self.finished.max(1);
+        (mean * MIN_MEANS).max(self.delay * MIN_DELAYS)
     }
 
     /// Returns a clause for the status line about the slowest test, if it is slow.
@@ -60,19 +62,26 @@ impl SlowSeeds {
         Some(format!(", seed {} has run for {} s", test.seed, now.saturating_sub(test.since).as_secs()))
     }
 
-    /// Returns a note about a slow test that has not had one yet.
+    /// Returns a note about a slow test that has not had one yet, and marks that test as noted.
     pub(super) fn next_note(&mut self, now: Duration) -> Option<String> {
-        let (threshold, has_room) = (self.threshold(), self.notes < MAX_NOTES);
-        let test = self.running.iter_mut().find(|test| has_room && !test.is_noted && now >= test.since + threshold)?;
-        (test.is_noted, self.notes) = (true, self.notes + 1);
-        let mean = self.spent.checked_div(self.finished);
-        let mean = mean.map(|mean| format!(", and the average test took {:.1} s", mean.as_secs_f64()));
+        if self.notes >= MAX_NOTES {
+            return None;
+        }
+        let threshold = self.threshold();
+        let test = self.running.iter_mut().find(|test| !test.is_noted && now >= test.since + threshold)?;
+        test.is_noted = true;
+        self.notes += 1;
+
+        let comparison = match self.spent.checked_div(self.finished) {
+            Some(mean) => format!(", and the average test took {:.1} s", mean.as_secs_f64()),
+            None => String::new(),
+        };
         let seconds = now.saturating_sub(test.since).as_secs();
-        let state = format!("{} is still running after {seconds} s{}", test.seed, mean.unwrap_or_default());
-        Some(test.command.as_ref().map_or_else(
-            || format!("The corpus test with seed {state}.\n"),
-            |command| format!("Seed {state}. To run it alone:\n    {}\n", one_line(command)),
-        ))
+        let state = format!("is still running after {seconds} s{comparison}");
+        Some(match &test.command {
+            Some(command) => format!("Seed {} {state}. To run it alone:\n    {}\n", test.seed, one_line(command)),
+            None => format!("The corpus test with seed {} {state}.\n", test.seed),
+        })
     }
 }
 
