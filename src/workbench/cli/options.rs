@@ -99,12 +99,16 @@ impl Simulation {
         let options = TestOptions::parse(words.map(Into::into));
         let TestOptions { mut config, is_durable_by_default, .. } =
             options.map_err(|rejection| TestError::InvalidConfig(rejection.to_string()))?;
+
         let unsupported = [("--client", config.client.is_some()), ("--real", !config.virtual_time)];
         if let Some((option, _)) = unsupported.into_iter().find(|(_, is_given)| *is_given) {
             return Err(TestError::InvalidConfig(format!("the test kit does not support {option}; use gloomers test")));
         }
+
         // Unlike the command, the test kit gives killed nodes a disk only on request.
-        config.durable &= config.has_disk_faults() || !is_durable_by_default;
+        if is_durable_by_default && !config.has_disk_faults() {
+            config.durable = false;
+        }
         Ok(Self::configured(config, format!("Simulation::command({line:?})?")))
     }
 }

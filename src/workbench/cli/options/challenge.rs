@@ -37,23 +37,34 @@ impl ChallengeArgument {
     ) -> Result<WithChallenge<COMMAND>, Rejection> {
         let challenge = reader.value("challenge", self.challenge.as_ref(), |id| find(id, given.values("workload")));
         reader.check()?;
-        let has_nodes = NODE_OPTIONS.iter().any(|name| given.has(name));
-        let is_replaced = |name: &str| drawn.contains(&name) || has_nodes && NODE_OPTIONS.contains(&name);
-        let table = given.with_defaults(|name| challenge?.value(name).filter(|_| !is_replaced(name)));
+
+        // The node options are alternatives, so any one of the user's replaces all of the challenge's.
+        let has_chosen_nodes = NODE_OPTIONS.iter().any(|name| given.has(name));
+        let table = given.with_defaults(|name| {
+            let is_replaced = drawn.contains(&name) || (has_chosen_nodes && NODE_OPTIONS.contains(&name));
+            if is_replaced { None } else { challenge?.value(name) }
+        });
+
+        // A challenge's node arguments are meant for the built-in node.
         let is_built_in = !given.has("bin") && !given.has("server");
-        let node_arguments = match challenge.filter(|_| is_built_in && node_arguments.is_empty()) {
-            Some(challenge) => challenge.arguments.split_whitespace().map(str::to_owned).collect(),
-            None => node_arguments.to_vec(),
+        let node_arguments = match challenge {
+            Some(challenge) if is_built_in && node_arguments.is_empty() => {
+                challenge.arguments.split_whitespace().map(str::to_owned).collect()
+            }
+            Some(_) | None => node_arguments.to_vec(),
         };
         Ok(WithChallenge { challenge, table, node_arguments })
     }
 }
 
 /// Returns the challenge with this ID or name, unless the user has named another workload.
-fn find(id: &str, workloads: &[String]) -> Result<&'static Challenge, String> {
-    let unknown = || format!("Must be one of {}", ALL.map(|it| it.id()).join(", "));
-    let challenge = ALL.iter().find(|it| it.id().eq_ignore_ascii_case(id) || it.name == id).ok_or_else(unknown)?;
-    let own = challenge.value("workload").expect("every challenge names its workload");
-    let other = workloads.iter().find(|workload| *workload != own);
-    other.map_or(Ok(challenge), |_| Err(format!("Its workload is {own}; omit --workload")))
+fn find(id: &str, named_workloads: &[String]) -> Result<&'static Challenge, String> {
+    let Some(challenge) = ALL.iter().find(|it| it.id().eq_ignore_ascii_case(id) || it.name == id) else {
+        return Err(format!("Must be one of {}", ALL.map(|it| it.id()).join(", ")));
+    };
+    let workload = challenge.value("workload").expect("every challenge names its workload");
+    if named_workloads.iter().any(|named| named != workload) {
+        return Err(format!("Its workload is {workload}; omit --workload"));
+    }
+    Ok(challenge)
 }

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 use std::ffi::OsString;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use clap::error::ContextKind;
 use clap::parser::ValueSource;
@@ -77,43 +77,122 @@ pub(super) struct Expanded {
 /// Returns `words`, the arguments of `command`, together with the options of their configuration file. Returns `None`
 /// if they name no file.
 pub(super) fn expand(program: &Command, command: &Command, words: &[OsString]) -> Result<Option<Expanded>, Rejection> {
-    if option_named(command, CONFIG).is_none() || !words.iter().any(|it| it.to_string_lossy().starts_with("--config")) {
+    let mentions_config = words.iter().any(|word| word.to_string_lossy().starts_with("--config"));
+    if !mentions_config || option_named(command, CONFIG).is_none() {
         return Ok(None);
     }
+
     // The command line may lack options that the file supplies.
-    let given =
-        command.clone().ignore_errors(true).no_binary_name(true).try_get_matches_from(words).unwrap_or_default();
-    let mut paths = given.try_get_many::<PathBuf>(CONFIG).ok().flatten().into_iter().flatten();
+    let lenient_parser = command.clone().ignore_errors(true).no_binary_name(true);
+    let given = lenient_parser.try_get_matches_from(words).unwrap_or_default();
+    let Ok(Some(mut paths)) = given.try_get_many::<PathBuf>(CONFIG) else { return Ok(None) };
     let Some(path) = paths.next() else { return Ok(None) };
     if paths.next().is_some() {
         return Err(Rejection::error("--config can be given only once; put the options in one file"));
     }
+
+    let mut entries = read_entries(program, command, path)?;
+    entries.retain(|entry| !is_overridden(entry.argument, command, &given));
+    Ok(Some(combine(entries, words)))
+}
+
+/// Reads the arguments that a file sets for `command`, and warns about keys that only other commands use.
+fn read_entries<'a>(
+    program: &'a Command,
+    command: &'a Command,
+    path: &'a Path,
+) -> Result<Vec<FileEntry<'a>>, Rejection> {
     let name = one_line(&path.display().to_string()).into_owned();
     let text = text_file::read_within(path, MAX_BYTES)
         .map_err(|error| Rejection::error(format_args!("Cannot read {name}: {error}")))?;
-    let place = |offset: usize| format!("{name}, line {}", text[..offset].matches('\n').count() + 1);
+    let place_of = |offset: usize| format!("{name}, line {}", text[..offset].matches('\n').count() + 1);
     let table = DeTable::parse(&text).map_err(|error| {
-        let place = error.span().map_or(name.clone(), |span| place(span.start));
+        let place = error.span().map_or(name.clone(), |span| place_of(span.start));
         Rejection::error(format_args!("{place}: this is not valid TOML: {}", one_line(error.message())))
     })?;
-    let mut entries: Vec<_> = table.get_ref().iter().collect();
-    entries.sort_by_key(|(key, _)| key.span().start);
+    let mut in_file_order: Vec<_> = table.get_ref().iter().collect();
+    in_file_order.sort_by_key(|(key, _)| key.span().start);
 
-    // A pipe has no folder, so its paths start at the current one.
-    let folder = path.parent().filter(|_| path.is_file()).unwrap_or(Path::new(""));
-    let mut file = FileKeys { program, command, folder, keys: Vec::new(), unused: Vec::new() };
-    let errors = entries.into_iter().filter_map(|(key, value)| {
-        let place = place(key.span().start);
-        Some(format!("{place}: {}", file.add(key.get_ref(), value.get_ref(), &place).err()?))
-    });
-    let errors: Vec<_> = errors.take(MAX_ERRORS).collect();
+    let mut file = FileKeys { program, command, folder: base_folder(path), entries: Vec::new(), unused: Vec::new() };
+    let mut errors = Vec::new();
+    for (key, value) in in_file_order {
+        let place = place_of(key.span().start);
+        if let Err(error) = file.add(key.get_ref(), value.get_ref(), &place) {
+            errors.push(format!("{place}: {error}"));
+        }
+        if errors.len() == MAX_ERRORS {
+            break;
+        }
+    }
     if !errors.is_empty() {
         return Err(Rejection::Errors(errors));
     }
+
     if !file.unused.is_empty() {
         warn(format_args!("{name}: `gloomers {}` does not use {}", command.get_name(), file.unused.join(", ")));
     }
-    Ok(Some(file.combined_with(words, &given)))
+    Ok(file.entries)
+}
+
+/// Returns the folder at which the relative paths in a file start. For a pipe, that is the current folder.
+fn base_folder(file: &Path) -> &Path {
+    match file.parent() {
+        Some(folder) if file.is_file() => folder,
+        Some(_) | None => Path::new(""),
+    }
+}
+
+/// Returns whether the `given` command line overrides a key of the file.
+fn is_overridden(key: &Arg, command: &Command, given: &ArgMatches) -> bool {
+    let asks_for_real_time =
+        given_switch(given, "real") == Some(true) || given_switch(given, "virtual-time") == Some(false);
+    if asks_for_real_time && VIRTUAL_TIME_KEYS.contains(&key_of(key)) {
+        return true;
+    }
+    let mut given_options = command.get_arguments().filter(|option| is_given(given, option.get_id().as_str()));
+    given_options.any(|option| overrides(command, option, key))
+}
+
+fn is_given(given: &ArgMatches, id: &str) -> bool {
+    given.value_source(id) == Some(ValueSource::CommandLine)
+}
+
+/// Returns the value of a switch, if the command has that switch and the command line sets it.
+fn given_switch(given: &ArgMatches, id: &str) -> Option<bool> {
+    let Ok(Some(&is_on)) = given.try_get_one::<bool>(id) else { return None };
+    if is_given(given, id) { Some(is_on) } else { None }
+}
+
+/// Returns whether an option on the command line overrides a key of the file.
+fn overrides(command: &Command, option: &Arg, key: &Arg) -> bool {
+    let replaces_value = option == key && key_of(key) != ADDITIVE;
+    let conflicts =
+        command.get_arg_conflicts_with(option).contains(&key) || command.get_arg_conflicts_with(key).contains(&option);
+    let is_listed =
+        OVERRIDES.iter().any(|(options, keys)| options.contains(&key_of(option)) && keys.contains(&key_of(key)));
+    replaces_value || conflicts || is_listed
+}
+
+/// Puts the file's options before the command line's `words`, and its arguments for the nodes after them. A `--` on the
+/// command line overrides those arguments, even if nothing follows it.
+fn combine(entries: Vec<FileEntry<'_>>, words: &[OsString]) -> Expanded {
+    let mut options = Vec::new();
+    let mut node_arguments = Vec::new();
+    let mut origins = Vec::new();
+    for FileEntry { argument, values, place } in entries {
+        if let Some(name) = argument.get_long() {
+            origins.push(Origin { option: name.to_owned(), place });
+            for value in values {
+                let mut word = OsString::from(format!("--{name}="));
+                word.push(value);
+                options.push(word);
+            }
+        } else if !words.iter().any(|word| word == "--") {
+            node_arguments.push("--".into());
+            node_arguments.extend(values);
+        }
+    }
+    Expanded { words: [&options, words, &node_arguments].concat(), origins }
 }
 
 /// Returns the option with this long name or alias.
@@ -134,20 +213,29 @@ fn key_of(argument: &Arg) -> &str {
     argument.get_long().unwrap_or(argument.get_id().as_str())
 }
 
+/// An argument that a file sets.
+struct FileEntry<'a> {
+    argument: &'a Arg,
+    /// One value for each occurrence of the argument.
+    values: Vec<OsString>,
+    /// The name of the file and the number of the line.
+    place: String,
+}
+
 /// The keys of a file that have been read so far.
 struct FileKeys<'a> {
     program: &'a Command,
     command: &'a Command,
     /// The folder at which relative paths start.
     folder: &'a Path,
-    /// The arguments that the file sets, each with its values and its place.
-    keys: Vec<(&'a Arg, Vec<OsString>, String)>,
+    entries: Vec<FileEntry<'a>>,
     /// The keys that only other commands have, so that one file can serve several commands.
-    unused: Vec<&'a str>,
+    unused: Vec<String>,
 }
 
 impl<'a> FileKeys<'a> {
-    fn add(&mut self, key: &'a str, value: &DeValue<'_>, place: &str) -> Result<(), String> {
+    /// Validates a key and its value. Records them as an entry, or as unused if only other commands have the key.
+    fn add(&mut self, key: &str, value: &DeValue<'_>, place: &str) -> Result<(), String> {
         if key.chars().count() > MAX_KEY_CHARS {
             let start = truncate_chars(key, MAX_KEY_CHARS);
             return Err(format!("the key \"{}\" is longer than {MAX_KEY_CHARS} characters", one_line(&start)));
@@ -158,22 +246,24 @@ impl<'a> FileKeys<'a> {
         if self.command.get_name() == "challenges" && PROGRAM_KEYS.contains(&key) {
             return Err(format!("`gloomers challenges` cannot use {key}; name your programs with bin-dir or manifest"));
         }
+
         let Some(argument) = argument_for(self.command, key) else {
             if !self.commands().any(|command| argument_for(command, key).is_some()) {
                 return Err(self.unknown(key, value));
             }
-            self.unused.push(key);
+            self.unused.push(key.to_owned());
             return Ok(());
         };
-        if self.keys.iter().any(|(other, ..)| other.get_id() == argument.get_id()) {
+        if self.entries.iter().any(|entry| entry.argument.get_id() == argument.get_id()) {
             return Err(format!("{key} sets --{} a second time", key_of(argument)));
         }
         if matches!(key, "nodes" | "node") && value.is_integer() {
             return Err(format!("{key} takes the IDs of nodes, not their number; did you mean \"node-count\"?"));
         }
+
         let texts = texts(argument, value).map_err(|expected| format!("{key} must be {expected}"))?;
         let values = texts.into_iter().map(|text| self.resolved(argument, text)).collect();
-        self.keys.push((argument, values, place.to_owned()));
+        self.entries.push(FileEntry { argument, values, place: place.to_owned() });
         Ok(())
     }
 
@@ -185,25 +275,28 @@ impl<'a> FileKeys<'a> {
 
     /// Returns the error for a key that no command has.
     fn unknown(&self, key: &str, value: &DeValue<'_>) -> String {
-        let similar = |command: &Command| {
-            let word = format!("--{}", key.trim_start_matches('-').to_lowercase());
-            let exact = option_named(command, &word[2..]).map(|option| key_of(option).to_owned());
-            let error = || command.clone().no_binary_name(true).try_get_matches_from([&word]).err();
-            exact.or_else(|| Some(error()?.get(ContextKind::SuggestedArg)?.to_string().trim_start_matches('-').into()))
+        let error = format!("unknown key \"{}\"", one_line(key));
+        if value.is_table() {
+            return format!("{error}; options belong at the top of the file, not in a table");
+        }
+        let suggestion = match key {
+            "args" | "argument" | "--" => Some(ARGUMENTS.to_owned()),
+            "w" => Some("workload".to_owned()),
+            _ => self.closest_key(key),
         };
-        let common_start = |name: &String| name.chars().zip(key.chars()).take_while(|(a, b)| a == b).count();
-        let hint = match key {
-            _ if value.is_table() => Some("; options belong at the top of the file, not in a table".to_owned()),
-            "args" | "argument" | "--" => Some(format!("; did you mean \"{ARGUMENTS}\"?")),
-            "w" => Some("; did you mean \"workload\"?".to_owned()),
-            _ => self
-                .commands()
-                .filter(|command| !STORE_READERS.contains(&command.get_name()))
-                .filter_map(similar)
-                .min_by_key(|name| Reverse(common_start(name)))
-                .map(|name: String| format!("; did you mean \"{name}\"?")),
-        };
-        format!("unknown key \"{}\"{}", one_line(key), hint.unwrap_or_default())
+        match suggestion {
+            Some(name) => format!("{error}; did you mean \"{name}\"?"),
+            None => error,
+        }
+    }
+
+    /// Among the commands' suggestions for a mistyped key, returns the first that shares the longest prefix with it.
+    fn closest_key(&self, key: &str) -> Option<String> {
+        let common_prefix_length = |name: &str| name.chars().zip(key.chars()).take_while(|(a, b)| a == b).count();
+        self.commands()
+            .filter(|command| !STORE_READERS.contains(&command.get_name()))
+            .filter_map(|command| similar_key(command, key))
+            .min_by_key(|name| Reverse(common_prefix_length(name)))
     }
 
     /// Returns a value in which relative paths start at the current folder instead of the file's.
@@ -216,77 +309,72 @@ impl<'a> FileKeys<'a> {
         }
     }
 
+    /// Expands a leading `~/`, or else makes a relative path start at the file's folder.
     fn path(&self, text: &str) -> PathBuf {
-        match text.strip_prefix("~/").zip(std::env::var_os("HOME")) {
-            Some((rest, home)) => Path::new(&home).join(rest),
-            None if text.is_empty() || self.folder.as_os_str().is_empty() => text.into(),
-            None => self.folder.join(text).components().collect(),
+        if let Some(in_home) = text.strip_prefix("~/")
+            && let Some(home) = std::env::var_os("HOME")
+        {
+            return Path::new(&home).join(in_home);
         }
+        if text.is_empty() || self.folder.as_os_str().is_empty() {
+            return text.into();
+        }
+        // Collecting the components removes the `.` from `folder/./file`.
+        self.folder.join(text).components().collect()
     }
 
     /// Returns the absolute path for a word that starts with `./`, `../` or `~/` and names something that exists. Nodes
     /// run in folders of their own, so other words may be meant for those, or may not be paths at all.
     fn existing(&self, word: &str) -> Option<PathBuf> {
         let is_marked = ["./", "../", "~/"].iter().any(|start| word.starts_with(start));
-        std::path::absolute(self.path(word)).ok().filter(|path| is_marked && path.exists())
+        if !is_marked {
+            return None;
+        }
+        std::path::absolute(self.path(word)).ok().filter(|path| path.exists())
     }
 
     /// Resolves the program of a shell command if it is a relative path, and those of its arguments that
     /// [exist](Self::existing).
     fn shell_command(&self, command: &str) -> String {
-        let mut is_first = true;
-        let resolve = |piece: &str| {
-            let word = piece.trim_end();
-            let is_program = !word.is_empty() && std::mem::take(&mut is_first);
-            let is_in_folder = word.contains('/') && Path::new(word).components().next() != Some(Component::RootDir);
-            let path = match self.path(word) {
-                // The runner makes the program's path absolute, unless that path needs quotes.
-                path if is_program && is_in_folder && path.is_file() => {
-                    let is_plain = shell_word(&path.to_string_lossy()) == path.to_string_lossy();
-                    if is_plain { Some(path) } else { std::path::absolute(path).ok() }
-                }
-                _ => self.existing(word),
-            };
-            path.map_or(piece.to_owned(), |path| {
-                shell_word(&path.to_string_lossy()).into_owned() + &piece[word.len()..]
-            })
-        };
-        command.split_inclusive(char::is_whitespace).map(resolve).collect()
+        let pieces: Vec<_> = command.split_inclusive(char::is_whitespace).collect();
+        let program_index = pieces.iter().position(|piece| !piece.trim_end().is_empty());
+
+        let mut resolved = String::new();
+        for (index, piece) in pieces.into_iter().enumerate() {
+            let (word, whitespace) = piece.split_at(piece.trim_end().len());
+            let path = if Some(index) == program_index { self.program_path(word) } else { self.existing(word) };
+            match path {
+                Some(path) => resolved.push_str(&shell_word(&path.to_string_lossy())),
+                None => resolved.push_str(word),
+            }
+            resolved.push_str(whitespace);
+        }
+        resolved
     }
 
-    /// Returns the file's options that the command line does not override, followed by the command line's `words`.
-    fn combined_with(self, words: &[OsString], given: &ArgMatches) -> Expanded {
-        let switch = |name| {
-            let value = given.try_get_one::<bool>(name).ok().flatten().copied();
-            value.filter(|_| given.value_source(name) == Some(ValueSource::CommandLine))
-        };
-        let is_real = switch("real") == Some(true) || switch("virtual-time") == Some(false);
-        let is_given = |it: &&Arg| given.value_source(it.get_id().as_str()) == Some(ValueSource::CommandLine);
-        let given: Vec<_> = self.command.get_arguments().filter(is_given).collect();
-        let excludes = |one: &Arg, other: &Arg| self.command.get_arg_conflicts_with(one).contains(&other);
-        let overrides = |option: &Arg, key: &Arg| {
-            let is_listed =
-                |(options, keys): &(&[&str], &[&str])| options.contains(&key_of(option)) && keys.contains(&key_of(key));
-            option == key && key_of(key) != ADDITIVE
-                || excludes(option, key)
-                || excludes(key, option)
-                || OVERRIDES.iter().any(is_listed)
-        };
-        let is_overridden = |key: &Arg| {
-            is_real && VIRTUAL_TIME_KEYS.contains(&key_of(key)) || given.iter().any(|option| overrides(option, key))
-        };
-        let (mut before, mut after, mut origins) = (Vec::new(), Vec::new(), Vec::new());
-        for (key, values, place) in self.keys.iter().filter(|(key, ..)| !is_overridden(key)) {
-            if let Some(name) = key.get_long() {
-                origins.push(Origin { option: name.to_owned(), place: place.clone() });
-                before
-                    .extend(values.iter().map(|value| [format!("--{name}=").into(), value.clone()].join("".as_ref())));
-            } else if !words.iter().any(|word| word == "--") {
-                after = [&["--".into()], &values[..]].concat();
-            }
+    /// Resolves the first word of a shell command. Returns `None` if the word is to stay as it is.
+    fn program_path(&self, word: &str) -> Option<PathBuf> {
+        // The shell looks up a word without a slash in `PATH`.
+        let is_relative_path = word.contains('/') && Path::new(word).is_relative();
+        let path = self.path(word);
+        if !is_relative_path || !path.is_file() {
+            return self.existing(word);
         }
-        Expanded { words: [&before, words, &after].concat(), origins }
+        // The runner makes the program's path absolute, unless that path needs quotes.
+        let needs_quotes = shell_word(&path.to_string_lossy()) != path.to_string_lossy();
+        if needs_quotes { std::path::absolute(path).ok() } else { Some(path) }
     }
+}
+
+/// Returns the key of `command` that differs from `key` only in case and leading hyphens, or else clap's suggestion.
+fn similar_key(command: &Command, key: &str) -> Option<String> {
+    let name = key.trim_start_matches('-').to_lowercase();
+    if let Some(option) = option_named(command, &name) {
+        return Some(key_of(option).to_owned());
+    }
+    let error = command.clone().no_binary_name(true).try_get_matches_from([format!("--{name}")]).err()?;
+    let suggestion = error.get(ContextKind::SuggestedArg)?.to_string();
+    Some(suggestion.trim_start_matches('-').to_owned())
 }
 
 fn placeholder(argument: &Arg) -> &str {
@@ -301,33 +389,52 @@ fn is_path(placeholder: &str) -> bool {
 fn texts(argument: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static str> {
     let placeholder = placeholder(argument);
     if placeholder == "BOOL" {
-        // Outside the table, a switch is off unless it is given, and giving it could conflict with another.
-        let is_on = value.as_bool().ok_or("true or false, without quotes")?;
-        return Ok((is_on || options::named(key_of(argument)).is_some())
-            .then(|| is_on.to_string())
-            .into_iter()
-            .collect());
+        return switch_texts(argument, value);
     }
+
     let is_repeatable = matches!(argument.get_action(), ArgAction::Append);
-    let expected = match (is_path(placeholder), is_repeatable || is_list(placeholder)) {
+    let is_comma_separated = is_list(placeholder);
+    let takes_several = is_repeatable || is_comma_separated;
+    let expected = match (is_path(placeholder), takes_several) {
         (true, false) => "a path in quotes",
         (true, true) => "a path in quotes, or a list of such paths",
         (false, false) => "a string or a number",
         (false, true) => "a string, a number, or a list of those",
     };
-    let text = |value: &DeValue<'_>| {
-        let number = value.as_integer().and_then(|it| i128::from_str_radix(it.as_str(), it.radix()).ok());
-        let number = number.map(|it| it.to_string()).or_else(|| Some(value.as_float()?.as_str().to_owned()));
-        value.as_str().map(str::to_owned).or(number.filter(|_| !is_path(placeholder))).ok_or(expected)
-    };
-    let Some(list) = value.as_array() else { return Ok(vec![text(value)?]) };
-    let texts = list.iter().map(|element| text(element.get_ref())).collect::<Result<Vec<_>, _>>()?;
-    match (is_list(placeholder), is_repeatable) {
-        (true, _) if texts.iter().any(|text| text.contains(',')) => Err("a list whose elements have no commas"),
-        (true, false) => Ok(vec![texts.join(",")]),
-        (_, true) => Ok(texts),
-        (false, false) => Err(expected),
+    let text_of = |scalar: &DeValue<'_>| scalar_text(scalar, placeholder).ok_or(expected);
+
+    let Some(list) = value.as_array() else { return Ok(vec![text_of(value)?]) };
+    if !takes_several {
+        return Err(expected);
     }
+    let texts = list.iter().map(|element| text_of(element.get_ref())).collect::<Result<Vec<_>, _>>()?;
+    if is_comma_separated && texts.iter().any(|text| text.contains(',')) {
+        return Err("a list whose elements have no commas");
+    }
+    Ok(if is_repeatable { texts } else { vec![texts.join(",")] })
+}
+
+/// Returns the [`texts`] of a switch.
+fn switch_texts(switch: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static str> {
+    let is_on = value.as_bool().ok_or("true or false, without quotes")?;
+    // Outside the table, a switch is off unless it is given, and giving it could conflict with another.
+    let is_in_table = options::named(key_of(switch)).is_some();
+    Ok(if is_on || is_in_table { vec![is_on.to_string()] } else { Vec::new() })
+}
+
+/// Returns the text of a string, or of a number unless the placeholder asks for a path. Integers become decimal.
+fn scalar_text(value: &DeValue<'_>, placeholder: &str) -> Option<String> {
+    if let Some(text) = value.as_str() {
+        return Some(text.to_owned());
+    }
+    if is_path(placeholder) {
+        return None;
+    }
+    if let Some(integer) = value.as_integer() {
+        let number = i128::from_str_radix(integer.as_str(), integer.radix()).ok()?;
+        return Some(number.to_string());
+    }
+    value.as_float().map(|float| float.as_str().to_owned())
 }
 
 #[cfg(test)]

@@ -15,6 +15,8 @@ use super::groups::OUTPUT;
 const FULL_WIDTH: usize = 100;
 /// The maximum width of `-h` in columns.
 const BRIEF_WIDTH: usize = 80;
+/// The width of the column of names in the list of workloads.
+const WORKLOAD_NAME_WIDTH: usize = 17;
 
 const HEADING: Style = AnsiColor::BrightGreen.on_default().bold();
 const LITERAL: Style = AnsiColor::BrightCyan.on_default().bold();
@@ -36,38 +38,63 @@ pub(in crate::cli) const DURATIONS: &str = "A duration can have a unit: us, ms, 
 
 /// Returns the command whose help is the text of `--help`.
 pub(in crate::cli) fn full(command: Command) -> Command {
-    // With any long help, clap would put each option's text on lines of its own, which doubles the length.
-    let without_brief = |argument: Arg| match argument.get_long_help().map(ToString::to_string) {
-        Some(text) => argument.help(text.rsplit("\n\n").next().unwrap_or_default().to_owned()).long_help(None),
-        None => argument,
-    };
-    let after = command.get_after_long_help().or(command.get_after_help()).cloned();
-    let heading = command.get_arguments().filter_map(Arg::get_help_heading).any(|it| it == OUTPUT).then_some(OUTPUT);
-    let help = help_flag().help_heading(heading).help("Print help; -h prints a summary");
-    let command = command.mut_args(without_brief).disable_help_flag(true).arg(help).mut_subcommands(full);
-    command.after_help(Resettable::from(after)).after_long_help(None).styles(STYLES).max_term_width(FULL_WIDTH)
+    let ending = command.get_after_long_help().or(command.get_after_help()).cloned();
+    let has_output_group = command.get_arguments().any(|argument| argument.get_help_heading() == Some(OUTPUT));
+    let help_heading = if has_output_group { Some(OUTPUT) } else { None };
+    let help = help_flag().help_heading(help_heading).help("Print help; -h prints a summary");
+
+    command
+        .mut_args(without_brief)
+        .disable_help_flag(true)
+        .arg(help)
+        .mut_subcommands(full)
+        .after_help(Resettable::from(ending))
+        .after_long_help(None)
+        .styles(STYLES)
+        .max_term_width(FULL_WIDTH)
+}
+
+/// Returns whether an argument has a brief text for `-h`. Only such an argument has a long help as well.
+fn has_brief(argument: &Arg) -> bool {
+    argument.get_long_help().is_some()
+}
+
+/// Makes an argument's full text, which is the last paragraph of its long help, its only help. With any long help, clap
+/// would put each option's text on lines of its own, which doubles the length.
+fn without_brief(argument: Arg) -> Arg {
+    let Some(long_help) = argument.get_long_help().map(ToString::to_string) else { return argument };
+    let full_text = long_help.rsplit("\n\n").next().unwrap_or_default();
+    argument.help(full_text.to_owned()).long_help(None)
 }
 
 /// Returns the command whose help is the text of `-h`. `name` is the command as the user types it.
-pub(super) fn brief(command: Command, name: &str) -> Command {
-    let has_briefs = command.get_arguments().any(|argument| argument.get_long_help().is_some());
-    let shorten = |argument: Arg| {
-        let is_hidden = argument.is_hide_set() || has_briefs && argument.get_long_help().is_none();
+///
+/// If any argument has a brief text, the other arguments and the subcommands are hidden.
+pub(super) fn brief(mut command: Command, name: &str) -> Command {
+    let shows_only_briefs = command.get_arguments().any(has_brief);
+    let has_node_arguments = command.get_positionals().any(|argument| argument.get_id() == "arguments");
+    if shows_only_briefs && has_node_arguments {
+        // The arguments of the nodes have no brief text, so the usage line is the only place that shows them.
+        command = command.override_usage(format!("{name} [OPTIONS] [-- ARGUMENTS]"));
+    }
+
+    command = command.mut_args(|argument| {
+        let is_hidden = argument.is_hide_set() || (shows_only_briefs && !has_brief(&argument));
         argument.hide(is_hidden).long_help(None).help_heading(None).visible_alias(None)
-    };
-    // The arguments of the nodes have no brief text, so the usage line is the only place that shows them.
-    let has_node_arguments = has_briefs && command.get_positionals().any(|argument| argument.get_id() == "arguments");
-    let command =
-        if has_node_arguments { command.override_usage(format!("{name} [OPTIONS] [-- ARGUMENTS]")) } else { command };
-    let pointer = format!("Run `{name} --help` to see everything.");
-    let after = command.get_after_help().map_or(pointer.clone(), |after| format!("{}\n{pointer}", after.ansi()));
-    let command = command.mut_args(shorten).next_help_heading(None).disable_help_flag(true).arg(help_flag().hide(true));
-    let command = command.mut_subcommands(|subcommand| {
-        let name = format!("{name} {}", subcommand.get_name());
-        let is_hidden = subcommand.is_hide_set() || has_briefs;
-        brief(subcommand.hide(is_hidden), &name)
     });
-    command.after_help(after).after_long_help(None).styles(STYLES).max_term_width(BRIEF_WIDTH)
+    command = command.next_help_heading(None).disable_help_flag(true).arg(help_flag().hide(true));
+    command = command.mut_subcommands(|subcommand| {
+        let full_name = format!("{name} {}", subcommand.get_name());
+        let is_hidden = subcommand.is_hide_set() || shows_only_briefs;
+        brief(subcommand.hide(is_hidden), &full_name)
+    });
+
+    let see_more = format!("Run `{name} --help` to see everything.");
+    let ending = match command.get_after_help() {
+        Some(after_help) => format!("{}\n{see_more}", after_help.ansi()),
+        None => see_more,
+    };
+    command.after_help(ending).after_long_help(None).styles(STYLES).max_term_width(BRIEF_WIDTH)
 }
 
 fn help_flag() -> Arg {
@@ -82,8 +109,9 @@ pub(in crate::cli) fn heading(text: &str) -> String {
 /// Returns the end of `--help`: the list of workloads, one per line, followed by `after`.
 pub(in crate::cli) fn workloads(after: &str) -> StyledStr {
     let line = |kind: WorkloadKind| {
-        let (name, about) = (kind.name(), kind.descriptor().about);
-        format!("\n  {LITERAL}{name}{LITERAL:#}{:1$}{about}", "", 17 - name.len())
+        let name = kind.name();
+        let padding = " ".repeat(WORKLOAD_NAME_WIDTH - name.len());
+        format!("\n  {LITERAL}{name}{LITERAL:#}{padding}{}", kind.descriptor().about)
     };
     let list: String = WorkloadKind::all().map(line).collect();
     format!("{}{list}\n\n{after}", heading("Workloads")).trim_end().to_owned().into()

@@ -1,5 +1,7 @@
 //! `--known KIND`: the kinds of failure that `swarm` and `regress` set aside.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use gossip_gloomers_simulator::judge::KnownKinds;
 
@@ -15,12 +17,20 @@ pub(in crate::cli) struct KnownArgument {
 
 impl KnownArgument {
     pub(in crate::cli) fn read(&self, reader: &mut OptionReader) -> KnownKinds {
-        KnownKinds(self.known.iter().filter_map(|it| reader.value("known", Some(it), read_kinds)).flatten().collect())
+        let mut kinds = BTreeSet::new();
+        for text in &self.known {
+            kinds.extend(reader.value("known", Some(text), read_kinds).unwrap_or_default());
+        }
+        KnownKinds(kinds)
     }
 }
 
+/// Reads a comma-separated list of kinds.
 fn read_kinds(text: &str) -> Result<Vec<String>, &'static str> {
-    let is_name = |name: &&str| name.starts_with(char::is_alphabetic) && !name.contains(char::is_whitespace);
-    let names = text.split(',').map(|name| Some(name.trim()).filter(is_name).map(str::to_owned));
-    names.collect::<Option<_>>().ok_or("Must be a kind from a swarm's report, such as facts:agree-leader")
+    let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
+    let is_valid = |name: &String| name.starts_with(char::is_alphabetic) && !name.contains(char::is_whitespace);
+    if !names.iter().all(is_valid) {
+        return Err("Must be a kind from a swarm's report, such as facts:agree-leader");
+    }
+    Ok(names)
 }

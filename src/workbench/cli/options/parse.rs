@@ -16,31 +16,37 @@ pub(in crate::cli) fn parse<T: Parser>(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<(T, Vec<Origin>), Rejection> {
     let arguments: Vec<_> = arguments.into_iter().collect();
-    let dashed: Vec<_> = arguments.iter().filter_map(|argument| typographic_dash(argument)).collect();
-    if !dashed.is_empty() {
-        return Err(Rejection::Errors(dashed));
+    let dash_errors: Vec<_> = arguments.iter().filter_map(|argument| typographic_dash(argument)).collect();
+    if !dash_errors.is_empty() {
+        return Err(Rejection::Errors(dash_errors));
     }
+
     let program = for_parsing(T::command());
     let (command, depth) = selected(&program, &arguments);
-    let (path, words) = arguments.split_at(depth);
+    let (command_path, words) = arguments.split_at(depth);
     let words = attach_hyphen_values(command, words);
-    let mut parsed = matches(&program, &[path, &words].concat());
-    let is_help = |kind| matches!(kind, ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand);
-    if parsed.as_ref().is_err_and(|error| is_help(error.kind())) {
-        return Err(help_text(T::command(), path, &words));
+    let mut parsed = matches(&program, &[command_path, &words].concat());
+    let error_kind = parsed.as_ref().err().map(clap::Error::kind);
+    if matches!(error_kind, Some(ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)) {
+        return Err(help_text(T::command(), command_path, &words));
     }
-    let mut origins = Vec::new();
+
     // A file can supply a missing option, but cannot correct any other error.
-    if parsed.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::MissingRequiredArgument)
+    let mut origins = Vec::new();
+    if matches!(error_kind, None | Some(ErrorKind::MissingRequiredArgument))
         && let Some(expanded) = config_file::expand(&program, command, &words)?
     {
-        parsed = matches(&program, &[path, &expanded.words].concat());
+        parsed = matches(&program, &[command_path, &expanded.words].concat());
         origins = expanded.origins;
     }
-    let parsed = parsed.and_then(|mut matches| T::from_arg_matches_mut(&mut matches));
-    Ok((parsed.map_err(|error| rejection(&error))?, origins))
+
+    match parsed.and_then(|mut matches| T::from_arg_matches_mut(&mut matches)) {
+        Ok(value) => Ok((value, origins)),
+        Err(error) => Err(rejection(&error)),
+    }
 }
 
+/// Parses the words that follow the program's name.
 fn matches(program: &Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     program.clone().try_get_matches_from([&[program.get_name().into()], words].concat())
 }
@@ -62,7 +68,8 @@ fn for_parsing(command: Command) -> Command {
 fn selected<'a>(mut command: &'a Command, words: &[OsString]) -> (&'a Command, usize) {
     let mut depth = 0;
     while let Some(subcommand) = words.get(depth).and_then(|word| command.find_subcommand(word)) {
-        (command, depth) = (subcommand, depth + 1);
+        command = subcommand;
+        depth += 1;
     }
     (command, depth)
 }
@@ -72,8 +79,10 @@ fn help_text(program: Command, path: &[OsString], words: &[OsString]) -> Rejecti
     let flag = words.iter().find(|word| *word == "-h" || *word == "--help");
     let name = program.get_name().to_owned();
     let program = if flag.is_some_and(|flag| flag == "-h") { help::brief(program, &name) } else { help::full(program) };
-    let has_flag = words.first().is_some_and(|first| first != "help" || flag.is_some());
-    let words = if has_flag { &["--help".into()] } else { words };
+
+    // clap answers `help COMMAND` and a missing command by itself. Any other request is reduced to the flag.
+    let is_help_command = flag.is_none() && words.first().is_some_and(|first| first == "help");
+    let words = if words.is_empty() || is_help_command { words } else { &["--help".into()] };
     rejection(&matches(&program, &[path, words].concat()).expect_err("the words ask for help"))
 }
 
@@ -82,25 +91,34 @@ fn help_text(program: Command, path: &[OsString], words: &[OsString]) -> Rejecti
 /// clap's `allow_hyphen_values` is not used because it consumes the next option when a value is missing: `swarm --json
 /// --quiet` would write a file named `--quiet`.
 fn attach_hyphen_values(command: &Command, words: &[OsString]) -> Vec<OsString> {
-    let option_with_value = |word: &OsStr| {
-        let option = config_file::option_named(command, word.to_str()?.strip_prefix("--")?)?;
-        (!option.is_require_equals_set()).then_some(option)
-    };
-    let is_hyphen_value = |option: &Arg, word: &OsStr| {
-        let word = word.to_string_lossy();
-        let is_option =
-            word.starts_with("--") || word == "-h" || word.starts_with('-') && accepts_option(command, &word);
-        word.starts_with('-') && (option.is_allow_hyphen_values_set() || !is_option)
-    };
     let mut attached = Vec::new();
     let mut words = words.iter().cloned().peekable();
     while let Some(mut word) = words.next_if(|word| word != "--") {
-        if let Some(value) = option_with_value(&word).and_then(|it| words.next_if(|next| is_hyphen_value(it, next))) {
+        if let Some(option) = option_with_value(command, &word)
+            && let Some(value) = words.next_if(|next| is_hyphen_value(command, option, next))
+        {
             word.push("=");
             word.push(value);
         }
         attached.push(word);
     }
+    // `--` and the words after it stay as they are.
     attached.extend(words);
     attached
+}
+
+/// Returns the long option that `word` names, if that option takes the next word as its value.
+fn option_with_value<'a>(command: &'a Command, word: &OsStr) -> Option<&'a Arg> {
+    let name = word.to_str()?.strip_prefix("--")?;
+    config_file::option_named(command, name).filter(|option| !option.is_require_equals_set())
+}
+
+/// Returns whether `word`, which follows `option`, starts with a hyphen and is nevertheless that option's value.
+fn is_hyphen_value(command: &Command, option: &Arg, word: &OsStr) -> bool {
+    let word = word.to_string_lossy();
+    if !word.starts_with('-') {
+        return false;
+    }
+    let looks_like_option = word.starts_with("--") || word == "-h" || accepts_option(command, &word);
+    option.is_allow_hyphen_values_set() || !looks_like_option
 }

@@ -13,12 +13,12 @@ use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::TestOptions;
-use super::arguments::TestArguments;
+use super::arguments::{TestArguments, TimeArguments};
 use super::challenge::WithChallenge;
 use super::error::Rejection;
 use super::reader::OptionReader;
 use crate::cli::output::warn;
-use crate::report::options::ReportOptions;
+use crate::report::challenges::Challenge;
 
 /// Converts arguments to options, or returns all errors.
 pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, Rejection> {
@@ -27,67 +27,34 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let WithChallenge { challenge, table, node_arguments } =
         challenge.complete(table, &arguments.arguments, &[], &mut reader)?;
     let given = reader.table(&table, TestConfig { arguments: node_arguments, ..TestConfig::default() });
-    let is_named = table.has("workload");
-    let workload = if is_named { WorkloadChoice::Named } else { WorkloadChoice::Omitted };
-    let mut config = given.with_defaults(workload);
-    config.has_challenge_rules |= challenge.is_some() && !given.has("challenge-rules");
-    config.limits = challenge.and_then(|challenge| challenge.limits_for(&config));
-    let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
-    let report = ReportOptions { store: arguments.common.store(), is_seed_random: !given.has("seed"), ..report };
+    let workload = if table.has("workload") { WorkloadChoice::Named } else { WorkloadChoice::Omitted };
+    let config = configure(&given, workload, challenge);
+
+    let mut report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
+    report.store = arguments.common.store();
+    report.is_seed_random = !given.has("seed");
     let test_count = reader.count("test-count", arguments.test_count.as_ref(), u64::MAX);
     let experiments = reader.value("experiments", time.experiments.as_ref(), |text| {
         text.parse().map_err(|_| "Must be a non-negative integer")
     });
-    let until = reader.duration(("until", BareNumber::Refused), time.until.as_ref(), |_| None);
-    let until = until.or(time.interactive.then_some(Duration::ZERO));
-    if until.is_some() && !config.virtual_time {
-        let error = "--until and --interactive require --virtual-time: a real-time test cannot be paused";
-        reader.errors.push(error.to_owned());
-    }
+    let until = read_first_stop(time, &config, &mut reader);
+
     reader.problems(&given, config.problems());
-    if given.has("workload") == is_named {
+    // `given` has only the valid options. After an invalid workload, it is unknown which node the user meant.
+    let is_workload_invalid = table.has("workload") && !given.has("workload");
+    if !is_workload_invalid {
         reader.errors.extend(node_errors(&config, given.test.durable));
     }
-    if time.check_determinism && !config.virtual_time {
-        reader.errors.push("--check-determinism requires --virtual-time: real-time runs always differ".to_owned());
-    }
-    if time.save_plan.is_some() && !config.virtual_time {
-        reader.errors.push("--save-plan requires --virtual-time: a real-time run cannot be replayed".to_owned());
-    }
-    if time.log_syscalls && !config.virtual_time {
-        reader.errors.push("--log-syscalls requires --virtual-time: in real time, use strace".to_owned());
-    } else if time.log_syscalls && !config.has_programs() {
-        reader
-            .errors
-            .push("--log-syscalls needs a program: in virtual time, built-in nodes make no system calls".into());
-    }
+    reader.errors.extend(inspection_errors(time, &config));
     reader.check()?;
-
     // The workload's own requirements can be checked only once all other options are valid.
-    let unnamed = !is_named && config.client.is_none();
-    let unnamed = unnamed.then(|| format!("no -w was given, so the workload is {}", config.workload.name()));
-    reader.problems(&given, config.workload_problems());
-    if let Some(note) = &unnamed {
-        reader.errors.iter_mut().for_each(|why| *why = format!("Choose a workload, such as -w echo ({note}). {why}"));
-    }
-    reader.check()?;
+    check_workload(&given, &config, &mut reader)?;
 
-    let ignored = arguments.ignored.given().map(|name| format!("--{name} has no effect in gloomers"));
-    let is_durable_by_default = config.durable && !given.has("durable");
-    let why = if config.has_disk_faults() { "has disk faults" } else { "kills built-in nodes" };
-    let disks = is_durable_by_default.then(|| format!("--durable is on by default because this test {why}"));
-    let limits = challenge.and_then(|challenge| challenge.note_on_limits(&config));
     Ok(TestOptions {
-        notes: ignored
-            .chain(unnamed)
-            .chain(disks)
-            .chain(limits)
-            .chain(given.notes(&config))
-            .chain(clock_note(&config))
-            .collect(),
+        notes: notes(arguments, &given, &config, challenge),
         seed: given.has("seed").then_some(config.seed),
+        is_durable_by_default: is_durable_by_default(&given, &config),
         config,
-        is_durable_by_default,
         report,
         log_stderr: logs.log_stderr,
         log_net_send: logs.log_net_send,
@@ -103,33 +70,126 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     })
 }
 
+/// Completes the given options with the defaults, and with the rules and limits of the challenge, if there is one.
+fn configure(given: &Overrides, workload: WorkloadChoice, challenge: Option<&Challenge>) -> TestConfig {
+    let mut config = given.with_defaults(workload);
+    if challenge.is_some() && !given.has("challenge-rules") {
+        config.has_challenge_rules = true;
+    }
+    config.limits = challenge.and_then(|challenge| challenge.limits_for(&config));
+    config
+}
+
+/// Reads the time at which the test first stops for inspection. `--interactive` without `--until` stops at the start.
+fn read_first_stop(time: &TimeArguments, config: &TestConfig, reader: &mut OptionReader) -> Option<Duration> {
+    let until = reader.duration(("until", BareNumber::Refused), time.until.as_ref(), |_| None);
+    if until.is_none() && !time.interactive {
+        return None;
+    }
+    if !config.virtual_time {
+        let error = "--until and --interactive require --virtual-time: a real-time test cannot be paused";
+        reader.errors.push(error.to_owned());
+    }
+    Some(until.unwrap_or(Duration::ZERO))
+}
+
+/// Returns an error for each requested way to inspect a test that the test's clock or nodes do not support.
+fn inspection_errors(time: &TimeArguments, config: &TestConfig) -> Vec<String> {
+    let mut errors = Vec::new();
+    if time.check_determinism && !config.virtual_time {
+        errors.push("--check-determinism requires --virtual-time: real-time runs always differ".to_owned());
+    }
+    if time.save_plan.is_some() && !config.virtual_time {
+        errors.push("--save-plan requires --virtual-time: a real-time run cannot be replayed".to_owned());
+    }
+    if time.log_syscalls && !config.virtual_time {
+        errors.push("--log-syscalls requires --virtual-time: in real time, use strace".to_owned());
+    } else if time.log_syscalls && !config.has_programs() {
+        errors.push("--log-syscalls needs a program: in virtual time, built-in nodes make no system calls".to_owned());
+    }
+    errors
+}
+
+/// Checks the requirements of the workload. If it is only the default, each error first asks the user to choose one.
+fn check_workload(given: &Overrides, config: &TestConfig, reader: &mut OptionReader) -> Result<(), Rejection> {
+    reader.problems(given, config.workload_problems());
+    if let Some(note) = default_workload_note(given, config) {
+        for error in &mut reader.errors {
+            *error = format!("Choose a workload, such as -w echo ({note}). {error}");
+        }
+    }
+    reader.check()
+}
+
+/// Returns the notes about options that have no effect and defaults that were applied.
+fn notes(
+    arguments: &TestArguments,
+    given: &Overrides,
+    config: &TestConfig,
+    challenge: Option<&Challenge>,
+) -> Vec<String> {
+    let mut notes = Vec::new();
+    notes.extend(arguments.ignored.given().map(|name| format!("--{name} has no effect in gloomers")));
+    notes.extend(default_workload_note(given, config));
+    if is_durable_by_default(given, config) {
+        let reason = if config.has_disk_faults() { "has disk faults" } else { "kills built-in nodes" };
+        notes.push(format!("--durable is on by default because this test {reason}"));
+    }
+    notes.extend(challenge.and_then(|challenge| challenge.note_on_limits(config)));
+    notes.extend(given.notes(config));
+    notes.extend(clock_note(config));
+    notes
+}
+
+/// Returns a note if the user has given neither a workload nor a client program.
+fn default_workload_note(given: &Overrides, config: &TestConfig) -> Option<String> {
+    if given.has("workload") || config.client.is_some() {
+        return None;
+    }
+    Some(format!("no -w was given, so the workload is {}", config.workload.name()))
+}
+
+fn is_durable_by_default(given: &Overrides, config: &TestConfig) -> bool {
+    config.durable && !given.has("durable")
+}
+
 /// Returns a note if the built-in nodes may restart with an earlier wall clock and no disk, which they do not support.
 pub(in crate::cli) fn clock_note(config: &TestConfig) -> Option<String> {
-    let has = |wanted| config.planned_faults().any(|fault| fault == wanted);
-    let is_unsupported = config.subject == NodeSource::Builtin && !config.durable && config.workload.has_durable_node();
-    let note =
+    const NOTE: &str =
         "without --durable, a built-in node that restarts after its clock was set back may be ignored by its peers";
-    (is_unsupported && has(Fault::Kill) && has(Fault::ClockBack)).then(|| note.to_owned())
+    let is_planned = |wanted| config.planned_faults().any(|fault| fault == wanted);
+    let lacks_disk = config.subject == NodeSource::Builtin && !config.durable && config.workload.has_durable_node();
+    if lacks_disk && is_planned(Fault::Kill) && is_planned(Fault::ClockBack) { Some(NOTE.to_owned()) } else { None }
 }
 
 /// Returns whether tests run in real time: on request, or with a note if the user's programs cannot run in virtual time
 /// here and the user has not chosen a clock.
 pub(in crate::cli) fn is_real_time(given: &Overrides, has_programs: bool) -> bool {
     let is_server = matches!(given.test.subject, NodeSource::Server(_));
-    if given.has("virtual-time") || given.has("real") || !has_programs || is_server {
+    let has_chosen_clock = given.has("virtual-time") || given.has("real");
+    if has_chosen_clock || !has_programs || is_server {
         return !given.test.virtual_time;
     }
-    virtual_time_obstacle().inspect(|why| warn(format_args!("Running in real time: {why}"))).is_some()
+    let Some(obstacle) = virtual_time_obstacle() else { return false };
+    warn(format_args!("Running in real time: {obstacle}"));
+    true
 }
 
 /// Returns an error if this machine cannot run the programs in virtual time, if the built-in node rejects its
 /// arguments, or if the user `wants_disks` for a built-in node that stores nothing.
 pub(in crate::cli) fn node_errors(config: &TestConfig, wants_disks: bool) -> Vec<String> {
-    let untraceable = (config.virtual_time && config.has_programs()).then(|| can_trace().err()).flatten();
-    let mut errors: Vec<_> = untraceable.iter().map(ToString::to_string).collect();
+    let mut errors = Vec::new();
+    if config.virtual_time
+        && config.has_programs()
+        && let Err(error) = can_trace()
+    {
+        errors.push(error.to_string());
+    }
     if config.subject == NodeSource::Builtin {
         errors.extend(builtin_arguments_error(config.workload, &config.arguments));
-        errors.extend(durability_error(config.workload).filter(|_| wants_disks));
+        if wants_disks {
+            errors.extend(durability_error(config.workload));
+        }
     }
     errors
 }
@@ -138,19 +198,24 @@ pub(in crate::cli) fn node_errors(config: &TestConfig, wants_disks: bool) -> Vec
 /// among these arguments, so the error then suggests the missing option.
 fn builtin_arguments_error(workload: WorkloadKind, arguments: &[String]) -> Option<String> {
     let error = workload.node()?.check(arguments).err()?;
-    let forgotten = arguments.first().and_then(|first| {
-        let is_program = || Path::new(first).is_file().then_some("--bin");
-        let option = WorkloadKind::named(first).ok().map(|_| "-w").or_else(is_program)?;
-        Some(format!("Unexpected argument {first}; did you mean {option} {first}?"))
-    });
-    Some(forgotten.unwrap_or(error))
+    let Some(first) = arguments.first() else { return Some(error) };
+    let forgotten_option = if WorkloadKind::named(first).is_ok() {
+        "-w"
+    } else if Path::new(first).is_file() {
+        "--bin"
+    } else {
+        return Some(error);
+    };
+    Some(format!("Unexpected argument {first}; did you mean {forgotten_option} {first}?"))
 }
 
 /// Returns the error for `--durable` if the workload's built-in node does not persist any state.
 fn durability_error(workload: WorkloadKind) -> Option<String> {
+    if workload.node().is_none() || workload.has_durable_node() {
+        return None;
+    }
     let name = workload.name();
-    let stores = |kind: &WorkloadKind| kind.has_durable_node();
-    let others: Vec<_> = WorkloadKind::MAELSTROM.into_iter().filter(stores).map(WorkloadKind::name).collect();
-    let why = format!("--durable: the built-in {name} node has no persistent state; use one of {}", others.join(", "));
-    (workload.node().is_some() && !stores(&workload)).then_some(why)
+    let durable_workloads = WorkloadKind::MAELSTROM.into_iter().filter(|kind| kind.has_durable_node());
+    let alternatives = durable_workloads.map(WorkloadKind::name).collect::<Vec<_>>().join(", ");
+    Some(format!("--durable: the built-in {name} node has no persistent state; use one of {alternatives}"))
 }

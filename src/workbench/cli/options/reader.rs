@@ -32,7 +32,7 @@ impl OptionReader {
         Self { errors: Vec::new(), origins: file.origins.clone() }
     }
 
-    /// Reads the options of the table into `test`.
+    /// Reads the options of the table into `test`, and records an error for each invalid value.
     pub(in crate::cli) fn table<const COMMAND: u8>(
         &mut self,
         arguments: &TableArguments<COMMAND>,
@@ -56,7 +56,13 @@ impl OptionReader {
         read: impl FnOnce(&str) -> Result<T, E>,
     ) -> Option<T> {
         let text = text?;
-        read(text).map_err(|reason| self.errors.push(invalid(option, text, reason))).ok()
+        match read(text) {
+            Ok(value) => Some(value),
+            Err(reason) => {
+                self.errors.push(invalid(option, text, reason));
+                None
+            }
+        }
     }
 
     /// Converts a positive integer, which is at most `max`, the maximum of its type.
@@ -64,8 +70,11 @@ impl OptionReader {
     where
         T: FromStr + Copy + Default + PartialEq + Display,
     {
-        let positive = |text: &str| text.parse().ok().filter(|count| *count != T::default());
-        self.value(option, text, |text| positive(text).ok_or(format!("Must be a positive integer, at most {max}")))
+        let zero = T::default();
+        self.value(option, text, |text| match text.parse::<T>() {
+            Ok(count) if count != zero => Ok(count),
+            Ok(_) | Err(_) => Err(format!("Must be a positive integer, at most {max}")),
+        })
     }
 
     /// Converts a duration. `check` returns the requirement that a duration does not meet, if there is one.
@@ -77,13 +86,16 @@ impl OptionReader {
     ) -> Option<Duration> {
         self.value(option, text, |text| {
             let value = duration(text, bare).map_err(|Refusal { reason, .. }| reason.unwrap_or_default())?;
-            check(value).map_or(Ok(value), |must| Err(format!("Must {must}")))
+            match check(value) {
+                Some(requirement) => Err(format!("Must {requirement}")),
+                None => Ok(value),
+            }
         })
     }
 
     pub(in crate::cli) fn check_timeout(&mut self, CheckTimeout { check_timeout }: &CheckTimeout) -> Option<Duration> {
         self.duration(("check-timeout", BareNumber::Seconds), check_timeout.as_ref(), |timeout| {
-            (!CHECK_TIMEOUTS.contains(&timeout)).then_some("be less than one billion seconds")
+            if CHECK_TIMEOUTS.contains(&timeout) { None } else { Some("be less than one billion seconds") }
         })
     }
 
@@ -120,13 +132,20 @@ impl OptionReader {
         self.problems(overrides, overrides.test.values_out_of_range());
     }
 
-    /// Returns the errors so far, if there are any.
+    /// Takes the errors so far, and fails with them if there are any.
     pub(in crate::cli) fn check(&mut self) -> Result<(), Rejection> {
-        let with_place = |error: String| {
-            let origin = self.origins.iter().find(|origin| error.contains(&start_of_invalid(&origin.option)));
-            origin.map(|origin| format!("{}: ", origin.place)).unwrap_or_default() + &error
-        };
-        let errors: Vec<_> = self.errors.drain(..).map(with_place).collect();
-        if errors.is_empty() { Ok(()) } else { Err(Rejection::Errors(errors)) }
+        if self.errors.is_empty() {
+            return Ok(());
+        }
+        let errors = std::mem::take(&mut self.errors);
+        Err(Rejection::Errors(errors.into_iter().map(|error| self.with_place(error)).collect()))
+    }
+
+    /// Prefixes an error with a line of the configuration file, if it is about a value from that line.
+    fn with_place(&self, error: String) -> String {
+        match self.origins.iter().find(|origin| error.contains(&start_of_invalid(&origin.option))) {
+            Some(origin) => format!("{}: {error}", origin.place),
+            None => error,
+        }
     }
 }

@@ -29,16 +29,17 @@ fn read_back(config: &TestConfig) -> TestConfig {
         std::fs::write(file, config.scenario.to_toml()).expect("the write succeeds");
     }
     let printed = config.command(file.as_deref()).to_string();
+
     let script = format!("gloomers() {{ printf '%s\\0' \"$@\"; }}; {printed}");
     let split = std::process::Command::new("/bin/sh").args(["-c", &script]).output().expect("a shell").stdout;
     let words: Vec<_> = String::from_utf8(split).expect("valid text").split_terminator('\0').map(Into::into).collect();
-    match command(&words) {
+
+    let options = match command(&words) {
         Ok(Subcommands::Reporting(ReportingCommand::Test(arguments))) => read(&arguments),
         Ok(other) => panic!("{printed}: {other:?}"),
         Err(rejection) => Err(rejection),
-    }
-    .unwrap_or_else(|rejection| panic!("{printed}: {rejection}"))
-    .config
+    };
+    options.unwrap_or_else(|rejection| panic!("{printed}: {rejection}")).config
 }
 
 prop_compose! {
@@ -49,30 +50,30 @@ prop_compose! {
             (1_usize..6).prop_map(TestConfig::numbered_nodes),
             subsequence(&AWKWARD[..], 1..4).prop_map(|names| names.into_iter().map(str::to_owned).collect()),
         ],
-        threads in select(&[(1, 0), (2, 0), (4, 0), (1, 1)][..]),
+        (threads_per_node, extra_threads) in select(&[(1, 0), (2, 0), (4, 0), (1, 1)][..]),
         rate in prop_oneof![Just(0.0), 0.0..2000.0],
         seconds in 2_u64..1000,
         init_timeout in prop_oneof![Just(10_000_000_000), 1_u64..100_000_000_000],
         client_timeout in proptest::option::of(1_000_000_u64..100_000_000_000),
         warm_up in prop_oneof![Just(0), 1_u64..2_000_000_000],
-        keys in (1_u64..12, 1_u64..6, 15_u64..18),
+        (key_count, max_txn_length, max_writes_per_key) in (1_u64..12, 1_u64..6, 15_u64..18),
         seed: u64,
     ) -> TestConfig {
-        let program = program.filter(|_| can_trace().is_ok());
+        let program = if can_trace().is_ok() { program } else { None };
         TestConfig {
             workload,
             subject: program.as_ref().map_or(NodeSource::Builtin, |(path, _)| NodeSource::Program(path.into())),
             arguments: program.into_iter().flat_map(|(_, arguments)| arguments).map(str::to_owned).collect(),
-            concurrency: threads.0 * nodes.len() + threads.1,
+            concurrency: threads_per_node * nodes.len() + extra_threads,
             nodes,
             rate,
             time_limit: Duration::from_secs(seconds),
             init_timeout: Duration::from_nanos(init_timeout),
             client_timeout: client_timeout.map(Duration::from_nanos),
             warm_up: Duration::from_nanos(warm_up),
-            key_count: keys.0,
-            max_txn_length: keys.1,
-            max_writes_per_key: keys.2,
+            key_count,
+            max_txn_length,
+            max_writes_per_key,
             seed,
             ..TestConfig::default()
         }
@@ -87,7 +88,7 @@ prop_compose! {
     fn config()(
         cluster in cluster(),
         (mean_ms, shape) in (0_u64..4, select(&[Shape::Constant, Shape::Uniform, Shape::Exponential][..])),
-        (is_free, topology) in (any::<bool>(), select(&Topology::ALL[..])),
+        (is_free, (_, topology)) in (any::<bool>(), select(&Topology::ALL[..])),
         (loss, duplication, late) in (probability(), probability(), probability()),
         (nemesis, gap) in (subsequence(&Fault::ALL[..], 0..4).prop_shuffle(), 1_000_000_u64..20_000_000_000),
         availability in prop_oneof![
@@ -99,20 +100,25 @@ prop_compose! {
         [is_strict, excuses_faults, checks_progress, durable, power_loss, has_scenario, has_instant_logs]: [bool; 7],
         (virtual_time, jitter, processors) in (prop::bool::weighted(0.8), select(&Jitter::ALL[..]), 1_u32..3),
     ) -> TestConfig {
-        let scenario = has_scenario.then(|| Scenario::parse("step = [{ at = '1.5s', do = 'heal' }]", &cluster.nodes));
+        let scenario = if has_scenario {
+            Scenario::parse("step = [{ at = '1.5s', do = 'heal' }]", &cluster.nodes).expect("a scenario").scenario
+        } else {
+            Scenario::default()
+        };
         let can_store = cluster.subject != NodeSource::Builtin || cluster.workload.has_durable_node();
         let is_possible = |fault: &Fault| (virtual_time || !fault.is_virtual()) && (can_store || !fault.is_of_disks());
         let nemesis: Vec<_> = nemesis.into_iter().filter(is_possible).filter(|fault| !fault.needs_programs()).collect();
         let nemesis_interval = if nemesis.is_empty() { cluster.nemesis_interval } else { Duration::from_nanos(gap) };
+
         TestConfig {
             latency: Latency { shape: if mean_ms == 0 { Shape::Constant } else { shape }, mean_ms },
             delivery: if is_free { DeliveryMode::Free } else { DeliveryMode::Held },
-            topology: topology.1,
+            topology,
             loss,
             duplication,
             late,
             nemesis_interval,
-            scenario: scenario.map(|parsed| parsed.expect("a scenario").scenario).unwrap_or_default(),
+            scenario,
             availability,
             consistency_models: models.into_iter().map(str::to_owned).collect(),
             rules: Rules { is_strict, excuses_faults, checks_progress },
@@ -124,7 +130,7 @@ prop_compose! {
             has_instant_logs,
             expects_flood: false,
             skips_post_checks: false,
-counts_dead_threads: false,
+            counts_dead_threads: false,
             processors: if virtual_time { processors } else { 1 },
             ..cluster
         }
@@ -196,11 +202,12 @@ fn with_examples(setting: &str, options: &[&TestOption]) -> Option<TestConfig> {
         option.words(if option.reads_file { file.display().to_string() } else { option.example.to_owned() })
     };
     let words = setting.split(' ').map(str::to_owned).chain(options.iter().flat_map(example));
-    let config = TestOptions::parse(words.map(Into::into)).ok()?.config;
+    let mut config = TestOptions::parse(words.map(Into::into)).ok()?.config;
     // The nemesis interval is not printed when there are no faults.
-    let nemesis_interval =
-        if config.nemesis.is_empty() { TestConfig::default() } else { config.clone() }.nemesis_interval;
-    Some(TestConfig { nemesis_interval, ..config })
+    if config.nemesis.is_empty() {
+        config.nemesis_interval = TestConfig::default().nemesis_interval;
+    }
+    Some(config)
 }
 
 #[test]

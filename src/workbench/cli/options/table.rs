@@ -13,9 +13,12 @@ use gossip_gloomers_simulator::config::options::{self, Command, TestOption};
 pub(in crate::cli) struct TableArguments<const COMMAND: u8>(BTreeMap<&'static str, Vec<String>>);
 
 impl<const COMMAND: u8> TableArguments<COMMAND> {
-    /// Returns the command's options.
+    /// Returns the command's options, each with the [`Command`] that `COMMAND` stands for.
     fn options() -> impl Iterator<Item = (&'static TestOption, Command)> {
-        options::all().filter_map(|option| Some((option, *option.commands.iter().find(|it| **it as u8 == COMMAND)?)))
+        options::all().filter_map(|option| {
+            let command = option.commands.iter().copied().find(|command| *command as u8 == COMMAND)?;
+            Some((option, command))
+        })
     }
 
     /// Returns the values of an option, one for each occurrence that counts.
@@ -25,11 +28,13 @@ impl<const COMMAND: u8> TableArguments<COMMAND> {
 
     /// Returns these arguments together with the `default`, if any, of each option that was not given.
     pub(super) fn with_defaults(&self, default: impl Fn(&str) -> Option<&'static str>) -> Self {
-        let mut all = self.0.clone();
-        for (name, value) in Self::options().filter_map(|(option, _)| Some((option.name, default(option.name)?))) {
-            all.entry(name).or_insert_with(|| vec![value.to_owned()]);
+        let mut values = self.0.clone();
+        for (option, _) in Self::options() {
+            if let Some(value) = default(option.name) {
+                values.entry(option.name).or_insert_with(|| vec![value.to_owned()]);
+            }
         }
-        Self(all)
+        Self(values)
     }
 
     /// Returns whether the option was given, even with an invalid value.
@@ -52,13 +57,17 @@ impl<const COMMAND: u8> Args for TableArguments<COMMAND> {
 
 impl<const COMMAND: u8> FromArgMatches for TableArguments<COMMAND> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let values = |(option, command): (&'static TestOption, Command)| {
-            let texts = matches.get_raw(option.name).into_iter().flatten();
-            let texts: Vec<_> = texts.map(|text| text.to_string_lossy().into_owned()).collect();
-            (option.name, if is_combined(option, command) { vec![texts.join(",")] } else { texts })
-        };
-        let given = Self::options().filter(|(it, _)| matches.value_source(it.name) == Some(ValueSource::CommandLine));
-        Ok(Self(given.map(values).collect()))
+        let mut given = BTreeMap::new();
+        for (option, command) in Self::options() {
+            if matches.value_source(option.name) != Some(ValueSource::CommandLine) {
+                continue;
+            }
+            let raw_values = matches.get_raw(option.name).into_iter().flatten();
+            let texts: Vec<_> = raw_values.map(|text| text.to_string_lossy().into_owned()).collect();
+            let values = if is_combined(option, command) { vec![texts.join(",")] } else { texts };
+            given.insert(option.name, values);
+        }
+        Ok(Self(given))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -78,16 +87,14 @@ pub(super) fn is_list(placeholder: &str) -> bool {
     placeholder.ends_with(",...")
 }
 
+/// Converts a row of the table to an argument of `command`.
 fn argument(option: &TestOption, command: Command) -> Arg {
     let action = match option.value {
         None => ArgAction::SetTrue,
         Some(_) if option.is_repeatable || is_combined(option, command) => ArgAction::Append,
         Some(_) => ArgAction::Set,
     };
-    let with_default =
-        |text: &str, default: Option<&str>| default.map_or(text.to_owned(), |it| format!("{text} [default: {it}]"));
-    let default = option.default_in(command);
-    let help = with_default(&[option.help, &(option.help_suffix)()].concat(), default);
+
     let argument = Arg::new(option.name)
         .long(option.name)
         .short(option.short)
@@ -100,9 +107,26 @@ fn argument(option: &TestOption, command: Command) -> Arg {
         .overrides_with_all(option.opposite)
         .hide(command == Command::Swarm && option.fixed_in_swarm.is_some())
         .help_heading(option.group.heading());
+    with_help(argument, option, command)
+}
+
+/// Gives an option's argument its text for `--help`, and its brief text if `-h` shows the option.
+fn with_help(argument: Arg, option: &TestOption, command: Command) -> Arg {
+    let text = format!("{}{}", option.help, (option.help_suffix)());
+    let help = with_default(&text, option.default_in(command));
     // Only `test` is in real time by default, so the short help of the other commands has no room for the clock.
-    match option.brief.filter(|_| command == Command::Test || option.name != "virtual-time") {
-        Some(brief) => argument.help(with_default(brief, option.brief_default_in(command))).long_help(help),
-        None => argument.help(help),
+    let omits_brief = option.name == "virtual-time" && command != Command::Test;
+    match option.brief {
+        Some(brief) if !omits_brief => {
+            argument.help(with_default(brief, option.brief_default_in(command))).long_help(help)
+        }
+        Some(_) | None => argument.help(help),
+    }
+}
+
+fn with_default(help: &str, default: Option<&str>) -> String {
+    match default {
+        Some(default) => format!("{help} [default: {default}]"),
+        None => help.to_owned(),
     }
 }

@@ -1,5 +1,6 @@
 //! The errors of the parser in Maelstrom's wording, with suggestions for mistyped names.
 
+use std::borrow::Cow;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
@@ -15,6 +16,7 @@ use super::error::Rejection;
 /// an option would otherwise be passed to the node as a positional argument.
 pub(super) fn typographic_dash(argument: &OsStr) -> Option<String> {
     let text = argument.to_string_lossy();
+    // Unicode's hyphens and dashes, and its minus sign.
     let is_dash = |letter: char| matches!(letter, '\u{2010}'..='\u{2015}' | '\u{2212}');
     let dash = text.chars().next().filter(|first| is_dash(*first))?;
     let rest = text.trim_start_matches(|letter| is_dash(letter) || letter == '-');
@@ -29,13 +31,7 @@ pub(in crate::cli) fn suggest_command(program: &Command, words: &[OsString]) -> 
     let words: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
     let first = words.first()?;
     let command = if first.starts_with('-') {
-        // Among the commands that accept the first option, pick the one that accepts most of the other options.
-        let options: Vec<_> =
-            words.iter().take_while(|word| *word != "--").filter(|word| word.starts_with('-')).collect();
-        let commands = program.get_subcommands().filter(|command| accepts_option(command, first));
-        commands
-            .min_by_key(|command| options.iter().filter(|option| !accepts_option(command, option)).count())?
-            .get_name()
+        likeliest_command(program, &words)?.get_name()
     } else if WorkloadKind::named(first).is_ok() {
         "test -w"
     } else if Path::new(&**first).is_file() {
@@ -45,6 +41,14 @@ pub(in crate::cli) fn suggest_command(program: &Command, words: &[OsString]) -> 
     };
     let line = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
     Some(format!("\"{first}\" is not a command; did you mean this?\n  gloomers {command} {line}"))
+}
+
+/// Among the commands that accept the first word as an option, returns the one that accepts most of the other options.
+fn likeliest_command<'a>(program: &'a Command, words: &[Cow<'_, str>]) -> Option<&'a Command> {
+    let first = words.first()?;
+    let options: Vec<_> = words.iter().take_while(|word| *word != "--").filter(|word| word.starts_with('-')).collect();
+    let candidates = program.get_subcommands().filter(|command| accepts_option(command, first));
+    candidates.min_by_key(|command| options.iter().filter(|option| !accepts_option(command, option)).count())
 }
 
 /// Returns whether a command accepts an option, written as `--rate`, `--rate=5`, `-w` or `-wecho`.
@@ -57,57 +61,86 @@ pub(super) fn accepts_option(command: &Command, option: &str) -> bool {
 
 /// Returns a suffix for an error message that suggests a name similar to `text`, or an empty string if there is none.
 pub(in crate::cli) fn did_you_mean(text: &str, names: &[&'static str]) -> String {
-    let names = PossibleValuesParser::new(names.iter().copied());
-    let error = names.parse_ref(&Command::new(""), None, OsStr::new(text)).err();
-    hint(error.and_then(|error| first(error.get(ContextKind::SuggestedValue)?)))
-}
-
-fn hint(name: Option<String>) -> String {
-    name.map_or_else(String::new, |name| format!("; did you mean \"{name}\"?"))
-}
-
-/// Returns the first string in a clap error context.
-fn first(value: &ContextValue) -> Option<String> {
-    if let ContextValue::Strings(texts) = value {
-        return texts.first().cloned();
+    // clap offers its search for similar names only as a part of a parser's error.
+    let parser = PossibleValuesParser::new(names.iter().copied());
+    match parser.parse_ref(&Command::new(""), None, OsStr::new(text)) {
+        Ok(_) => String::new(),
+        Err(error) => hint(&error, ContextKind::SuggestedValue),
     }
-    if let ContextValue::String(text) = value { Some(text.clone()) } else { None }
+}
+
+/// Formats clap's suggestion of this kind as the suffix of a message, which is empty if there is no suggestion.
+fn hint(error: &clap::Error, kind: ContextKind) -> String {
+    match first_context(error, kind) {
+        Some(name) => format!("; did you mean \"{name}\"?"),
+        None => String::new(),
+    }
+}
+
+/// Returns the strings of this kind in the context of a clap error.
+fn context(error: &clap::Error, kind: ContextKind) -> Option<&[String]> {
+    match error.get(kind) {
+        Some(ContextValue::Strings(texts)) => Some(texts),
+        Some(ContextValue::String(text)) => Some(std::slice::from_ref(text)),
+        Some(_) | None => None,
+    }
+}
+
+fn first_context(error: &clap::Error, kind: ContextKind) -> Option<&str> {
+    context(error, kind)?.first().map(String::as_str)
 }
 
 /// Converts a clap error, using Maelstrom's wording where Maelstrom has the same error.
+#[expect(clippy::wildcard_enum_match_arm, reason = "clap has many kinds of error, and may add more")]
 pub(super) fn rejection(error: &clap::Error) -> Rejection {
-    let text = |kind| error.get(kind).and_then(first);
-    let argument = text(ContextKind::InvalidArg).unwrap_or_default().replace(['<', '>'], "").replace("[=BOOL]", "");
-    let is = |kind| error.kind() == kind;
-    if is(ErrorKind::DisplayHelp) || is(ErrorKind::DisplayVersion) {
-        return Rejection::Help(error.render());
+    match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Rejection::Help(error.render()),
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => Rejection::NoCommand(error.render()),
+        ErrorKind::UnknownArgument => {
+            let hint = hint(error, ContextKind::SuggestedArg);
+            Rejection::error(format_args!("Unknown option: \"{}\"{hint}", invalid_argument(error)))
+        }
+        ErrorKind::InvalidSubcommand => {
+            let name = first_context(error, ContextKind::InvalidSubcommand).unwrap_or_default();
+            let hint = hint(error, ContextKind::SuggestedSubcommand);
+            Rejection::error(format_args!("Unknown command: \"{name}\" (see `gloomers --help` for the list){hint}"))
+        }
+        ErrorKind::MissingRequiredArgument => {
+            let missing = context(error, ContextKind::InvalidArg).unwrap_or_default().join(", ");
+            Rejection::error(format_args!("Missing required argument: {}", missing.replace(['<', '>'], "")))
+        }
+        _ => Rejection::error(describe_misuse(error)),
     }
-    if is(ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) {
-        return Rejection::NoCommand(error.render());
-    }
-    let no_value = text(ContextKind::InvalidValue).is_none_or(|value| value.is_empty());
-    Rejection::Errors(vec![if is(ErrorKind::UnknownArgument) {
-        format!("Unknown option: \"{argument}\"{}", hint(text(ContextKind::SuggestedArg)))
-    } else if is(ErrorKind::InvalidSubcommand) {
-        let name = text(ContextKind::InvalidSubcommand).unwrap_or_default();
-        let hint = hint(text(ContextKind::SuggestedSubcommand));
-        format!("Unknown command: \"{name}\" (see `gloomers --help` for the list){hint}")
-    } else if is(ErrorKind::MissingRequiredArgument) {
-        let missing = error.get(ContextKind::InvalidArg).and_then(all).unwrap_or_default();
-        format!("Missing required argument: {}", missing.replace(['<', '>'], ""))
-    } else if let Some(other) = text(ContextKind::PriorArg).filter(|_| argument.starts_with("--")) {
-        let name = |usage: &str| usage.split([' ', '[']).next().unwrap_or_default().to_owned();
-        format!("{} cannot be used with {}", name(&argument), name(&other))
-    } else if is(ErrorKind::InvalidValue) && no_value {
-        format!("Missing required argument for \"{argument}\"")
-    } else if let Some(valid) = error.get(ContextKind::ValidValue).and_then(all) {
-        let value = text(ContextKind::InvalidValue).unwrap_or_default();
-        format!("Invalid {argument}: \"{value}\"; must be one of {valid}{}", hint(text(ContextKind::SuggestedValue)))
-    } else {
-        error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
-    }])
 }
 
-fn all(value: &ContextValue) -> Option<String> {
-    if let ContextValue::Strings(texts) = value { Some(texts.join(", ")) } else { first(value) }
+/// Describes a conflict between two options, or a missing or invalid value. Any other error keeps clap's first line.
+fn describe_misuse(error: &clap::Error) -> String {
+    let argument = invalid_argument(error);
+    if argument.starts_with("--")
+        && let Some(conflicting) = first_context(error, ContextKind::PriorArg)
+    {
+        return format!("{} cannot be used with {}", option_name(&argument), option_name(conflicting));
+    }
+
+    let value = first_context(error, ContextKind::InvalidValue).unwrap_or_default();
+    if error.kind() == ErrorKind::InvalidValue && value.is_empty() {
+        return format!("Missing required argument for \"{argument}\"");
+    }
+    if let Some(choices) = context(error, ContextKind::ValidValue) {
+        let hint = hint(error, ContextKind::SuggestedValue);
+        return format!("Invalid {argument}: \"{value}\"; must be one of {}{hint}", choices.join(", "));
+    }
+
+    error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+}
+
+/// Returns the argument that an error is about, written as `--rate R` or `--strict`.
+fn invalid_argument(error: &clap::Error) -> String {
+    let usage = first_context(error, ContextKind::InvalidArg).unwrap_or_default();
+    usage.replace(['<', '>'], "").replace("[=BOOL]", "")
+}
+
+/// Removes the placeholder from a usage such as `--rate <R>` or `--strict[=<BOOL>]`.
+fn option_name(usage: &str) -> &str {
+    usage.split([' ', '[']).next().unwrap_or_default()
 }
