@@ -9,7 +9,9 @@ mod saved_plan;
 use std::io::{self, Write};
 
 use gossip_gloomers_checker::terminal::{self, write_line};
+use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
+use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::runner::NodeSource;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
@@ -24,24 +26,31 @@ use crate::report::screen::{Color, Screen};
 use crate::report::store::RunFolder;
 use crate::report::{computing, json_lines, render};
 
+/// The number of columns by which the continuation of an error about a file is indented.
+const WRITE_ERROR_INDENT: usize = 2;
+
 /// Configures the tests that the arguments ask for, and runs them until one is not valid. Returns the exit status.
 pub(super) fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
     let mut options = match options::read(arguments) {
         Ok(options) => options,
         Err(rejection) => return reject(&rejection, output),
     };
-    for note in options.notes.iter().filter(|_| !options.report.json) {
-        output.print(note)?;
+    if !options.report.json {
+        for note in &options.notes {
+            output.print(note)?;
+        }
     }
     json_lines::clear(options.report.json_file.as_deref());
+
     let interrupts = SignalHandlers::new()?;
-    let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
+    let first_seed = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
     for number in 0..options.test_count {
-        options.config.seed = first.wrapping_add(number);
+        options.config.seed = first_seed.wrapping_add(number);
         let run = run_test(&options, &interrupts, Audience::User, output)?;
-        let status = match run.store.filter(|_| options.check_determinism && run.status != INTERRUPTED) {
-            Some(first) => check_determinism(&options, &interrupts, &first, run.status, output)?,
-            None => run.status,
+        let is_repeated = options.check_determinism && run.status != INTERRUPTED;
+        let status = match run.store {
+            Some(folder) if is_repeated => check_determinism(&options, &interrupts, &folder, run.status, output)?,
+            Some(_) | None => run.status,
         };
         if status != VALID {
             return Ok(status);
@@ -62,6 +71,7 @@ fn run_test(
         not_run::report_aborted(options, &why.to_string(), output)?;
         return Ok(TestRun { status: BROKEN, store: None, is_inexact: false });
     }
+
     let mut store = phases::create_store(output, &options.config);
     let outcome = match phases::run(options, &store, interrupts) {
         Ok(outcome) => outcome,
@@ -70,30 +80,50 @@ fn run_test(
             return Ok(TestRun { status, store: Some(store), is_inexact: false });
         }
     };
+
     let test = phases::record(&options.config, outcome, &mut store);
     let mut judgement = phases::judge(&test, &options.report);
     let _caught = supervisor::protect_results(interrupts);
-    if !options.report.json {
-        write!(output.writer, "{}", render::header(&test, &judgement, &options.report, output.screen))?;
-        output.writer.flush()?;
-    }
-    computing::warning(test.config, &test.outcome, &judgement, "omit --virtual-time").into_iter().for_each(warn);
+    print_verdict(&test, &judgement, options, output)?;
     if let Some(path) = &options.save_plan {
         saved_plan::save(&test, path);
     }
-    let keep = |report: &RunReport<'_>, store: &RunFolder| {
-        let mut rendered = Vec::new();
-        if audience == Audience::User
-            && report.render(&options.report, store, &mut rendered, Screen::Redirected).is_ok()
-        {
-            *supervisor::unprinted_report() = rendered;
+
+    let report = completion::complete(&test, &mut judgement, options, &mut store, &|draft, store| {
+        if audience == Audience::User {
+            keep_for_forced_exit(draft, options, store);
         }
-    };
-    let report = completion::complete(&test, &mut judgement, options, &mut store, &keep);
+    });
     print_report(&report, options, &store, output)?;
     // Ctrl-C may have skipped experiments without changing the verdict. No further run may follow.
     let status = if interrupts::is_raised() { INTERRUPTED } else { report.status() };
     Ok(TestRun { status, store: Some(store), is_inexact: !test.outcome.extended.is_exact })
+}
+
+/// Prints the start of the report, so that the user need not wait for the diagnosis. Also prints any warning about the
+/// time that the nodes spent computing.
+fn print_verdict(
+    test: &FinishedTest<'_>,
+    judgement: &Judgement,
+    options: &TestOptions,
+    output: &mut Output<'_>,
+) -> io::Result<()> {
+    if !options.report.json {
+        write!(output.writer, "{}", render::header(test, judgement, &options.report, output.screen))?;
+        output.writer.flush()?;
+    }
+    if let Some(warning) = computing::warning(test.config, &test.outcome, judgement, "omit --virtual-time") {
+        warn(warning);
+    }
+    Ok(())
+}
+
+/// Hands a version of the report to the supervisor, which prints it if it has to end the process.
+fn keep_for_forced_exit(report: &RunReport<'_>, options: &TestOptions, store: &RunFolder) {
+    let mut rendered = Vec::new();
+    if report.render(&options.report, store, &mut rendered, Screen::Redirected).is_ok() {
+        *supervisor::unprinted_report() = rendered;
+    }
 }
 
 /// Prints the complete report, which the supervisor then no longer has to print.
@@ -103,11 +133,16 @@ fn print_report(
     store: &RunFolder,
     output: &mut Output<'_>,
 ) -> io::Result<()> {
+    // The lock is held to the end, so that a forced exit waits for the printing.
     let mut unprinted = supervisor::unprinted_report();
     unprinted.clear();
     report.render(&options.report, store, output.writer, output.screen)?;
-    for why in store.write_errors().iter().filter(|_| options.report.json) {
-        terminal::print_stderr_line(Screen::Redirected.wrap(why, 2));
+
+    // Only the text report lists the files that could not be written.
+    if options.report.json {
+        for error in store.write_errors() {
+            terminal::print_stderr_line(Screen::Redirected.wrap(error, WRITE_ERROR_INDENT));
+        }
     }
     output.writer.flush()
 }
@@ -150,40 +185,59 @@ fn check_determinism(
     status: u8,
     output: &mut Output<'_>,
 ) -> io::Result<u8> {
-    let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
-    let mut repeated = TestOptions { save_plan: None, ..options.clone() };
-    (repeated.report.json_file, repeated.report.junit, repeated.report.markdown) = (None, None, None);
-    let TestRun { status: status_again, store: second, is_inexact } =
-        run_test(&repeated, interrupts, Audience::Nobody, &mut again)?;
-    let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
+    let repeated = repeat_silently(options, interrupts, output)?;
+    if repeated.status == INTERRUPTED {
+        return Ok(INTERRUPTED);
+    }
+    let Some(second) = repeated.store else { return Ok(repeated.status) };
+
     let activity = Activity::begin("comparing the two runs");
     let difference = determinism::compare([first.folder(), second.folder()])?;
     drop(activity);
-    let message = match &difference {
-        None => "a second run was identical, byte for byte".to_owned(),
-        Some(difference) => {
-            let remark = if is_inexact { ", which depended on real time," } else { "" };
-            format!("a second run ({}){remark} differs in {difference}", second.folder().display())
-        }
+    let Some(difference) = difference else {
+        print_comparison("a second run was identical, byte for byte", options, output)?;
+        return Ok(status);
     };
-    if difference.is_some() && status == VALID {
+
+    let remark = if repeated.is_inexact { ", which depended on real time," } else { "" };
+    let message = format!("a second run ({}){remark} differs in {difference}", second.folder().display());
+    if status == VALID {
         // The files of the first run say that the test passed.
-        let suite = Suite::of_run(&options.config, None, None, Some(&message), &[]);
-        let markdown = RunSummary { config: &options.config, assessment: None, broken: Some(&message), explained: &[] };
-        let errors = [
-            junit::write(&[suite], options.report.junit.as_deref()),
-            markdown.write(options.report.markdown.as_deref()),
-        ];
-        errors.into_iter().flatten().for_each(warn);
+        export_difference(&message, options);
     }
+    print_comparison(&message, options, output)?;
+    Ok(NONDETERMINISTIC)
+}
+
+/// Runs a test again, without printing its report or writing the files that the user has asked for.
+fn repeat_silently(options: &TestOptions, interrupts: &SignalHandlers, output: &Output<'_>) -> io::Result<TestRun> {
+    let mut options = options.clone();
+    options.save_plan = None;
+    options.report.json_file = None;
+    options.report.junit = None;
+    options.report.markdown = None;
+    let mut discarded = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
+    run_test(&options, interrupts, Audience::Nobody, &mut discarded)
+}
+
+/// Reports a difference between two runs as a broken test in the requested `JUnit` and Markdown files.
+fn export_difference(message: &str, options: &TestOptions) {
+    let suite = Suite::of_run(&options.config, None, None, Some(message), &[]);
+    let markdown = RunSummary { config: &options.config, assessment: None, broken: Some(message), explained: &[] };
+    let errors =
+        [junit::write(&[suite], options.report.junit.as_deref()), markdown.write(options.report.markdown.as_deref())];
+    errors.into_iter().flatten().for_each(warn);
+}
+
+/// Prints the result of `--check-determinism`.
+fn print_comparison(message: &str, options: &TestOptions, output: &mut Output<'_>) -> io::Result<()> {
     // With --json, stdout contains only results.
     let out: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.writer };
     let mut lines = message.lines();
     let summary = format!("{:<LABEL_WIDTH$}{}", "determinism", lines.next().expect("the message is not empty"));
     writeln!(out, "{}", output.screen.wrap(&summary, LABEL_WIDTH))?;
     // The remaining lines quote the two files, so they are not wrapped.
-    lines.try_for_each(|line| write_line(out, line))?;
-    Ok(if difference.is_some() { NONDETERMINISTIC } else { status })
+    lines.try_for_each(|line| write_line(out, line))
 }
 
 #[cfg(test)]

@@ -25,26 +25,20 @@ pub(in crate::cli) fn complete<'a>(
     on_report: &dyn Fn(&RunReport<'_>, &RunFolder),
 ) -> RunReport<'a> {
     let mut drafts = Drafts::default();
-    let mut save = |report: &RunReport<'_>, store: &mut RunFolder| {
-        // The process may have to exit while the files are written. Afterwards, the report can name them.
-        on_report(report, store);
-        report.export(&options.report, Destinations::Files, &mut drafts, store);
-        report.write_files(store);
-        on_report(report, store);
-        supervisor::results_are_saved();
-    };
-    let (mut diagnosis, mut cause) = (diagnose(test, judgement), None);
+    let mut diagnosis = diagnose(test, judgement);
+    let mut cause = None;
     if diagnosis.has_failed && test.config.virtual_time && !interrupts::is_raised() {
-        save(&RunReport::new(test, judgement, diagnosis.clone(), None, &options.report, store), store);
+        // The search may take long, so the result is saved before it starts.
+        let preliminary = RunReport::new(test, judgement, diagnosis.clone(), None, &options.report, store);
+        save(&preliminary, options, &mut drafts, store, on_report);
         cause = find_cause(options, test, judgement, &diagnosis.findings, store);
     }
+
+    // Only the smallest test that shows the failure is replayed for its source lines.
     let has_smaller_test = cause.as_ref().is_some_and(|cause| cause.minimal.is_some());
-    phases::locate(
-        test,
-        &mut diagnosis,
-        if has_smaller_test { ReplayPolicy::Never } else { ReplayPolicy::IfNeeded },
-        store,
-    );
+    let replay = if has_smaller_test { ReplayPolicy::Never } else { ReplayPolicy::IfNeeded };
+    phases::locate(test, &mut diagnosis, replay, store);
+
     let was_searched = test.config.virtual_time && options.experiments > 0 && !interrupts::is_raised();
     let lacks_plan = was_searched && cause.is_none() && judgement.failure().is_some();
     let mut report = RunReport::new(test, judgement, diagnosis, cause, &options.report, store);
@@ -52,7 +46,25 @@ pub(in crate::cli) fn complete<'a>(
         let sentence = "No regression test could be made, because no plan was found for this failure.";
         report.explained.context.extend([ReportLine::Blank, ReportLine::Title(sentence.to_owned())]);
     }
-    save(&report, store);
+
+    save(&report, options, &mut drafts, store, on_report);
     report.export(&options.report, Destinations::Streams, &mut drafts, store);
     report
+}
+
+/// Writes the files for one version of the report, and tells the supervisor that they exist.
+fn save(
+    report: &RunReport<'_>,
+    options: &TestOptions,
+    drafts: &mut Drafts,
+    store: &mut RunFolder,
+    on_report: &dyn Fn(&RunReport<'_>, &RunFolder),
+) {
+    // The process may have to exit while the files are written, so the report is handed over first.
+    on_report(report, store);
+    report.export(&options.report, Destinations::Files, drafts, store);
+    report.write_files(store);
+    // It is handed over again, because it can now name the files.
+    on_report(report, store);
+    supervisor::results_are_saved();
 }

@@ -43,6 +43,7 @@ pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>
         }
     }
     files.extend(logs);
+
     let mut differences = Vec::new();
     for file in files {
         let [first, second] = folders.map(|folder| read(&folder.join(&file)));
@@ -57,8 +58,13 @@ fn most_telling(mut differences: Vec<FirstDifference>) -> Option<FirstDifference
     let first = differences.first()?;
     let first_log = differences.iter().position(|it| it.file.starts_with("node-logs/"));
     let is_in_header = first.file == file::FILE_NAME && first.line == 1;
-    let picked = differences.swap_remove(first_log.filter(|_| is_in_header).unwrap_or(0));
-    Some(FirstDifference { is_only_in_logs: first_log == Some(0), ..picked })
+    // The logs are compared last, so nothing else differs if a log comes first.
+    let is_only_in_logs = first_log == Some(0);
+    let picked = match first_log {
+        Some(index) if is_in_header => index,
+        Some(_) | None => 0,
+    };
+    Some(FirstDifference { is_only_in_logs, ..differences.swap_remove(picked) })
 }
 
 /// Reads a file and decompresses it if necessary. A missing file is treated as empty.
@@ -76,26 +82,37 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     Ok(contents)
 }
 
+/// Compares the contents that `file` has in the two runs.
 fn first_difference(file: &str, first: &[u8], second: &[u8]) -> Option<FirstDifference> {
-    let same = first.iter().zip(second).take_while(|(one, other)| one == other).count();
-    if same == first.len() && same == second.len() {
+    if first == second {
         return None;
     }
-    let begin = memchr::memrchr(b'\n', &first[..same]).map_or(0, |end| end + 1);
-    let line = memchr::memchr_iter(b'\n', &first[..begin]).count() + 1;
-    let excerpt = |bytes: &[u8]| {
-        let end = memchr::memchr(b'\n', &bytes[begin..]).map_or(bytes.len(), |length| begin + length);
-        let (from, to) = (begin.max(same.saturating_sub(CONTEXT_BEFORE)), end.min(same + CONTEXT_AFTER));
-        let (left, right) = (if from > begin { "…" } else { "" }, if to < end { "…" } else { "" });
-        let text = quote(&String::from_utf8_lossy(&bytes[from..to]));
-        (begin < bytes.len()).then(|| format!("{left}{text}{right}"))
-    };
+    let common_length = first.iter().zip(second).take_while(|(one, other)| one == other).count();
+    let common = &first[..common_length];
+    let line_start = memchr::memrchr(b'\n', common).map_or(0, |newline| newline + 1);
+    let column = common_length - line_start;
+
     Some(FirstDifference {
         file: file.to_owned(),
-        line,
-        lines: [excerpt(first), excerpt(second)],
+        line: memchr::memchr_iter(b'\n', common).count() + 1,
+        lines: [first, second].map(|contents| excerpt(&contents[line_start..], column)),
         is_only_in_logs: false,
     })
+}
+
+/// Quotes the first line of `text` around the byte at `column`. Returns `None` if there is no line.
+fn excerpt(text: &[u8], column: usize) -> Option<String> {
+    if text.is_empty() {
+        return None;
+    }
+    let line_length = memchr::memchr(b'\n', text).unwrap_or(text.len());
+    let start = column.saturating_sub(CONTEXT_BEFORE);
+    let end = line_length.min(column + CONTEXT_AFTER);
+
+    let quoted = quote(&String::from_utf8_lossy(&text[start..end]));
+    let prefix = if start > 0 { "…" } else { "" };
+    let suffix = if end < line_length { "…" } else { "" };
+    Some(format!("{prefix}{quoted}{suffix}"))
 }
 
 /// Formats three lines: the location, then the excerpt from each run.

@@ -41,7 +41,8 @@ impl Watch for UntilInterrupted {
     }
 }
 
-/// Finds the minimal plan of a failure, if the test is reproducible and experiments are enabled.
+/// Finds the minimal plan of a failure, if the test is reproducible and experiments are enabled. Stores the
+/// minimal test, and derives a regression test. Returns `None` if the minimal test does not fail again.
 pub(super) fn find_cause(
     options: &TestOptions,
     test: &FinishedTest<'_>,
@@ -52,20 +53,26 @@ pub(super) fn find_cause(
     if options.experiments == 0 || !can_shrink(test) || interrupts::is_raised() {
         return None;
     }
+
     let limits = if test.outcome.has_confirmed_flood() {
         Limits::for_flood(options.experiments, default_threads())
     } else {
         Limits::for_cause(options.experiments, default_threads(), test.outcome.work)
     };
     let shrunk = search(options, test, judgement, findings, limits)?;
-    let config = &shrunk.minimal.config;
-    let minimal = if *config == options.config || !shrunk.is_reduced {
-        None
+
+    let is_smaller_test = shrunk.is_reduced && shrunk.minimal.config != options.config;
+    let minimal = if is_smaller_test {
+        match run_minimal_test(&shrunk.minimal.config, &options.report, store) {
+            Some(explained) => Some(explained),
+            // An empty trace keeps the report from showing the trace of the full test under the plan.
+            None if interrupts::is_raised() => Some((Findings::default(), Vec::new())),
+            None => return None,
+        }
     } else {
-        // After Ctrl-C, the plan has no trace. The trace of the full test does not belong under it.
-        let unexplained = || interrupts::is_raised().then(<_>::default);
-        Some(run_minimal_test(config, &options.report, store).or_else(unexplained)?)
+        None
     };
+
     let _activity = Activity::begin("trying the plan with other seeds");
     let regression =
         regression::make((test.config, test.outcome.work), &shrunk, None, options.experiments, &interrupts::is_raised);
@@ -73,7 +80,7 @@ pub(super) fn find_cause(
 }
 
 /// Runs the minimal test and stores it within the run's folder. Returns its findings and its trace, if it fails again
-/// before Ctrl-C.
+/// before Ctrl-C. Otherwise its files are removed.
 fn run_minimal_test(
     config: &TestConfig,
     options: &ReportOptions,
@@ -84,22 +91,12 @@ fn run_minimal_test(
     }
     let options = ReportOptions { check_timeout: options.check_timeout, ..ReportOptions::default() };
     let mut folder = store.nested(MINIMAL_TEST);
-    let activity = Activity::begin("running the minimal test");
-    let host = HostResources { logs: Some(folder.node_logs()), ..HostResources::default() };
-    let outcome = execute_until(config, &host, &mut UntilInterrupted, &|kind, _| config.ends_at(kind)).ok();
-    drop(activity);
-    let explained = outcome.and_then(|outcome| {
-        let test = phases::record(config, outcome, &mut folder);
-        let mut judgement = phases::judge(&test, &options);
-        let mut diagnosis = Some(diagnose(&test, &judgement)).filter(|it| it.has_failed && !interrupts::is_raised())?;
-        phases::locate(&test, &mut diagnosis, ReplayPolicy::IfNeeded, &mut folder);
-        let trace = diagnosis.trace.clone();
-        let report = RunReport::new(&test, &mut judgement, diagnosis, None, &options, &mut folder);
-        report.write_files(&mut folder);
-        Some((report.findings, trace))
-    });
+    let explained = run_and_explain(config, &options, &mut folder);
+
     if explained.is_some() {
-        folder.write_errors().iter().for_each(|error| store.record_error(error.clone()));
+        for error in folder.write_errors() {
+            store.record_error(error.clone());
+        }
     } else {
         // Dropping the folder waits for the thread that writes its journal.
         drop(folder);
@@ -108,6 +105,33 @@ fn run_minimal_test(
     explained
 }
 
+/// Takes the minimal test through its phases in `folder`. Returns its findings and its trace, or `None` if it cannot
+/// run, passes or is interrupted.
+fn run_and_explain(
+    config: &TestConfig,
+    options: &ReportOptions,
+    folder: &mut RunFolder,
+) -> Option<(Findings, Vec<ReportLine>)> {
+    let activity = Activity::begin("running the minimal test");
+    let host = HostResources { logs: Some(folder.node_logs()), ..HostResources::default() };
+    let outcome = execute_until(config, &host, &mut UntilInterrupted, &|kind, _| config.ends_at(kind)).ok()?;
+    drop(activity);
+
+    let test = phases::record(config, outcome, folder);
+    let mut judgement = phases::judge(&test, options);
+    let mut diagnosis = diagnose(&test, &judgement);
+    if !diagnosis.has_failed || interrupts::is_raised() {
+        return None;
+    }
+
+    phases::locate(&test, &mut diagnosis, ReplayPolicy::IfNeeded, folder);
+    let trace = diagnosis.trace.clone();
+    let report = RunReport::new(&test, &mut judgement, diagnosis, None, options, folder);
+    report.write_files(folder);
+    Some((report.findings, trace))
+}
+
+/// Shrinks a failed test within `limits`, and shows the progress.
 fn search(
     options: &TestOptions,
     test: &FinishedTest<'_>,
@@ -115,9 +139,11 @@ fn search(
     findings: &Findings,
     limits: Limits,
 ) -> Option<Shrunk> {
+    // The tracer relies on every thread blocking this signal.
     block_sigchld();
     let bar = bar(options);
     let _activity = Activity::begin("searching for the cause").shown_by(progress(bar.clone(), findings));
+
     let settings = Settings {
         limits,
         kind: None,
@@ -134,9 +160,10 @@ fn search(
 
 /// Returns the display for a long search. It starts with the first finding, so that the user need not wait for that.
 fn progress(bar: ProgressBar, findings: &Findings) -> impl Fn(&str) + Send + use<> {
-    let (preview, once) = (findings.first().map(|it| it.lines(MAX_PREVIEW_LINES)).unwrap_or_default(), Once::new());
+    let preview = findings.first().map(|it| it.lines(MAX_PREVIEW_LINES)).unwrap_or_default();
+    let preview_shown = Once::new();
     move |line| {
-        once.call_once(|| {
+        preview_shown.call_once(|| {
             bar.suspend(|| print_lines(&mut terminal::Stderr::default(), stderr_screen(), &preview).ok());
         });
         if bar.is_hidden() {

@@ -1,6 +1,7 @@
 //! Reports a test that ended before its first operation.
 
 use std::io::{self, Write as _};
+use std::path::Path;
 
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal::write_line;
@@ -28,25 +29,33 @@ pub(super) fn report_error(
         report_aborted(options, "Interrupted. All nodes have been stopped.", output)?;
         return Ok(INTERRUPTED);
     }
+
     let TestOptions { config, report, .. } = options;
     store.write(ERROR, |file| writeln!(file, "{failure}"));
-    let mut written = Vec::new();
-    if let Some((node, output_tail)) = culprit(failure)
-        && !output_tail.stderr.is_empty()
-    {
-        written.push(format!("{} wrote to stderr:", one_line(node)));
-        written.extend(output_tail.stderr.iter().map(|line| format!("    {line}")));
-    }
     let activity = Activity::begin("replaying the test to find source lines");
     let places: Vec<_> = Locations::of_error(config, failure).lines().collect();
     drop(activity);
-    written.extend(places.iter().map(|line| one_line(line).into_owned()));
-    let signature = Judgement::of_error(failure).failure().map(|failure| failure.signature);
-    report_broken(config, report, (&failure.to_string(), signature.as_ref()), &written, output.writer)?;
+
+    let details = details(failure, &places);
+    let signature = Judgement::of_error(failure).failure().map(|it| it.signature);
+    report_broken(config, report, (&failure.to_string(), signature.as_ref()), &details, output.writer)?;
     if !report.json {
         print_failure(failure, &places, store, output)?;
     }
     Ok(BROKEN)
+}
+
+/// Returns the lines for the report files: the stderr output of the node at fault, and the `places` in its source code.
+fn details(failure: &TestError, places: &[String]) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some((node, output_tail)) = culprit(failure)
+        && !output_tail.stderr.is_empty()
+    {
+        lines.push(format!("{} wrote to stderr:", one_line(node)));
+        lines.extend(output_tail.stderr.iter().map(|line| format!("    {line}")));
+    }
+    lines.extend(places.iter().map(|place| one_line(place).into_owned()));
+    lines
 }
 
 /// Reports, in every requested format, why a test ended without a verdict.
@@ -63,18 +72,27 @@ pub(super) fn report_aborted(
 /// `places` in its source code.
 fn print_failure(failure: &TestError, places: &[String], store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
     output.print(format_args!("The test could not be run: {failure}"))?;
-    if let Some((node, output_tail)) = culprit(failure)
-        && let lines @ [_, ..] = &*excerpt(&output_tail.stderr)
-    {
-        output.print(format_args!("{node} wrote to stderr:"))?;
-        lines.iter().try_for_each(|line| write_line(output.writer, format_args!("    {line}")))?;
+    if let Some((node, output_tail)) = culprit(failure) {
+        let lines = excerpt(&output_tail.stderr);
+        if !lines.is_empty() {
+            output.print(format_args!("{node} wrote to stderr:"))?;
+        }
+        for line in lines {
+            write_line(output.writer, format_args!("    {line}"))?;
+        }
     }
-    places.iter().try_for_each(|line| write_line(output.writer, one_line(line)))?;
+    for place in places {
+        write_line(output.writer, one_line(place))?;
+    }
+
     let logs = store.node_logs();
-    let has_text =
-        |log: io::Result<std::fs::DirEntry>| log.and_then(|log| log.metadata()).is_ok_and(|file| file.len() > 0);
-    if std::fs::read_dir(&logs).is_ok_and(|mut files| files.any(has_text)) {
+    if has_nonempty_file(&logs) {
         output.print(format_args!("The nodes' full stderr output is in {}", logs.display()))?;
     }
     Ok(())
+}
+
+fn has_nonempty_file(folder: &Path) -> bool {
+    let Ok(entries) = folder.read_dir() else { return false };
+    entries.flatten().any(|entry| entry.metadata().is_ok_and(|metadata| metadata.len() > 0))
 }

@@ -53,9 +53,11 @@ fn crashed(nodes: &[(&str, &str)]) -> Outcome {
         output_tail: OutputTail { stdout: vec!["{}".into(); 32], stderr: vec!["started".into(), (*last).to_owned()] },
     };
     let crashes: Vec<_> = nodes.iter().map(crash).collect();
-    let death = |Crash { node, status, after, output_tail }: &Crash| {
-        let (at, wrote) = (Time::ZERO + *after, excerpt(&output_tail.stderr));
-        CrashRecord { at, node: node.as_str().into(), status: status.clone(), stderr_excerpt: wrote }
+    let death = |Crash { node, status, after, output_tail }: &Crash| CrashRecord {
+        at: Time::ZERO + *after,
+        node: node.as_str().into(),
+        status: status.clone(),
+        stderr_excerpt: excerpt(&output_tail.stderr),
     };
     let journal = Journal::default().with_crashes(crashes.iter().map(death).collect());
     Outcome { crashes, journal, ..outcome() }
