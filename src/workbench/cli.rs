@@ -14,6 +14,7 @@ mod prompt;
 mod regress;
 mod server;
 mod slow_start;
+mod stored_history;
 mod stored_run;
 mod supervisor;
 mod swarm;
@@ -168,7 +169,11 @@ impl Output<'_> {
 #[must_use]
 pub fn main() -> ExitCode {
     let mut arguments: Vec<_> = std::env::args_os().skip(1).collect();
-    let is_node = separate_node_arguments(&mut arguments);
+    let is_node = arguments.first().is_some_and(|first| first == "node");
+    if is_node {
+        separate_node_arguments(&mut arguments);
+    }
+
     match command(&arguments) {
         Ok(Subcommands::Node(arguments)) => node(arguments),
         Ok(Subcommands::RunServer(arguments)) => server::run(&arguments),
@@ -185,14 +190,12 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Inserts `--` after `node WORKLOAD`, so that all later arguments, even `--help`, go to the node. Returns whether the
-/// command is `node`.
-fn separate_node_arguments(words: &mut Vec<OsString>) -> bool {
-    let is_node = words.first().is_some_and(|first| first == "node");
-    if is_node && words.len() > 2 {
-        words.insert(2, "--".into());
+/// Inserts `--` after `node WORKLOAD`, so that all later arguments, even `--help`, go to the node.
+fn separate_node_arguments(words: &mut Vec<OsString>) {
+    const AFTER_WORKLOAD: usize = 2;
+    if words.len() > AFTER_WORKLOAD {
+        words.insert(AFTER_WORKLOAD, "--".into());
     }
-    is_node
 }
 
 /// Parses the arguments that follow `gloomers`.
@@ -206,10 +209,10 @@ fn command(words: &[OsString]) -> Result<Subcommands, Rejection> {
             }
             Ok(command)
         }
-        Err(Rejection::Errors(errors)) => {
-            let suggestion = suggest_command(&Gloomers::command(), words);
-            Err(Rejection::Errors(suggestion.map_or(errors, |suggestion| vec![suggestion])))
-        }
+        Err(Rejection::Errors(errors)) => match suggest_command(&Gloomers::command(), words) {
+            Some(suggestion) => Err(Rejection::error(suggestion)),
+            None => Err(Rejection::Errors(errors)),
+        },
         Err(help) => Err(help),
     }
 }
@@ -219,6 +222,7 @@ fn with_report_output(command: impl FnOnce(&mut Output<'_>) -> io::Result<u8>) -
     // Catching SIGXFSZ turns an exceeded file size limit into a write error, like a full disk. By default the signal
     // would kill this process.
     signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::new(AtomicBool::new(false))).ok();
+
     let mut out = ReportWriter::new(io::stdout().lock(), io::stderr()).on(output::screen());
     let mut output = Output { writer: &mut out, screen: output::screen(), store: ROOT.as_ref() };
     let status = command(&mut output).unwrap_or_else(|error| {
@@ -229,12 +233,14 @@ fn with_report_output(command: impl FnOnce(&mut Output<'_>) -> io::Result<u8>) -
     ExitCode::from(status)
 }
 
+/// Runs the built-in node of a workload on stdin and stdout.
 fn node(NodeArguments { workload, arguments }: NodeArguments) -> ExitCode {
     if let Some(node) = WorkloadKind::named(&workload).ok().and_then(WorkloadKind::node) {
         return node.run_with(&mut arguments.into_iter());
     }
     let known = WorkloadKind::MAELSTROM.map(WorkloadKind::name);
-    let (names, hint) = (known.join(", "), did_you_mean(&workload, &known));
+    let names = known.join(", ");
+    let hint = did_you_mean(&workload, &known);
     warn(format_args!("There is no built-in node for {workload:?}. The workloads are {names}{hint}"));
     ExitCode::from(BAD_ARGUMENTS)
 }
@@ -253,9 +259,10 @@ fn run(command: ReportingCommand, output: &mut Output<'_>) -> io::Result<u8> {
     if command.common().is_some_and(|common| common.quiet) {
         supervisor::be_quiet();
     }
-    let store = command.common().and_then(CommonArguments::store);
-    let output =
-        &mut Output { writer: output.writer, screen: output.screen, store: store.as_deref().unwrap_or(output.store) };
+    let chosen_store = command.common().and_then(CommonArguments::store);
+    let store = chosen_store.as_deref().unwrap_or(output.store);
+    let output = &mut Output { writer: output.writer, screen: output.screen, store };
+
     match command {
         ReportingCommand::Test(arguments) => test::test(&arguments, output),
         ReportingCommand::Check(arguments) => check::check(&arguments, output),

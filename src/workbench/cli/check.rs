@@ -1,19 +1,17 @@
 //! `gloomers check`: checks stored histories from gloomers, Maelstrom or other programs.
 
+mod input;
 mod recorded;
 
-use std::fmt::Display;
-use std::io::{self, BufRead};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use gossip_gloomers_checker::check::net::{Counts, Traffic};
 use gossip_gloomers_checker::check::{self, Verdict};
 use gossip_gloomers_checker::edn::{self, Value};
 use gossip_gloomers_checker::history::{self, History, decoded, open};
 use gossip_gloomers_checker::quote::{one_line, quote};
-use gossip_gloomers_checker::text_file;
-use gossip_gloomers_diagnosis::explain::{Evidence, ReportLine, RunInfo};
+use gossip_gloomers_diagnosis::explain::{Evidence, ReportLine};
 use gossip_gloomers_diagnosis::findings::{Findings, SelectedFindings};
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_simulator::cluster::program::executable;
@@ -22,10 +20,11 @@ use gossip_gloomers_simulator::judge::{Assessment, Note, StoredJudgement, Stored
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::workload::{Data, WorkloadKind, shape};
+use input::{HistorySource, STDIN};
 use recorded::RecordedRun;
 
 use super::output::warn;
-use super::stored_run::{RunError, folder_of, messages};
+use super::stored_history::{HistoryError, prepared, unprepared};
 use super::{Output, print_tested, reject};
 use crate::cli::options::help::{DURATIONS, workload_names, workloads};
 use crate::cli::options::{
@@ -37,26 +36,9 @@ use crate::report::no_verdict::json_error;
 use crate::report::options::ReportOptions;
 use crate::report::print::{print_ending, print_results};
 use crate::report::screen::Screen;
-use crate::report::store::WHOLE_HISTORY;
 use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
 use crate::report::{json_lines, markdown};
 use crate::time_limit::time_limit;
-
-/// The history file names to look for in a folder, in order of preference. `history.txt` has no timestamps, and
-/// `jepsen.log` is all that a Jepsen test leaves if it does not finish.
-const HISTORY_FILES: [&str; 8] = [
-    "history.edn",
-    "history.edn.zst",
-    "history.edn.gz",
-    "history.json",
-    "history.jsonl",
-    "history.txt",
-    "history.txt.zst",
-    "jepsen.log",
-];
-
-/// The history argument that stands for stdin.
-const STDIN: &str = "-";
 
 const AFTER_HELP: &str = "Exit status: 0 if every history is valid, 1 if a history is invalid, 2 if a history is \
     undecided or nothing was checked, 254 for invalid arguments or a file that is not a history of the workload, \
@@ -101,30 +83,6 @@ enum Order {
     Time,
 }
 
-/// The reason why a history cannot be loaded.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum HistoryError {
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    /// The input is not a well-formed history.
-    #[error("{0}")]
-    Malformed(String),
-    /// The operations do not match the workload or its options.
-    #[error("{0}")]
-    Mismatch(String),
-    #[error("it is not in a run folder that records its workload, so name the workload with -w")]
-    NoWorkload,
-    #[error("--order time needs an integer :time in every invocation and completion, and no end before its start")]
-    NoTimes,
-    #[error(
-        "it is {} in file order, but {} in the order of its times. Pass --order time if all times come from one \
-         clock, or else --order file",
-        .0.word(),
-        .1.word()
-    )]
-    TwoOrders(Verdict, Verdict),
-}
-
 /// The error for a workload that has no checker of its own.
 const NEEDS_CHECKER: &str = "-w custom checks nothing by itself; give a program with --checker";
 
@@ -143,39 +101,57 @@ struct CheckPlan<'a> {
     write_errors: Vec<String>,
 }
 
+/// A history that is ready for its checker.
+struct LoadedHistory {
+    workload: WorkloadKind,
+    history: History,
+    /// Whether an operation has a time that could not be read.
+    has_unread_times: bool,
+}
+
+/// The requirements by which one history is judged.
+struct HistoryRequirements {
+    options: check::CheckerOptions,
+    rules: StoredRules,
+}
+
+/// The result of checking one history.
+struct HistoryReport {
+    workload: WorkloadKind,
+    judged: StoredJudgement,
+    /// The full results map.
+    edn: Value,
+    explained: SelectedFindings,
+}
+
 /// Checks the histories and prints their reports. Returns the exit status for the worst verdict.
 pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let mut plan = match CheckPlan::new(arguments) {
+    let mut plan = match CheckPlan::from_arguments(arguments) {
         Ok(plan) => plan,
         Err(rejection) => return reject(&rejection, output),
     };
     let latest = [output.store.join("latest")];
     let paths = if arguments.history.is_empty() { &latest[..] } else { &arguments.history };
+
     json_lines::clear(plan.report.json_file.as_deref());
-    let has_overview = paths.len() > 1 && !plan.report.json;
-    let (mut verdicts, mut overview) = (Vec::new(), String::new());
-    for path in paths {
-        let name = quote(&path.display().to_string());
-        if has_overview {
-            writeln!(output.writer, "==> {name} <==")?;
-        }
-        let verdict = plan.check(path, output)?;
-        if has_overview {
-            writeln!(output.writer)?;
-            overview.extend([name.as_str(), "\t", verdict.map_or("not checked", Verdict::word), "\n"]);
-        }
-        verdicts.push(verdict);
-    }
-    write!(output.writer, "{overview}")?;
+    let verdicts = plan.check_all(paths, output)?;
     plan.write_errors.extend(junit::write(&plan.suites, plan.report.junit.as_deref()));
-    plan.write_errors.iter().for_each(warn);
-    let worst = verdicts.into_iter().try_fold(Verdict::True, |worst, verdict| Some(worst.merge(verdict?)));
-    Ok(if plan.write_errors.is_empty() { worst.map_or(BAD_ARGUMENTS, status_of) } else { BROKEN })
+    if !plan.write_errors.is_empty() {
+        plan.write_errors.iter().for_each(warn);
+        return Ok(BROKEN);
+    }
+
+    let has_unchecked_history = verdicts.contains(&None);
+    if has_unchecked_history {
+        return Ok(BAD_ARGUMENTS);
+    }
+    let worst = verdicts.into_iter().flatten().fold(Verdict::True, Verdict::merge);
+    Ok(status_of(worst))
 }
 
 impl<'a> CheckPlan<'a> {
     /// Validates the arguments, or returns all errors.
-    fn new(arguments: &'a CheckArguments) -> Result<Self, Rejection> {
+    fn from_arguments(arguments: &'a CheckArguments) -> Result<Self, Rejection> {
         let mut reader = OptionReader::of(&arguments.config);
         let given = reader.table(&arguments.table, TestConfig::default());
         reader.ranges(&given);
@@ -184,14 +160,22 @@ impl<'a> CheckPlan<'a> {
         if arguments.history.iter().filter(|path| *path == Path::new(STDIN)).count() > 1 {
             reader.errors.push(format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
         }
-        let is_named = given.has("workload");
         if given.test.needs_majority {
             return Err(Rejection::error("--availability majority needs running nodes; use gloomers test"));
         }
+
+        let names_workload = given.has("workload");
         let TestConfig { workload, checker, availability, consistency_models, rules, .. } = given.test;
-        let workload = is_named.then_some(workload).or(checker.is_some().then_some(WorkloadKind::Custom));
+        let workload = if names_workload {
+            Some(workload)
+        } else if checker.is_some() {
+            Some(WorkloadKind::Custom)
+        } else {
+            None
+        };
         reader.errors.extend(checker_problem(checker.as_deref(), workload));
         reader.check()?;
+
         let initial_value = initial_value.unwrap_or(Value::Nil);
         let options = check::CheckerOptions { availability, consistency_models, initial_value, ..Default::default() };
         let rules = StoredRules {
@@ -203,176 +187,257 @@ impl<'a> CheckPlan<'a> {
         Ok(Self { arguments, workload, options, rules, report, suites: Vec::new(), write_errors: Vec::new() })
     }
 
-    /// Checks one history and prints its report. Returns the verdict, or `None` if the history cannot be checked.
-    fn check(&mut self, path: &Path, output: &mut Output<'_>) -> io::Result<Option<Verdict>> {
-        let file = (path != Path::new(STDIN)).then(|| file(path.to_owned()));
-        let name = file.as_deref().unwrap_or(path).display().to_string();
-        let activity = Activity::begin("reading the messages");
-        // A Maelstrom run has neither a message journal nor a scenario.
-        let messages = file.as_deref().map(messages);
-        drop(activity);
-        let recorded = messages.as_ref().and_then(|messages| Some(&messages.as_ref().ok()?.0));
-        let (workload, history, note) = match self.read(file.as_deref(), recorded) {
-            Ok(read) => read,
-            Err(problem) => return self.refuse(&name, &problem, output),
-        };
-        let activity = Activity::begin("checking the history");
-        let mut options =
-            check::CheckerOptions { budget: time_limit(self.report.check_timeout), ..self.options.clone() };
-        // A run's files say nothing about another workload, or about another history that was put into its folder.
-        let is_named = self.arguments.table.has("workload");
-        let is_of_run = |file: &&Path| {
-            let has_usual_name = HISTORY_FILES.iter().any(|name| file.ends_with(name));
-            let of_run = recorded.map(|run| run.workload).or_else(|| workload_of_folder(folder_of(file)));
-            !is_named || has_usual_name && of_run == Some(workload)
-        };
-        let crashes = match &messages {
-            Some(Ok((_, journal))) => journal.crashes(),
-            Some(Err(_)) | None => &[],
-        };
-        let run = file.as_deref().filter(is_of_run).map(|file| RecordedRun::read(folder_of(file), recorded, crashes));
-        let rules = run.as_ref().map_or_else(|| self.rules.clone(), |run| self.inherit(run, &mut options));
-        options.is_partial = run.is_some() && recorded.is_some_and(|it| it.settled_at_ns.is_some());
-        options.has_one_node = run.is_some() && recorded.is_some_and(|it| it.nodes.len() == 1);
-        let counts = file.as_ref().and_then(|file| counts(&file.with_file_name("results.edn")));
-        if let Some(Err(error @ RunError::UnreadableJournal { .. })) = &messages {
-            warn(format_args!("Checking the history without its messages. {error}"));
+    /// Checks and reports each history, and returns the verdicts. Several reports get headings and a final overview.
+    fn check_all(&mut self, paths: &[PathBuf], output: &mut Output<'_>) -> io::Result<Vec<Option<Verdict>>> {
+        if paths.len() == 1 || self.report.json {
+            return paths.iter().map(|path| self.check(path, output)).collect();
         }
-        let messages = messages.and_then(Result::ok);
-        let evidence = messages.as_ref().map(|(setting, journal)| Evidence::new(setting, &history, journal));
-        options.sent = evidence.as_ref().map_or_else(Vec::new, Evidence::scenario_values);
-        let mut judged = judge_stored(workload, &history, &options, counts.as_ref(), &rules);
-        // An ambiguous history leaves a test unknown, and so its folder. A checker program may still refute it.
-        if let Some(problem) = judged.ambiguity().filter(|_| !rules.has_client_programs && rules.checker.is_none()) {
-            drop(activity);
-            return self.refuse(&name, problem, output);
-        }
-        let verdict = judged.assessment.verdict;
-        // A test appends its operations as they happen, so its order is not in doubt.
-        if run.as_ref().and_then(RecordedRun::verdict).is_none()
-            && let Some(other) = self.verdict_by_time(workload, &history, &options, &rules).filter(|it| *it != verdict)
-        {
-            drop(activity);
-            return self.refuse(&name, &HistoryError::TwoOrders(verdict, other), output);
-        }
-        judged.notes.extend(note);
-        judged.notes.extend(run.iter().flat_map(|run| run.notes(&rules, &options, verdict)));
-        let assumes_model = matches!(workload.descriptor().data, Data::Lists | Data::Versions)
-            && !self.arguments.table.has("consistency-models");
-        if assumes_model && verdict == Verdict::False && run.as_ref().is_some_and(RecordedRun::may_have_weaker_models) {
-            judged.notes.push(Note::UnknownModels);
-        }
-        judged.notes.extend(self.unused_options(workload));
 
-        let (assessment, edn) = (&judged.assessment, judged.to_edn(&name));
-        let activity = activity.then("explaining the result");
-        let is_explained = !self.report.json || self.report.junit.is_some() || self.report.markdown.is_some();
-        let results = &assessment.results;
-        let explained = match evidence.zip(file.as_deref()) {
-            _ if assessment.verdict == Verdict::True || !is_explained => SelectedFindings::default(),
-            Some((evidence, file)) => {
-                let folder = folder_of(file);
-                let counts_extended = rules.is_strict || !results.workload.requested_violations().is_empty();
-                let mut findings = Findings::of(&evidence, Some(results), counts_extended);
-                findings.add_locations(&evidence, &Locations::stored(folder));
-                findings.short_report(&[], folder)
-            }
-            None => {
-                SelectedFindings { context: Findings::of_history(results).full_report(), ..SelectedFindings::default() }
+        let mut verdicts = Vec::new();
+        let mut overview = Vec::new();
+        for path in paths {
+            let name = quote(&path.display().to_string());
+            writeln!(output.writer, "==> {name} <==")?;
+            let verdict = self.check(path, output)?;
+            writeln!(output.writer)?;
+            overview.push(format!("{name}\t{}", verdict.map_or("not checked", Verdict::word)));
+            verdicts.push(verdict);
+        }
+        writeln!(output.writer, "{}", overview.join("\n"))?;
+        Ok(verdicts)
+    }
+
+    /// Checks one history, and reports it in every requested format. Returns the verdict, or `None` if the history
+    /// cannot be checked.
+    fn check(&mut self, path: &Path, output: &mut Output<'_>) -> io::Result<Option<Verdict>> {
+        let source = HistorySource::open(path);
+        let report = match self.examine(&source) {
+            Ok(report) => report,
+            Err(problem) => {
+                self.refuse(&source.name, &problem, output)?;
+                return Ok(None);
             }
         };
-        drop(activity);
-        self.write_files(&name, || edn.to_json(), Ok(assessment), &ReportLine::texts(&explained.lines()));
-        if self.report.json {
-            writeln!(output.writer, "{}", edn.to_json())?;
-            return Ok(Some(assessment.verdict));
-        }
-        if let Some((setting, _)) = &messages {
-            print_tested(&one_line(&setting.tested), output.writer)?;
-        }
-        let facts = SummaryContext {
-            notes: judged.notes.iter().map(ToString::to_string).collect(),
-            ..SummaryContext::default()
-        };
-        let summary = summary(assessment, &facts, output.screen);
-        let closing = self.closing(workload, &judged, output.screen);
-        if self.report.verbose {
-            print_results(output.writer, &edn)?;
-        }
-        write!(output.writer, "{}", summary.header)?;
-        print_ending(output.writer, output.screen, &explained, &[], &summary.footer, &closing)?;
+
+        let assessment = &report.judged.assessment;
+        let explanation = ReportLine::texts(&report.explained.lines());
+        self.write_files(&source.name, || report.edn.to_json(), Ok(assessment), &explanation);
+        self.print(&source, &report, output)?;
         Ok(Some(assessment.verdict))
     }
 
-    /// Returns the verdict in time order, if that order differs from the file's and the user has not chosen one.
-    fn verdict_by_time(
-        &self,
-        workload: WorkloadKind,
-        history: &History,
-        options: &check::CheckerOptions,
-        rules: &StoredRules,
-    ) -> Option<Verdict> {
-        if self.arguments.order.is_some() || history::steps_back(history) == 0 {
-            return None;
+    /// Reads, judges and explains one history.
+    fn examine(&self, source: &HistorySource) -> Result<HistoryReport, HistoryError> {
+        let loaded = self.read(source)?;
+        let workload = loaded.workload;
+
+        let activity = Activity::begin("checking the history");
+        // A run's files say nothing about another workload, or about another history that was put into its folder.
+        let is_unrelated_to_run = self.arguments.table.has("workload") && !source.is_from_run_of(workload);
+        let run = if is_unrelated_to_run { None } else { source.read_run() };
+        let evidence = source.evidence(&loaded.history);
+        let required = self.requirements(run.as_ref(), evidence.as_ref());
+        let mut judged = self.judge(source, &loaded, run.as_ref(), &required)?;
+        judged.notes.extend(self.notes(&loaded, run.as_ref(), &required, judged.assessment.verdict));
+        let edn = judged.to_edn(&source.name);
+
+        let _activity = activity.then("explaining the result");
+        let explained = self.explain(source, evidence.as_ref(), &judged.assessment, &required.rules);
+        Ok(HistoryReport { workload, judged, edn, explained })
+    }
+
+    /// Reads a history, and prepares it for the checker of its workload.
+    fn read(&self, source: &HistorySource) -> Result<LoadedHistory, HistoryError> {
+        let _activity = Activity::begin("reading the history");
+        // The file is opened first, so that a missing file is not reported as a missing workload.
+        let file = source.file.as_deref().map(open).transpose()?;
+        let workload = self.workload.or_else(|| source.workload()).ok_or(HistoryError::NoWorkload)?;
+        if workload == WorkloadKind::Custom && self.rules.checker.is_none() {
+            return Err(HistoryError::Mismatch(NEEDS_CHECKER.to_owned()));
         }
-        let options = check::CheckerOptions { budget: time_limit(self.report.check_timeout), ..options.clone() };
-        Some(judge_stored(workload, &history::by_time(history)?, &options, None, rules).assessment.verdict)
+
+        let input = match file {
+            Some(file) => file,
+            None => decoded(io::stdin())?,
+        };
+        let parsed = unprepared(input)?;
+        let has_unread_times = history::has_unread_time(&parsed);
+
+        let mut history = prepared(parsed, workload)?;
+        if self.arguments.order == Some(Order::Time) {
+            history = history::by_time(&history).ok_or(HistoryError::NoTimes)?;
+        }
+        let initial = &self.options.initial_value;
+        if workload.descriptor().data == Data::Versions && !initial.is_nil() {
+            history = shape::with_initial_as_nil(history, initial)
+                .map_err(|error| HistoryError::Mismatch(error.to_string()))?;
+        }
+        Ok(LoadedHistory { workload, history, has_unread_times })
     }
 
-    /// Reports why the history `name` cannot be checked.
-    fn refuse(&mut self, name: &str, problem: &dyn Display, output: &mut Output<'_>) -> io::Result<Option<Verdict>> {
-        let problem = format!("{} cannot be checked: {problem}", quote(name));
-        let json = json_error(&problem);
-        self.write_files(name, || json.clone(), Err(&problem), &[]);
-        if self.report.json { writeln!(output.writer, "{json}") } else { output.print(problem) }?;
-        Ok(None)
+    /// Combines the arguments with the records of a history's run. The checker's time limit starts now.
+    fn requirements(&self, run: Option<&RecordedRun>, evidence: Option<&Evidence<'_>>) -> HistoryRequirements {
+        let mut options = check::CheckerOptions {
+            budget: time_limit(self.report.check_timeout),
+            sent: evidence.map(Evidence::scenario_values).unwrap_or_default(),
+            ..self.options.clone()
+        };
+        let Some(run) = run else { return HistoryRequirements { options, rules: self.rules.clone() } };
+
+        if let Some(evidence) = evidence {
+            options.is_partial = evidence.setting.settled_at_ns.is_some();
+            options.has_one_node = evidence.setting.nodes.len() == 1;
+        }
+        self.inherit(run, options)
     }
 
-    /// Puts the requirements of a history's run into `options` and the returned rules, unless the arguments give the
-    /// requirement themselves. If they name a workload or a checker, only a run with client programs passes them on,
-    /// because its options also describe its system, such as whether a lock is re-entrant.
-    fn inherit(&self, run: &RecordedRun, options: &mut check::CheckerOptions) -> StoredRules {
+    /// Adds the requirements of a history's run, except those that the arguments give themselves.
+    fn inherit(&self, run: &RecordedRun, mut options: check::CheckerOptions) -> HistoryRequirements {
         // With only `--checker`, the workload is `custom`, which need not be the run's.
-        let is_runs_workload = self.workload.is_none() || self.arguments.table.has("workload");
-        let has_client_programs = run.has_client_programs && is_runs_workload;
-        let inherits = |name| (self.workload.is_none() || has_client_programs) && !self.arguments.table.has(name);
-        if let Some(models) = run.models.as_ref().filter(|_| inherits("consistency-models")) {
+        let has_same_workload = self.workload.is_none() || self.arguments.table.has("workload");
+        let has_client_programs = run.has_client_programs && has_same_workload;
+        // Naming a workload discards the run's requirements. A run with client programs is the exception, because its
+        // options also describe its system, such as whether a lock is re-entrant.
+        let follows_run = self.workload.is_none() || has_client_programs;
+        let inherits = |option| follows_run && !self.arguments.table.has(option);
+
+        if inherits("consistency-models")
+            && let Some(models) = &run.models
+        {
             options.consistency_models.clone_from(models);
         }
         if inherits("availability") {
             options.availability = run.availability;
         }
+
         let is_strict = if inherits("strict") { run.is_strict } else { self.rules.is_strict };
-        let run_findings = if is_strict && is_runs_workload { run.findings() } else { Vec::new() };
-        StoredRules { is_strict, has_client_programs, run_findings, ..self.rules.clone() }
+        let run_findings = if is_strict && has_same_workload { run.findings() } else { Vec::new() };
+        let rules = StoredRules { is_strict, has_client_programs, run_findings, ..self.rules.clone() };
+        HistoryRequirements { options, rules }
     }
 
-    /// Reads the history from `file`, or from stdin if there is no file, and returns it with its workload and any
-    /// note on its times. `run` is what the journal beside the file records.
-    fn read(
+    /// Judges a history. Fails if it is ambiguous, or if its verdict depends on an order that the user has not chosen.
+    fn judge(
         &self,
-        file: Option<&Path>,
-        run: Option<&RunInfo>,
-    ) -> Result<(WorkloadKind, History, Option<Note>), HistoryError> {
-        let _activity = Activity::begin("reading the history");
-        let opened = file.map(open).transpose()?;
-        let workload = self.workload.or(run.map(|run| run.workload)).or_else(|| workload_of_folder(folder_of(file?)));
-        let workload = workload.ok_or(HistoryError::NoWorkload)?;
-        if workload == WorkloadKind::Custom && self.rules.checker.is_none() {
-            return Err(HistoryError::Mismatch(NEEDS_CHECKER.to_owned()));
+        source: &HistorySource,
+        loaded: &LoadedHistory,
+        run: Option<&RecordedRun>,
+        required: &HistoryRequirements,
+    ) -> Result<StoredJudgement, HistoryError> {
+        let HistoryRequirements { options, rules } = required;
+        let judged = judge_stored(loaded.workload, &loaded.history, options, source.read_counts().as_ref(), rules);
+
+        // A test with client programs is undecided if its history is ambiguous, and checking its folder must agree. A
+        // checker program may still refute such a history.
+        let accepts_ambiguity = rules.has_client_programs || rules.checker.is_some();
+        if !accepts_ambiguity && let Some(problem) = judged.ambiguity() {
+            return Err(HistoryError::Ambiguous(problem.to_string()));
         }
-        let history = unprepared(opened.map_or_else(|| decoded(io::stdin()), Ok))?;
-        let note = history::has_unread_time(&history).then_some(Note::UnreadTimes);
-        let mut history = prepared(history, workload)?;
-        if self.arguments.order == Some(Order::Time) {
-            history = history::by_time(&history).ok_or(HistoryError::NoTimes)?;
+
+        // A test appends its operations as they happen, so its order is not in doubt.
+        let is_from_test = run.and_then(RecordedRun::verdict).is_some();
+        let in_file_order = judged.assessment.verdict;
+        if !is_from_test
+            && let Some(in_time_order) = self.verdict_by_time(loaded, required)
+            && in_time_order != in_file_order
+        {
+            return Err(HistoryError::TwoOrders(in_file_order, in_time_order));
         }
-        let initial = &self.options.initial_value;
-        if workload.descriptor().data != Data::Versions || initial.is_nil() {
-            return Ok((workload, history, note));
+        Ok(judged)
+    }
+
+    /// Returns the verdict in time order, if that order differs from the file's and the user has not chosen one.
+    fn verdict_by_time(&self, loaded: &LoadedHistory, required: &HistoryRequirements) -> Option<Verdict> {
+        if self.arguments.order.is_some() || history::steps_back(&loaded.history) == 0 {
+            return None;
         }
-        let history = shape::with_initial_as_nil(history, initial);
-        Ok((workload, history.map_err(|error| HistoryError::Mismatch(error.to_string()))?, note))
+        let options =
+            check::CheckerOptions { budget: time_limit(self.report.check_timeout), ..required.options.clone() };
+        let sorted = history::by_time(&loaded.history)?;
+        Some(judge_stored(loaded.workload, &sorted, &options, None, &required.rules).assessment.verdict)
+    }
+
+    /// Returns the notes on a history's times, on the ways in which its check differs from its run, and on unused
+    /// options.
+    fn notes(
+        &self,
+        loaded: &LoadedHistory,
+        run: Option<&RecordedRun>,
+        required: &HistoryRequirements,
+        verdict: Verdict,
+    ) -> Vec<Note> {
+        let mut notes = Vec::new();
+        if loaded.has_unread_times {
+            notes.push(Note::UnreadTimes);
+        }
+
+        if let Some(run) = run {
+            notes.extend(run.notes(&required.rules, &required.options, verdict));
+            let has_transactions = matches!(loaded.workload.descriptor().data, Data::Lists | Data::Versions);
+            let assumes_model = has_transactions && !self.arguments.table.has("consistency-models");
+            if assumes_model && verdict == Verdict::False && run.may_have_weaker_models() {
+                notes.push(Note::UnknownModels);
+            }
+        }
+
+        notes.extend(self.unused_options(loaded.workload));
+        notes
+    }
+
+    /// Explains a history that is not valid, if a requested format shows explanations. Without a journal, the
+    /// explanations rest on the history alone.
+    fn explain(
+        &self,
+        source: &HistorySource,
+        evidence: Option<&Evidence<'_>>,
+        assessment: &Assessment,
+        rules: &StoredRules,
+    ) -> SelectedFindings {
+        let has_only_json = self.report.json && self.report.junit.is_none() && self.report.markdown.is_none();
+        if assessment.verdict == Verdict::True || has_only_json {
+            return SelectedFindings::default();
+        }
+
+        let results = &assessment.results;
+        let Some((evidence, folder)) = evidence.zip(source.folder()) else {
+            let context = Findings::of_history(results).full_report();
+            return SelectedFindings { context, ..SelectedFindings::default() };
+        };
+
+        let counts_extended = rules.is_strict || !results.workload.requested_violations().is_empty();
+        let mut findings = Findings::of(evidence, Some(results), counts_extended);
+        findings.add_locations(evidence, &Locations::stored(folder));
+        findings.short_report(&[], folder)
+    }
+
+    /// Prints the report of one history, as JSON or as text.
+    fn print(&self, source: &HistorySource, report: &HistoryReport, output: &mut Output<'_>) -> io::Result<()> {
+        let HistoryReport { workload, judged, edn, explained } = report;
+        if self.report.json {
+            return writeln!(output.writer, "{}", edn.to_json());
+        }
+
+        if let Some(info) = source.run_info() {
+            print_tested(&one_line(&info.tested), output.writer)?;
+        }
+        if self.report.verbose {
+            print_results(output.writer, edn)?;
+        }
+
+        let notes = judged.notes.iter().map(ToString::to_string).collect();
+        let context = SummaryContext { notes, ..SummaryContext::default() };
+        let summary = summary(&judged.assessment, &context, output.screen);
+        let closing = self.closing(*workload, judged, output.screen);
+        write!(output.writer, "{}", summary.header)?;
+        print_ending(output.writer, output.screen, explained, &[], &summary.footer, &closing)
+    }
+
+    /// Reports, in every requested format, why the history `name` cannot be checked.
+    fn refuse(&mut self, name: &str, problem: &HistoryError, output: &mut Output<'_>) -> io::Result<()> {
+        let message = format!("{} cannot be checked: {problem}", quote(name));
+        let json = json_error(&message);
+        self.write_files(name, || json.clone(), Err(&message), &[]);
+        if self.report.json { writeln!(output.writer, "{json}") } else { output.print(message) }
     }
 
     /// Adds the result for the history `name`, or the reason why it has none, to the requested files.
@@ -391,32 +456,39 @@ impl<'a> CheckPlan<'a> {
 
     /// Returns a note for each given option that the workload does not use.
     fn unused_options(&self, workload: WorkloadKind) -> Vec<Note> {
-        let (data, arguments) = (workload.descriptor().data, self.arguments);
-        let has_time_limit = self.rules.checker.is_some() || workload.searches();
-        let unused = [
-            ("--initial-value", arguments.initial_value.is_some() && !workload.uses_initial_value()),
-            ("--check-timeout", arguments.check_timeout.check_timeout.is_some() && !has_time_limit),
-            ("--strict", self.rules.is_strict && matches!(data, Data::Nothing | Data::Ids)),
-        ];
-        let unused =
-            unused.into_iter().filter(|(_, is_unused)| *is_unused).map(|(name, _)| Note::UnusedOption(name, workload));
-        let models = workload
-            .unused_models(&self.options.consistency_models)
-            .filter(|_| arguments.table.has("consistency-models"));
-        models.map(Note::NotChecked).into_iter().chain(unused).collect()
+        let mut notes = Vec::new();
+        if self.arguments.table.has("consistency-models") {
+            notes.extend(workload.unused_models(&self.options.consistency_models).map(Note::NotChecked));
+        }
+        if self.arguments.initial_value.is_some() && !workload.uses_initial_value() {
+            notes.push(Note::UnusedOption("--initial-value", workload));
+        }
+
+        let uses_timeout = self.rules.checker.is_some() || workload.searches();
+        if self.arguments.check_timeout.check_timeout.is_some() && !uses_timeout {
+            notes.push(Note::UnusedOption("--check-timeout", workload));
+        }
+        let has_strict_checks = !matches!(workload.descriptor().data, Data::Nothing | Data::Ids);
+        if self.rules.is_strict && !has_strict_checks {
+            notes.push(Note::UnusedOption("--strict", workload));
+        }
+        notes
     }
 
     /// Returns the closing lines of a report. A history that fails only the statistics rule gets its own message, so
     /// that the failure is not mistaken for a consistency violation.
     fn closing(&self, workload: WorkloadKind, judged: &StoredJudgement, screen: Screen) -> String {
         if !judged.fails_only_stats() {
-            return closing(&judged.assessment, false, screen);
+            let is_challenge = false;
+            return closing(&judged.assessment, is_challenge, screen);
         }
-        let uses_registers = workload.descriptor().data == Data::Registers;
-        let passes = match (self.rules.checker.is_some(), uses_registers) {
-            (true, _) => "passes the checkers",
-            (false, true) => "is linearizable",
-            (false, false) => "passes the workload's checker",
+
+        let passes = if self.rules.checker.is_some() {
+            "passes the checkers"
+        } else if workload.descriptor().data == Data::Registers {
+            "is linearizable"
+        } else {
+            "passes the workload's checker"
         };
         let message = format!(
             "The history {passes}, but it fails Maelstrom's statistics rule that every kind of operation must succeed \
@@ -430,7 +502,8 @@ impl<'a> CheckPlan<'a> {
 fn checker_problem(checker: Option<&Path>, workload: Option<WorkloadKind>) -> Option<String> {
     match checker {
         Some(path) => executable(path).err().map(|why| format!("{} cannot be executed: {why}", path.display())),
-        None => (workload == Some(WorkloadKind::Custom)).then(|| NEEDS_CHECKER.to_owned()),
+        None if workload == Some(WorkloadKind::Custom) => Some(NEEDS_CHECKER.to_owned()),
+        None => None,
     }
 }
 
@@ -438,53 +511,4 @@ fn checker_problem(checker: Option<&Path>, workload: Option<WorkloadKind>) -> Op
 fn initial_value(text: &str) -> Result<Value, String> {
     let value = edn::read(text).map_err(|error| error.to_string())?;
     Ok(if let Value::Symbol(word) = value { Value::Str(word) } else { value })
-}
-
-/// Returns the workload of a run without a journal, which Maelstrom and every release store in `WORKLOAD/START-TIME`.
-fn workload_of_folder(folder: &Path) -> Option<WorkloadKind> {
-    let folder = folder.canonicalize().ok()?;
-    let (date, _) = folder.file_name()?.to_str()?.split_once('T')?;
-    date.parse::<u32>().ok()?;
-    WorkloadKind::named(folder.parent()?.file_name()?.to_str()?).ok()
-}
-
-/// Reads the message counts from a results file, because a history does not contain them.
-fn counts(results: &Path) -> Option<Counts> {
-    let results = edn::read(&text_file::read(results).ok()?).ok()?;
-    let net = results.get("net")?;
-    let traffic = |group: &str| {
-        let count = |key: &str| usize::try_from(net.get(group)?.get(key)?.as_int()?).ok();
-        Some(Traffic { send: count("send-count")?, recv: count("recv-count")?, msg: count("msg-count")? })
-    };
-    Some(Counts { all: traffic("all")?, clients: traffic("clients")?, servers: traffic("servers")? })
-}
-
-/// Returns the history file in `path` if it is a folder, and otherwise `path` itself.
-pub(super) fn file(path: PathBuf) -> PathBuf {
-    if !path.is_dir() {
-        return path;
-    }
-    let mut files = HISTORY_FILES.iter().map(|name| path.join(name));
-    files.find(|file| file.exists()).unwrap_or_else(|| path.join(HISTORY_FILES[0]))
-}
-
-/// Reads a history and checks that its operations belong to the workload.
-pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, HistoryError> {
-    let history = unprepared(open(file))?;
-    // A minimal test may need no operation at all.
-    if history.client_ops().next().is_none() { Ok(history) } else { prepared(history, workload) }
-}
-
-/// Reads the history of the run in `folder` together with the operations after it, if the run has kept them.
-pub(super) fn whole_history(folder: &Path, setting: &RunInfo) -> Result<Option<History>, HistoryError> {
-    let file = folder.join(WHOLE_HISTORY);
-    if file.exists() { history(&file, setting.workload).map(Some) } else { Ok(None) }
-}
-
-fn unprepared(text: io::Result<Box<dyn BufRead>>) -> Result<History, HistoryError> {
-    history::read(text?).map_err(|error| HistoryError::Malformed(error.to_string()))
-}
-
-fn prepared(history: History, workload: WorkloadKind) -> Result<History, HistoryError> {
-    shape::prepared(workload, history).map_err(|error| HistoryError::Mismatch(error.to_string()))
 }

@@ -51,15 +51,16 @@ fn with_values(argument: Arg) -> Arg {
 fn with_lists(shell: Shell, script: &str) -> String {
     let names = Fault::ALL.map(Fault::name).join(" ");
     match shell {
+        // Complete the text after the last comma, and keep the text before it as a prefix.
         Shell::Bash => script.replace(
             &format!("compgen -W \"{names}\" -- \"${{cur}}\""),
             &format!("compgen -P \"${{cur%\"${{cur##*,}}\"}}\" -W \"{names}\" -- \"${{cur##*,}}\""),
         ),
         Shell::Zsh => script.replace(&format!(":({names})"), &format!(":_values -s , fault {names}")),
         Shell::Fish => {
-            let list = Fault::ALL.map(|fault| format!("{}\\t''", fault.name())).join("\n");
-            let each = format!("(__fish_complete_list , 'string split \\\" \\\" \\\"{names}\\\"')");
-            script.replace(&format!("-a \"{list}\""), &format!("-a \"{each}\""))
+            let generated = Fault::ALL.map(|fault| format!("{}\\t''", fault.name())).join("\n");
+            let patched = format!("(__fish_complete_list , 'string split \\\" \\\" \\\"{names}\\\"')");
+            script.replace(&format!("-a \"{generated}\""), &format!("-a \"{patched}\""))
         }
         Shell::Elvish | Shell::PowerShell | _ => script.to_owned(),
     }

@@ -15,8 +15,8 @@ use gossip_gloomers_simulator::config::options::BareNumber;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
-use super::check::{HistoryError, file, history, whole_history};
 use super::options::{CommonArguments, OptionReader, StoreConfigFile};
+use super::stored_history::{HistoryError, history, history_file, whole_history};
 use super::stored_run::{self, RunError, folder_of};
 use super::{Output, reject};
 use crate::exit_status::{BAD_ARGUMENTS, BROKEN, VALID};
@@ -87,11 +87,14 @@ pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::
     if let Err(rejection) = reader.check() {
         return reject(&rejection, output);
     }
+
     let run = arguments.run.clone().unwrap_or_else(|| output.store.join("latest"));
     match save(arguments, at, &run) {
         Ok((summary, files)) => {
             output.print(summary)?;
-            files.iter().try_for_each(|file| writeln!(output.writer, "{}", one_line(&command(file))))?;
+            for file in &files {
+                writeln!(output.writer, "{}", one_line(&command(file)))?;
+            }
             Ok(VALID)
         }
         Err(problem) => {
@@ -105,59 +108,92 @@ pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::
 /// Replays the run. Returns a sentence that says where the replay stopped, and the core files.
 fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<(String, Vec<CoreFile>), DebugError> {
     let activity = Activity::begin("reading the run");
-    let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
-    let (history, config) = (history(&file(folder.to_owned()), setting.workload)?, stored_run::test(folder)?);
+    let folder = folder_of(run);
+    let (setting, journal) = stored_run::messages(run)?;
+    let history = history(&history_file(folder.to_owned()), setting.workload)?;
+    let config = stored_run::test(folder)?;
     let history = whole_history(folder, &setting)?.unwrap_or(history);
+
     let evidence = Evidence::new(&setting, &history, &journal);
-    let StopPoint { instant, node, description, name } =
-        target(arguments, at, &evidence).map_err(DebugError::NotFound)?;
-    let only_node = (setting.nodes.len() == 1).then(|| &*setting.nodes[0]);
-    let node = arguments.node.as_deref().or(node).or(only_node);
-    let node = node.ok_or_else(|| DebugError::NotFound("the run has several nodes; choose one with --node".into()))?;
-    let unknown = || DebugError::NotFound(format!("there is no node named {}", quote(node)));
-    let index = evidence.host_index(node).ok_or_else(unknown)?;
+    let stop = stop_point(arguments, at, &evidence).map_err(DebugError::NotFound)?;
+    let node = match arguments.node.as_deref().or(stop.node) {
+        Some(node) => node,
+        None => only_node(&setting.nodes)?,
+    };
+    let Some(host_index) = evidence.host_index(node) else {
+        return Err(DebugError::NotFound(format!("there is no node named {}", quote(node))));
+    };
 
     let _activity = activity.then("replaying the test");
     // The next test moves the link `latest`, which would break the printed command.
-    let folder = folder.read_link().map_or_else(|_| folder.to_owned(), |target| folder.with_file_name(target));
-    let files =
-        cores::write(&config, &evidence, (index, instant), &folder.join(format!("{}-{name}", file_name(node))))?;
-    Ok((format!("The replay stopped {description}. To inspect {node} at that instant, run:"), files))
+    let core_path = follow_link(folder).join(format!("{}-{}", file_name(node), stop.name));
+    let files = cores::write(&config, &evidence, (host_index, stop.instant), &core_path)?;
+    Ok((format!("The replay stopped {}. To inspect {node} at that instant, run:", stop.description), files))
 }
 
-fn target<'a>(
+fn only_node(nodes: &[String]) -> Result<&str, DebugError> {
+    match nodes {
+        [node] => Ok(node),
+        _ => Err(DebugError::NotFound("the run has several nodes; choose one with --node".into())),
+    }
+}
+
+/// Returns the target of a symbolic link, and any other path as it is.
+fn follow_link(path: &Path) -> PathBuf {
+    match path.read_link() {
+        Ok(target) => path.with_file_name(target),
+        Err(_) => path.to_owned(),
+    }
+}
+
+/// Finds the instant that `--message`, `--op` or `--at` names. `at` is the parsed value of `--at`.
+fn stop_point<'a>(
     arguments: &DebugArguments,
     at: Option<Duration>,
     evidence: &Evidence<'a>,
 ) -> Result<StopPoint<'a>, String> {
     if let Some(id) = arguments.message {
         let record = evidence.journal.records().iter().find(|record| record.id == id);
-        return of_message(evidence, record.ok_or_else(|| format!("the journal has no message {id}"))?);
+        return stop_at_message(evidence, record.ok_or_else(|| format!("the journal has no message {id}"))?);
     }
-    if let Some(op) = arguments.op {
-        let (node, during) =
-            evidence.extent_of(op).ok_or_else(|| format!("there is no client operation with index {op}"))?;
-        let without_reply = || StopPoint {
-            instant: Instant::Before(evidence.time(*during.end())),
-            node: Some(node),
-            description: format!("at {}, when the operation was still without a reply", seconds(*during.end())),
-            name: format!("op-{op}"),
-        };
-        return evidence.reply_of(op).map_or_else(|| Ok(without_reply()), |reply| of_message(evidence, reply));
+    if let Some(index) = arguments.op {
+        return stop_at_operation(evidence, index);
     }
+
     let at = at.expect("the parser requires an instant");
-    let us = i64::try_from(at.as_micros()).unwrap_or(i64::MAX);
+    let at_us = i64::try_from(at.as_micros()).unwrap_or(i64::MAX);
     // Include what happens within that microsecond, because reports round times down.
-    let instant = Instant::Before(evidence.time(us) + Duration::from_micros(1));
-    Ok(StopPoint { instant, node: None, description: format!("at {}", seconds(us)), name: format!("{us}us") })
+    let instant = Instant::Before(evidence.time(at_us) + Duration::from_micros(1));
+    Ok(StopPoint { instant, node: None, description: format!("at {}", seconds(at_us)), name: format!("{at_us}us") })
 }
 
-fn of_message<'a>(evidence: &Evidence<'_>, record: &'a MessageRecord) -> Result<StopPoint<'a>, String> {
-    let (MessageRecord { id, src, dest, .. }, name) = (record, format!("message-{}", record.id));
+/// Stops at the reply to an operation, or at the operation's end if it has no reply.
+fn stop_at_operation<'a>(evidence: &Evidence<'a>, index: u64) -> Result<StopPoint<'a>, String> {
+    let Some((node, during)) = evidence.extent_of(index) else {
+        return Err(format!("there is no client operation with index {index}"));
+    };
+    if let Some(reply) = evidence.reply_of(index) {
+        return stop_at_message(evidence, reply);
+    }
+
+    let end_us = *during.end();
+    Ok(StopPoint {
+        instant: Instant::Before(evidence.time(end_us)),
+        node: Some(node),
+        description: format!("at {}, when the operation was still without a reply", seconds(end_us)),
+        name: format!("op-{index}"),
+    })
+}
+
+/// Stops while a node sends the message. If the sender is not a node, stops just before the message arrives.
+fn stop_at_message<'a>(evidence: &Evidence<'_>, record: &'a MessageRecord) -> Result<StopPoint<'a>, String> {
+    let MessageRecord { id, src, dest, .. } = record;
+    let name = format!("message-{id}");
     if evidence.node_index(src).is_some() {
         let description = format!("at {}, as {src} was sending message {id}", seconds(evidence.us(record.sent)));
         return Ok(StopPoint { instant: Instant::Sending(record), node: Some(src), description, name });
     }
+
     let arrival =
         record.arrivals().next().ok_or_else(|| format!("message {id} from {src} did not reach {dest} in this run"))?;
     let description = format!("at {}, just before {dest} received message {id}", seconds(evidence.us(arrival)));

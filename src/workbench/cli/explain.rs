@@ -18,9 +18,9 @@ use gossip_gloomers_simulator::judge::{AddedFindings, Layout, check_with_trials}
 use gossip_gloomers_simulator::runner::activity::Activity;
 use serde::Serialize;
 
-use super::check::{HistoryError, file, history, whole_history};
 use super::options::{CommonArguments, JsonFile, OUTPUT, StoreConfigFile};
 use super::output::warn;
+use super::stored_history::{HistoryError, history, history_file, whole_history};
 use super::stored_run::{self, RunError, folder_of};
 use super::{Output, print_tested};
 use crate::exit_status::{BAD_ARGUMENTS, BROKEN, VALID};
@@ -96,51 +96,94 @@ pub(super) enum ExplainError {
     NotFound(String),
 }
 
+/// The explanations of a stored run.
+struct ExplainedRun {
+    /// The name of the program under test, which is empty if it is unknown.
+    tested: String,
+    findings: Findings,
+}
+
 /// Prints the explanations. The exit status is 0 even if the explained run failed or could not start.
 pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> io::Result<u8> {
     let json_file = arguments.file.json_file.as_deref();
     json_lines::clear(json_file);
-    let folder = arguments.run.clone().unwrap_or_else(|| output.store.join("latest"));
-    let [current, latest] = ["current", "latest"].map(|link| linked(output.store, link));
-    let unfinished = current.filter(|current| arguments.run.is_none() && Some(current) != latest.as_ref());
-    let last = unfinished.as_ref().unwrap_or(&folder);
-    if let Ok(error) = text_file::read(last.join(ERROR)) {
-        output.print(format_args!("{} could not be run: {}", last.display(), error.trim_end()))?;
+
+    let selection = RunSelection::new(arguments.run.as_deref(), output.store);
+    let newest = selection.unfinished.as_ref().unwrap_or(&selection.path);
+    if let Ok(error) = text_file::read(newest.join(ERROR)) {
+        output.print(format_args!("{} could not be run: {}", newest.display(), error.trim_end()))?;
         return Ok(VALID);
     }
-    match explained(arguments, &folder) {
-        Ok((tested, findings)) => {
-            let json = to_json(&findings)?;
-            if let Some(why) = json_lines::append(json_file, || json.clone()) {
-                warn(why);
-                return Ok(BROKEN);
-            }
-            if arguments.json {
-                writeln!(output.writer, "{json}")?;
-                return Ok(VALID);
-            }
-            if let Some(last) = unfinished {
-                let last = last.display();
-                output.print(format_args!("The latest test, {last}, did not finish. Explaining the previous test:"))?;
-                writeln!(output.writer)?;
-            }
-            print_tested(&one_line(&tested), output.writer)?;
-            if findings.explanations.is_empty() {
-                let run = arguments.run.as_ref().or(latest.as_ref()).unwrap_or(&folder);
-                let run = run.display();
-                output.print(format_args!(
-                    "There is nothing to explain in {run}. See results.edn for the result of each check."
-                ))?;
-            }
-            let lines = findings.full_report();
-            print_lines(output.writer, output.screen, lines.get(usize::from(tested.is_empty())..).unwrap_or_default())?;
-            Ok(VALID)
-        }
+
+    let explained = match explain_run(arguments, &selection.path) {
+        Ok(explained) => explained,
         Err(problem) => {
-            output.print(format_args!("Cannot explain {}: {problem}", folder.display()))?;
-            Ok(BAD_ARGUMENTS)
+            output.print(format_args!("Cannot explain {}: {problem}", selection.path.display()))?;
+            return Ok(BAD_ARGUMENTS);
         }
+    };
+
+    let json = to_json(&explained.findings)?;
+    if let Some(write_error) = json_lines::append(json_file, || json.clone()) {
+        warn(write_error);
+        return Ok(BROKEN);
     }
+    if arguments.json {
+        writeln!(output.writer, "{json}")?;
+    } else {
+        print_text(&selection, &explained, output)?;
+    }
+    Ok(VALID)
+}
+
+/// The run that the command explains.
+struct RunSelection {
+    /// The user's argument, or else the store's link `latest`.
+    path: PathBuf,
+    /// The user's argument, or else the folder that the link leads to.
+    resolved: PathBuf,
+    /// A newer run that was passed over because it did not finish.
+    unfinished: Option<PathBuf>,
+}
+
+impl RunSelection {
+    /// Selects the run that the user has named, or else the last one in the store that finished.
+    fn new(named: Option<&Path>, store: &Path) -> Self {
+        if let Some(run) = named {
+            return Self { path: run.to_owned(), resolved: run.to_owned(), unfinished: None };
+        }
+        let last_started = linked(store, "current");
+        let last_finished = linked(store, "latest");
+        let unfinished = if last_started == last_finished { None } else { last_started };
+        let path = store.join("latest");
+        Self { resolved: last_finished.unwrap_or_else(|| path.clone()), path, unfinished }
+    }
+}
+
+/// Prints the explanations for a human reader.
+fn print_text(selection: &RunSelection, explained: &ExplainedRun, output: &mut Output<'_>) -> io::Result<()> {
+    let ExplainedRun { tested, findings } = explained;
+    if let Some(unfinished) = &selection.unfinished {
+        let run = unfinished.display();
+        output.print(format_args!("The latest test, {run}, did not finish. Explaining the previous test:"))?;
+        writeln!(output.writer)?;
+    }
+
+    print_tested(&one_line(tested), output.writer)?;
+    if findings.explanations.is_empty() {
+        let run = selection.resolved.display();
+        output.print(format_args!(
+            "There is nothing to explain in {run}. See results.edn for the result of each check."
+        ))?;
+    }
+
+    // The report starts with a blank line, which is needed only below the name of the program.
+    let report = findings.full_report();
+    let lines = match report.as_slice() {
+        [_blank, rest @ ..] if tested.is_empty() => rest,
+        whole => whole,
+    };
+    print_lines(output.writer, output.screen, lines)
 }
 
 /// Resolves a symbolic link in the store, such as `latest`, to its run folder.
@@ -159,84 +202,131 @@ fn to_json(findings: &Findings) -> serde_json::Result<String> {
         #[serde(skip_serializing_if = "<[_]>::is_empty")]
         minimal_test: &'a [Explanation],
     }
-    let minimal = |it: &Explanation| if it.topic.is_cause() { findings.of_minimal_test.as_slice() } else { &[] };
-    let mut entries: Vec<_> =
-        findings.explanations.iter().map(|it| Entry { explanation: it, minimal_test: minimal(it) }).collect();
+
+    let mut entries = Vec::new();
+    for explanation in &findings.explanations {
+        let minimal_test = if explanation.topic.is_cause() { findings.of_minimal_test.as_slice() } else { &[] };
+        entries.push(Entry { explanation, minimal_test });
+    }
     // Put causes last: scripts that predate the cause search expect the first entry to be an anomaly.
     entries.sort_by_key(|entry| entry.explanation.topic.is_cause());
     serde_json::to_string(&entries)
 }
 
-/// Returns the name of the program under test and the explanations for `run`, a run's folder or a file in it.
-fn explained(arguments: &ExplainArguments, run: &Path) -> Result<(String, Findings), ExplainError> {
+/// Answers the question in the arguments, or else explains all failures. `run` is a run's folder or a file in it.
+fn explain_run(arguments: &ExplainArguments, run: &Path) -> Result<ExplainedRun, ExplainError> {
     let activity = Activity::begin("reading the run");
-    let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
-    let history = history(&file(run.to_owned()), setting.workload)?;
+    let folder = folder_of(run);
+    let (setting, journal) = stored_run::messages(run)?;
+    let history = history(&history_file(run.to_owned()), setting.workload)?;
     let whole_history = whole_history(folder, &setting)?;
+
     let activity = activity.then("explaining the run");
     let evidence = Evidence::new(&setting, whole_history.as_ref().unwrap_or(&history), &journal);
     let tested = setting.tested.clone();
-    if arguments.unreached {
-        return Ok((tested, vec![unreached::explain(&stored_run::test(folder)?, &evidence)?].into()));
+    if let Some(findings) = answer(arguments, &evidence, folder)? {
+        return Ok(ExplainedRun { tested, findings });
     }
-    let question = question(arguments)?;
-    let mut findings = match &question {
-        Some(question) => question.answer(&evidence).map_err(|error| ExplainError::NotFound(error.to_string()))?.into(),
-        None => all_findings(&evidence, &history, folder),
-    };
-    let locations = if arguments.replay {
-        Locations::find(&stored_run::test(folder)?, &evidence, &findings.explanations, &[], false)
-    } else {
-        Locations::stored(folder)
-    };
-    if question.is_some() {
-        locations.annotate(&evidence, &mut findings.explanations);
-        return Ok((tested, findings));
-    }
+    let mut findings = all_findings(&evidence, &history, folder);
+    let locations = source_locations(arguments, &evidence, &findings, folder)?;
     findings.add_locations(&evidence, &locations);
+
     // The minimal test shows its own progress.
     drop(activity);
     if let Some(cause) = cause::stored(folder) {
-        let minimal = folder.join(MINIMAL_TEST);
-        let minimal = minimal.is_dir().then(|| explained(arguments, &minimal)).and_then(|explained| {
-            explained.inspect_err(|problem| warn(format_args!("Cannot explain {}: {problem}", minimal.display()))).ok()
-        });
-        findings.add_cause(cause, minimal.as_ref().map(|(_, findings)| findings));
+        findings.add_cause(cause, explain_minimal_test(arguments, folder).as_ref());
     }
-    Ok((tested, findings))
+    Ok(ExplainedRun { tested, findings })
+}
+
+/// Answers `--unreached`, `--value`, `--op` or `--node`. Returns `None` if the arguments have none of them.
+fn answer(
+    arguments: &ExplainArguments,
+    evidence: &Evidence<'_>,
+    folder: &Path,
+) -> Result<Option<Findings>, ExplainError> {
+    if arguments.unreached {
+        let branches = unreached::explain(&stored_run::test(folder)?, evidence)?;
+        return Ok(Some(Findings::from(vec![branches])));
+    }
+
+    let Some(question) = question(arguments)? else { return Ok(None) };
+    let explanations = question.answer(evidence).map_err(|error| ExplainError::NotFound(error.to_string()))?;
+    let mut findings = Findings::from(explanations);
+    let locations = source_locations(arguments, evidence, &findings, folder)?;
+    locations.annotate(evidence, &mut findings.explanations);
+    Ok(Some(findings))
+}
+
+/// Returns the source lines that the run has stored. With `--replay`, runs the program again to find them.
+fn source_locations(
+    arguments: &ExplainArguments,
+    evidence: &Evidence<'_>,
+    findings: &Findings,
+    folder: &Path,
+) -> Result<Locations, RunError> {
+    if !arguments.replay {
+        return Ok(Locations::stored(folder));
+    }
+    let config = stored_run::test(folder)?;
+    let is_cut_short = false;
+    Ok(Locations::find(&config, evidence, &findings.explanations, &[], is_cut_short))
+}
+
+/// Explains the minimal test within a run's folder, if there is one. An error only causes a warning.
+fn explain_minimal_test(arguments: &ExplainArguments, folder: &Path) -> Option<Findings> {
+    let minimal = folder.join(MINIMAL_TEST);
+    if !minimal.is_dir() {
+        return None;
+    }
+    match explain_run(arguments, &minimal) {
+        Ok(explained) => Some(explained.findings),
+        Err(problem) => {
+            warn(format_args!("Cannot explain {}: {problem}", minimal.display()));
+            None
+        }
+    }
 }
 
 /// Checks the history again, and explains all anomalies of the run in `folder`. A checker program is not run again.
 fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Findings {
     let setting = evidence.setting;
-    let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
-    let is_partial = setting.settled_at_ns.is_some();
     let options = CheckerOptions {
-        consistency_models,
-        is_partial,
+        consistency_models: setting.models.clone(),
+        sent: evidence.scenario_values(),
+        is_partial: setting.settled_at_ns.is_some(),
         has_one_node: setting.nodes.len() == 1,
         budget: time_limit(CHECK_TIMEOUT),
-        sent,
         ..CheckerOptions::default()
     };
-    let layout = setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
+
+    let layout = Layout { nodes: &setting.nodes, concurrency: setting.concurrency };
+    let layout_for_excuses = if setting.excuses_kills { Some(layout) } else { None };
+    // Unlike `history`, the evidence includes the trial operations that followed the end of the test.
     let may_have_trials = setting.history_end_us.is_some() && !setting.workload.descriptor().data.has_final_state();
     let with_trials = if may_have_trials { Some(evidence.history) } else { None };
-    let report = check_with_trials(setting.workload, history, with_trials, &options, layout).report;
+    let report = check_with_trials(setting.workload, history, with_trials, &options, layout_for_excuses).report;
+
     let results = stored_run::results(folder);
     let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(&results));
     findings.add_failed_checks(evidence, stored_run::failed_checks(&results));
     findings
 }
 
+/// Returns the question that `--value`, `--op` or `--node` asks.
 fn question(arguments: &ExplainArguments) -> Result<Option<Question>, ExplainError> {
-    let read = |text: &String| {
-        let value = json::value(text).or_else(|_| json::value(&Value::str(text.as_str()).to_json()));
-        value.map_err(|source| ExplainError::InvalidValue { text: text.clone(), source })
-    };
     if let Some(value) = &arguments.value {
-        let key = arguments.key.as_ref().map(read).transpose()?;
-        return Ok(Some(Question::Value { key, value: read(value)? }));
+        let key = arguments.key.as_deref().map(parse_value).transpose()?;
+        return Ok(Some(Question::Value { key, value: parse_value(value)? }));
     }
-    Ok(arguments.op.map(Question::Operation).or_else(|| arguments.node.clone().map(Question::Node)))
+    if let Some(index) = arguments.op {
+        return Ok(Some(Question::Operation(index)));
+    }
+    Ok(arguments.node.clone().map(Question::Node))
+}
+
+/// Parses a value as JSON, or else as a string without its quotes.
+fn parse_value(text: &str) -> Result<Value, ExplainError> {
+    let value = json::value(text).or_else(|_| json::value(&Value::str(text).to_json()));
+    value.map_err(|source| ExplainError::InvalidValue { text: text.to_owned(), source })
 }

@@ -24,12 +24,13 @@ pub(super) fn man(arguments: &ManArguments, output: &mut Output<'_>) -> io::Resu
     let mut described = &program;
     for name in &arguments.command {
         let Some(command) = described.find_subcommand(name) else {
-            let whole = described.get_bin_name().unwrap_or("gloomers");
-            output.print(format_args!("Unknown command: {name:?} (see `{whole} --help` for the list)"))?;
+            let parent = described.get_bin_name().unwrap_or("gloomers");
+            output.print(format_args!("Unknown command: {name:?} (see `{parent} --help` for the list)"))?;
             return Ok(BAD_ARGUMENTS);
         };
         described = command;
     }
+
     let mut roff = Vec::new();
     Man::new(described.clone()).source(concat!("gloomers ", env!("CARGO_PKG_VERSION"))).render(&mut roff)?;
     output.writer.write_all(&roff)?;

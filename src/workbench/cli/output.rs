@@ -36,8 +36,10 @@ fn screen_of(stream: &(impl AsFd + IsTerminal)) -> Screen {
     if !stream.is_terminal() {
         return Screen::Redirected;
     }
-    let width = rustix::termios::tcgetwinsize(stream).map_or(0, |size| usize::from(size.ws_col));
-    let width = if width == 0 { DEFAULT_WIDTH } else { width.max(MIN_WIDTH) };
+    let width = match rustix::termios::tcgetwinsize(stream) {
+        Ok(size) if size.ws_col > 0 => usize::from(size.ws_col).max(MIN_WIDTH),
+        Ok(_) | Err(_) => DEFAULT_WIDTH,
+    };
     Screen::Terminal { colors: std::env::var_os("NO_COLOR").is_none(), width }
 }
 
@@ -100,6 +102,7 @@ impl<O: Write, E: Write> Write for ReportWriter<O, E> {
         Ok(bytes.len())
     }
 
+    /// Writes the buffer, and moves on to the next destination after an error. Never fails.
     fn flush(&mut self) -> io::Result<()> {
         let text = self.filter.apply(&String::from_utf8_lossy(&self.buffer));
         if let Destination::Stdout = self.destination
@@ -112,6 +115,8 @@ impl<O: Write, E: Write> Write for ReportWriter<O, E> {
                 writeln!(self.stderr, "Cannot write to stdout ({error}); continuing on stderr:").ok();
             }
         }
+
+        // This includes the text that stdout has just refused.
         if let Destination::Stderr = self.destination
             && self.stderr.write_all(text.as_bytes()).and_then(|()| self.stderr.flush()).is_err()
         {
@@ -133,7 +138,7 @@ mod tests {
     }
 
     impl Disk {
-        fn of(capacity: usize) -> Self {
+        fn with_capacity(capacity: usize) -> Self {
             Self { capacity, written: Vec::new() }
         }
 
@@ -163,7 +168,7 @@ mod tests {
 
     #[test]
     fn output_continues_on_stderr_from_the_line_that_stdout_rejected() {
-        let mut writer = ReportWriter::new(Disk::of(10), Disk::of(1_000));
+        let mut writer = ReportWriter::new(Disk::with_capacity(10), Disk::with_capacity(1_000));
         for line in ["seed\n", "verdict\n", "results\n"] {
             writer.write_all(line.as_bytes()).expect("the writer never fails");
         }
@@ -189,14 +194,14 @@ mod tests {
 
     #[test]
     fn nothing_is_printed_after_a_closed_pipe() {
-        let mut writer = ReportWriter::new(ClosedPipe, Disk::of(1_000));
+        let mut writer = ReportWriter::new(ClosedPipe, Disk::with_capacity(1_000));
         writeln!(writer, "verdict").expect("the writer never fails");
         assert_eq!(writer.stderr.text(), "");
     }
 
     #[test]
     fn while_stdout_works_nothing_goes_to_stderr() {
-        let mut writer = ReportWriter::new(Disk::of(1_000), Disk::of(1_000));
+        let mut writer = ReportWriter::new(Disk::with_capacity(1_000), Disk::with_capacity(1_000));
         write!(writer, "the beginning and ").expect("the writer never fails");
         assert_eq!(writer.stdout.text(), "", "an incomplete line stays in the buffer");
         writeln!(writer, "a line").expect("the writer never fails");
@@ -205,7 +210,7 @@ mod tests {
 
     #[test]
     fn writing_does_not_fail_if_both_are_full() {
-        let mut writer = ReportWriter::new(Disk::of(0), Disk::of(0));
+        let mut writer = ReportWriter::new(Disk::with_capacity(0), Disk::with_capacity(0));
         writer.write_all(b"verdict\n").and_then(|()| writer.write_all(b"results\n")).expect("the writer never fails");
     }
 }

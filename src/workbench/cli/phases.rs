@@ -28,25 +28,33 @@ pub(super) fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolde
 
 /// Runs a test and shows its progress. The nodes' logs and data go into the run folder.
 pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
-    let (logs, data, files) = (Some(store.node_logs()), Some(store.path("data")), Some(store.path("files")));
-    let (log_stderr, call_logs) = (options.log_stderr, options.log_syscalls.then(|| store.path("syscalls")));
-    let host = HostResources { logs, data, files, log_stderr, call_logs, interrupts: Some(interrupts), probe: None };
+    let host = HostResources {
+        logs: Some(store.node_logs()),
+        data: Some(store.path("data")),
+        files: Some(store.path("files")),
+        log_stderr: options.log_stderr,
+        call_logs: if options.log_syscalls { Some(store.path("syscalls")) } else { None },
+        interrupts: Some(interrupts),
+        probe: None,
+    };
     let mut progress = TestProgress::new(options).until(interrupts.catch());
     if options.config.virtual_time {
         progress = progress.in_virtual_time();
     }
+
     let announce = progress.announcer();
-    let ran = judge::execute_until(&options.config, &host, &mut progress, &|kind, failure| {
+    let outcome = judge::execute_until(&options.config, &host, &mut progress, &|kind, failure| {
         let ends_early = options.config.ends_at(kind) && options.until.is_none();
-        // A plan is over in a moment.
+        // The user hears of a failure at once if the test goes on, except for a plan, which is over in a moment.
         if !ends_early && options.config.scenario.plan().is_none() {
             announce(failure);
         }
         ends_early
     });
+
     progress.note_slow_start(&options.config);
     save_scenario(&progress, store);
-    ran
+    outcome
 }
 
 /// Saves the actions entered at the prompt as a scenario file in the run folder.
@@ -62,10 +70,12 @@ fn save_scenario(progress: &TestProgress<'_>, store: &RunFolder) {
 /// Stores the history and the message journal of a test that has run.
 pub(super) fn record<'a>(config: &'a TestConfig, mut outcome: Outcome, store: &mut RunFolder) -> FinishedTest<'a> {
     let _activity = Activity::begin("writing the history");
-    outcome.extended.remarks.extend(store.write_history(&outcome.history).map(Remark::Reported));
+    let remark = store.write_history(&outcome.history);
+    outcome.extended.remarks.extend(remark.map(Remark::Reported));
     if let Some(history) = &outcome.whole_history {
         store.write_whole_history(history);
     }
+
     let test = FinishedTest::new(config, outcome);
     store.write_journal(explain::file::serialize(&test.setting, &test.outcome.journal));
     stored_test::write(config, store);

@@ -12,6 +12,7 @@ use std::time::Instant;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
+use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::OutputTail;
 use gossip_gloomers_simulator::cluster::crash_output::{CrashIdentity, cause};
@@ -37,6 +38,9 @@ const BAR_INTERVAL: Duration = Duration::from_millis(100);
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum rate at which the bar is redrawn.
 const DRAWS_PER_SECOND: u8 = 10;
+/// The minimum time over which the rate of operations is computed, which avoids a division by zero.
+const MIN_RATE_PERIOD: Duration = Duration::from_millis(1);
+const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 /// Shows the progress of one test on stderr.
 #[derive(Debug)]
@@ -44,8 +48,8 @@ pub struct TestProgress<'a> {
     /// The progress bar. Present only if stderr is a terminal that nothing else writes to.
     bar: Option<ProgressBar>,
     quiet: bool,
-    /// Whether to log sent messages and received messages, respectively.
-    messages: (bool, bool),
+    logs_sent: bool,
+    logs_received: bool,
     phase: Phase,
     /// Shows the phase of a test in virtual time if it takes long and operations show no progress.
     activity: Option<Activity>,
@@ -57,10 +61,17 @@ pub struct TestProgress<'a> {
     next_update: NextUpdate,
     /// The kinds of crash that were already reported.
     crash_kinds: Vec<String>,
-    /// The virtual time at which the test first stops for inspection, and the prompt that is shown when it stops.
-    stop: Option<(Duration, Prompt)>,
+    inspection: Option<Inspection>,
     /// The input for the prompt.
     input: BufReader<InterruptibleStdin<'a>>,
+}
+
+/// The stops that `--until` or `--interactive` asks for.
+#[derive(Debug)]
+struct Inspection {
+    /// The virtual time at which the test first stops.
+    first_stop: Duration,
+    prompt: Prompt,
 }
 
 /// Reads stdin, and reports the end of input once a signal is caught.
@@ -88,24 +99,17 @@ enum NextUpdate {
 }
 
 impl<'a> TestProgress<'a> {
-    /// Creates the progress display for a test in real time. There is no bar if anything else writes to stderr during
-    /// the test.
+    /// Creates the progress display for a test in real time.
     pub fn new(options: &TestOptions) -> Self {
-        let &TestOptions { quiet, log_stderr, log_net_send, log_net_recv, .. } = options;
-        let others_write = log_net_send || log_net_recv || log_stderr && !options.config.virtual_time;
-        let bar = (!quiet && !others_write && !options.interactive && io::stderr().is_terminal()).then(|| {
-            let target = ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND);
-            let bar = ProgressBar::with_draw_target(Some(options.config.time_limit.as_secs()), target)
-                .with_finish(ProgressFinish::AndClear);
-            ProgressStyle::with_template("{bar:30} {pos:>3}/{len} s  {msg}").map(|style| bar.set_style(style)).ok();
-            bar
-        });
-        let phase = Phase::Starting;
+        let inspection = options
+            .until
+            .map(|first_stop| Inspection { first_stop, prompt: Prompt::new(&options.config, options.interactive) });
         Self {
-            bar,
-            quiet,
-            messages: (log_net_send, log_net_recv),
-            phase,
+            bar: create_bar(options),
+            quiet: options.quiet,
+            logs_sent: options.log_net_send,
+            logs_received: options.log_net_recv,
+            phase: Phase::Starting,
             activity: None,
             began: Instant::now(),
             start_time: None,
@@ -113,7 +117,7 @@ impl<'a> TestProgress<'a> {
             faults: FaultSpans::default(),
             next_update: NextUpdate::AtTestTime(0),
             crash_kinds: Vec::new(),
-            stop: options.until.map(|at| (at, Prompt::new(&options.config, options.interactive))),
+            inspection,
             input: BufReader::new(InterruptibleStdin(None)),
         }
     }
@@ -132,23 +136,27 @@ impl<'a> TestProgress<'a> {
     /// Returns the test's scenario plus the actions entered at the prompt, or `None` if there is no prompt or the
     /// scenario is empty.
     pub fn scenario(&self) -> Option<&Scenario> {
-        self.stop.as_ref().map(|(_, prompt)| prompt.scenario()).filter(|scenario| !scenario.is_empty())
+        self.inspection.as_ref().map(|it| it.prompt.scenario()).filter(|scenario| !scenario.is_empty())
     }
 
     /// Returns a function that announces the first final failure of a test that goes on.
     pub fn announcer(&self) -> impl Fn(&Failure) + use<> {
-        let (bar, is_done) = (self.bar.clone(), Cell::new(self.quiet));
+        let bar = self.bar.clone();
         let reports_nodes = self.reports_immediately();
+        let may_announce = Cell::new(!self.quiet);
         move |failure| {
-            let is_of_node = matches!(failure.kinds[0].source(), KindSource::Crash | KindSource::Check(Check::Muted));
-            if is_done.replace(true) || is_of_node && reports_nodes {
+            if !may_announce.get() {
                 return;
             }
-            let print = || warn(format_args!("The test has already failed, and goes on ({failure})."));
-            match &bar {
-                Some(bar) => bar.suspend(print),
-                None => print(),
+            may_announce.set(false);
+
+            let first_kind = &failure.kinds[0];
+            let is_node_failure = matches!(first_kind.source(), KindSource::Crash | KindSource::Check(Check::Muted));
+            if is_node_failure && reports_nodes {
+                // `on_death` or `on_muted` reports this failure.
+                return;
             }
+            above_bar(bar.as_ref(), || warn(format_args!("The test has already failed, and goes on ({failure}).")));
         }
     }
 
@@ -156,21 +164,23 @@ impl<'a> TestProgress<'a> {
     pub fn note_slow_start(&self, config: &TestConfig) {
         static NOTED: Once = Once::new();
         let Some((program, start)) = config.subject.program().zip(self.start_time) else { return };
-        let (search_path, total) = (std::env::var_os("PATH").unwrap_or_default(), self.began.elapsed());
+        let search_path = std::env::var_os("PATH").unwrap_or_default();
+        let total = self.began.elapsed();
         if let Some(note) = slow_start::note(program, &search_path, Timing { start, total }, progress_delay()) {
             NOTED.call_once(|| self.print(&note));
         }
     }
 
     /// Returns whether an update is due at test time `time_ns`, and if so schedules the next one.
-    fn is_due(&mut self, time_ns: i64) -> bool {
+    fn take_due_update(&mut self, time_ns: i64) -> bool {
         let interval = if self.bar.is_some() { BAR_INTERVAL } else { LINE_INTERVAL };
         match &mut self.next_update {
             NextUpdate::AtTestTime(next) if time_ns < *next => false,
             NextUpdate::AtTestTime(next) => {
-                let first = *next == 0;
+                let is_first = *next == 0;
                 *next = time_ns + i64::try_from(interval.as_nanos()).expect("the interval is a few seconds at most");
-                self.bar.is_some() || !first
+                // A bar appears at once, but the first line waits for a whole interval.
+                self.bar.is_some() || !is_first
             }
             NextUpdate::AtInstant(next) => {
                 let now = Instant::now();
@@ -194,45 +204,91 @@ impl<'a> TestProgress<'a> {
 
     /// Prints prose, wrapped.
     fn print(&self, text: &str) {
-        self.above_bar(|| warn(text));
+        above_bar(self.bar.as_ref(), || warn(text));
     }
 
     /// Prints a network message or a line of a node's output without wrapping it.
     fn print_verbatim(&self, line: &str) {
-        self.above_bar(|| terminal::print_stderr_line(line));
+        above_bar(self.bar.as_ref(), || terminal::print_stderr_line(line));
     }
 
-    fn above_bar(&self, print: impl FnOnce()) {
-        match &self.bar {
-            Some(bar) => bar.suspend(print),
-            None => print(),
-        }
-    }
-
+    /// Ends the activity of the previous phase, and begins one that shows the current phase if it takes long.
     fn begin_activity(&mut self) {
         self.activity = None;
         // A test in real time announces each phase, and a prompt must not be overwritten.
-        if self.quiet || self.stop.is_some() || self.is_in_real_time() {
+        if self.quiet || self.inspection.is_some() || self.is_in_real_time() {
             return;
         }
-        let activity = Activity::begin(phase_name(self.phase));
-        self.activity = Some(match self.bar.clone().filter(|_| self.phase != Phase::Ending) {
-            Some(bar) => activity.shown_by(move |line| bar.set_message(line.to_owned())),
-            None => activity,
-        });
+
+        let mut activity = Activity::begin(phase_name(self.phase));
+        // The bar is cleared when the last phase begins.
+        if self.phase != Phase::Ending
+            && let Some(bar) = self.bar.clone()
+        {
+            activity = activity.shown_by(move |line| bar.set_message(line.to_owned()));
+        }
+        self.activity = Some(activity);
     }
 
+    /// Shows the name of the phase that has just begun. The last phase clears the bar instead, if there is one.
+    fn announce_phase(&self) {
+        if self.phase == Phase::Ending
+            && let Some(bar) = &self.bar
+        {
+            bar.finish_and_clear();
+            return;
+        }
+        // A test in virtual time may finish almost immediately, so its phases are not announced.
+        if self.quiet || !self.is_in_real_time() {
+            return;
+        }
+
+        let name = phase_name(self.phase);
+        match &self.bar {
+            Some(bar) => {
+                bar.set_message(name);
+                bar.tick();
+            }
+            None => self.print(name),
+        }
+    }
+
+    /// Describes the test up to `time_ns`, as in `50 ops, 9.8/s, 2 faults (active: kill)`.
     #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
     fn state(&self, time_ns: i64) -> String {
-        let rate = self.invoked as f64 / (time_ns as f64 / 1e9).max(0.001);
+        let seconds = time_ns as f64 / NANOS_PER_SECOND as f64;
+        let rate = self.invoked as f64 / seconds.max(MIN_RATE_PERIOD.as_secs_f64());
+        let operations = format!("{} ops, {rate:.1}/s", self.invoked);
+        let fault_count = self.faults.injections().count();
+        if fault_count == 0 {
+            return operations;
+        }
+
         let names: BTreeSet<_> = self.faults.active().map(|span| span.kind.name()).collect();
         let active = if names.is_empty() { "none".to_owned() } else { Vec::from_iter(names).join(", ") };
-        let faults = match self.faults.injections().count() {
-            0 => String::new(),
-            1 => format!(", 1 fault (active: {active})"),
-            count => format!(", {count} faults (active: {active})"),
-        };
-        format!("{} ops, {rate:.1}/s{faults}", self.invoked)
+        format!("{operations}, {} (active: {active})", counted(fault_count, "fault"))
+    }
+}
+
+/// Creates the bar, if progress is wanted and stderr is a terminal that nothing else writes to during the test.
+fn create_bar(options: &TestOptions) -> Option<ProgressBar> {
+    let streams_node_logs = options.log_stderr && !options.config.virtual_time;
+    let shares_stderr = options.log_net_send || options.log_net_recv || streams_node_logs || options.interactive;
+    if options.quiet || shares_stderr || !io::stderr().is_terminal() {
+        return None;
+    }
+
+    let target = ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND);
+    let style = ProgressStyle::with_template("{bar:30} {pos:>3}/{len} s  {msg}").expect("a valid template");
+    let bar = ProgressBar::with_draw_target(Some(options.config.time_limit.as_secs()), target);
+    Some(bar.with_finish(ProgressFinish::AndClear).with_style(style))
+}
+
+/// Hides the bar, if there is one, while `print` writes to stderr.
+fn above_bar(bar: Option<&ProgressBar>, print: impl FnOnce()) {
+    match bar {
+        Some(bar) => bar.suspend(print),
+        None => print(),
     }
 }
 
@@ -242,34 +298,35 @@ impl Watch for TestProgress<'_> {
         if phase == Phase::SettingUp {
             self.start_time = Some(self.began.elapsed());
         }
+
+        // No seed reproduces the operations of a test in real time, so a forced exit must wait for their history.
         let is_irreplaceable = self.is_in_real_time() && !matches!(phase, Phase::Starting | Phase::SettingUp);
         shutdown::set_history(if is_irreplaceable { HistoryState::Unsaved } else { HistoryState::Absent });
+
         self.begin_activity();
-        if let Some((at, _)) = self.stop.as_ref().filter(|(_, prompt)| phase == Phase::Ending && !prompt.has_stopped())
+        if phase == Phase::Ending
+            && let Some(Inspection { first_stop, prompt }) = &self.inspection
+            && !prompt.has_stopped()
         {
-            self.print(&format!("the test ended before it reached --until {}", format_duration(*at)));
+            self.print(&format!("the test ended before it reached --until {}", format_duration(*first_stop)));
         }
-        match &self.bar {
-            Some(bar) if phase == Phase::Ending => bar.finish_and_clear(),
-            // A test in virtual time may finish almost immediately, so its phases are not announced.
-            Some(_) | None if !self.is_in_real_time() => {}
-            Some(bar) => {
-                bar.set_message(phase_name(phase));
-                bar.tick();
-            }
-            None if self.quiet => {}
-            None => self.print(phase_name(phase)),
-        }
+        self.announce_phase();
     }
 
     fn on_op(&mut self, op: &Op) {
         self.faults.push(op);
-        self.invoked += u64::from(op.is_client() && op.kind == OpKind::Invoke);
-        if self.quiet || self.phase != Phase::Main || !self.is_due(op.time) {
+        if op.is_client() && op.kind == OpKind::Invoke {
+            self.invoked += 1;
+        }
+        if self.quiet || self.phase != Phase::Main || !self.take_due_update(op.time) {
             return;
         }
-        self.activity.iter().for_each(Activity::postpone);
-        let seconds = u64::try_from(op.time / 1_000_000_000).expect("operation times are not negative");
+
+        // The phase needs no display of its own while operations show progress.
+        if let Some(activity) = &self.activity {
+            activity.postpone();
+        }
+        let seconds = u64::try_from(op.time / NANOS_PER_SECOND).expect("operation times are not negative");
         match &self.bar {
             Some(bar) => {
                 bar.set_message(self.state(op.time));
@@ -300,11 +357,11 @@ impl Watch for TestProgress<'_> {
     }
 
     fn first_stop(&self) -> Option<Duration> {
-        self.stop.as_ref().map(|(at, _)| *at)
+        self.inspection.as_ref().map(|inspection| inspection.first_stop)
     }
 
     fn on_stop(&mut self, moment: &TestSnapshot) -> Resume {
-        let Some((_, prompt)) = &mut self.stop else { return Resume::Until(None) };
+        let Some(Inspection { prompt, .. }) = &mut self.inspection else { return Resume::Until(None) };
         prompt.ask(moment, &mut self.input, &mut terminal::Stderr::default())
     }
 
@@ -317,11 +374,12 @@ impl Watch for TestProgress<'_> {
     }
 
     fn follows_messages(&self) -> (bool, bool) {
-        if self.stop.is_some() { (true, true) } else { self.messages }
+        let has_prompt = self.inspection.is_some();
+        (self.logs_sent || has_prompt, self.logs_received || has_prompt)
     }
 
     fn on_message(&mut self, line: &str) {
-        if let Some((_, prompt)) = &mut self.stop {
+        if let Some(Inspection { prompt, .. }) = &mut self.inspection {
             prompt.on_message(line);
         } else {
             self.print_verbatim(line);
@@ -345,14 +403,20 @@ mod tests {
         let progress = || TestProgress::new(&options("-w echo --log-stderr"));
         let mut real = progress();
         let seconds = [0, 1, 5, 6, 10, 11];
-        let due: Vec<_> = seconds.into_iter().filter(|second| real.is_due(second * 1_000_000_000 + 1)).collect();
+        let due: Vec<_> =
+            seconds.into_iter().filter(|second| real.take_due_update(second * 1_000_000_000 + 1)).collect();
         assert_eq!(due, [5, 10]);
         let start = Instant::now();
         let mut fast = progress().in_virtual_time();
         // An update may be due after all if this thread has been stalled.
-        assert!((0..1_000).all(|second| !fast.is_due(second * 1_000_000_000)) || start.elapsed() >= progress_delay());
+        assert!(
+            (0..1_000).all(|second| !fast.take_due_update(second * 1_000_000_000))
+                || start.elapsed() >= progress_delay()
+        );
         fast.next_update = NextUpdate::AtInstant(Instant::now());
-        assert!(fast.is_due(1) && (!fast.is_due(1_000_000_000_000) || start.elapsed() >= LINE_INTERVAL));
+        assert!(
+            fast.take_due_update(1) && (!fast.take_due_update(1_000_000_000_000) || start.elapsed() >= LINE_INTERVAL)
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io::{BufRead, Write};
 
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_checker::words::singular_or_plural;
+use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_simulator::runner::{Resume, TestConfig, TestSnapshot};
 use gossip_gloomers_simulator::scenario::{
     ACTIONS, Scenario, ScenarioAction, ScenarioStep, format_duration, parse_duration,
@@ -70,6 +70,7 @@ impl Prompt {
     }
 
     /// Shows the recent messages and reads commands until a command resumes the test. The end of input ends the test.
+    /// A prompt that is not interactive only shows the state, and ends the test.
     pub(super) fn ask(&mut self, moment: &TestSnapshot, input: &mut dyn BufRead, out: &mut dyn Write) -> Resume {
         self.has_stopped = true;
         if !self.is_interactive {
@@ -78,19 +79,13 @@ impl Prompt {
             show_messages(moment, out);
             return Resume::End;
         }
-        if self.omitted > 0 {
-            let omitted = std::mem::take(&mut self.omitted);
-            writeln!(out, "... {omitted} earlier {} not shown", singular_or_plural(omitted, "message", "messages"))
-                .ok();
-        }
-        for line in self.messages.drain(..) {
-            writeln!(out, "{line}").ok();
-        }
+
+        self.flush_recent_messages(out);
         loop {
             write!(out, "{}> ", format_duration(moment.at)).ok();
             out.flush().ok();
             let mut line = Vec::new();
-            if !input.read_until(b'\n', &mut line).is_ok_and(|read| read > 0) {
+            if let Ok(0) | Err(_) = input.read_until(b'\n', &mut line) {
                 writeln!(out).ok();
                 return Resume::End;
             }
@@ -100,59 +95,69 @@ impl Prompt {
         }
     }
 
+    /// Prints the messages since the last stop, and forgets them.
+    fn flush_recent_messages(&mut self, out: &mut dyn Write) {
+        if self.omitted > 0 {
+            writeln!(out, "... {} not shown", counted(self.omitted, "earlier message")).ok();
+            self.omitted = 0;
+        }
+        for line in self.messages.drain(..) {
+            writeln!(out, "{line}").ok();
+        }
+    }
+
     /// Executes one command. Returns how to resume the test, or `None` to prompt again.
     fn command(&mut self, line: &str, moment: &TestSnapshot, out: &mut dyn Write) -> Option<Resume> {
         let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         match (word, rest.trim()) {
-            ("", _) => None,
+            ("", _) => {}
             ("help", _) => {
                 writeln!(out, "{COMMANDS}{ACTIONS}").ok();
-                None
             }
-            ("nodes", _) | ("state", "") => {
-                self.show_nodes(moment, out);
-                None
-            }
-            ("state", name) => {
-                if let Some(node) = self.nodes.iter().position(|node| node == name) {
-                    writeln!(out, "{}", moment.states[node]).ok();
-                } else {
-                    let nodes = self.nodes.join(", ");
-                    print_error(out, format_args!("there is no node {name:?}; the nodes are {}", one_line(&nodes)));
-                }
-                None
-            }
-            ("messages", _) => {
-                show_messages(moment, out);
-                None
-            }
-            ("step" | "continue" | "quit", more) if !more.is_empty() => {
-                print_error(out, format_args!("{word} takes no arguments"));
-                None
-            }
-            ("step", "") => Some(Resume::Step),
-            ("run", time) => {
-                let time = parse_duration(time).inspect_err(|error| print_error(out, error)).ok()?;
-                Some(Resume::Until(Some(moment.at.saturating_add(time))))
-            }
-            ("continue", "") => Some(Resume::Until(None)),
-            ("quit", "") => Some(Resume::End),
-            _ => match ScenarioAction::parse(line, &self.nodes) {
-                Ok(action) if action.is_operation() => {
-                    print_error(out, "only a plan can have operations; use `send` to send a request now");
-                    None
-                }
-                Ok(action) => {
-                    let step = ScenarioStep::new(moment.at, line.to_owned(), action);
-                    self.scenario.add(step.clone());
-                    Some(Resume::Do(step))
-                }
-                Err(why) => {
-                    print_error(out, why);
-                    writeln!(out, "Type \"help\" for a list of commands.").ok();
-                    None
-                }
+            ("nodes", _) | ("state", "") => self.show_nodes(moment, out),
+            ("state", name) => self.show_state(name, moment, out),
+            ("messages", _) => show_messages(moment, out),
+
+            ("step", "") => return Some(Resume::Step),
+            ("continue", "") => return Some(Resume::Until(None)),
+            ("quit", "") => return Some(Resume::End),
+            ("step" | "continue" | "quit", _) => print_error(out, format_args!("{word} takes no arguments")),
+            ("run", time) => match parse_duration(time) {
+                Ok(duration) => return Some(Resume::Until(Some(moment.at.saturating_add(duration)))),
+                Err(error) => print_error(out, error),
             },
+            _ => return self.add_action(line, moment, out).map(Resume::Do),
+        }
+        None
+    }
+
+    /// Adds a fault or a request to the scenario, and returns its step. Prints an error if `line` is neither.
+    fn add_action(&mut self, line: &str, moment: &TestSnapshot, out: &mut dyn Write) -> Option<ScenarioStep> {
+        match ScenarioAction::parse(line, &self.nodes) {
+            Ok(action) if action.is_operation() => {
+                print_error(out, "only a plan can have operations; use `send` to send a request now");
+                None
+            }
+            Ok(action) => {
+                let step = ScenarioStep::new(moment.at, line.to_owned(), action);
+                self.scenario.add(step.clone());
+                Some(step)
+            }
+            Err(error) => {
+                print_error(out, error);
+                writeln!(out, "Type \"help\" for a list of commands.").ok();
+                None
+            }
+        }
+    }
+
+    /// Prints the full state of one node.
+    fn show_state(&self, name: &str, moment: &TestSnapshot, out: &mut dyn Write) {
+        if let Some(index) = self.nodes.iter().position(|node| node == name) {
+            writeln!(out, "{}", moment.states[index]).ok();
+        } else {
+            let nodes = self.nodes.join(", ");
+            print_error(out, format_args!("there is no node {name:?}; the nodes are {}", one_line(&nodes)));
         }
     }
 
@@ -168,24 +173,33 @@ fn print_error(out: &mut dyn Write, error: impl std::fmt::Display) {
     writeln!(out, "{}", wrap_message(Screen::Redirected, &error.to_string())).ok();
 }
 
+/// Lists the first messages in flight, each with the time until it arrives.
 fn show_messages(moment: &TestSnapshot, out: &mut dyn Write) {
     for (due, message) in moment.in_flight.iter().take(MAX_MESSAGES) {
-        let left = due.map(|due| format!("{:.1} ms", due.saturating_sub(moment.at).as_secs_f64() * 1e3));
-        let when = left.map_or_else(|| "is held".to_owned(), |left| format!("arrives in {left:>9}"));
-        writeln!(out, "{when:<20}  {}", truncated(message)).ok();
+        let arrival = match due {
+            Some(due) => {
+                let remaining_ms = due.saturating_sub(moment.at).as_secs_f64() * 1e3;
+                format!("arrives in {remaining_ms:>6.1} ms")
+            }
+            None => "is held".to_owned(),
+        };
+        writeln!(out, "{arrival:<20}  {}", truncated(message)).ok();
     }
-    match moment.in_flight.len() {
-        0 => writeln!(out, "no messages in flight").ok(),
-        count if count > MAX_MESSAGES => writeln!(out, "and {} more", count - MAX_MESSAGES).ok(),
-        _ => None,
-    };
+
+    let count = moment.in_flight.len();
+    if count == 0 {
+        writeln!(out, "no messages in flight").ok();
+    } else if count > MAX_MESSAGES {
+        writeln!(out, "and {} more", count - MAX_MESSAGES).ok();
+    }
 }
 
 /// Escapes newlines in `text` and truncates it to [`MAX_WIDTH`] characters.
 fn truncated(text: &str) -> String {
+    const ELLIPSIS: &str = "...";
     let line = one_line(text);
     if line.chars().count() <= MAX_WIDTH {
         return line.into_owned();
     }
-    line.chars().take(MAX_WIDTH - 3).chain("...".chars()).collect()
+    line.chars().take(MAX_WIDTH - ELLIPSIS.len()).chain(ELLIPSIS.chars()).collect()
 }

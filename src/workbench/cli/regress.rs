@@ -15,7 +15,7 @@ use gossip_gloomers_diagnosis::workers::{default_threads, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
-use gossip_gloomers_simulator::config::options::{Command, Group, TestCommand};
+use gossip_gloomers_simulator::config::options::{Command, Group, Overrides};
 use gossip_gloomers_simulator::judge::{Failure, FailureKind, KnownKinds, failures_by_kind};
 use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest, RunVerdict, read_all};
 use gossip_gloomers_simulator::runner::activity::Activity;
@@ -82,15 +82,31 @@ fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
     let known = arguments.known.read(&mut reader);
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
     reader.check()?;
+
     given.test.virtual_time = !is_real_time(&given, given.test.has_programs());
-    let jobs = jobs.map_or_else(if given.test.virtual_time { default_threads } else { default_jobs }, usize::from);
+    let jobs = match jobs {
+        Some(jobs) => usize::from(jobs),
+        None if given.test.virtual_time => default_threads(),
+        None => default_jobs(),
+    };
+    let tests = read_tests(&arguments.paths, &given, &mut reader)?;
+    Ok(RegressOptions { tests, known, jobs, check_timeout })
+}
+
+/// Reads the tests in `paths` with their names, and applies the `given` options. Fails at the first unusable test.
+fn read_tests(
+    paths: &[PathBuf],
+    given: &Overrides,
+    reader: &mut OptionReader,
+) -> Result<Vec<(String, RegressionTest)>, Rejection> {
     let mut tests = Vec::new();
-    for path in &arguments.paths {
-        let saved = read_all(path).map_err(Rejection::error)?;
-        if saved.is_empty() {
+    for path in paths {
+        let saved_tests = read_all(path).map_err(Rejection::error)?;
+        if saved_tests.is_empty() {
             return Err(Rejection::error(format_args!("There are no regression tests in {}", path.display())));
         }
-        for saved in saved {
+
+        for saved in saved_tests {
             let mut test = saved.bind(&given.test).map_err(Rejection::error)?;
             if given.has("seed") {
                 test.config.seed = given.test.seed;
@@ -100,7 +116,7 @@ fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
             tests.push((saved.name, test));
         }
     }
-    Ok(RegressOptions { tests, known, jobs, check_timeout })
+    Ok(tests)
 }
 
 /// Runs the tests, prints a line for each, and returns the exit status.
@@ -109,30 +125,26 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
         Ok(options) => options,
         Err(rejection) => return reject(&rejection, output),
     };
-    let first = &options.tests[0].1.config;
-    if let Err(error) = first.resolved() {
-        output.print(error)?;
+    // All tests have the same programs and the same clock, so the first one stands for all.
+    let (_, RegressionTest { config, .. }) = options.tests.first().expect("there is at least one test");
+    if let Some(reason) = why_unrunnable(config) {
+        output.print(reason)?;
         return Ok(BROKEN);
     }
-    if let Some(why) = (first.virtual_time && first.has_programs()).then(virtual_time_obstacle).flatten() {
-        output.print(format_args!("The tests cannot run in virtual time: {why}"))?;
-        return Ok(BROKEN);
-    }
+
     let handlers = SignalHandlers::new()?;
     let _caught = handlers.catch();
-    if first.virtual_time {
+    if config.virtual_time {
+        // The tracer relies on every thread blocking this signal.
         block_sigchld();
     }
-    let tested = if first.has_programs() { first.describe_nodes() } else { "the built-in nodes".to_owned() };
+
+    let tested = if config.has_programs() { config.describe_nodes() } else { "the built-in nodes".to_owned() };
     print_tested(&one_line(&tested), output.writer)?;
     let mut lines = Vec::new();
     for (name, test) in &options.tests {
         let (result, known) = run(test, &options);
-        let can_run = test.config.problems().is_empty();
-        let replay = result.as_ref().filter(|it| !it.run_verdict.is_pass() && can_run).map(|result| {
-            let command = replay_command(&test.run(result.seed), output);
-            command.with_store(arguments.common.store().as_deref()).to_string()
-        });
+        let replay = result.as_ref().and_then(|result| prepare_replay(test, result, &arguments.common, output));
         let line = TestLine::new(name, test, result.as_ref(), replay, known);
         line.print(output)?;
         lines.push(line);
@@ -140,36 +152,84 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     results::finish(&lines, &arguments.files, output)
 }
 
+/// Returns the reason why a test's programs cannot run on this machine, if there is one.
+fn why_unrunnable(config: &TestConfig) -> Option<String> {
+    if let Err(error) = config.resolved() {
+        return Some(error.to_string());
+    }
+    if config.virtual_time
+        && config.has_programs()
+        && let Some(obstacle) = virtual_time_obstacle()
+    {
+        return Some(format!("The tests cannot run in virtual time: {obstacle}"));
+    }
+    None
+}
+
 /// Runs a test until its result is known. The result is `None` after Ctrl-C. Also returns the `--known` kinds that
 /// occurred.
 fn run(test: &RegressionTest, options: &RegressOptions) -> (Option<RegressionResult<()>>, BTreeSet<FailureKind>) {
     let _activity = Activity::begin("running a regression test");
-    let judge = |config: TestConfig| {
-        let budget = || options.check_timeout.map_or(SearchBudget::Steps, time_limit);
-        let is_new = |kind: &FailureKind, failure: &Failure| !options.known.contains(kind, &failure.aliases);
-        let JudgedRun { outcome, judgement } =
-            run_and_judge_within(&config, None, budget, &is_new, &interrupts::is_raised).ok()?;
-        let verdict = RunVerdict::of(&config, &outcome, &judgement, &test.needs, &options.known);
-        Some((verdict, failures_by_kind(&outcome, &judgement)))
-    };
-    let mut runs = test.runs();
-    let batch = || parallel_map(options.jobs, runs.by_ref().take(options.jobs), &interrupts::is_raised, judge);
-    let mut shown = BTreeSet::new();
-    let judged = iter::repeat_with(batch).take_while(|verdicts| !verdicts.is_empty()).flatten();
-    let result = test.decide(judged.map(|(verdict, failures)| {
-        let known = failures.into_iter().filter(|(kind, it)| options.known.contains(kind, &it.aliases));
-        shown.extend(known.map(|(kind, _)| kind));
-        (verdict, ())
-    }));
-    (result, shown)
+    let mut remaining = test.runs();
+    // The iterator is lazy, so no further batch starts once the test is decided.
+    let batches = iter::repeat_with(|| {
+        let configs = remaining.by_ref().take(options.jobs);
+        parallel_map(options.jobs, configs, &interrupts::is_raised, |config| run_once(test, &config, options))
+    });
+    let finished = batches.take_while(|batch| !batch.is_empty()).flatten();
+
+    // Known failures count only up to the deciding run, so that they do not depend on the size of a batch.
+    let mut known = BTreeSet::new();
+    let verdicts = finished.map(|repetition| {
+        known.extend(repetition.known);
+        (repetition.verdict, ())
+    });
+    let result = test.decide(verdicts);
+    (result, known)
 }
 
-/// Returns the `gloomers test` command for one run, and stores the steps that the command reads.
-fn replay_command(config: &TestConfig, output: &Output<'_>) -> TestCommand {
-    let file = (!config.scenario.is_empty()).then(|| {
+/// The result of one run of a regression test.
+struct JudgedRepetition {
+    verdict: RunVerdict,
+    /// The `--known` kinds of failure that occurred.
+    known: Vec<FailureKind>,
+}
+
+/// Performs one of the runs of a test. Returns `None` after Ctrl-C.
+fn run_once(test: &RegressionTest, config: &TestConfig, options: &RegressOptions) -> Option<JudgedRepetition> {
+    let budget = || options.check_timeout.map_or(SearchBudget::Steps, time_limit);
+    let is_new = |kind: &FailureKind, failure: &Failure| !options.known.contains(kind, &failure.aliases);
+    let JudgedRun { outcome, judgement } =
+        run_and_judge_within(config, None, budget, &is_new, &interrupts::is_raised).ok()?;
+
+    let verdict = RunVerdict::of(config, &outcome, &judgement, &test.needs, &options.known);
+    let failures = failures_by_kind(&outcome, &judgement);
+    let known = failures.into_iter().filter(|(kind, failure)| !is_new(kind, failure)).map(|(kind, _)| kind).collect();
+    Some(JudgedRepetition { verdict, known })
+}
+
+/// Returns the `gloomers test` command for the run that decided a test, and stores the steps that the command reads.
+/// Returns `None` if that run passed, or if `gloomers test` would refuse the test's options.
+fn prepare_replay(
+    test: &RegressionTest,
+    result: &RegressionResult<()>,
+    common: &CommonArguments,
+    output: &Output<'_>,
+) -> Option<String> {
+    if result.run_verdict.is_pass() || !test.config.problems().is_empty() {
+        return None;
+    }
+
+    let config = test.run(result.seed);
+    let scenario_file = if config.scenario.is_empty() {
+        None
+    } else {
         let steps = config.scenario.to_toml();
-        store::share(output.store, cause::PLAN, &steps).unwrap_or_else(warn);
-        store::shared_path(output.store, cause::PLAN, &steps)
-    });
-    config.command(file.as_deref())
+        if let Err(error) = store::share(output.store, cause::PLAN, &steps) {
+            warn(error);
+        }
+        Some(store::shared_path(output.store, cause::PLAN, &steps))
+    };
+    let command = config.command(scenario_file.as_deref()).with_store(common.store().as_deref());
+    Some(command.to_string())
 }

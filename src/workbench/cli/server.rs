@@ -24,6 +24,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// which the server writes to as well.
 const CHECKS_PER_LOG_LINE: u32 = 30;
 
+/// A shell reports a process that a signal has killed with this exit code plus the number of the signal.
+const SIGNAL_EXIT_BASE: i32 = 128;
+
 /// Run a server as a node; gloomers starts this command itself for --server
 #[derive(Debug, Args)]
 pub(super) struct ServerArguments {
@@ -50,22 +53,30 @@ struct InitBody {
 
 /// Runs the server until it exits, and exits in the same way.
 pub(super) fn run(arguments: &ServerArguments) -> ExitCode {
-    let status = serve(arguments).inspect_err(|error| log(&format!("cannot run the server: {error}")));
-    if status.as_ref().is_ok_and(ExitStatus::success) {
+    let status = match serve(arguments) {
+        Ok(status) => status,
+        Err(error) => {
+            log(&format!("cannot run the server: {error}"));
+            return ExitCode::FAILURE;
+        }
+    };
+    if status.success() {
         log(
             "the command of --server has ended; it must keep the server running in the foreground, unless the test has \
              --allow-exit",
         );
     }
-    // Like a shell, report a signal as 128 plus its number.
-    let code = status.ok().and_then(|status| status.code().or(status.signal().map(|signal| 128 + signal)));
+
+    let code = status.code().or(status.signal().map(|signal| SIGNAL_EXIT_BASE + signal));
     code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
+/// Reads `init`, starts the server, replies once the server is ready, and waits for it to exit.
 fn serve(arguments: &ServerArguments) -> io::Result<ExitStatus> {
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
     let Init { src, body: init } = serde_json::from_str(&line)?;
+
     let mut server = shell(&arguments.server, arguments, &init).spawn()?;
     for check in 1_u32.. {
         if let Some(status) = server.try_wait()? {
@@ -77,6 +88,7 @@ fn serve(arguments: &ServerArguments) -> io::Result<ExitStatus> {
         }
         thread::sleep(POLL_INTERVAL);
     }
+
     let reply = json!({"src": init.node_id, "dest": src, "body": {"type": "init_ok", "in_reply_to": init.msg_id}});
     io::stdout().write_all(format!("{reply}\n").as_bytes())?;
     server.wait()
@@ -84,18 +96,20 @@ fn serve(arguments: &ServerArguments) -> io::Result<ExitStatus> {
 
 /// Checks once whether the server is ready. Returns the reason if it is not.
 fn why_not_ready(arguments: &ServerArguments, init: &InitBody) -> io::Result<Option<String>> {
+    // `--ready` is either a port or a shell command.
     let Ok(port) = arguments.ready.parse::<u16>() else {
         let status = shell(&arguments.ready, arguments, init).status()?;
-        return Ok((!status.success()).then(|| format!("the command of --ready failed ({status})")));
+        return Ok(if status.success() { None } else { Some(format!("the command of --ready failed ({status})")) });
     };
+
     let node = &*init.node_id;
-    Ok(TcpStream::connect((node, port)).err().map(|error| {
-        if TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            format!("it listens on 127.0.0.1:{port}, which clients cannot reach; make it listen on $NODE or 0.0.0.0")
-        } else {
-            format!("cannot connect to {node}:{port}: {error}")
-        }
-    }))
+    let Err(error) = TcpStream::connect((node, port)) else { return Ok(None) };
+    let reason = if TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok() {
+        format!("it listens on 127.0.0.1:{port}, which clients cannot reach; make it listen on $NODE or 0.0.0.0")
+    } else {
+        format!("cannot connect to {node}:{port}: {error}")
+    };
+    Ok(Some(reason))
 }
 
 /// Returns the process for one of the user's commands. It runs in the node's folder, and all its output is logged.

@@ -20,13 +20,14 @@ pub(super) struct Timing {
     pub(super) total: Duration,
 }
 
-/// Returns a note if the start took more than half of the test and longer than `threshold`. `search_path` is the value
-/// of `PATH`.
+/// Returns a note if the start took more than half of the test and longer than `threshold`. A start through a shim
+/// has a lower threshold. `search_path` is the value of `PATH`.
 pub(super) fn note(program: &Path, search_path: &OsStr, timing: Timing, threshold: Duration) -> Option<String> {
     let Timing { start, total } = timing;
     if 2 * start <= total {
         return None;
     }
+
     let remedy = match shim(program, search_path) {
         Some(shim) if start > threshold / SHIM_THRESHOLD_DIVISOR => format!(
             "Their interpreter, {}, is a version manager's shim, which starts slowly. Put the real interpreter's \
@@ -50,10 +51,11 @@ fn shim(program: &Path, search_path: &OsStr) -> Option<PathBuf> {
     let mut words = line.lines().next()?.split_whitespace();
     let mut interpreter = PathBuf::from(words.next()?);
     if interpreter.ends_with("env") {
+        // The interpreter follows the options and the assignments of `env`.
         let name = words.find(|word| !word.starts_with('-') && !word.contains('='))?;
         interpreter = std::env::split_paths(search_path).map(|folder| folder.join(name)).find(|file| file.is_file())?;
     }
-    interpreter.parent()?.ends_with("shims").then_some(interpreter)
+    if interpreter.parent()?.ends_with("shims") { Some(interpreter) } else { None }
 }
 
 #[cfg(test)]

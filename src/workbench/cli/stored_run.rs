@@ -40,11 +40,14 @@ pub(super) enum RunError {
 
 /// Returns the folder of a run, given that folder or any file in it.
 pub(super) fn folder_of(run: &Path) -> &Path {
-    let parent = || run.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if run.is_file() { parent() } else { run }
+    if !run.is_file() {
+        return run;
+    }
+    run.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Reads the configuration and the message journal of a stored run. `folder` is the run folder or any file in it.
+/// Warns if a part of the journal had to be ignored.
 pub(super) fn messages(folder: &Path) -> Result<(RunInfo, Journal), RunError> {
     if !folder.exists() {
         return Err(RunError::NoRun);
@@ -53,6 +56,7 @@ pub(super) fn messages(folder: &Path) -> Result<(RunInfo, Journal), RunError> {
     if !path.is_file() {
         return Err(RunError::NoJournal(path));
     }
+
     let stored = File::open(&path).and_then(gossip_gloomers_diagnosis::explain::file::read);
     let stored = stored.map_err(|source| RunError::UnreadableJournal { path: path.clone(), source })?;
     if let Some(ignored) = stored.ignored {
@@ -70,11 +74,13 @@ pub(super) fn test(folder: &Path) -> Result<TestConfig, RunError> {
             RunError::UnusableTest(format!("{}: {error}", stored_test::FILE_NAME))
         }
     })?;
+
     let config = match TestOptions::parse(arguments.into_iter().map(OsString::from)) {
         Ok(options) if options.config.virtual_time && options.config.has_programs() => options.config,
         Err(Rejection::Errors(errors)) => return Err(RunError::UnusableTest(errors.join("; "))),
         Ok(_) | Err(Rejection::Help(_) | Rejection::NoCommand(_)) => return Err(RunError::NotReplayable),
     };
+    // The programs may have been moved or deleted since the run.
     config.resolved().map_err(|error| RunError::UnusableTest(error.to_string()))?;
     Ok(config)
 }
@@ -87,20 +93,52 @@ pub(super) fn results(folder: &Path) -> Json {
 
 /// Returns the name and the reason of each check that did not pass, according to a run's [`results`].
 pub(super) fn failed_checks(results: &Json) -> Vec<(&str, String)> {
-    let checks = results.as_object().into_iter().flatten().filter(|(name, _)| *name != "gloomers");
-    let failed = checks.filter(|(_, check)| check.get("valid").is_some_and(|valid| valid != true));
-    let strict = results["gloomers"]["strict-findings"].as_array().into_iter().flatten();
-    let strict = strict.filter_map(|finding| Some((finding["check"].as_str()?, finding["why"].as_str()?.to_owned())));
-    let failed = failed.map(|(name, check)| {
-        let why = check["error"].as_str().map_or_else(|| format!("the {name} check did not pass"), str::to_owned);
-        (name.as_str(), why)
-    });
-    let mut all: Vec<_> = failed.chain(strict).collect();
-    // The strict findings include warnings, which must not take the place of a check that decided the verdict.
-    if let Some(decisive) = results["gloomers"]["signature"]["check"].as_str().and_then(Check::named) {
-        // If a strict check decided, the others may count too, but an anomaly in the history must not precede it.
-        let may_be_warning = |check: Check| check == Check::Gloomers || check.is_strict() && !decisive.is_strict();
-        all.retain(|(name, _)| Check::named(name).is_none_or(|check| check == decisive || !may_be_warning(check)));
+    let mut failed = Vec::new();
+    for (name, result) in results.as_object().into_iter().flatten() {
+        let has_failed = result.get("valid").is_some_and(|valid| valid != true);
+        // The failures in our own section are its strict findings, which follow.
+        if has_failed && name != "gloomers" {
+            let reason = match result["error"].as_str() {
+                Some(error) => error.to_owned(),
+                None => format!("the {name} check did not pass"),
+            };
+            failed.push((name.as_str(), reason));
+        }
     }
-    all
+
+    for finding in strict_findings(results) {
+        if let Some(name) = finding["check"].as_str()
+            && let Some(reason) = finding["why"].as_str()
+        {
+            failed.push((name, reason.to_owned()));
+        }
+    }
+
+    // The strict findings include warnings, which must not take the place of a check that decided the verdict.
+    if let Some(decisive) = deciding_check(results).and_then(Check::named) {
+        failed.retain(|(name, _)| !may_be_warning(name, decisive));
+    }
+    failed
+}
+
+/// Returns whether a finding of the check `name` may be a mere warning in a run that failed because of `decisive`.
+fn may_be_warning(name: &str, decisive: Check) -> bool {
+    match Check::named(name) {
+        None => false,
+        Some(check) if check == decisive => false,
+        // An anomaly in the history must not precede the decisive check, even in a strict run.
+        Some(Check::Gloomers) => true,
+        // If one strict check decided, the other strict checks count too.
+        Some(check) => check.is_strict() && !decisive.is_strict(),
+    }
+}
+
+/// Returns the findings of the strict checks in a run's [`results`].
+pub(super) fn strict_findings(results: &Json) -> &[Json] {
+    results["gloomers"]["strict-findings"].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns the name of the check that made a run fail, according to its [`results`].
+pub(super) fn deciding_check(results: &Json) -> Option<&str> {
+    results["gloomers"]["signature"]["check"].as_str()
 }

@@ -76,24 +76,31 @@ pub(super) fn progress_delay() -> Duration {
 
 /// Starts the supervisor. If the system refuses to create a thread, signals keep their usual effect.
 pub(super) fn start() -> Result<(), InvalidSetting> {
-    let (grace, delay) = (GRACE_PERIOD.read()?, PROGRESS_DELAY.read()?);
-    let (ready, is_ready) = mpsc::channel();
-    let supervise = move || {
-        // The tracer relies on every thread blocking this signal.
+    let grace = GRACE_PERIOD.read()?;
+    let delay = PROGRESS_DELAY.read()?;
+
+    let (ready_sender, ready_receiver) = mpsc::channel();
+    let spawned = thread::Builder::new().spawn(move || {
+        // The tracer relies on every thread blocking this signal, so no test may start before that.
         block_sigchld();
-        ready.send(()).ok();
-        // Progress has its own thread, because a write to stderr can block.
-        thread::Builder::new().spawn(move || show_progress(delay)).ok();
-        wait_until(interrupts::is_raised);
-        if interrupts::is_caught() {
-            wait_for_report(grace);
-        }
-        exit();
-    };
-    if thread::Builder::new().spawn(supervise).is_ok() && is_ready.recv().is_ok() {
+        ready_sender.send(()).ok();
+        supervise(grace, delay);
+    });
+    if spawned.is_ok() && ready_receiver.recv().is_ok() {
         interrupts::supervise().ok();
     }
     Ok(())
+}
+
+/// Waits for a signal, and then ends the process. A phase that has caught the signal gets time for its report.
+fn supervise(grace: Duration, progress_delay: Duration) -> ! {
+    // Progress has its own thread, because a write to stderr can block.
+    thread::Builder::new().spawn(move || show_progress(progress_delay)).ok();
+    wait_until(interrupts::is_raised);
+    if interrupts::is_caught() {
+        wait_for_report(grace);
+    }
+    exit()
 }
 
 /// Turns off the display of progress.
@@ -118,14 +125,12 @@ pub(super) fn unprinted_report() -> MutexGuard<'static, Vec<u8>> {
     UNPRINTED_REPORT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Shows each phase that takes longer than `delay`, until progress is turned off or a signal arrives.
 fn show_progress(delay: Duration) {
-    wait_until(|| {
-        let is_over = IS_QUIET.load(Ordering::Relaxed) || interrupts::is_raised();
-        if !is_over {
-            activity::show_if_due(delay, &|line| warn(line));
-        }
-        is_over
-    });
+    while !IS_QUIET.load(Ordering::Relaxed) && !interrupts::is_raised() {
+        activity::show_if_due(delay, &|line| warn(line));
+        thread::sleep(POLL_INTERVAL);
+    }
 }
 
 fn wait_until(is_over: impl Fn() -> bool) {
@@ -142,6 +147,7 @@ fn wait_for_report(grace: Duration) {
     wait_while_unsaved("the report", || HAS_UNSAVED_RESULTS.load(Ordering::SeqCst));
 }
 
+/// Tells the user that `name` is being saved, and waits until it is saved or another signal arrives.
 fn wait_while_unsaved(name: &str, is_unsaved: impl Fn() -> bool) {
     if is_unsaved() {
         // Earlier signals do not count, because some senders, such as `timeout`, deliver each signal twice.
@@ -151,9 +157,11 @@ fn wait_while_unsaved(name: &str, is_unsaved: impl Fn() -> bool) {
     }
 }
 
+/// Removes half-written files, prints any report that the test could not print, and ends the process.
 fn exit() -> ! {
     shutdown::remove_marked();
-    // The test may be printing its report right now, but its reader may also have stalled.
+
+    // The test may be printing its report right now, but its reader may also have stalled. So wait only once.
     let report = UNPRINTED_REPORT.try_lock().or_else(|_| {
         thread::sleep(POLL_INTERVAL);
         UNPRINTED_REPORT.try_lock()
@@ -161,6 +169,7 @@ fn exit() -> ! {
     if let Ok(report) = &report {
         write_without_blocking(&io::stdout(), &String::from_utf8_lossy(report));
     }
+
     match shutdown::history() {
         HistoryState::Absent | HistoryState::Unsaved => print_without_blocking("Interrupted."),
         HistoryState::Saved(folder) => print_without_blocking(&format!(

@@ -31,19 +31,25 @@ pub(crate) fn gloomers(line: &str, store: &Path) -> (u8, String) {
 
 /// Returns the arguments of each `gloomers` command in the code blocks of a Markdown document.
 fn commands(markdown: &str) -> Vec<Vec<&str>> {
+    // Every other piece between two fences is a code block, whose first line names its language.
     let blocks = markdown.split("\n```").skip(1).step_by(2).filter(|block| !block.starts_with("text"));
     let lines = blocks.flat_map(|block| block.lines().skip(1)).map(|line| line.trim_start_matches("$ "));
-    let words = lines.filter_map(|line| line.strip_prefix("gloomers ")).map(|line| {
-        let is_quoted = [false, true].into_iter().cycle();
-        let split = |(part, is_quoted)| if is_quoted { vec![part] } else { str::split_whitespace(part).collect() };
-        // Stop at the first shell operator or comment, or where a page abridges a printed command.
-        line.split('\'')
-            .zip(is_quoted)
-            .flat_map(split)
-            .take_while(|word| !matches!(*word, "#" | "|" | ">") && !word.starts_with("[...]"))
-            .collect()
-    });
-    words.collect()
+    lines.filter_map(|line| line.strip_prefix("gloomers ")).map(shell_words).collect()
+}
+
+/// Splits a command at whitespace outside single quotes. Stops at the first shell operator or comment, or where a page
+/// abridges a printed command.
+fn shell_words(line: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    for (index, part) in line.split('\'').enumerate() {
+        let is_quoted = index % 2 == 1;
+        if is_quoted {
+            words.push(part);
+        } else {
+            words.extend(part.split_whitespace());
+        }
+    }
+    words.into_iter().take_while(|word| !matches!(*word, "#" | "|" | ">") && !word.starts_with("[...]")).collect()
 }
 
 #[test]

@@ -13,9 +13,9 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::BareNumber;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
-use super::check::{HistoryError, file, history, whole_history};
-use super::options::{CommonArguments, OptionReader, StoreConfigFile};
+use super::options::{CommonArguments, OptionReader, Rejection, StoreConfigFile};
 use super::output::warn;
+use super::stored_history::{HistoryError, history, history_file, whole_history};
 use super::stored_run::{self, RunError, folder_of};
 use super::{Output, reject};
 use crate::exit_status::{BAD_ARGUMENTS, VALID};
@@ -62,16 +62,10 @@ enum TraceError {
 
 /// Prints the rows to stdout, and any notes to stderr. The exit status is 0 even if the run failed.
 pub(super) fn trace(arguments: &TraceArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let mut reader = OptionReader::default();
-    let from = reader.duration(("from", BareNumber::Seconds), arguments.from.as_ref(), |_| None);
-    let to = reader.duration(("to", BareNumber::Seconds), arguments.to.as_ref(), |to| {
-        from.is_some_and(|from| to < from).then_some("not be earlier than --from")
-    });
-    if let Err(rejection) = reader.check() {
-        return reject(&rejection, output);
-    }
-    let us = |time: Duration| i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
-    let filter = Filter::new(arguments.node.clone(), from.map(us), to.map(us));
+    let filter = match read_filter(arguments) {
+        Ok(filter) => filter,
+        Err(rejection) => return reject(&rejection, output),
+    };
     let run = arguments.run.clone().unwrap_or_else(|| output.store.join("latest"));
     let rows = match rows(&run, &filter) {
         Ok(rows) => rows,
@@ -80,8 +74,12 @@ pub(super) fn trace(arguments: &TraceArguments, output: &mut Output<'_>) -> io::
             return Ok(BAD_ARGUMENTS);
         }
     };
-    rows.iter().try_for_each(|row| writeln!(output.writer, "{row}"))?;
+
+    for row in &rows {
+        writeln!(output.writer, "{row}")?;
+    }
     output.writer.flush()?;
+
     if rows.is_empty() {
         warn(format_args!("The trace of {} has no such rows.", run.display()));
     }
@@ -96,11 +94,27 @@ pub(super) fn trace(arguments: &TraceArguments, output: &mut Output<'_>) -> io::
     Ok(VALID)
 }
 
+/// Validates the options that select rows.
+fn read_filter(arguments: &TraceArguments) -> Result<Filter, Rejection> {
+    let mut reader = OptionReader::default();
+    let from = reader.duration(("from", BareNumber::Seconds), arguments.from.as_ref(), |_| None);
+    let to = reader.duration(("to", BareNumber::Seconds), arguments.to.as_ref(), |to| {
+        if from.is_some_and(|from| to < from) { Some("not be earlier than --from") } else { None }
+    });
+    reader.check()?;
+
+    let to_micros = |time: Duration| i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
+    Ok(Filter::new(arguments.node.clone(), from.map(to_micros), to.map(to_micros)))
+}
+
+/// Reads a run, and returns the rows of its trace that pass the filter.
 fn rows(run: &Path, filter: &Filter) -> Result<Vec<String>, TraceError> {
     let _activity = Activity::begin("reading the run");
-    let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
-    let history = history(&file(folder.to_owned()), setting.workload)?;
+    let folder = folder_of(run);
+    let (setting, journal) = stored_run::messages(run)?;
+    let history = history(&history_file(folder.to_owned()), setting.workload)?;
     let history = whole_history(folder, &setting)?.unwrap_or(history);
+
     let evidence = Evidence::new(&setting, &history, &journal);
     if let Some(name) = filter.hosts.iter().find(|name| !trace::has_host(&evidence, name)) {
         return Err(TraceError::UnknownHost { name: name.clone(), nodes: setting.nodes.clone() });

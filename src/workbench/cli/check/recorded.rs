@@ -41,38 +41,36 @@ pub(super) struct RecordedRun {
 impl RecordedRun {
     /// Reads the run in `folder`. `run` is the header of its journal, which also has the `crashes`.
     pub(super) fn read(folder: &Path, run: Option<&RunInfo>, crashes: &[CrashRecord]) -> Self {
-        let results = Some(stored_run::results(folder)).filter(Json::is_object).or_else(|| edn_results(folder));
-        let results = results.unwrap_or_default();
+        let results = read_results(folder);
         let logged = logged_arguments(folder);
-        let is_logged = logged.is_some();
-        let words = stored_test::arguments(folder).ok().or(logged).unwrap_or_else(|| words_of_cause(&results));
-        let words: Vec<_> = words.into_iter().take_while(|word| word != "--").collect();
-        let (given, invalid) = Overrides::read(TestConfig::default(), |option| {
-            let is_requirement = ["availability", "consistency-models"].contains(&option.name);
-            last_value(&words, option.name).filter(|_| is_requirement).into_iter().collect()
-        });
-        let has_models = is_logged && invalid.iter().all(|it| it.option.name != "consistency-models");
-        // Strict findings are listed for every run, but only in a strict run can they alone decide the verdict.
-        let added = &results[Check::Gloomers.name()];
-        let has_strict_findings = added["strict-findings"].as_array().is_some_and(|findings| !findings.is_empty());
-        let passes_others =
-            [Check::Checker, Check::Assertions, Check::Facts].iter().all(|it| passes(&results[it.name()]));
-        let deciding_check = added["signature"]["check"].as_str().and_then(Check::named);
-        let has_failed_strictly = if added["settled-at"].is_number() {
-            deciding_check.is_some_and(Check::is_strict)
-        } else {
-            has_strict_findings && passes_others && added["maelstrom-valid"] == true && results["valid"] != true
+        let has_logged_command = logged.is_some();
+        let arguments = stored_test::arguments(folder).ok().or(logged).unwrap_or_else(|| words_of_cause(&results));
+        // The words after `--` belong to the nodes.
+        let options: Vec<_> = arguments.into_iter().take_while(|word| word != "--").collect();
+        let has_switch = |switch: &str| options.iter().any(|word| word == switch);
+
+        let models = match run {
+            Some(run) => Some(run.models.clone()),
+            None if has_logged_command => {
+                read_option(&options, "consistency-models").map(|test| test.consistency_models)
+            }
+            None => None,
         };
+        let mut availability = read_option(&options, "availability").and_then(|test| test.availability);
+        if availability.is_none() && run.is_some_and(|run| run.is_total) {
+            availability = Some(Availability::Total);
+        }
+
         let has_client_programs = run.is_some_and(|run| run.client_programs.is_some());
+        let first_crash = crashes.iter().min_by_key(|crash| crash.at);
         Self {
-            availability: given.test.availability.or(run.filter(|run| run.is_total).map(|_| Availability::Total)),
-            is_strict: words.iter().any(|word| word == "--strict") || has_client_programs || has_failed_strictly,
+            availability,
+            is_strict: has_switch("--strict") || has_client_programs || was_decided_by_strict_check(&results),
             has_client_programs,
-            models: run.map(|run| run.models.clone()).or(has_models.then_some(given.test.consistency_models)),
-            excuses_faults: words.iter().any(|word| word == "--excuse-faults")
-                || run.is_some_and(|it| it.excuses_kills),
+            models,
+            excuses_faults: has_switch("--excuse-faults") || run.is_some_and(|run| run.excuses_kills),
             results,
-            crash: crashes.iter().min_by_key(|it| it.at).map(|it| format!("{} crashed ({})", it.node, it.status)),
+            crash: first_crash.map(|crash| format!("{} crashed ({})", crash.node, crash.status)),
         }
     }
 
@@ -92,56 +90,117 @@ impl RecordedRun {
         // A strict run also lists the checks that were undecided. Other runs list only failures.
         let is_undecided = self.is_strict && self.verdict() == Some(Verdict::Unknown);
         let verdict = if is_undecided { Verdict::Unknown } else { Verdict::False };
-        let finding = |finding: &Json| {
-            let check = finding["check"].as_str().filter(|check| *check != Check::Gloomers.name())?;
-            Some(RunFinding { check: Some(check.to_owned()), verdict, why: finding["why"].as_str()?.to_owned() })
-        };
-        let findings = self.results[Check::Gloomers.name()]["strict-findings"].as_array();
-        let crash = self.crash.clone().map(|why| RunFinding { check: None, verdict: Verdict::False, why });
-        findings.into_iter().flatten().filter_map(finding).chain(crash).collect()
+
+        let mut findings = Vec::new();
+        for finding in stored_run::strict_findings(&self.results) {
+            if let Some(check) = finding["check"].as_str()
+                && let Some(why) = finding["why"].as_str()
+                && check != Check::Gloomers.name()
+            {
+                findings.push(RunFinding { check: Some(check.to_owned()), verdict, why: why.to_owned() });
+            }
+        }
+        if let Some(crash) = &self.crash {
+            findings.push(RunFinding { check: None, verdict: Verdict::False, why: crash.clone() });
+        }
+        findings
     }
 
     /// Returns the run's options that a check with these `rules` and `options` does not apply.
-    fn omitted_options(&self, rules: &StoredRules, options: &CheckerOptions) -> impl Iterator<Item = String> {
-        let models = self.models.as_ref().filter(|it| **it != options.consistency_models && **it != [DEFAULT_MODEL]);
-        let omitted = [
-            models.map(|models| format!("--consistency-models {}", models.join(","))),
-            (self.availability.is_some() && options.availability.is_none()).then(|| "--availability".to_owned()),
-            (self.is_strict && !rules.is_strict).then(|| "--strict".to_owned()),
-            self.excuses_faults.then(|| "--excuse-faults".to_owned()),
-        ];
-        omitted.into_iter().flatten()
+    fn omitted_options(&self, rules: &StoredRules, options: &CheckerOptions) -> Vec<String> {
+        let mut omitted = Vec::new();
+        if let Some(models) = &self.models
+            && *models != options.consistency_models
+            && *models != [DEFAULT_MODEL]
+        {
+            omitted.push(format!("--consistency-models {}", models.join(",")));
+        }
+
+        if self.availability.is_some() && options.availability.is_none() {
+            omitted.push("--availability".to_owned());
+        }
+        if self.is_strict && !rules.is_strict {
+            omitted.push("--strict".to_owned());
+        }
+        if self.excuses_faults {
+            omitted.push("--excuse-faults".to_owned());
+        }
+        omitted
     }
 
     /// Returns a note for each part of the run's verdict that a check with these `rules` and `options` does not
     /// repeat, and a note if the check's `verdict` is not the run's.
     pub(super) fn notes(&self, rules: &StoredRules, options: &CheckerOptions, verdict: Verdict) -> Vec<Note> {
-        let result = |check: Check| &self.results[check.name()];
-        let failed = result(Check::Gloomers)["signature"]["check"].as_str().map(str::to_owned);
-        let other_verdict = match self.verdict() {
-            Some(of_run) => (of_run != verdict).then_some(Note::OtherVerdictOfRun(of_run, failed)),
+        let mut notes = Vec::new();
+        notes.extend(self.verdict_note(rules, verdict));
+        notes.extend(self.omitted_options(rules, options).into_iter().map(Note::OptionNotRepeated));
+
+        let was_performed = |check: Check| self.results[check.name()].is_object();
+        if was_performed(Check::Checker) && rules.checker.is_none() {
+            notes.push(Note::CheckerNotRepeated);
+        }
+        if was_performed(Check::Assertions) {
+            notes.push(Note::AssertionsNotRepeated);
+        }
+        if was_performed(Check::Facts) {
+            notes.push(Note::FactsNotRepeated);
+        }
+        if self.is_strict {
+            notes.push(Note::RunChecksNotRepeated);
+        }
+
+        let failed_availability = self.results[Check::Availability.name()]["valid"] == false;
+        if failed_availability && options.availability.is_none() && self.availability.is_none() {
+            notes.push(Note::UnknownAvailability);
+        }
+        notes
+    }
+
+    /// Returns a note if the run had another verdict than the check's `verdict`, or had none for a known reason.
+    fn verdict_note(&self, rules: &StoredRules, verdict: Verdict) -> Option<Note> {
+        match self.verdict() {
+            Some(run_verdict) if run_verdict == verdict => None,
+            Some(run_verdict) => {
+                let check = stored_run::deciding_check(&self.results);
+                Some(Note::OtherVerdictOfRun(run_verdict, check.map(str::to_owned)))
+            }
+            // The check itself reports what went wrong in the run.
             None if !rules.run_findings.is_empty() => None,
             None => {
-                let why = self.results["error"].as_str().or(self.crash.as_deref());
-                why.map(|why| Note::NoVerdictOfRun(why.to_owned()))
+                let reason = self.results["error"].as_str().or(self.crash.as_deref())?;
+                Some(Note::NoVerdictOfRun(reason.to_owned()))
             }
-        };
-        let omitted = [
-            (Note::CheckerNotRepeated, result(Check::Checker).is_object() && rules.checker.is_none()),
-            (Note::AssertionsNotRepeated, result(Check::Assertions).is_object()),
-            (Note::FactsNotRepeated, result(Check::Facts).is_object()),
-            (Note::RunChecksNotRepeated, self.is_strict),
-            (
-                Note::UnknownAvailability,
-                result(Check::Availability)["valid"] == false && options.availability.or(self.availability).is_none(),
-            ),
-        ];
-        other_verdict
-            .into_iter()
-            .chain(self.omitted_options(rules, options).map(Note::OptionNotRepeated))
-            .chain(omitted.into_iter().filter_map(|(note, applies)| applies.then_some(note)))
-            .collect()
+        }
     }
+}
+
+/// Returns the default test with the value, if any, that `words` give one option. Returns `None` for an invalid value.
+fn read_option(words: &[String], name: &str) -> Option<TestConfig> {
+    let values = Vec::from_iter(last_value(words, name));
+    let (given, invalid) =
+        Overrides::read(TestConfig::default(), |option| if option.name == name { values.clone() } else { Vec::new() });
+    if invalid.is_empty() { Some(given.test) } else { None }
+}
+
+/// Returns whether a strict check decided a run's verdict. Strict findings are listed for every run, but only in a
+/// strict run can they alone decide the verdict.
+fn was_decided_by_strict_check(results: &Json) -> bool {
+    let gloomers = &results[Check::Gloomers.name()];
+    let ended_at_first_failure = gloomers["settled-at"].is_number();
+    if ended_at_first_failure {
+        return stored_run::deciding_check(results).and_then(Check::named).is_some_and(Check::is_strict);
+    }
+
+    let has_strict_findings = !stored_run::strict_findings(results).is_empty();
+    let passes_other_checks = gloomers["maelstrom-valid"] == true
+        && [Check::Checker, Check::Assertions, Check::Facts].iter().all(|check| passes(&results[check.name()]));
+    has_strict_findings && passes_other_checks && results["valid"] != true
+}
+
+/// Returns the results of the run in `folder`, from JSON or else from EDN, or null if it has none.
+fn read_results(folder: &Path) -> Json {
+    let results = stored_run::results(folder);
+    if results.is_object() { results } else { edn_results(folder).unwrap_or_default() }
 }
 
 /// Returns whether the result of a check is valid or absent.
@@ -155,20 +214,36 @@ fn edn_results(folder: &Path) -> Option<Json> {
     serde_json::from_str(&results.to_json()).ok()
 }
 
-/// Returns the words of the command line that Maelstrom logged. Jepsen puts double quotes around an unusual word.
+/// Returns the words of the command line that Maelstrom logged.
 fn logged_arguments(folder: &Path) -> Option<Vec<String>> {
     let log = BufReader::new(File::open(folder.join("jepsen.log")).ok()?.take(MAX_LOG_BYTES));
-    let command = log.lines().map_while(Result::ok).find_map(|line| {
+    for line in log.lines().map_while(Result::ok) {
         // With `--logging-json`, each record is one object.
         let record: Json = serde_json::from_str(&line).unwrap_or_default();
-        Some(record["message"].as_str().unwrap_or(&line).lines().last()?.strip_prefix("lein run ")?.replace("\\\"", ""))
-    })?;
+        let message = record["message"].as_str().unwrap_or(&line);
+        let last_line = message.lines().last().unwrap_or_default();
+        if let Some(command) = last_line.strip_prefix("lein run ") {
+            return Some(split_logged_command(command));
+        }
+    }
+    None
+}
+
+/// Splits a command at its spaces, except within the double quotes that Jepsen puts around an unusual word. All quotes
+/// are dropped, including escaped ones.
+fn split_logged_command(command: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    let mut word = String::new();
     let mut is_quoted = false;
-    let words = command.split(|letter| {
-        is_quoted ^= letter == '"';
-        letter == ' ' && !is_quoted
-    });
-    Some(words.map(|word| word.replace('"', "")).collect())
+    for letter in command.replace("\\\"", "").chars() {
+        match letter {
+            '"' => is_quoted = !is_quoted,
+            ' ' if !is_quoted => words.push(std::mem::take(&mut word)),
+            _ => word.push(letter),
+        }
+    }
+    words.push(word);
+    words
 }
 
 /// Returns the last value of an option, which is the one that a test uses.

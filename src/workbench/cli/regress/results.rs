@@ -43,22 +43,23 @@ impl<'a> TestLine<'a> {
         command: Option<String>,
         known: BTreeSet<FailureKind>,
     ) -> Self {
-        let (verdict, result, mut details) = match result {
+        let (verdict, word, mut details) = match result {
             Some(result) => (result.verdict(), result.word(), result.to_string()),
             None => (Verdict::Unknown, "undecided", "interrupted".to_owned()),
         };
         if verdict == Verdict::True {
             details.extend(known.iter().map(|kind| format!("; a run has the known failure {kind}")));
         }
-        Self { name, finding: &test.finding, verdict, result, details, known, command }
+        Self { name, finding: &test.finding, verdict, result: word, details, known, command }
     }
 
     /// Names the saved finding if the test failed in other words, because the program may have another bug.
     fn other_finding(&self) -> Option<String> {
         let differs = self.verdict == Verdict::False && !self.details.ends_with(self.finding);
-        differs.then(|| format!("The test was saved for: {}", abridge(self.finding)))
+        if differs { Some(format!("The test was saved for: {}", abridge(self.finding))) } else { None }
     }
 
+    /// Prints the result, followed by the saved finding and the command for a replay where those apply.
     pub(super) fn print(&self, Output { writer, screen, .. }: &mut Output<'_>) -> io::Result<()> {
         let color = match self.verdict {
             Verdict::True => Color::Green,
@@ -68,10 +69,13 @@ impl<'a> TestLine<'a> {
         let label = screen.paint(color, &format!("{:<LABEL_WIDTH$}", self.result));
         let line = format!("{label}{}: {}", one_line(self.name), one_line(&self.details));
         writeln!(writer, "{}", screen.wrap_painted(&line, LABEL_WIDTH))?;
+
         if let Some(finding) = self.other_finding() {
             writeln!(writer, "{}", screen.wrap(&format!("{:LABEL_WIDTH$}{finding}", ""), LABEL_WIDTH))?;
         }
-        self.command.iter().try_for_each(|command| writeln!(writer, "    {}", one_line(command)))?;
+        if let Some(command) = &self.command {
+            writeln!(writer, "    {}", one_line(command))?;
+        }
         writer.flush()
     }
 
@@ -101,18 +105,32 @@ pub(super) fn finish(lines: &[TestLine<'_>], files: &ReportFiles, output: &mut O
     let totals = format!("{passed} passed, {failed} failed, {undecided} undecided");
     writeln!(output.writer, "\n{totals}")?;
 
+    let suite = junit_suite(lines);
+    let status = status_of(suite.verdict());
+    let json = serde_json::to_vec_pretty(lines)?;
+    let sections: String = lines.iter().map(TestLine::to_markdown).collect();
+    let summary = format!("### gloomers regress: {totals}\n{sections}");
+
+    let mut write_errors = Vec::new();
+    if let Some(path) = &files.json.json_file
+        && let Err(error) = fs::write(path, json)
+    {
+        write_errors.push(format!("cannot write {}: {error}", path.display()));
+    }
+    write_errors.extend(markdown::write(files.markdown_file.as_deref(), || summary));
+    write_errors.extend(junit::write(&[suite], files.junit.as_deref()));
+    for error in &write_errors {
+        output.print(error)?;
+    }
+    Ok(if write_errors.is_empty() { status } else { BROKEN })
+}
+
+/// Returns a suite with one case for each test. Its output lists the known failures.
+fn junit_suite(lines: &[TestLine<'_>]) -> Suite {
+    let mut output = Vec::new();
+    for TestLine { name, known, .. } in lines {
+        output.extend(known.iter().map(|kind| format!("{name}: a run has the known failure {kind}")));
+    }
     let cases = lines.iter().map(TestLine::to_case).collect();
-    let with_known = lines.iter().flat_map(|line| line.known.iter().map(|kind| (line.name, kind)));
-    let known = with_known.map(|(name, kind)| format!("{name}: a run has the known failure {kind}")).collect();
-    let suite = Suite { name: "gloomers.regress".to_owned(), seed: None, seconds: None, cases, output: known };
-    let (status, json) = (status_of(suite.verdict()), serde_json::to_vec_pretty(lines)?);
-    let summary: String = lines.iter().map(TestLine::to_markdown).collect();
-    let errors = [
-        files.json.json_file.as_ref().and_then(|path| {
-            fs::write(path, json).err().map(|error| format!("cannot write {}: {error}", path.display()))
-        }),
-        markdown::write(files.markdown_file.as_deref(), || format!("### gloomers regress: {totals}\n{summary}")),
-        junit::write(&[suite], files.junit.as_deref()),
-    ];
-    errors.iter().flatten().try_fold(status, |_, error| output.print(error).map(|()| BROKEN))
+    Suite { name: "gloomers.regress".to_owned(), seed: None, seconds: None, cases, output }
 }

@@ -1,0 +1,107 @@
+//! One history argument of `gloomers check`, and the files of a run that stand beside it.
+
+use std::path::{Path, PathBuf};
+
+use gossip_gloomers_checker::check::net::{Counts, Traffic};
+use gossip_gloomers_checker::history::History;
+use gossip_gloomers_checker::{edn, text_file};
+use gossip_gloomers_diagnosis::explain::{Evidence, RunInfo};
+use gossip_gloomers_simulator::network::Journal;
+use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::workload::WorkloadKind;
+
+use super::recorded::RecordedRun;
+use crate::cli::output::warn;
+use crate::cli::stored_history::{HISTORY_FILES, history_file};
+use crate::cli::stored_run::{self, RunError, folder_of};
+
+/// The history argument that stands for stdin.
+pub(super) const STDIN: &str = "-";
+
+/// The place from which a history is read.
+pub(super) struct HistorySource {
+    /// The name by which reports refer to the history.
+    pub(super) name: String,
+    /// The history file, or `None` for stdin.
+    pub(super) file: Option<PathBuf>,
+    /// The journal beside the file, with its header. A Maelstrom run has none.
+    messages: Result<(RunInfo, Journal), RunError>,
+}
+
+impl HistorySource {
+    /// Finds the history that an argument names, and reads the journal beside it.
+    pub(super) fn open(argument: &Path) -> Self {
+        if argument == Path::new(STDIN) {
+            return Self { name: argument.display().to_string(), file: None, messages: Err(RunError::NoRun) };
+        }
+        let file = history_file(argument.to_owned());
+        let _activity = Activity::begin("reading the messages");
+        Self { name: file.display().to_string(), messages: stored_run::messages(&file), file: Some(file) }
+    }
+
+    pub(super) fn folder(&self) -> Option<&Path> {
+        self.file.as_deref().map(folder_of)
+    }
+
+    /// Returns the header of the journal.
+    pub(super) fn run_info(&self) -> Option<&RunInfo> {
+        self.messages.as_ref().ok().map(|(info, _)| info)
+    }
+
+    /// Returns the workload of the run in the history's folder.
+    pub(super) fn workload(&self) -> Option<WorkloadKind> {
+        match self.run_info() {
+            Some(info) => Some(info.workload),
+            None => workload_of_folder(self.folder()?),
+        }
+    }
+
+    /// Returns whether this is the history that a run of `workload` wrote, judging by the file's name and its folder.
+    pub(super) fn is_from_run_of(&self, workload: WorkloadKind) -> bool {
+        let Some(file) = &self.file else { return false };
+        let has_usual_name = HISTORY_FILES.iter().any(|name| file.ends_with(name));
+        has_usual_name && self.workload() == Some(workload)
+    }
+
+    /// Reads the requirements and the verdict of the run in the history's folder.
+    pub(super) fn read_run(&self) -> Option<RecordedRun> {
+        let crashes = match &self.messages {
+            Ok((_, journal)) => journal.crashes(),
+            Err(_) => &[],
+        };
+        Some(RecordedRun::read(self.folder()?, self.run_info(), crashes))
+    }
+
+    /// Reads the message counts of the run in the history's folder.
+    pub(super) fn read_counts(&self) -> Option<Counts> {
+        counts(&self.file.as_ref()?.with_file_name("results.edn"))
+    }
+
+    /// Combines the history with the journal. Warns if there is a journal that cannot be read.
+    pub(super) fn evidence<'a>(&'a self, history: &'a History) -> Option<Evidence<'a>> {
+        if let Err(error @ RunError::UnreadableJournal { .. }) = &self.messages {
+            warn(format_args!("Checking the history without its messages. {error}"));
+        }
+        let (info, journal) = self.messages.as_ref().ok()?;
+        Some(Evidence::new(info, history, journal))
+    }
+}
+
+/// Returns the workload of a run without a journal, which Maelstrom and every release store in `WORKLOAD/START-TIME`.
+fn workload_of_folder(folder: &Path) -> Option<WorkloadKind> {
+    let folder = folder.canonicalize().ok()?;
+    let (date, _) = folder.file_name()?.to_str()?.split_once('T')?;
+    date.parse::<u32>().ok()?;
+    WorkloadKind::named(folder.parent()?.file_name()?.to_str()?).ok()
+}
+
+/// Reads the message counts from a results file, because a history does not contain them.
+fn counts(results: &Path) -> Option<Counts> {
+    let results = edn::read(&text_file::read(results).ok()?).ok()?;
+    let net = results.get("net")?;
+    let traffic = |group: &str| {
+        let count = |key: &str| usize::try_from(net.get(group)?.get(key)?.as_int()?).ok();
+        Some(Traffic { send: count("send-count")?, recv: count("recv-count")?, msg: count("msg-count")? })
+    };
+    Some(Counts { all: traffic("all")?, clients: traffic("clients")?, servers: traffic("servers")? })
+}
