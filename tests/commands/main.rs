@@ -1,34 +1,26 @@
 //! Runs each command of `gloomers` once from end to end, as a user types it. `tests/workbench` tests the details.
 
-use tempfile::TempDir;
 use test_support::main_phase::WORKLOADS;
 use test_support::patience::{HANG_LIMIT, with_slack};
 use test_support::prose::mentions;
+use test_support::run::{Folder, Outcome};
 use test_support::{bare_node, binary, built};
 
 /// The arguments with which the built-in broadcast node loses values, because it holds them back for an hour.
 const BUG: &str = "-- --max-staleness 3600s";
 
 /// A shell in a folder of its own.
-struct Shell(TempDir);
+struct Shell(Folder);
 
 impl Shell {
     fn new() -> Self {
-        Self(tempfile::tempdir().expect("create a temporary folder"))
-    }
-
-    /// Runs a command line, and returns its exit status and its stdout followed by its stderr.
-    fn run(&self, line: &str) -> (Option<i32>, String) {
-        let output = binary::shell(self.0.path(), line).output().expect("run the shell");
-        let text = [output.stdout, output.stderr].concat();
-        (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+        Self(Folder::new())
     }
 
     /// Asserts that a command line exits with `status` and prints `phrase`. Returns its output.
     #[track_caller]
     fn expect(&self, line: &str, status: i32, phrase: &str) -> String {
-        let (actual, text) = self.run(line);
-        assert_eq!(actual, Some(status), "{line}:\n{text}");
+        let text = self.0.shell(line).expect_status(status);
         assert!(mentions(&text, phrase), "{line} must print {phrase:?}:\n{text}");
         text
     }
@@ -38,9 +30,9 @@ impl Shell {
     fn lose_values(&self) -> String {
         for seed in 1..=30 {
             let options = format!("-w broadcast --node-count 2 --rate 20 --time-limit 3 --virtual-time --seed {seed}");
-            let (status, report) = self.run(&format!("gloomers test {options} {BUG}"));
-            if status != Some(0) {
-                assert!(status == Some(1) && mentions(&report, "cause: this plan reproduces the failure"), "{report}");
+            let Outcome { status, text: report, .. } = self.0.shell(&format!("gloomers test {options} {BUG}"));
+            if status != 0 {
+                assert!(status == 1 && mentions(&report, "cause: this plan reproduces the failure"), "{report}");
                 return report;
             }
         }
@@ -66,9 +58,10 @@ fn the_25_processes_of_challenge_3d_lose_no_value() {
     let timeouts = format!("--init-timeout {0} --client-timeout {0}", HANG_LIMIT.as_secs());
     let line = format!("gloomers test -w broadcast --node-count 25 --rate 100 --latency 100 {timeouts}");
     // A run without enough operations is undecided.
-    let is_decided = |(status, _): &(Option<i32>, String)| *status != Some(2);
-    let (status, report) = with_slack(|slack| shell.run(&format!("{line} --time-limit {}", 3 * slack)), is_decided);
-    assert!(status == Some(0) && mentions(&report, "verdict valid"), "{report}");
+    let is_decided = |outcome: &Outcome| outcome.status != 2;
+    let Outcome { status, text: report, .. } =
+        with_slack(|slack| shell.0.shell(&format!("{line} --time-limit {}", 3 * slack)), is_decided);
+    assert!(status == 0 && mentions(&report, "verdict valid"), "{report}");
 }
 
 #[test]

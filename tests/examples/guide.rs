@@ -2,15 +2,15 @@
 
 use std::process::Command;
 
-use tempfile::TempDir;
 use test_support::prose::mentions;
+use test_support::run::{Folder, Outcome};
 use test_support::{binary, built};
 
 /// The outcome of a command of `gloomers`.
 struct Run {
     has_passed: bool,
     stdout: String,
-    folder: TempDir,
+    folder: Folder,
 }
 
 impl Run {
@@ -19,12 +19,11 @@ impl Run {
         if !binary::can_trace("the examples in virtual time") {
             return None;
         }
-        let folder = tempfile::tempdir().expect("create a temporary folder");
-        let mut command = binary::command();
+        let folder = Folder::new();
+        let mut command = folder.command();
         command.args(arguments.split(' ')).arg("--bin").arg(built::example(example));
-        let output = command.current_dir(&folder).output().expect("run gloomers");
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-        Some(Self { has_passed: output.status.success(), stdout, folder })
+        let Outcome { status, stdout, .. } = Outcome::of(&mut command);
+        Some(Self { has_passed: status == 0, stdout, folder })
     }
 
     fn test(example: &str, options: &str) -> Option<Self> {

@@ -385,8 +385,7 @@ fn a_node_that_stores_nothing_rejects_data_dir() {
 fn unique_ids(folder: &Path, options: &str) -> String {
     let options = format!("test -w unique-ids --durable --node-count 2 --rate 50 --nemesis kill {options}");
     let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
-    let output = command.args(tools::words(&options)).current_dir(folder).output().expect("the command runs");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    test_support::run::Outcome::of(command.args(tools::words(&options)).current_dir(folder)).stdout
 }
 
 #[cfg(feature = "workbench")]

@@ -32,5 +32,6 @@ pub mod prose;
 pub mod protocol;
 pub mod recordings;
 pub mod rng;
+pub mod run;
 pub mod skip;
 pub mod tools;

@@ -19,20 +19,10 @@ mod swarm;
 mod test;
 mod text;
 
-use std::path::Path;
-
 use gossip_gloomers::simulation::Workload;
-use test_support::binary;
 use test_support::executables::script;
 use test_support::prose::mentions;
-
-/// Runs `gloomers` in `folder` and returns its exit code and its stdout followed by its stderr.
-fn gloomers(folder: &Path, arguments: &[impl AsRef<std::ffi::OsStr>]) -> (Option<i32>, String) {
-    let mut command = binary::command();
-    let output = command.args(arguments).current_dir(folder).output().expect("gloomers starts");
-    let text = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8_lossy(&text).into_owned())
-}
+use test_support::run::{Folder, Outcome};
 
 /// Counts the messages in `output`. An indented line continues the previous message.
 fn count_messages(output: &str) -> usize {
@@ -40,9 +30,9 @@ fn count_messages(output: &str) -> usize {
 }
 
 /// Runs `gloomers` in an empty folder and asserts that it creates no files.
-fn without_files(line: &str) -> (Option<i32>, String) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let output = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
+fn without_files(line: &str) -> Outcome {
+    let folder = Folder::new();
+    let output = folder.run(&line);
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0, "{line}: no files should be created");
     output
 }
@@ -52,8 +42,8 @@ fn every_command_rejects_and_names_a_typographic_dash() {
     for line in
         ["test", "check", "analyze", "explain", "challenges", "swarm", "node echo", "tset", "man", "completions"]
     {
-        let (status, text) = without_files(&format!("{line} \u{2013}-nemesis partition"));
-        assert_eq!(status, Some(254), "{line}: {text}");
+        let Outcome { status, text, .. } = without_files(&format!("{line} \u{2013}-nemesis partition"));
+        assert_eq!(status, 254, "{line}: {text}");
         let named = text.contains("\"\u{2013}-nemesis\"") && text.contains("U+2013") && text.contains("\"--nemesis\"");
         assert!(named, "{line}: {text}");
     }
@@ -81,15 +71,15 @@ fn bad_command_lines_exit_with_254_before_anything_starts() {
         "node",
         "node ecko",
     ] {
-        let (status, text) = without_files(line);
-        assert!(status == Some(254) && !text.is_empty(), "gloomers {line}: {status:?}, {text}");
+        let Outcome { status, text, .. } = without_files(line);
+        assert!(status == 254 && !text.is_empty(), "gloomers {line}: {status}, {text}");
     }
 }
 
 #[test]
 fn help_and_version_exit_with_0() {
     for line in ["--help", "-h", "help", "--version", "-V", "help swarm"] {
-        assert_eq!(without_files(line).0, Some(0), "{line}");
+        assert_eq!(without_files(line).status, 0, "{line}");
     }
     assert_eq!(help("analyze"), help("check"));
 }
@@ -102,8 +92,8 @@ fn the_help_of_node_lists_only_workloads_that_have_a_node() {
 
 /// Returns the output of `gloomers COMMAND --help`.
 fn help(command: &str) -> String {
-    let (status, text) = without_files(&format!("{command} --help"));
-    assert!(status == Some(0) && text.contains("Usage: gloomers "), "{command}: {text}");
+    let Outcome { status, text, .. } = without_files(&format!("{command} --help"));
+    assert!(status == 0 && text.contains("Usage: gloomers "), "{command}: {text}");
     text
 }
 
@@ -137,28 +127,26 @@ fn the_documented_options_match_the_help_of_every_command() {
 fn checking_a_stored_history_gives_the_original_verdict_unless_no_operation_succeeded() {
     let faults = "--nemesis partition,kill,pause --nemesis-interval 2";
     for workload in Workload::ALL.map(Workload::name) {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = Folder::new();
         let line = format!(
             "test -w {workload} --virtual-time --seed 5 --node-count 3 --concurrency 2n --time-limit 10 --rate 20 \
              {faults}"
         );
-        let (test_status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
-        let (check_status, check_output) = gloomers(folder.path(), &["check", "store/latest", "-w", workload]);
-        let expected = if text.contains(" 0 ok, ") { Some(2) } else { test_status };
-        assert!(
-            check_status == expected && matches!(test_status, Some(0..=2)),
-            "gloomers {line}:\n{text}\n{check_output}"
-        );
+        let Outcome { status: test_status, text, .. } = folder.run(&line);
+        let Outcome { status: check_status, text: check_output, .. } =
+            folder.run_args(&["check", "store/latest", "-w", workload]);
+        let expected = if text.contains(" 0 ok, ") { 2 } else { test_status };
+        assert!(check_status == expected && matches!(test_status, 0..=2), "gloomers {line}:\n{text}\n{check_output}");
     }
 }
 
 #[test]
 fn explain_shows_the_slowest_value_of_a_valid_broadcast_run() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let line = "test -w broadcast --virtual-time --seed 1 --node-count 5 --time-limit 3 --rate 20 --latency 100";
-    let (status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
-    assert_eq!(status, Some(0), "{text}");
-    let (_, explained) = gloomers(folder.path(), &["explain", "--json"]);
+    let Outcome { status, text, .. } = folder.run(&line);
+    assert_eq!(status, 0, "{text}");
+    let explained = folder.run("explain --json").text;
     let cost = &serde_json::from_str::<serde_json::Value>(&explained).expect("JSON")[0];
     assert_eq!(cost["anomaly"], "cost", "{explained}");
     assert_eq!([0, 1].map(|step| &cost["steps"][step]["fact"]["type"]), ["last-arrival", "messages-per-operation"]);
@@ -166,20 +154,17 @@ fn explain_shows_the_slowest_value_of_a_valid_broadcast_run() {
 
 #[test]
 fn explain_shows_the_error_of_a_test_that_could_not_start() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let explain = || gloomers(folder.path(), &["explain"]).1;
+    let folder = Folder::new();
+    let explain = || folder.run("explain").text;
     for is_first in [true, false] {
         // The shell exits without replying to `init`.
-        let (status, text) = gloomers(
-            folder.path(),
-            &["test", "-w", "echo", "--time-limit", "1", "--bin", "/bin/sh", "--", "-c", "exit"],
-        );
-        assert_eq!(status, Some(255), "{text}");
+        let Outcome { status, text, .. } = folder.run("test -w echo --time-limit 1 --bin /bin/sh -- -c exit");
+        assert_eq!(status, 255, "{text}");
         let error = text.lines().find_map(|line| line.strip_prefix("The test could not be run: ")).expect("an error");
         let explained = explain();
         assert!(explained.starts_with("store/echo/") && mentions(&explained, error), "{is_first}: {explained}");
-        let (status, text) = gloomers(folder.path(), &["test", "-w", "echo", "--time-limit", "1", "--virtual-time"]);
-        assert_eq!(status, Some(0), "{text}");
+        let Outcome { status, text, .. } = folder.run("test -w echo --time-limit 1 --virtual-time");
+        assert_eq!(status, 0, "{text}");
         let expected = "tested          built-in echo node (no --bin)\nThere is nothing to explain in store/echo/2";
         assert!(explain().starts_with(expected), "{}", explain());
     }
@@ -196,14 +181,14 @@ fn every_command_refuses_an_endless_file() {
         ("swarm merge /dev/zero", "256 MiB"),
         ("challenges --manifest /dev/zero", "256 MiB"),
     ] {
-        let (status, text) = without_files(line);
-        assert!(status == Some(254) && mentions(&text, limit), "{line}: {status:?}, {text}");
+        let Outcome { status, text, .. } = without_files(line);
+        assert!(status == 254 && mentions(&text, limit), "{line}: {status}, {text}");
     }
 }
 
 #[test]
 fn a_large_invalid_file_gets_a_short_refusal() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let (config, corpus, word) = ("test -w echo --config file", "swarm -w echo --corpus file", "k".repeat(20_000));
     let keys: Vec<_> = (0..1_000).map(|key| format!("k{key} = 1")).collect();
     for (line, file, reason) in [
@@ -216,7 +201,7 @@ fn a_large_invalid_file_gets_a_short_refusal() {
         (corpus, r#"echo 1 {"options": {}, "plan": ""}"#.to_owned(), "has no steps"),
     ] {
         std::fs::write(folder.path().join("file"), file).expect("the folder is writable");
-        let (status, text) = gloomers(folder.path(), &line.split(' ').collect::<Vec<_>>());
-        assert!(status == Some(254) && mentions(&text, reason) && text.len() < 2_000, "{reason}: {text}");
+        let Outcome { status, text, .. } = folder.run(&line);
+        assert!(status == 254 && mentions(&text, reason) && text.len() < 2_000, "{reason}: {text}");
     }
 }

@@ -7,8 +7,8 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use test_support::binary;
 use test_support::recordings;
+use test_support::run::{Folder, Outcome};
 
 use gossip_gloomers::simulation::Workload;
 
@@ -31,9 +31,9 @@ fn digest(bytes: &[u8]) -> u64 {
 }
 
 /// Removes the parts of the output that differ between runs: paths in the store and the elapsed time.
-fn masked(output: &[u8]) -> String {
+fn masked(output: &str) -> String {
     let mut text = String::new();
-    for line in String::from_utf8_lossy(output).lines() {
+    for line in output.lines() {
         let label = ["results  ", "report  ", "took  "].into_iter().find(|label| line.starts_with(label));
         writeln!(text, "{}", label.map_or(line, |label| label.trim_end())).expect("writing to a String cannot fail");
     }
@@ -42,18 +42,17 @@ fn masked(output: &[u8]) -> String {
 
 /// Runs a command in a new folder and returns the contents for its golden file. `prepare` creates any input files.
 fn snapshot(line: &str, prepare: impl FnOnce(&Path)) -> String {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     prepare(folder.path());
-    let mut command = binary::command();
-    let output = command.args(line.split_whitespace()).current_dir(folder.path()).output().expect("gloomers starts");
-    let mut text =
-        format!("$ gloomers {line}\nexit {}\n", output.status.code().expect("gloomers is not killed by a signal"));
+    let Outcome { status, stdout, stderr, .. } = folder.run(line);
+
+    let mut text = format!("$ gloomers {line}\nexit {status}\n");
     for file in FILES {
         if let Ok(bytes) = std::fs::read(folder.path().join(file)) {
             writeln!(text, "{file} {:016x}", digest(&bytes)).expect("writing to a String cannot fail");
         }
     }
-    let printed = format!("{}\n{}", masked(&output.stdout), masked(&output.stderr));
+    let printed = format!("{}\n{}", masked(&stdout), masked(&stderr));
     let stored: String = printed.chars().take(MAX_STORED_CHARS).collect();
     writeln!(text, "output {:016x}\n\n{stored}", digest(printed.as_bytes())).expect("writing to a String cannot fail");
     text

@@ -59,6 +59,7 @@ use gossip_gloomers::simulation::{Fault, Simulation, Workload};
 use test_support::binary::TRACING_FORBIDDEN;
 use test_support::patience::with_slack;
 use test_support::prose::mentions;
+use test_support::run::Outcome;
 use test_support::skip::skip;
 use test_support::{binary, built, executables, tools};
 
@@ -109,22 +110,16 @@ fn run_with(
     options: &str,
     arguments: &[&Path],
 ) -> Run {
-    let output = gloomers
-        .current_dir(folder)
-        .args(["test", "--quiet", "--virtual-time", "--bin"])
-        .arg(program)
-        .args(["--seed", &seed.to_string()])
-        .args(tools::words(options))
-        .arg("--")
-        .args(arguments)
-        .output()
-        .expect("run gloomers");
+    gloomers.current_dir(folder).args(["test", "--quiet", "--virtual-time", "--bin"]).arg(program);
+    gloomers.args(["--seed", &seed.to_string()]).args(tools::words(options)).arg("--").args(arguments);
+    let Outcome { status, stdout, .. } = Outcome::of(&mut gloomers);
+
     let workload = options.split_whitespace().nth(1).expect("the options start with -w WORKLOAD");
     let files = folder.join("store").join(workload).join("latest");
     let read = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
     Run {
-        status: output.status.code().expect("gloomers is not killed by a signal"),
-        stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+        status,
+        stdout,
         history: read(files.join("history.edn")),
         results: read(files.join("results.json")),
         log: read(files.join("node-logs/n0.log")),

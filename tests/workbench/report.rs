@@ -16,31 +16,31 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use serde_json::Value as Json;
-use tempfile::TempDir;
-use test_support::{binary, tools};
+use test_support::run::{Folder, Outcome};
+use test_support::tools;
 
 /// A temporary folder whose `store` subfolder holds one or more runs in virtual time.
 struct Store {
-    folder: TempDir,
+    folder: Folder,
 }
 
 impl Store {
     fn with_run(options: &str) -> Self {
-        let store = Self { folder: tempfile::tempdir().expect("a temporary folder") };
+        let store = Self { folder: Folder::new() };
         store.test(options);
         store
     }
 
     /// Runs a test and adds its results to the store.
     fn test(&self, options: &str) {
-        let output = self.command(options).output().expect("gloomers runs");
-        assert!(self.folder.path().join("store/latest").exists(), "{}", String::from_utf8_lossy(&output.stdout));
+        let outcome = Outcome::of(&mut self.command(options));
+        assert!(self.folder.path().join("store/latest").exists(), "{}", outcome.stdout);
     }
 
     fn command(&self, options: &str) -> Command {
-        let mut command = binary::command();
+        let mut command = self.folder.command();
         command.args(["test", "--virtual-time", "--quiet", "--experiments", "0"]).args(tools::words(options));
-        command.current_dir(self.folder.path()).stdout(Stdio::piped());
+        command.stdout(Stdio::piped());
         command
     }
 

@@ -4,7 +4,7 @@
 mod stores;
 
 use serde_json::Value;
-use test_support::binary;
+use test_support::run::Folder;
 
 /// Returns the number of seeds per test: the environment variable `SEEDS`, or 1 by default.
 fn seeds() -> u64 {
@@ -13,12 +13,11 @@ fn seeds() -> u64 {
 
 /// Runs a test and returns a function that looks up a JSON pointer in its results.
 fn result(options: &str, seed: u64) -> impl Fn(&str) -> Value {
-    let store = tempfile::tempdir().expect("create a temporary folder");
+    let store = Folder::new();
     let line = format!("test --virtual-time --seed {seed} {options}");
-    let mut command = binary::command();
-    let output = command.args(line.split_whitespace()).current_dir(store.path()).output().expect("run gloomers");
+    let outcome = store.run(&line);
     let text = std::fs::read_to_string(store.path().join("store/latest/results.json"));
-    let text = text.unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stdout)));
+    let text = text.unwrap_or_else(|_| panic!("{}", outcome.stdout));
     let results: Value = serde_json::from_str(&text).expect("valid JSON");
     move |path| results.pointer(path).cloned().unwrap_or_default()
 }

@@ -1,23 +1,22 @@
 //! Checks that a seed determines every stored file of a run in virtual time, byte for byte, even under faults.
 
-use test_support::binary;
 use test_support::main_phase::{WORKLOADS, invocation_times_s};
+use test_support::run::Folder;
 
 /// The files to compare.
 const FILES: [&str; 7] =
     ["history.edn", "history.txt", "results.edn", "results.json", "report.html", "index.json", "messages.jsonl.zst"];
 
 /// Runs a test in virtual time, and returns its exit status and the contents of [`FILES`].
-fn run(options: &str, seed: u64) -> (Option<i32>, Vec<Vec<u8>>) {
-    let store = tempfile::tempdir().expect("create a temporary folder");
+fn run(options: &str, seed: u64) -> (i32, Vec<Vec<u8>>) {
+    let store = Folder::new();
     let line = format!("test --virtual-time --seed {seed} {options}");
-    let mut command = binary::command();
-    let output = command.args(line.split_whitespace()).current_dir(store.path()).output().expect("run gloomers");
+    let outcome = store.run(&line);
     let file = |name: &str| {
         std::fs::read(store.path().join("store/latest").join(name))
-            .unwrap_or_else(|error| panic!("{name}: {error}\n{}", String::from_utf8_lossy(&output.stdout)))
+            .unwrap_or_else(|error| panic!("{name}: {error}\n{}", outcome.stdout))
     };
-    (output.status.code(), FILES.map(file).into())
+    (outcome.status, FILES.map(file).into())
 }
 
 #[test]
@@ -92,5 +91,5 @@ fn raft_stays_safe_when_a_full_disk_rolls_back_a_step() {
     let options = "-w lin-kv --node-count 3 --concurrency 2n --rate 80 --time-limit 25 --latency 200 --delivery free \
                    --duplication 0.16 --nemesis one-way,pause,kill,slow,skew --nemesis-interval 2.7 --jitter quiet \
                    --durable";
-    assert_eq!(run(options, 11_106_427).0, Some(0));
+    assert_eq!(run(options, 11_106_427).0, 0);
 }

@@ -3,29 +3,30 @@
 use std::fs;
 use std::path::Path;
 
+use test_support::run::{Folder, Outcome};
 use test_support::{binary, built, tools};
 
 use super::script;
 
 const SUBJECT: &str = "the GitHub action";
 
-/// Runs the action in `folder`, with `programs` first on the `PATH`. Returns its exit code and output.
-fn action(folder: &Path, programs: &Path, inputs: &[(&str, &str)]) -> (Option<i32>, String) {
-    let (mut bash, path) = (tools::command("bash"), tools::path_with(programs));
-    bash.arg(concat!(env!("REPOSITORY"), "/packaging/action.sh")).current_dir(folder).env("PATH", path);
+/// Runs the action in `folder`, with `programs` first on the `PATH`.
+fn action(folder: &Path, programs: &Path, inputs: &[(&str, &str)]) -> Outcome {
+    let mut bash = tools::command("bash");
+    bash.arg(concat!(env!("REPOSITORY"), "/packaging/action.sh")).current_dir(folder);
+    bash.env("PATH", tools::path_with(programs));
     bash.env("GITHUB_STEP_SUMMARY", "summary.md").env("GLOOMERS_BIN", "./node");
-    let output = bash.envs(inputs.iter().map(|(name, value)| (format!("GLOOMERS_{name}"), value))).output();
-    let output = output.expect("bash runs");
-    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    bash.envs(inputs.iter().map(|(name, value)| (format!("GLOOMERS_{name}"), value)));
+    Outcome::of(&mut bash)
 }
 
 /// Runs the action with a stub `gloomers`. Returns the exit code, the output, and one line of arguments per call.
-fn record_calls(inputs: &[(&str, &str)]) -> (Option<i32>, String, String) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+fn record_calls(inputs: &[(&str, &str)]) -> (i32, String, String) {
+    let folder = Folder::new();
     script(&folder.path().join("gloomers"), "printf '[%s]' \"$@\" >>calls; echo >>calls");
     // The action refuses to run a swarm on other systems.
     script(&folder.path().join("uname"), "echo Linux");
-    let (status, text) = action(folder.path(), folder.path(), inputs);
+    let Outcome { status, text, .. } = action(folder.path(), folder.path(), inputs);
     (status, text, fs::read_to_string(folder.path().join("calls")).unwrap_or_default())
 }
 
@@ -42,7 +43,7 @@ fn arguments_are_split_as_in_a_shell_but_not_expanded() {
         ("'a\n::error::b'", "[a\n::error::b]"),
     ] {
         let (status, text, calls) = record_calls(&[("TESTS", "echo"), ("ARGUMENTS", arguments)]);
-        assert!(status == Some(0) && calls.ends_with(&format!("[--]{expected}\n")), "{arguments}: {calls}{text}");
+        assert!(status == 0 && calls.ends_with(&format!("[--]{expected}\n")), "{arguments}: {calls}{text}");
         assert!(!text.contains("\n::error::"), "{text}");
     }
 }
@@ -55,7 +56,7 @@ fn a_test_line_may_contain_quotes_a_comment_and_node_arguments() {
     let tests = "# it's a list\r\necho --nodes 'a b' # it's one\r\n\r\nkafka -- --own\r\n";
     let (status, text, calls) = record_calls(&[("TESTS", tests), ("ARGUMENTS", "--all")]);
     let calls: Vec<_> = calls.lines().collect();
-    assert!(status == Some(0) && calls.len() == 2, "{calls:?}{text}");
+    assert!(status == 0 && calls.len() == 2, "{calls:?}{text}");
     assert!(calls[0].starts_with("[test][-w][echo][--nodes][a b][--bin][./node]"), "{calls:?}");
     assert!(calls[1].starts_with("[test][-w][kafka][--bin]") && calls[1].ends_with("[--][--own][--all]"), "{calls:?}");
 }
@@ -66,7 +67,7 @@ fn a_line_may_start_with_a_challenge_in_place_of_a_workload() {
         return;
     }
     let (status, text, calls) = record_calls(&[("TESTS", "--challenge 3c")]);
-    assert!(status == Some(0) && calls.starts_with("[test][--challenge][3c][--bin]"), "{calls}{text}");
+    assert!(status == 0 && calls.starts_with("[test][--challenge][3c][--bin]"), "{calls}{text}");
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn a_backslash_continues_a_line_unless_it_is_escaped_or_in_a_comment() {
     let tests = "echo \\\r\n  --rate 1\\\n0 # a \\\nkafka a\\\\\ng-set \\";
     let (status, text, calls) = record_calls(&[("TESTS", tests)]);
     let starts: Vec<_> = calls.lines().filter_map(|call| call.split("[--bin]").next()).collect();
-    assert_eq!(status, Some(0), "{text}");
+    assert_eq!(status, 0, "{text}");
     assert_eq!(starts, ["[test][-w][echo][--rate][10]", "[test][-w][kafka][a\\]", "[test][-w][g-set]"]);
 }
 
@@ -93,7 +94,7 @@ fn an_unclosed_quote_and_a_merge_without_reports_are_errors() {
         [("TESTS", "challenges"), ("SHARD", "merge")],
     ] {
         let (status, text, calls) = record_calls(&inputs);
-        assert!(status == Some(254) && text.starts_with("::error::") && calls.is_empty(), "{inputs:?}: {text}");
+        assert!(status == 254 && text.starts_with("::error::") && calls.is_empty(), "{inputs:?}: {text}");
     }
 }
 
@@ -102,12 +103,13 @@ fn the_action_merges_shards_whose_builds_differ_but_a_merge_by_hand_does_not() {
     if !tools::has(SUBJECT, "bash") || !binary::can_trace(SUBJECT) {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let programs = built::folder();
     let run_job = |shard| {
         let tests = "echo --node-count 1 --time-limit 1 --rate 10 --nemesis none";
-        let (status, text) = action(folder.path(), programs, &[("TESTS", tests), ("SEEDS", "2"), ("SHARD", shard)]);
-        assert_eq!(status, Some(0), "{shard}: {text}");
+        let Outcome { status, text, .. } =
+            action(folder.path(), programs, &[("TESTS", tests), ("SEEDS", "2"), ("SHARD", shard)]);
+        assert_eq!(status, 0, "{shard}: {text}");
         text
     };
     for shard in ["1/2", "2/2"] {
@@ -129,7 +131,7 @@ fn the_first_failure_is_replayed_even_if_the_program_path_has_special_characters
     if !tools::has(SUBJECT, "bash") || !binary::can_trace(SUBJECT) {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let programs = built::folder();
     let name = "a | `b` 'c' $(d)\n    gloomers test";
     fs::create_dir(folder.path().join(name)).expect("a folder");
@@ -137,9 +139,10 @@ fn the_first_failure_is_replayed_even_if_the_program_path_has_special_characters
     script(&folder.path().join(&node), "gloomers node echo | sed -u 's/Please/Never/'");
     for (bin, tests, seeds) in [(name, "challenges --only 1", "0"), (&node, "echo --node-count 1 --time-limit 2", "1")]
     {
-        let (status, text) = action(folder.path(), programs, &[("BIN", bin), ("TESTS", tests), ("SEEDS", seeds)]);
+        let Outcome { status, text, .. } =
+            action(folder.path(), programs, &[("BIN", bin), ("TESTS", tests), ("SEEDS", seeds)]);
         let summary = fs::read_to_string(folder.path().join("summary.md")).expect("a summary");
-        assert!(status == Some(1) && summary.contains("\n- **workload**: "), "{text}\n{summary}");
+        assert!(status == 1 && summary.contains("\n- **workload**: "), "{text}\n{summary}");
         fs::remove_file(folder.path().join("summary.md")).expect("the summary exists");
     }
 }
@@ -155,10 +158,10 @@ fn a_line_with_a_server_gets_no_bin_and_a_line_without_a_program_is_an_error() {
             record_calls(&[("BIN", bin), ("TESTS", tests), ("SEEDS", seeds), ("ARGUMENTS", "--all")]);
         let with_bin: Vec<_> = calls.lines().map(|call| call.contains("[--bin]") || call.contains("[--all]")).collect();
         if bin.is_empty() {
-            assert!(status == Some(254) && text.contains("::error::nothing to test"), "{text}");
+            assert!(status == 254 && text.contains("::error::nothing to test"), "{text}");
             assert_eq!(with_bin, [false, false], "{calls}");
         } else {
-            assert_eq!((status, &*with_bin), (Some(0), &[false, false, true][..]), "{calls}{text}");
+            assert_eq!((status, &*with_bin), (0, &[false, false, true][..]), "{calls}{text}");
         }
     }
 }
@@ -168,13 +171,13 @@ fn files_that_the_upload_would_reject_are_archived() {
     if !tools::has(SUBJECT, "bash") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let stub = "mkdir -p store/echo/1T1 && cd store/echo/1T1 && mkdir -p files/work/shut minimal/data node-logs\n\
                 touch files/work/1:2 files/work/shut/lock node-logs/a:b.log node-logs/n0.log\n\
                 chmod 200 files/work/shut/lock files/work/shut && ln -s / minimal/data/root; exit 1";
     script(&folder.path().join("gloomers"), stub);
-    let (status, text) = action(folder.path(), folder.path(), &[("TESTS", "echo")]);
-    assert!(status == Some(1) && !text.contains("::warning::"), "{text}");
+    let Outcome { status, text, .. } = action(folder.path(), folder.path(), &[("TESTS", "echo")]);
+    assert!(status == 1 && !text.contains("::warning::"), "{text}");
     let list = "cd store/echo/1T1 && find . ! -type d | sort && tar -tzf files.tar.gz | grep -v '/$' | sort";
     let listed = tools::command("bash").args(["-c", list]).env("LC_ALL", "C").current_dir(&folder).output();
     let expected = "./files.tar.gz\n./minimal/data.tar.gz\n./node-logs/a_b.log.tar.gz\n./node-logs/n0.log\n\
@@ -190,5 +193,5 @@ fn a_regress_line_runs_its_tests_once_even_if_other_lines_are_swarms() {
     let (status, text, calls) = record_calls(&[("TESTS", "regress 'my tests'"), ("SEEDS", "9"), ("ARGUMENTS", "a")]);
     let expected =
         "[regress][my tests][--bin][./node][--markdown][summary.md][--junit][gloomers-1.xml][--quiet][--][a]\n";
-    assert_eq!((status, &*calls), (Some(0), expected), "{text}");
+    assert_eq!((status, &*calls), (0, expected), "{text}");
 }

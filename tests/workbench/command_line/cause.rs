@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::Value;
-use test_support::{binary, tools};
+use test_support::binary;
+use test_support::run::{Folder, Outcome};
 
-use super::{gloomers, mentions};
+use super::mentions;
 
 /// A failing test: with `--durable=false`, a built-in node loses acknowledged values when it is killed.
 const FAILURE: &str = "test -w broadcast --node-count 3 --rate 30 --time-limit 10 --nemesis kill,pause \
@@ -14,10 +15,6 @@ const FAILURE: &str = "test -w broadcast --node-count 3 --rate 30 --time-limit 1
 
 /// The heading of the cause of [`FAILURE`].
 const ONE_FAULT: &str = "cause: this plan reproduces the failure, with 1 operation and 1 fault on ";
-
-fn run(folder: &Path, line: &str) -> (Option<i32>, String) {
-    gloomers(folder, &tools::words(line))
-}
 
 /// Writes a plan to a file. Each step is its time and its action.
 pub(crate) fn plan_file(steps: &[(&str, &str)]) -> tempfile::NamedTempFile {
@@ -34,35 +31,35 @@ fn results(folder: &Path) -> Value {
 
 #[test]
 fn a_failed_test_reports_its_minimal_cause_and_a_command_that_reproduces_it() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (status, output) = run(folder.path(), FAILURE);
-    assert!(status == Some(1) && output.contains(ONE_FAULT), "{output}");
+    let folder = Folder::new();
+    let Outcome { status, text: output, .. } = folder.run_quoted(FAILURE);
+    assert!(status == 1 && output.contains(ONE_FAULT), "{output}");
     let cause = &results(folder.path())["gloomers"]["cause"];
     let plan = cause["plan"].as_array().expect("a plan");
     let verbs: Vec<_> = plan.iter().filter_map(|step| step["do"].as_str()?.split(' ').next()).collect();
     assert_eq!((&verbs[..], &cause["smallest"]), (&["invoke", "kill"][..], &true.into()));
     assert_eq!(cause["needs"][0]["what"], plan[1]["do"]);
-    let (_, explained) = run(folder.path(), "explain");
+    let explained = folder.run_quoted("explain").text;
     assert!(mentions(&explained, ONE_FAULT), "{explained}");
     let (_, command) = explained.split_once("\ngloomers ").expect("a command");
     let command = command.lines().next().expect("a line");
     assert_eq!(cause["command"], format!("gloomers {command}"));
     let html = std::fs::read_to_string(folder.path().join("store/latest/report.html")).expect("an HTML report");
-    assert!(html.contains(command) && run(folder.path(), "explain --json").1.contains(command));
-    let all: Vec<Value> = serde_json::from_str(&run(folder.path(), "explain --json").1).expect("JSON");
+    assert!(html.contains(command) && folder.run_quoted("explain --json").text.contains(command));
+    let all: Vec<Value> = serde_json::from_str(&folder.run_quoted("explain --json").text).expect("JSON");
     let last = all.last().expect("the cause");
     assert_eq!((&last["command"], last["steps"][0]["time_us"].is_i64()), (&cause["command"], true), "{last}");
-    let (status, output) = run(folder.path(), &format!("{command} --quiet"));
-    assert!(status == Some(1) && mentions(&output, ONE_FAULT), "{command}: {output}");
+    let Outcome { status, text: output, .. } = folder.run_quoted(&format!("{command} --quiet"));
+    assert!(status == 1 && mentions(&output, ONE_FAULT), "{command}: {output}");
     let (command, _) = command.split_once(" --scenario").expect("the command has a scenario");
-    assert_eq!(run(folder.path(), &format!("{command} --quiet")).0, Some(0), "{command}");
+    assert_eq!(folder.run_quoted(&format!("{command} --quiet")).status, 0, "{command}");
 }
 
 #[test]
 fn the_determinism_check_includes_the_cause() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (status, output) = run(folder.path(), &format!("{FAILURE} --check-determinism"));
-    assert_eq!(status, Some(1), "exit code 3 means that the two runs differed: {output}");
+    let folder = Folder::new();
+    let Outcome { status, text: output, .. } = folder.run_quoted(&format!("{FAILURE} --check-determinism"));
+    assert_eq!(status, 1, "exit code 3 means that the two runs differed: {output}");
     assert!(results(folder.path())["gloomers"]["cause"]["command"].is_string(), "{output}");
 }
 
@@ -71,7 +68,7 @@ fn the_determinism_check_includes_the_cause() {
 #[expect(clippy::disallowed_methods, reason = "a dedicated thread's affinity does not affect other tests")]
 fn the_results_and_the_cause_do_not_depend_on_the_number_of_cores() {
     use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
-    let json = || run(tempfile::tempdir().expect("a temporary folder").path(), &format!("{FAILURE} --json")).1;
+    let json = || Folder::new().run_quoted(&format!("{FAILURE} --json")).text;
     let on_one_core = std::thread::spawn(move || {
         let allowed = sched_getaffinity(None).expect("the affinity is readable");
         let mut one = CpuSet::new();
@@ -100,9 +97,9 @@ pub(crate) fn builtin_test(seed: usize) -> String {
 
 /// Runs a test, and returns what a plan must preserve: the signature of the failure, and the kind of the first finding.
 /// Operations that end with different errors are different findings.
-fn finding(folder: &Path, command: &str) -> [Value; 3] {
+fn finding(folder: &Folder, command: &str) -> [Value; 3] {
     let json = |line: &str| {
-        let (_, json) = run(folder, line);
+        let json = folder.run_quoted(line).text;
         serde_json::from_str::<Value>(&json).expect(&json)
     };
     let signature = json(&format!("{command} --quiet --json"))["gloomers"]["signature"].take();
@@ -115,20 +112,23 @@ fn finding(folder: &Path, command: &str) -> [Value; 3] {
 /// Runs a test and verifies the reported cause by replaying it. Returns the kind of cause, or `None` if the test does
 /// not fail.
 fn verify_cause(line: &str) -> Option<&'static str> {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (status, json) = run(folder.path(), &format!("{line} --json"));
-    status.filter(|status| [1, 255].contains(status))?;
+    let folder = Folder::new();
+    let Outcome { status, text: json, .. } = folder.run_quoted(&format!("{line} --json"));
+    if !matches!(status, 1 | 255) {
+        return None;
+    }
+
     let cause = serde_json::from_str::<Value>(&json).expect(&json)["gloomers"]["cause"].take();
     let Some(command) = cause["command"].as_str() else { return Some(NO_CAUSE) };
     let command = command.strip_prefix("gloomers ").expect("a command");
     let scenario = std::fs::read_to_string(folder.path().join("store/latest/cause.toml")).expect("a scenario");
     let command = command.replace("--experiments 400", "") + " --experiments 0";
-    assert_eq!(run(folder.path(), &format!("{command} --quiet")).0, status, "{line}: {cause}");
+    assert_eq!(folder.run_quoted(&format!("{command} --quiet")).status, status, "{line}: {cause}");
     if cause["smallest"] != true {
         return Some("sufficient; search stopped early");
     }
     let (minimal, path) =
-        (finding(folder.path(), &command), command.split(' ').skip_while(|word| *word != "--scenario").nth(1));
+        (finding(&folder, &command), command.split(' ').skip_while(|word| *word != "--scenario").nth(1));
     let without = |need: &Value| {
         let steps = need["steps"].as_array().expect("steps");
         let is_omitted = |table: &str| {
@@ -140,7 +140,7 @@ fn verify_cause(line: &str) -> Option<&'static str> {
     for need in cause["needs"].as_array().expect("a list") {
         std::fs::write(folder.path().join("some.toml"), without(need)).expect("the file is writable");
         let command = command.replace(path.expect("the command has a plan"), "some.toml");
-        assert_ne!(finding(folder.path(), &command), minimal, "{line}: without {need}: {cause}");
+        assert_ne!(finding(&folder, &command), minimal, "{line}: without {need}: {cause}");
     }
     Some("minimal")
 }
@@ -184,40 +184,40 @@ fn a_fault_that_only_keeps_a_client_waiting_is_not_part_of_the_cause() {
         ("0.16s", "start"),
         ("0.26s", r#"invoke n1 {"type":"txn","txn":[["r",9,null]]}"#),
     ]);
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let test = "test -w txn-rw-register --virtual-time --seed 1 --node-count 3";
-    let (_, output) = run(folder.path(), &format!("{test} --scenario '{}'", plan.path().display()));
+    let output = folder.run_quoted(&format!("{test} --scenario '{}'", plan.path().display())).text;
     assert_eq!(results(folder.path())["gloomers"]["cause"]["needs"], Value::Array(Vec::new()), "{output}");
 }
 
 #[test]
 fn a_search_that_runs_out_of_experiments_prints_a_command_that_continues_it() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (_, output) = run(folder.path(), &format!("{FAILURE} --experiments 2"));
+    let folder = Folder::new();
+    let output = folder.run_quoted(&format!("{FAILURE} --experiments 2")).text;
     assert!(mentions(&output, "The search stopped early, after 2 runs"), "{output}");
     let (_, command) = output.split_once("continue the search:\ngloomers ").expect(&output);
-    let (_, output) = run(folder.path(), &format!("{} --quiet", command.lines().next().expect("a line")));
+    let output = folder.run_quoted(&format!("{} --quiet", command.lines().next().expect("a line"))).text;
     assert!(output.contains(ONE_FAULT) && !output.contains("stopped early"), "{output}");
 }
 
 #[test]
 fn no_cause_is_reported_without_experiments() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (status, output) = run(folder.path(), &format!("{FAILURE} --experiments 0"));
-    assert!(status == Some(1) && !output.contains("cause:"), "{output}");
+    let folder = Folder::new();
+    let Outcome { status, text: output, .. } = folder.run_quoted(&format!("{FAILURE} --experiments 0"));
+    assert!(status == 1 && !output.contains("cause:"), "{output}");
     assert_eq!(results(folder.path())["gloomers"]["cause"], Value::Null);
-    assert_eq!(run(folder.path(), &format!("{FAILURE} --experiments some")).0, Some(254));
+    assert_eq!(folder.run_quoted(&format!("{FAILURE} --experiments some")).status, 254);
 }
 
 #[test]
 fn a_saved_plan_replays_the_history_of_its_run() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).expect("a file");
-    let (status, _) = run(folder.path(), &format!("{FAILURE} --loss 0.1 --experiments 0 --save-plan plan.toml"));
+    let status = folder.run_quoted(&format!("{FAILURE} --loss 0.1 --experiments 0 --save-plan plan.toml")).status;
     let (history, plan) = (read("store/latest/history.edn"), read("plan.toml"));
     let command = plan.lines().next().and_then(|line| line.strip_prefix("# gloomers ")).expect(&plan);
     assert!(!command.contains("--nemesis") && plan.contains("invoke n0 "), "{plan}");
-    assert_eq!(run(folder.path(), &format!("{command} --experiments 0")).0, status);
+    assert_eq!(folder.run_quoted(&format!("{command} --experiments 0")).status, status);
     let operations = |history: &str| -> Vec<_> {
         history.lines().filter(|line| !line.contains(":nemesis")).map(str::to_owned).collect()
     };
@@ -226,7 +226,7 @@ fn a_saved_plan_replays_the_history_of_its_run() {
 
 #[test]
 fn the_second_run_of_a_determinism_check_saves_no_plan() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let line = "test -w echo --virtual-time --time-limit 1 --check-determinism --save-plan plan.toml";
     let output = binary::shell(folder.path(), &format!("gloomers {line}")).output().expect("the shell starts");
     assert_eq!(String::from_utf8_lossy(&output.stderr).matches("Saved the plan").count(), 1, "{output:?}");

@@ -5,18 +5,19 @@ mod input;
 use std::fs;
 use std::io::Write as _;
 
-use super::{count_messages, gloomers, mentions};
+use test_support::run::{Folder, Outcome};
+
+use super::{count_messages, mentions};
 
 const BAD_ARGUMENTS: i32 = 254;
 
 /// Writes `ops` to a history file and checks it. In `arguments`, `HISTORY` stands for the file and `FOLDER` for the
 /// folder that contains it.
-fn run(ops: &[&str], arguments: &str) -> (i32, String) {
-    let store = tempfile::tempdir().expect("a temporary folder");
+fn run(ops: &[&str], arguments: &str) -> Outcome {
+    let store = Folder::new();
     fs::write(store.path().join("history.edn"), ops.join("\n")).expect("a file");
     let line = format!("check {}", arguments.replace("HISTORY", "history.edn").replace("FOLDER", "."));
-    let (status, text) = gloomers(store.path(), &line.split_whitespace().collect::<Vec<_>>());
-    (status.expect("gloomers is not killed by a signal"), text)
+    store.run(&line)
 }
 
 const WRITE: [&str; 2] = [
@@ -42,7 +43,7 @@ const INVENTED: [&str; 4] = [
 #[test]
 fn a_valid_history_exits_with_0_and_prints_maelstroms_closing_line() {
     for arguments in ["HISTORY -w lin-kv", "-w lin-kv FOLDER"] {
-        let (status, output) = run(&[WRITE, READ].concat(), arguments);
+        let Outcome { status, text: output, .. } = run(&[WRITE, READ].concat(), arguments);
         assert_eq!(status, 0, "{output}");
         assert!(output.trim_end().ends_with("Everything looks good! ヽ(‘ー`)ノ"), "{output}");
         assert!(!output.contains(":net"), "a history has no message counts to report: {output}");
@@ -51,7 +52,7 @@ fn a_valid_history_exits_with_0_and_prints_maelstroms_closing_line() {
 
 #[test]
 fn an_invalid_history_exits_with_1_and_prints_a_diagram_of_the_anomaly() {
-    let (status, output) = run(&[WRITE, MISREAD].concat(), "HISTORY -w lin-kv");
+    let Outcome { status, text: output, .. } = run(&[WRITE, MISREAD].concat(), "HISTORY -w lin-kv");
     assert_eq!(status, 1);
     assert!(output.contains("1 read → 3"), "{output}");
 }
@@ -64,7 +65,7 @@ const UNREAD: [&str; 2] = [
 
 #[test]
 fn an_unknown_verdict_exits_with_2() {
-    let (status, output) = run(&UNREAD, "HISTORY -w broadcast");
+    let Outcome { status, text: output, .. } = run(&UNREAD, "HISTORY -w broadcast");
     assert_eq!(status, 2, "{output}");
 }
 
@@ -72,12 +73,12 @@ fn an_unknown_verdict_exits_with_2() {
 fn an_empty_history_or_the_wrong_workload_exits_with_254_and_a_reason() {
     for strict in ["", " --strict"] {
         for (ops, expected) in [(&[][..], "nothing to check"), (&UNREAD[..], "try -w broadcast")] {
-            let (status, output) = run(ops, &format!("HISTORY -w lin-kv{strict}"));
+            let Outcome { status, text: output, .. } = run(ops, &format!("HISTORY -w lin-kv{strict}"));
             assert_eq!((status, count_messages(&output)), (BAD_ARGUMENTS, 1), "{output}");
             assert!(mentions(&output, expected), "{output}");
         }
     }
-    let (status, output) = run(&[], "HISTORY -w lin-kv --json");
+    let Outcome { status, text: output, .. } = run(&[], "HISTORY -w lin-kv --json");
     let document: serde_json::Value = serde_json::from_str(&output).expect("JSON");
     assert!(
         status == BAD_ARGUMENTS
@@ -93,7 +94,7 @@ fn unpaired_operations_exit_with_2_and_a_reason_even_in_a_strict_check() {
     let busy = [&busy[..], &[end]].concat();
     for strict in ["", " --strict"] {
         for (ops, expected) in [(stray, "has no pending operation"), (&busy[..], "is still pending")] {
-            let (status, output) = run(ops, &format!("HISTORY -w lin-kv{strict}"));
+            let Outcome { status, text: output, .. } = run(ops, &format!("HISTORY -w lin-kv{strict}"));
             assert_eq!(status, 2, "{output}");
             assert!(mentions(&output, expected), "{output}");
         }
@@ -103,10 +104,10 @@ fn unpaired_operations_exit_with_2_and_a_reason_even_in_a_strict_check() {
 #[test]
 fn the_extended_verdict_counts_only_if_strict() {
     let arguments = "HISTORY -w txn-rw-register --consistency-models strict-serializable";
-    let (status, output) = run(&INVENTED, arguments);
+    let Outcome { status, text: output, .. } = run(&INVENTED, arguments);
     assert_eq!(status, 0, "{output}");
     assert!(mentions(&output, "a read returned a value that was never written; Maelstrom ignores this"), "{output}");
-    let (status, output) = run(&INVENTED, &format!("{arguments} --strict"));
+    let Outcome { status, text: output, .. } = run(&INVENTED, &format!("{arguments} --strict"));
     assert_eq!(status, 1, "{output}");
     assert!(mentions(&output, "the read of key 1 returned 9, but 9 was never written to that key"), "{output}");
 }
@@ -120,16 +121,16 @@ fn the_linearizability_search_stops_at_the_timeout_and_reports_its_progress() {
     let read =
         ["{:type :invoke, :process 0, :f :read, :value [7 nil]}", "{:type :ok, :process 0, :f :read, :value [7 0]}"];
     let writes: Vec<_> = writes.iter().map(String::as_str).chain(read).collect();
-    assert_eq!(run(&writes, "HISTORY -w lin-kv").0, 0);
-    let (status, output) = run(&writes, "HISTORY -w lin-kv --check-timeout 0");
+    assert_eq!(run(&writes, "HISTORY -w lin-kv").status, 0);
+    let Outcome { status, text: output, .. } = run(&writes, "HISTORY -w lin-kv --check-timeout 0");
     assert_eq!(status, 2, "{output}");
     assert!(mentions(&output, "the search gave up on 1 of 1 key: key 7: the search timed out"), "{output}");
-    assert_eq!(run(&writes, "HISTORY -w lin-kv --check-timeout soon").0, BAD_ARGUMENTS);
+    assert_eq!(run(&writes, "HISTORY -w lin-kv --check-timeout soon").status, BAD_ARGUMENTS);
 }
 
 #[test]
 fn results_are_printed_as_json_if_asked() {
-    let (status, output) = run(&[WRITE, READ].concat(), "HISTORY -w lin-kv --json");
+    let Outcome { status, text: output, .. } = run(&[WRITE, READ].concat(), "HISTORY -w lin-kv --json");
     assert_eq!(status, 0);
     assert!(output.starts_with("{\"perf\":") && output.trim_end().ends_with("\"valid\":true}"), "{output}");
 }
@@ -138,22 +139,21 @@ fn results_are_printed_as_json_if_asked() {
 fn bad_arguments_and_unreadable_histories_exit_with_254() {
     let typo = "HISTORY -w echo --consistency-models serialisable";
     for arguments in ["", "HISTORY", "HISTORY -w ecko", "HISTORY -w echo --availability much", typo] {
-        assert_eq!(run(&WRITE, arguments).0, BAD_ARGUMENTS, "{arguments}");
+        assert_eq!(run(&WRITE, arguments).status, BAD_ARGUMENTS, "{arguments}");
     }
-    assert_eq!(run(&WRITE, "--help").0, 0);
-    assert_eq!(run(&["{:type :ok"], "HISTORY -w echo").0, BAD_ARGUMENTS);
-    let (status, output) = run(&[], "/nonexistent/history.edn -w echo");
+    assert_eq!(run(&WRITE, "--help").status, 0);
+    assert_eq!(run(&["{:type :ok"], "HISTORY -w echo").status, BAD_ARGUMENTS);
+    let Outcome { status, text: output, .. } = run(&[], "/nonexistent/history.edn -w echo");
     assert_eq!((status, count_messages(&output)), (BAD_ARGUMENTS, 1), "{output}");
     assert!(output.contains("/nonexistent/history.edn"), "{output}");
 }
 
 /// Writes `bytes` to a file called `name` and checks it. Files named `history.*` are found through their folder.
-fn check_file(name: &str, bytes: &[u8], workload: &str) -> (i32, String) {
-    let store = tempfile::tempdir().expect("a temporary folder");
+fn check_file(name: &str, bytes: &[u8], workload: &str) -> Outcome {
+    let store = Folder::new();
     fs::write(store.path().join(name), bytes).expect("a file");
     let argument = if name.starts_with("history.") { "." } else { name };
-    let (status, output) = gloomers(store.path(), &["check", argument, "-w", workload]);
-    (status.expect("gloomers is not killed by a signal"), output)
+    store.run_args(&["check", argument, "-w", workload])
 }
 
 fn gzip(text: &str) -> Vec<u8> {
@@ -185,14 +185,14 @@ fn histories_are_accepted_in_all_common_formats() {
         ("history.json", json.into()),
         ("history.txt", txt.into()),
     ] {
-        let (status, output) = check_file(name, &bytes, "lin-kv");
+        let Outcome { status, text: output, .. } = check_file(name, &bytes, "lin-kv");
         assert!(status == 1 && output.contains("read → 3"), "{name}: {status} {output}");
     }
     // The format used in Elle's manual: only completions, and no `:f`.
     let cycle = "[{:process 0, :type :ok, :value [[:append 1 1] [:r 2 [1]]]}
                    {:process 1, :type :ok, :value [[:append 1 2] [:append 2 1]]}
                    {:process 2, :type :ok, :value [[:r 1 [1 2]]]}]";
-    let (status, output) = check_file("elle.edn", cycle.as_bytes(), "txn-list-append");
+    let Outcome { status, text: output, .. } = check_file("elle.edn", cycle.as_bytes(), "txn-list-append");
     assert!(status == 1 && mentions(&output, "1 × G1c"), "{status} {output}");
 }
 
@@ -213,7 +213,7 @@ fn the_error_for_an_unreadable_file_names_its_format_or_the_bad_line() {
         ("latin.edn", b"{:type :info, :process :nemesis, :f :\xe9t\xe9}", "line 1 of the history cannot be read"),
         ("empty.edn", b"", "nothing to check"),
     ] {
-        let (status, output) = check_file(name, bytes, "lin-kv");
+        let Outcome { status, text: output, .. } = check_file(name, bytes, "lin-kv");
         assert!(
             status == BAD_ARGUMENTS && mentions(&output, expected) && count_messages(&output) == 1,
             "{name}: {status} {output}"
@@ -229,45 +229,45 @@ fn a_transaction_that_reads_its_own_later_write_is_reported_first() {
         "{:type :ok, :process 0, :f :txn, :value [[:r 7 4] [:w 7 4]]}",
         "{:type :ok, :process 1, :f :txn, :value [[:r 7 4] [:w 7 5]]}",
     ];
-    let (_, output) = run(&ops, "HISTORY -w txn-rw-register");
+    let output = run(&ops, "HISTORY -w txn-rw-register").text;
     let (_verdict, explanations) = output.split_once("\n\n").expect("explanations follow the verdict");
     assert!(explanations.starts_with("G1c: ") && !mentions(&output, "precedes the value 4"), "{output}");
 }
 
 #[test]
 fn a_folder_with_only_a_jepsen_log_is_checked() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let record = |message| format!("2026-03-02 10:15:20,280{{GMT}}\tINFO\t[jepsen worker 0] jepsen.{message}\n");
     let operations = ["0\t:invoke\t:write\t1", "0\t:ok\t:write\t1", "0\t:invoke\t:read\tnil", "0\t:ok\t:read\t2"];
     let log = record("core: Running test:\n{:name \"demo\"}".to_owned())
         + &operations.map(|op| record(format!("util: {op}"))).concat();
     fs::write(folder.path().join("jepsen.log"), log).expect("a file");
-    let (status, output) = gloomers(folder.path(), &["check", ".", "-w", "lin-kv"]);
-    assert!(status == Some(1) && output.contains("read → 2"), "{output}");
+    let Outcome { status, text: output, .. } = folder.run("check . -w lin-kv");
+    assert!(status == 1 && output.contains("read → 2"), "{output}");
 }
 
 #[test]
 fn an_ambiguous_history_is_refused_with_its_readings() {
     let acquires = ["0 :invoke :acquire [7 1]", "0 :ok :acquire nil", "1 :invoke :acquire [7 2]", "1 :ok :acquire nil"];
-    let (status, output) = run(&acquires, "HISTORY -w mutex");
+    let Outcome { status, text: output, .. } = run(&acquires, "HISTORY -w mutex");
     assert!(status == BAD_ARGUMENTS && mentions(&output, "If both parts of each pair form the name"), "{output}");
 }
 
 #[test]
 fn an_unknown_model_is_refused_with_the_models_of_the_workload() {
-    let (status, output) = run(&[], "HISTORY -w queue --consistency-models lifo");
+    let Outcome { status, text: output, .. } = run(&[], "HISTORY -w queue --consistency-models lifo");
     let expected = "the queue workload has at-least-once, exactly-once, fifo";
     assert!(status == BAD_ARGUMENTS && mentions(&output, expected), "{output}");
 }
 
 #[test]
 fn the_folder_of_a_run_without_a_verdict_gets_a_note() {
-    let store = tempfile::tempdir().expect("a temporary folder");
+    let store = Folder::new();
     let folder = store.path().join("lin-kv/20260101T000000");
     fs::create_dir_all(&folder).expect("a folder");
     fs::write(folder.join("history.edn"), [WRITE, READ].concat().join("\n")).expect("a file");
     fs::write(folder.join("results.json"), r#"{"valid": null, "error": "n0 crashed"}"#).expect("a file");
-    let (_, output) = gloomers(&folder, &["check", ".", "-w", "lin-kv"]);
+    let output = Folder::existing(&folder).run("check . -w lin-kv").text;
     assert!(mentions(&output, "The run itself ended without a verdict: n0 crashed"), "{output}");
 }
 
@@ -275,6 +275,6 @@ fn the_folder_of_a_run_without_a_verdict_gets_a_note() {
 fn a_possible_loss_is_unknown_even_if_no_dequeue_succeeded() {
     let enqueue = ["0 :invoke :enqueue 1", "0 :ok :enqueue 1"];
     let rest = ["1 :invoke :dequeue nil", "1 :info :dequeue nil", "0 :invoke :drain nil", "0 :ok :drain []"];
-    let (status, output) = run(&[&enqueue[..], &rest].concat(), "HISTORY -w queue");
+    let Outcome { status, text: output, .. } = run(&[&enqueue[..], &rest].concat(), "HISTORY -w queue");
     assert!(status == 2 && mentions(&output, "may be lost"), "{output}");
 }

@@ -3,34 +3,30 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
+use test_support::run::{Folder, Outcome};
 use test_support::{binary, built, executables, tools};
 
 use super::schema::Schema;
-use super::{gloomers, mentions, script};
+use super::{mentions, script};
 
 const TEST: &str = "test -w echo --virtual-time --seed 1 --node-count 1 --time-limit 2 --checker checker";
 const SWARM: &str = "swarm -w echo --node-count 1 --time-limit 1 --rate 5 --nemesis none --quiet --checker checker";
 
 /// A temporary folder with a shell script named `checker`.
-struct Fixture(TempDir);
+struct Fixture(Folder);
 
 impl Fixture {
     fn new(lines: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = Folder::new();
         script(&folder.path().join("checker"), lines);
         Self(folder)
-    }
-
-    fn run(&self, line: &str) -> (Option<i32>, String) {
-        gloomers(self.0.path(), &tools::words(line))
     }
 
     /// Asserts the exit status of a command, and that its output has each of the phrases.
     #[track_caller]
     fn expect(&self, line: &str, status: i32, phrases: &[&str]) {
-        let (actual, text) = self.run(line);
-        assert!(actual == Some(status) && phrases.iter().all(|it| mentions(&text, it)), "{line}: {actual:?}\n{text}");
+        let Outcome { status: actual, text, .. } = self.0.run_quoted(line);
+        assert!(actual == status && phrases.iter().all(|it| mentions(&text, it)), "{line}: {actual}\n{text}");
     }
 
     fn read(&self, file: &str) -> String {
@@ -113,8 +109,8 @@ fn a_checker_may_read_and_write_in_any_order() {
         let fixture = Fixture::new(&lines);
         // The history is several times the size of a pipe.
         fixture.write_history(200);
-        let (status, results) = fixture.run("check history --json --checker checker");
-        assert_eq!(status, Some(0), "{lines}: {results}");
+        let Outcome { status, text: results, .. } = fixture.0.run_quoted("check history --json --checker checker");
+        assert_eq!(status, 0, "{lines}: {results}");
         Schema::ours().assert_accepts(&results, &lines);
     }
 }
@@ -181,7 +177,9 @@ fn a_checker_does_not_inherit_the_signal_mask_of_a_tracer() {
     let fixture = Fixture::new("");
     // A shell would reset the mask. This script only prints its own status, so it is never valid.
     executables::write(&fixture.0.path().join("checker"), "#!/usr/bin/env -S grep -h SigBlk: /proc/self/status\n");
-    let (_, text) =
-        fixture.run(&format!("{SWARM} --seeds 1 --bin '{}' -- node echo", built::binary("gloomers").display()));
+    let text = fixture
+        .0
+        .run_quoted(&format!("{SWARM} --seeds 1 --bin '{}' -- node echo", built::binary("gloomers").display()))
+        .text;
     assert!(text.contains("SigBlk:\\t0000000000000000"), "{text}");
 }

@@ -2,14 +2,14 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::binary;
 use test_support::binary::can_trace_python;
+use test_support::run::Folder;
 
-use super::{gloomers, mentions, script};
+use super::{mentions, script};
 
 const NODE: &str = concat!(env!("REPOSITORY"), "/tests/explain/programs/broadcast_local.py");
 const TEST: &str = "test -w broadcast --node-count 2 --rate 20 --time-limit 2 --virtual-time --seed 1 --strict \
@@ -19,16 +19,12 @@ fn arguments(more: &str) -> Vec<&str> {
     TEST.split(' ').chain(more.split_whitespace()).chain(["--bin", NODE]).collect()
 }
 
-fn read(folder: &Path, name: &str) -> String {
-    fs::read_to_string(folder.join(name)).expect(name)
-}
-
-fn assert_has_each_result_once(folder: &Path) {
+fn assert_has_each_result_once(folder: &Folder) {
     for name in ["store/latest/results.json", "out.json"] {
-        assert_eq!(serde_json::from_str::<serde_json::Value>(&read(folder, name)).expect(name)["valid"], false);
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&folder.read(name)).expect(name)["valid"], false);
     }
-    assert!(read(folder, "store/latest/report.html").ends_with("</html>\n"));
-    assert_eq!(read(folder, "out.md").matches("### ").count(), 1);
+    assert!(folder.read("store/latest/report.html").ends_with("</html>\n"));
+    assert_eq!(folder.read("out.md").matches("### ").count(), 1);
 }
 
 fn assert_is_explained_once(printed: &str) {
@@ -41,14 +37,13 @@ fn only_the_minimal_test_is_replayed_and_its_report_replaces_the_first_one() {
     if !can_trace_python("the phases after a verdict") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let folder = folder.path();
+    let folder = Folder::new();
     fs::write(folder.join("out.md"), "An earlier step.\n").expect("written");
-    assert_eq!(gloomers(folder, &arguments("")).0, Some(1));
-    assert_has_each_result_once(folder);
-    assert!(read(folder, "out.md").starts_with("An earlier step.\n"));
+    assert_eq!(folder.run_args(&arguments("")).status, 1);
+    assert_has_each_result_once(&folder);
+    assert!(folder.read("out.md").starts_with("An earlier step.\n"));
     for name in ["store/latest/results.json", "out.json", "out.xml", "out.md"] {
-        assert!(read(folder, name).contains("invoke n"), "{name} lacks the plan");
+        assert!(folder.read(name).contains("invoke n"), "{name} lacks the plan");
     }
     let has_lines = |run| folder.join(run).join("source-lines.json").exists();
     assert_eq!(["store/latest", "store/latest/minimal"].map(has_lines), [false, true]);
@@ -59,7 +54,7 @@ fn a_forced_exit_right_after_the_verdict_leaves_the_results_and_prints_an_explan
     if !can_trace_python("a signal after the verdict") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     // Nobody reads this FIFO, so the test never gets to print its report itself.
     assert!(Command::new("mkfifo").arg(folder.path().join("out.xml")).status().expect("mkfifo runs").success());
     let mut command = binary::command();
@@ -71,7 +66,7 @@ fn a_forced_exit_right_after_the_verdict_leaves_the_results_and_prints_an_explan
     let printed = lines.collect::<Vec<_>>().join("\n");
     assert_eq!(test.wait().expect("a child").code(), Some(130));
     assert_is_explained_once(&printed);
-    assert_has_each_result_once(folder.path());
+    assert_has_each_result_once(&folder);
 }
 
 #[test]
@@ -79,7 +74,7 @@ fn a_long_search_starts_with_the_results_saved_and_shows_the_finding_until_ctrl_
     if !can_trace_python("a signal during the search") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     // The checker holds up the search, but not the test itself.
     script(&folder.path().join("checker"), r#"[ -e out.json ] && exec sleep 600; echo '{"valid":true}'"#);
     let mut command = binary::command();
@@ -93,5 +88,5 @@ fn a_long_search_starts_with_the_results_saved_and_shows_the_finding_until_ctrl_
     let output = test.wait_with_output().expect("a child");
     assert_eq!((shows_finding, has_files, output.status.code()), (true, [true; 2], Some(130)));
     assert_is_explained_once(&String::from_utf8_lossy(&output.stdout));
-    assert_has_each_result_once(folder.path());
+    assert_has_each_result_once(&folder);
 }

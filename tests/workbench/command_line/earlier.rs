@@ -6,9 +6,10 @@ use std::path::Path;
 use serde_json::Value;
 use test_support::binary::{can_trace, can_trace_python};
 use test_support::earlier::stored_files;
+use test_support::run::{Folder, Outcome};
 use test_support::{binary, built, tools};
 
-use super::{gloomers, mentions};
+use super::mentions;
 
 const EARLIER: &str = concat!(env!("REPOSITORY"), "/tests/earlier");
 
@@ -66,12 +67,12 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
         ("cd84c258/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("d2386ab4/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
     ] {
-        let (status, results) = gloomers(folder.path(), &["check", path, "-w", "broadcast", "--json"]);
+        let Outcome { status, text: results, .. } = folder.run_args(&["check", path, "-w", "broadcast", "--json"]);
         let results: Value = serde_json::from_str(&results).unwrap_or_else(|error| panic!("{error}: {results}"));
-        assert_eq!((status, &results["workload"]["lost"][0]), (Some(1), &Value::from(lost)), "{path}");
+        assert_eq!((status, &results["workload"]["lost"][0]), (1, &Value::from(lost)), "{path}");
 
-        let (status, text) = gloomers(folder.path(), &["explain", path]);
-        assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{path}: {text}");
+        let Outcome { status, text, .. } = folder.run_args(&["explain", path]);
+        assert!(status == 0 && details.iter().all(|detail| mentions(&text, detail)), "{path}: {text}");
     }
 }
 
@@ -98,8 +99,8 @@ fn run_folders_from_earlier_releases_can_be_traced() {
         ("d2386ab4/run/minimal", "n1 stderr: started"),
         ("d2386ab4/clients", "c1 invoke: knock 1"),
     ] {
-        let (status, text) = gloomers(folder.path(), &["trace", path]);
-        assert!(status == Some(0) && text.contains(row), "{path}: {text}");
+        let Outcome { status, text, .. } = folder.run_args(&["trace", path]);
+        assert!(status == 0 && text.contains(row), "{path}: {text}");
     }
 }
 
@@ -107,10 +108,10 @@ fn run_folders_from_earlier_releases_can_be_traced() {
 fn an_earlier_run_with_client_programs_keeps_its_assertions_and_its_checkers_findings() {
     for release in WITH_CLIENTS {
         let folder = stored_files();
-        let (status, text) = gloomers(folder.path(), &["explain", &format!("{release}/clients")]);
+        let Outcome { status, text, .. } = folder.run_args(&["explain", &format!("{release}/clients")]);
         let details =
             ["c1 violated always \"the door is shut\"", "client.sh:1", "a client knocked", "c1 invoked knock 1"];
-        assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
+        assert!(status == 0 && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
     }
 }
 
@@ -118,8 +119,8 @@ fn an_earlier_run_with_client_programs_keeps_its_assertions_and_its_checkers_fin
 fn an_earlier_run_that_ended_early_is_not_checked_as_a_whole_test() {
     let folder = stored_files();
     let checker = format!("{EARLIER}/26c0c50/programs/checker.sh");
-    let (status, text) = gloomers(folder.path(), &["check", "d2386ab4/ended_early", "--checker", &checker]);
-    assert!(status == Some(1) && mentions(&text, "the test ended early"), "{text}");
+    let Outcome { status, text, .. } = folder.run_args(&["check", "d2386ab4/ended_early", "--checker", &checker]);
+    assert!(status == 1 && mentions(&text, "the test ended early"), "{text}");
 }
 
 #[test]
@@ -136,8 +137,8 @@ fn earlier_runs_can_be_replayed() {
             let moved =
                 fs::read_to_string(&options).expect("a test").replace("/tmp/example", programs.trim_matches('"'));
             fs::write(options, moved).expect("the folder is writable");
-            let (status, text) = gloomers(folder.path(), &["debug", run, "--op", operation]);
-            assert!(status == Some(0) && mentions(&text, "The replay stopped at"), "{run}: {text}");
+            let Outcome { status, text, .. } = folder.run_args(&["debug", run, "--op", operation]);
+            assert!(status == 0 && mentions(&text, "The replay stopped at"), "{run}: {text}");
         }
     }
 }
@@ -150,8 +151,8 @@ fn the_index_of_a_store_shows_the_figures_of_an_earlier_run() {
         fs::create_dir_all(&runs).expect("the folder is writable");
         let run = folder.path().join(release).join("run");
         fs::rename(run, runs.join("20260101T000000.000+0000")).expect("the folder is writable");
-        let (status, text) = gloomers(folder.path(), &["test", "-w", "echo", "--virtual-time", "--time-limit", "1"]);
-        assert_eq!(status, Some(0), "{release}: {text}");
+        let Outcome { status, text, .. } = folder.run("test -w echo --virtual-time --time-limit 1");
+        assert_eq!(status, 0, "{release}: {text}");
         let index = fs::read_to_string(folder.path().join("store/index.html")).expect("an index");
         assert!(index.contains(">10227<"), "the stable latency is missing: {index}");
     }
@@ -162,8 +163,8 @@ fn a_scenario_of_26c0c50_injects_every_kind_of_fault() {
     let folder = stored_files();
     let line = "test -w broadcast --virtual-time --seed 3 --node-count 3 --time-limit 4 --durable --scenario";
     let words: Vec<_> = line.split_whitespace().chain(["26c0c50/every_action.toml"]).collect();
-    let (status, text) = gloomers(folder.path(), &words);
-    assert!(status == Some(0) && mentions(&text, "extra request to n1"), "{text}");
+    let Outcome { status, text, .. } = folder.run_args(&words);
+    assert!(status == 0 && mentions(&text, "extra request to n1"), "{text}");
     let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
     let faults = ":start-partition :start-one-way :kill :pause :start-slow :start-skew :start-clock-back \
                   :start-disk-error :start-disk-full :start-fsync-error :start-disk-stall";
@@ -178,8 +179,8 @@ fn the_scenarios_of_dc6be48_inject_their_faults() {
         let line = "test -w broadcast --virtual-time --seed 3 --node-count 3 --rate 10 --time-limit 2 --latency 50 \
                     --durable=false --experiments 0 --scenario";
         let words: Vec<_> = line.split_whitespace().chain([scenario.as_str()]).collect();
-        let (status, text) = gloomers(folder.path(), &words);
-        assert_eq!(status, Some(1), "{file}: {text}");
+        let Outcome { status, text, .. } = folder.run_args(&words);
+        assert_eq!(status, 1, "{file}: {text}");
         let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
         assert!(faults.iter().all(|fault| history.contains(fault)), "{file}: {history}");
     }
@@ -197,8 +198,8 @@ fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
         ("d2386ab4", &[1, 3, 5, 6]),
     ] {
         let [first, second] = [1, 2].map(|shard| format!("{release}/shard-{shard}.json"));
-        let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second, "--json", "all.json"]);
-        assert_eq!(status, Some(1), "{release}: {text}");
+        let Outcome { status, text, .. } = folder.run_args(&["swarm", "merge", &first, &second, "--json", "all.json"]);
+        assert_eq!(status, 1, "{release}: {text}");
         assert_eq!(failed_seeds(&folder.path().join("all.json")), seeds, "{release}");
     }
 }
@@ -208,9 +209,9 @@ fn earlier_shard_reports_keep_their_assertions_and_undecided_tests() {
     for release in WITH_CLIENTS {
         let folder = stored_files();
         let [first, second] = [1, 2].map(|shard| format!("{release}/client-shard-{shard}.json"));
-        let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second]);
+        let Outcome { status, text, .. } = folder.run_args(&["swarm", "merge", &first, &second]);
         let details = ["1 known, 0 never reached", "the checker program failed"];
-        assert!(status == Some(2) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
+        assert!(status == 2 && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
     }
 }
 
@@ -222,8 +223,8 @@ fn a_swarm_runs_the_seeds_in_corpora_from_earlier_releases() {
     for release in ["dc6be48", "26c0c50"] {
         fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
             .expect("the folder is writable");
-        let (status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
-        assert_eq!(status, Some(1), "{release}: {text}");
+        let Outcome { status, text, .. } = folder.run(&line);
+        assert_eq!(status, 1, "{release}: {text}");
         let seeds = failed_seeds(&folder.path().join("all.json"));
         assert!(seeds.contains(&1) && seeds.contains(&3), "{release}: {text}");
     }
@@ -234,8 +235,8 @@ fn assert_fails_with(folder: &Path, line: &str, file: &str) {
     let line = format!("{line} \"$FILE\" -w broadcast --node-count 2 --jitter none --durable --bin \"$NODE\"");
     let mut shell = binary::shell(folder, &format!("gloomers {line}"));
     shell.env("FILE", file).env("NODE", format!("{EARLIER}/26c0c50/programs/node.sh"));
-    let output = shell.output().expect("the shell starts");
-    assert_eq!(output.status.code(), Some(1), "{file}: {output:?}");
+    let outcome = Outcome::of(&mut shell);
+    assert_eq!(outcome.status, 1, "{file}: {}", outcome.text);
 }
 
 #[test]
@@ -274,7 +275,7 @@ fn the_names_of_known_failures_from_earlier_releases_still_match() {
     if !can_trace("earlier names of known failures") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let node = format!("{EARLIER}/e22a2617/programs/crash.sh");
     let line = "swarm -w echo --first-seed 1 --seeds 1 --time-limit 1 --node-count 1 --nemesis none --loss 0 \
                 --no-shrink --bin";
@@ -286,8 +287,8 @@ fn the_names_of_known_failures_from_earlier_releases_still_match() {
         for (names, expected) in [(names, 2), ("crashed:another-bug", 1)] {
             let known = names.split(',').flat_map(|name| ["--known", name]);
             let words: Vec<_> = line.split_whitespace().chain([&*node]).chain(known).chain(["--", stderr]).collect();
-            let (status, text) = gloomers(folder.path(), &words);
-            assert_eq!(status, Some(expected), "{names}: {text}");
+            let Outcome { status, text, .. } = folder.run_args(&words);
+            assert_eq!(status, expected, "{names}: {text}");
         }
     }
 }

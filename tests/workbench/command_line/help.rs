@@ -1,5 +1,7 @@
 //! Tests that `-h` fits on a screen, and that `--help` has the rest.
 
+use test_support::run::Outcome;
+
 use super::{mentions, without_files};
 
 const COMMANDS: [&str; 12] = [
@@ -18,8 +20,8 @@ const COMMANDS: [&str; 12] = [
 ];
 
 fn help(line: &str) -> String {
-    let (status, text) = without_files(line);
-    assert_eq!(status, Some(0), "{line}: {text}");
+    let Outcome { status, text, .. } = without_files(line);
+    assert_eq!(status, 0, "{line}: {text}");
     text
 }
 

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use test_support::run::Folder;
 use test_support::{binary, built};
 
-use super::{gloomers, mentions, script};
+use super::{mentions, script};
 
 /// Maximum width of a line of prose, in characters.
 const MAX_COLUMNS: usize = 120;
@@ -16,9 +17,8 @@ const INVALID: &str = "test -w lin-kv --node-count 3 --concurrency 2n --rate 30 
 
 /// Runs `gloomers`, asserts that it exits with `status` and that its prose is wrapped, and returns its output.
 #[track_caller]
-fn run(folder: &Path, line: &str, status: i32) -> String {
-    let (actual, output) = gloomers(folder, &line.split_whitespace().collect::<Vec<_>>());
-    assert_eq!(actual, Some(status), "gloomers {line}:\n{output}");
+fn run(folder: &Folder, line: &str, status: i32) -> String {
+    let output = folder.run(line).expect_status(status);
     let is_too_long = |line: &&str| !is_command(line) && !is_trace_row(line) && line.chars().count() > MAX_COLUMNS;
     assert_eq!(output.lines().find(is_too_long), None, "gloomers {line}:\n{output}");
     output
@@ -55,7 +55,7 @@ fn write_crashing_node(path: &Path) {
 
 #[test]
 fn a_failed_test_prints_the_figures_then_the_verdict_then_the_command() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let figures = ["main phase ", "operations ", "server messages "];
     for (line, finding) in [
         (INVALID, "stats check: "),
@@ -66,7 +66,7 @@ fn a_failed_test_prints_the_figures_then_the_verdict_then_the_command() {
             "workload check: ",
         ),
     ] {
-        let output = run(folder.path(), line, 1);
+        let output = run(&folder, line, 1);
         let rest = ["verdict ", finding, "To reproduce the failure", "gloomers test ", "report ", "Analysis invalid!"];
         assert_order(&output, &[&figures[..], &rest].concat());
         if !line.contains("--experiments 0") {
@@ -77,8 +77,8 @@ fn a_failed_test_prints_the_figures_then_the_verdict_then_the_command() {
 
 #[test]
 fn test_and_explain_print_a_long_command_on_one_line() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let outputs = [run(folder.path(), INVALID, 1), run(folder.path(), "explain", 0)];
+    let folder = Folder::new();
+    let outputs = [run(&folder, INVALID, 1), run(&folder, "explain", 0)];
     let results = fs::read(folder.path().join("store/latest/results.json")).expect("results");
     let results: serde_json::Value = serde_json::from_slice(&results).expect("JSON");
     let stored = results["gloomers"]["cause"]["command"].as_str().expect("a command");
@@ -90,27 +90,27 @@ fn test_and_explain_print_a_long_command_on_one_line() {
 
 #[test]
 fn check_and_explain_wrap_their_prose() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    run(folder.path(), &format!("{INVALID} --experiments 0"), 1);
-    let output = run(folder.path(), "check store/latest -w lin-kv", 1);
+    let folder = Folder::new();
+    run(&folder, &format!("{INVALID} --experiments 0"), 1);
+    let output = run(&folder, "check store/latest -w lin-kv", 1);
     assert_order(&output, &["operations ", "verdict ", "stats check: ", "unsuccessful: "]);
-    run(folder.path(), "check store/latest -w lin-kv --strict --no-stats --consistency-models causal", 1);
-    run(folder.path(), "check store/latest -w kafka", 254);
+    run(&folder, "check store/latest -w lin-kv --strict --no-stats --consistency-models causal", 1);
+    run(&folder, "check store/latest -w kafka", 254);
     for line in ["explain", "explain --op 69", "explain --node n1"] {
-        run(folder.path(), line, 0);
+        run(&folder, line, 0);
     }
 }
 
 #[test]
 fn a_crash_report_is_wrapped() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     write_crashing_node(&folder.path().join("echo"));
     for (line, status) in [
         ("test -w echo --seed 1 --node-count 1 --time-limit 2 --rate 20 --init-timeout 120 --bin ./echo", 255),
         ("explain", 0),
         ("challenges --only 1 --real --bin-dir .", 255),
     ] {
-        let output = run(folder.path(), line, status);
+        let output = run(&folder, line, status);
         assert!(mentions(&output, "the index is out of range"), "{line}: {output}");
     }
 }
@@ -120,44 +120,44 @@ fn a_crash_is_printed_before_the_command_that_checks_its_fix() {
     if !binary::can_trace("a crash in virtual time") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     write_crashing_node(&folder.path().join("echo"));
     let line = "test -w echo --quiet --virtual-time --seed 1 --node-count 2 --time-limit 2 --bin ./echo";
-    let output = run(folder.path(), line, 255);
+    let output = run(&folder, line, 255);
     assert_order(&output, &["verdict ", "gloomers test ", "results ", "crashed: ", "gloomers regress ", "report "]);
-    let replay = run(folder.path(), &format!("{} --quiet --experiments 0", commands(&output)[0]), 255);
+    let replay = run(&folder, &format!("{} --quiet --experiments 0", commands(&output)[0]), 255);
     assert!(mentions(&replay, "the index is out of range"), "{replay}");
 }
 
 #[test]
 fn a_swarm_wraps_its_findings_but_not_its_commands() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let line = "swarm -w broadcast --jobs 2 --quiet --time-limit 2 --node-count 2-3 --seeds 3 --json report.json \
                 -- --max-staleness 3600s";
-    for output in [run(folder.path(), line, 1), run(folder.path(), "swarm merge report.json", 1)] {
+    for output in [run(&folder, line, 1), run(&folder, "swarm merge report.json", 1)] {
         assert_order(&output, &["seed 1 ", "gloomers test ", "operations ", "failures "]);
         let commands = commands(&output);
         assert!(commands.iter().any(|command| command.len() > MAX_COLUMNS), "{output}");
         // The node's arguments come last, so a wrapped command would not end with them.
         assert!(commands.iter().all(|command| command.ends_with(" -- --max-staleness 3600s")), "{output}");
-        run(folder.path(), &commands[0].replace(" -- ", " --experiments 0 -- "), 1);
+        run(&folder, &commands[0].replace(" -- ", " --experiments 0 -- "), 1);
     }
 }
 
 #[test]
 fn challenges_wraps_its_prose() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    run(folder.path(), "challenges --only 1,3a,3b,4,5a,6a", 0);
+    let folder = Folder::new();
+    run(&folder, "challenges --only 1,3a,3b,4,5a,6a", 0);
     fs::create_dir(folder.path().join("programs")).expect("the folder is writable");
     for index in 0..10 {
         script(&folder.path().join(format!("programs/unrelated-program-{index}")), "exit 0");
     }
-    run(folder.path(), "challenges --only 1 --bin-dir programs", 254);
+    run(&folder, "challenges --only 1 --bin-dir programs", 254);
 }
 
 #[test]
 fn usage_errors_are_wrapped() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     for line in [
         "test",
         "test -w ecko",
@@ -171,15 +171,15 @@ fn usage_errors_are_wrapped() {
         "challenges --only 9z",
         "node ecko",
     ] {
-        run(folder.path(), line, 254);
+        run(&folder, line, 254);
     }
 }
 
 #[test]
 fn help_is_wrapped() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     for command in ["", "test", "check", "explain", "challenges", "swarm", "swarm merge", "node", "completions", "man"]
     {
-        run(folder.path(), &format!("{command} --help"), 0);
+        run(&folder, &format!("{command} --help"), 0);
     }
 }

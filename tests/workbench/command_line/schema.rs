@@ -3,8 +3,7 @@
 use gossip_gloomers::simulation::Workload;
 use serde_json::{Value, json};
 use test_support::recordings;
-
-use super::gloomers;
+use test_support::run::{Folder, Outcome};
 
 /// Keywords that do not constrain a value.
 const ANNOTATIONS: [&str; 5] = ["$schema", "$id", "$comment", "title", "description"];
@@ -107,11 +106,11 @@ fn has_type(value: &Value, kind: &str) -> bool {
 #[test]
 fn results_of_every_workload_match_the_schema() {
     let schema = Schema::ours();
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     for workload in Workload::ALL.map(Workload::name) {
         let line = "--node-count 2 --concurrency 2n --rate 20 --time-limit 5 --nemesis partition,kill --seed 1";
         let line = format!("test -w {workload} --json --virtual-time {line}");
-        let (_, results) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
+        let results = folder.run(&line).text;
         schema.assert_accepts(&results, workload);
     }
 }
@@ -119,13 +118,14 @@ fn results_of_every_workload_match_the_schema() {
 #[test]
 fn results_of_invalid_runs_match_the_schema() {
     let schema = Schema::ours();
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (_, results) = gloomers(folder.path(), &["test", "-w", "echo", "--json", "--bin", "/nonexistent"]);
+    let folder = Folder::new();
+    let results = folder.run("test -w echo --json --bin /nonexistent").text;
     schema.assert_accepts(&results, "a test that could not be run");
     for run in recordings::runs().iter().filter(|run| run.is_invalid()) {
         std::fs::write(folder.path().join("history.edn"), run.file("history.edn")).expect("the file is writable");
-        let (status, results) = gloomers(folder.path(), &["check", "history.edn", "--json", "-w", run.workload()]);
-        assert_eq!(status, Some(1), "{}", run.name());
+        let Outcome { status, text: results, .. } =
+            folder.run_args(&["check", "history.edn", "--json", "-w", run.workload()]);
+        assert_eq!(status, 1, "{}", run.name());
         schema.assert_accepts(&results, &run.name());
     }
 }
@@ -133,7 +133,7 @@ fn results_of_invalid_runs_match_the_schema() {
 #[test]
 fn results_of_locks_queues_and_banks_match_the_schema() {
     let schema = Schema::ours();
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let transfer = ("transfer", json!({ "from": 0, "to": 1, "amount": 2 }));
     for (options, ops) in [
         ("-w mutex", [("acquire", json!("a")), ("acquire", json!("a"))]),
@@ -144,8 +144,8 @@ fn results_of_locks_queues_and_banks_match_the_schema() {
         let history = ops.iter().flat_map(|op| [entry("invoke", op), entry("ok", op)]).collect::<Vec<_>>();
         std::fs::write(folder.path().join("history.json"), json!(history).to_string()).expect("the file is writable");
         let line = format!("check history.json --json {options}");
-        let (status, results) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
-        assert!(status == Some(1) && !results.contains("no effect"), "{options}: {results}");
+        let Outcome { status, text: results, .. } = folder.run(&line);
+        assert!(status == 1 && !results.contains("no effect"), "{options}: {results}");
         schema.assert_accepts(&results, options);
     }
 }

@@ -9,8 +9,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use test_support::binary;
 use test_support::binary::can_trace;
 use test_support::patience::{poll_until, with_slack};
+use test_support::run::{Folder, Outcome};
 
-use super::{gloomers, mentions, script};
+use super::{mentions, script};
 
 /// A running `gloomers`, which is killed if the test fails.
 struct Running(Child);
@@ -71,8 +72,8 @@ pub(super) fn await_exit(pid: &str) {
     poll_until("a process to exit", || (!is_running()).then_some(()));
 }
 
-fn folder() -> tempfile::TempDir {
-    tempfile::tempdir().expect("a temporary folder")
+fn folder() -> Folder {
+    Folder::new()
 }
 
 #[test]
@@ -112,7 +113,7 @@ fn a_report_that_outlasts_the_grace_period_is_abandoned_but_the_history_is_kept(
     let line = "test -w echo --node-count 1 --time-limit 1 --rate 100 --virtual-time --seed 1 --junit junit";
     let mut test = Running::start(folder.path(), "0", line);
     test.await_line("writing the report (");
-    let has_history = || gloomers(folder.path(), &["check", "store/latest", "-w", "echo"]).0 == Some(0);
+    let has_history = || folder.run("check store/latest -w echo").status == 0;
     poll_until("the history", || has_history().then_some(()));
     assert_eq!(test.stop(Signal::TERM), Some(130));
     assert!(has_history());
@@ -146,8 +147,8 @@ fn a_flood_is_recognized_before_it_reaches_the_limit_on_messages() {
     let folder = folder();
     script(&folder.path().join("node"), r#"while :; do echo '{"src":"n0","dest":"n0","body":{}}'; done"#);
     let line = "test -w echo --node-count 1 --virtual-time --jitter none --seed 1 --quiet --bin ./node";
-    let (status, text) = gloomers(folder.path(), &line.split(' ').collect::<Vec<_>>());
-    assert!(status == Some(255) && mentions(&text, "they sent each other at least"), "{text}");
+    let Outcome { status, text, .. } = folder.run(&line);
+    assert!(status == 255 && mentions(&text, "they sent each other at least"), "{text}");
 }
 
 #[test]

@@ -2,24 +2,24 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::path::Path;
 use std::process::Stdio;
 
+use test_support::run::{Folder, Outcome};
 use test_support::{binary, built, executables};
 
-use super::{gloomers, mentions};
+use super::mentions;
 
 /// Options for a swarm in which most seeds fail once replication is disabled (see [`swarm`]).
 const FAILING: &str = "-w broadcast --jobs 2 --quiet --time-limit 2 --node-count 2-3";
 
-/// Runs a swarm and returns its exit code and output.
-///
-/// If `fails` is set, the nodes replicate nothing before the final reads.
-fn swarm(folder: &Path, line: &str, fails: bool) -> (i32, String) {
-    let words = ["swarm"].into_iter().chain(line.split_whitespace());
-    let words: Vec<_> = words.chain(["--", "--max-staleness", "3600s"].into_iter().filter(|_| fails)).collect();
-    let (status, text) = gloomers(folder, &words);
-    (status.expect("gloomers is not killed by a signal"), text)
+/// Runs `gloomers swarm` with these options.
+fn swarm(folder: &Folder, options: &str) -> Outcome {
+    folder.run(&format!("swarm {options}"))
+}
+
+/// Runs a swarm whose nodes replicate nothing before the final reads.
+fn failing_swarm(folder: &Folder, options: &str) -> Outcome {
+    folder.run(&format!("swarm {options} -- --max-staleness 3600s"))
 }
 
 /// Returns the lines of a report, except those that depend on the machine's speed or on the sharding.
@@ -30,27 +30,27 @@ fn lines(text: &str) -> Vec<&str> {
 /// No seed fails here. With failures the reports may differ, because each shard shrinks its own failures.
 #[test]
 fn merging_all_shards_gives_the_report_of_the_unsharded_swarm() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (whole, report) = swarm(folder.path(), "-w g-set --seeds 9 --jobs 2 --quiet", false);
+    let folder = Folder::new();
+    let Outcome { status: whole, text: report, .. } = swarm(&folder, "-w g-set --seeds 9 --jobs 2 --quiet");
     for shard in 1..=3 {
         let line = format!("-w g-set --seeds 9 --jobs 2 --quiet --shard {shard}/3 --json {shard}.json");
-        let (status, text) = swarm(folder.path(), &line, false);
+        let Outcome { status, text, .. } = swarm(&folder, &line);
         assert_eq!((status, whole), (0, 0), "{text}");
         assert!(text.contains(&format!("seeds           3 (range 1 to 9, shard {shard}/3)\n")), "{text}");
     }
-    let (status, merged) = swarm(folder.path(), "merge 3.json 1.json 2.json --json all.json", false);
+    let Outcome { status, text: merged, .. } = swarm(&folder, "merge 3.json 1.json 2.json --json all.json");
     assert_eq!(status, 0, "{merged}");
     assert_eq!(lines(&merged), lines(&report));
     assert!(merged.contains("seeds           9 (range 1 to 9, 3 of 3 shards)\n"), "{merged}");
-    let (status, again) = swarm(folder.path(), "merge all.json", false);
+    let Outcome { status, text: again, .. } = swarm(&folder, "merge all.json");
     assert_eq!((status, again), (0, merged));
 }
 
 #[test]
 fn every_format_of_a_report_names_the_tested_program() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let line = "-w echo --seeds 2 --time-limit 1 --node-count 1 --nemesis none --loss 0 --quiet";
-    let (_, text) = swarm(folder.path(), line, false);
+    let text = swarm(&folder, line).text;
     assert!(text.contains("tested          built-in echo node (no --bin)\n"), "{text}");
 
     if !binary::can_trace("the program in a swarm's report") {
@@ -62,10 +62,10 @@ fn every_format_of_a_report_names_the_tested_program() {
         fs::create_dir(&home).expect("the folder is writable");
         std::os::unix::fs::symlink(built::binary("echo"), home.join("node")).expect("the folder is writable");
         let line = format!("{line} --bin {machine}/node --shard {shard}/2 --json {shard}.json");
-        let (_, text) = swarm(folder.path(), &line, false);
+        let text = swarm(&folder, &line).text;
         assert!(text.contains(&format!("tested          {machine}/node\n")), "{text}");
     }
-    let (_, text) = swarm(folder.path(), "merge 2.json 1.json --json json --markdown markdown --junit junit", false);
+    let text = swarm(&folder, "merge 2.json 1.json --json json --markdown markdown --junit junit").text;
     assert!(text.contains("tested          a/node\ntested          b/node\n"), "{text}");
     for (file, expected) in [("json", "\"b/node\""), ("markdown", "Tested: b/node"), ("junit", "tested: b/node")] {
         let text = fs::read_to_string(folder.path().join(file)).expect("a report");
@@ -75,11 +75,11 @@ fn every_format_of_a_report_names_the_tested_program() {
 
 #[test]
 fn merge_reports_missing_shards_and_unusable_files() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     for (shard, workload) in [("1/3", "echo"), ("2/3", "echo"), ("3/3", "g-set")] {
         let file = shard.replace('/', "-");
         let line = format!("-w {workload} --seeds 3 --quiet --shard {shard} --json {file}");
-        assert_eq!(swarm(folder.path(), &line, false).0, 0);
+        assert_eq!(swarm(&folder, &line).status, 0);
     }
     fs::write(folder.path().join("text"), "hello").expect("a file");
     for (files, status, expected) in [
@@ -90,16 +90,16 @@ fn merge_reports_missing_shards_and_unusable_files() {
         ("1-3 text", 254, "text cannot be merged: it is not a readable report from `gloomers swarm --json`"),
         ("nothing", 254, "nothing cannot be merged: No such file"),
     ] {
-        let (actual, text) = swarm(folder.path(), &format!("merge {files}"), false);
+        let Outcome { status: actual, text, .. } = swarm(&folder, &format!("merge {files}"));
         assert!(actual == status && mentions(&text, expected), "{files}: {actual}, {text}");
     }
 }
 
 #[test]
 fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let line = format!("{FAILING} --seeds 500 --first-seed 40 --until-failure --corpus seeds --markdown summary.md");
-    let (status, text) = swarm(folder.path(), &line, true);
+    let Outcome { status, text, .. } = failing_swarm(&folder, &line);
     assert_eq!(status, 1, "{text}");
     let corpus = fs::read_to_string(folder.path().join("seeds")).expect("a corpus");
     let (header, seeds) = corpus.split_once('\n').expect("two lines");
@@ -110,7 +110,7 @@ fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
     assert!(summary.contains(&format!("Seed {}: ", failed[0])) && summary.contains("```console\n"), "{summary}");
 
     let next = format!("{FAILING} --seeds 1 --first-seed 7000 --until-failure --jobs 1 --corpus seeds");
-    let (status, text) = swarm(folder.path(), &next, true);
+    let Outcome { status, text, .. } = failing_swarm(&folder, &next);
     // Shrinking may have given the stored plan another seed.
     let stored = seeds.split(r#""seed":[""#).nth(1).and_then(|rest| rest.split('"').next()).expect("a plan has a seed");
     assert!(status == 1 && text.contains(&format!("seed {stored:<11}")), "{text}");
@@ -120,24 +120,24 @@ fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
 #[test]
 fn a_new_corpus_entry_fails_with_any_generator_and_passes_once_the_node_is_fixed() {
     for shrinking in ["", "--no-shrink"] {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = Folder::new();
         let line = format!("{FAILING} --seeds 500 --until-failure --jobs 1 --corpus seeds {shrinking}");
-        let (_, text) = swarm(folder.path(), &line, true);
+        let text = failing_swarm(&folder, &line).text;
         assert_eq!(text.contains("  shrunk"), shrinking.is_empty(), "{text}");
         // The range of seeds has no operations, so only the stored plan can fail.
         let next = "-w broadcast --quiet --generator classic --rate 0 --time-limit 1 --seeds 1 --corpus seeds";
-        let (status, text) = swarm(folder.path(), &format!("{next} --no-shrink"), true);
+        let Outcome { status, text, .. } = failing_swarm(&folder, &format!("{next} --no-shrink"));
         let command = text.lines().find_map(|line| line.trim_start().strip_prefix("gloomers ")).expect(&text);
         assert!(status == 1 && command.contains("--scenario"), "{text}");
         let words: Vec<_> = command.split(' ').collect();
-        assert_eq!(gloomers(folder.path(), &[&["test", "--experiments", "0"], &words[1..]].concat()).0, Some(1));
-        assert!(mentions(&swarm(folder.path(), next, false).1, "failures 0"));
+        assert_eq!(folder.run_args(&[&["test", "--experiments", "0"], &words[1..]].concat()).status, 1);
+        assert!(mentions(&swarm(&folder, next).text, "failures 0"));
     }
 }
 
 #[test]
 fn a_corpus_entry_with_a_mistake_is_refused_with_its_line() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     for (entry, reason) in [
         (r#"{"options": {}"#, "EOF"),
         (r#"{"options": {"scenario": ["a.toml"]}, "plan": ""}"#, "cannot have the option --scenario"),
@@ -146,20 +146,20 @@ fn a_corpus_entry_with_a_mistake_is_refused_with_its_line() {
         (r#"{"options": {}, "plan": "step = [{ at = '1s', do = 'explode' }]"}"#, "explode"),
     ] {
         fs::write(folder.path().join("seeds"), format!("echo 1\necho 2 {entry}\n")).expect("the folder is writable");
-        let (status, text) = swarm(folder.path(), "-w echo --seeds 1 --corpus seeds", false);
+        let Outcome { status, text, .. } = swarm(&folder, "-w echo --seeds 1 --corpus seeds");
         assert!(status == 254 && mentions(&text, "seeds, line 2: ") && mentions(&text, reason), "{text}");
     }
 }
 
 #[test]
 fn shards_of_different_generators_are_not_merged() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     for (shard, generator) in [(1, "aimed"), (2, "classic")] {
         let line = format!("-w echo --seeds 2 --quiet --generator {generator} --shard {shard}/2 --json {shard}.json");
-        assert_eq!(swarm(folder.path(), &line, false).0, 0);
+        assert_eq!(swarm(&folder, &line).status, 0);
     }
-    let (status, text) = gloomers(folder.path(), &["swarm", "merge", "1.json", "2.json"]);
-    assert!(status == Some(254) && mentions(&text, "--generator aimed"), "{text}");
+    let Outcome { status, text, .. } = folder.run("swarm merge 1.json 2.json");
+    assert!(status == 254 && mentions(&text, "--generator aimed"), "{text}");
 }
 
 #[test]
@@ -177,10 +177,10 @@ fn a_failure_is_printed_as_soon_as_it_is_found() {
 
 #[test]
 fn the_consequences_of_lost_values_are_not_kinds_and_the_corpus_gets_one_test() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let line = format!("{FAILING} --seeds 6 --rate 20 --nemesis none --no-shrink --corpus kept/");
     for first_seed in [1, 100] {
-        let (_, text) = swarm(folder.path(), &format!("{line} --first-seed {first_seed}"), true);
+        let text = failing_swarm(&folder, &format!("{line} --first-seed {first_seed}")).text;
         assert!(text.matches("\n  kind ").count() == 1 && text.contains("workload:lost, seeds "), "{text}");
         assert_eq!(fs::read_dir(folder.path().join("kept")).expect("a corpus").count(), 1);
     }
@@ -188,7 +188,7 @@ fn the_consequences_of_lost_values_are_not_kinds_and_the_corpus_gets_one_test() 
 
 #[test]
 fn a_slow_seed_is_named_with_its_command_even_in_a_quiet_swarm() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     // The test cannot end before the note has been printed.
     let checker = r#"until grep -q 'gloomers test' notes; do sleep 0.1; done; echo '{"valid": true}'"#;
     executables::script(&folder.path().join("checker"), checker);
@@ -200,45 +200,46 @@ fn a_slow_seed_is_named_with_its_command_even_in_a_quiet_swarm() {
 
 #[test]
 fn a_swarm_stops_when_its_time_budget_is_spent() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let run = |slack| swarm(folder.path(), &format!("-w echo --time-budget {}ms --quiet", 200 * slack), false);
-    let (status, text) = test_support::patience::with_slack(run, |(_, text)| !text.contains("no test ran"));
+    let folder = Folder::new();
+    let run = |slack| swarm(&folder, &format!("-w echo --time-budget {}ms --quiet", 200 * slack));
+    let Outcome { status, text, .. } =
+        test_support::patience::with_slack(run, |outcome| !outcome.text.contains("no test ran"));
     assert_eq!(status, 0, "{text}");
     assert!(text.contains("failures        0\n"), "{text}");
 }
 
 #[test]
 fn automatic_sharding_fails_without_a_job_index() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (status, text) = swarm(folder.path(), "-w echo --shard auto/4", false);
+    let folder = Folder::new();
+    let Outcome { status, text, .. } = swarm(&folder, "-w echo --shard auto/4");
     assert!(status == 254 && text.contains("JOB_COMPLETION_INDEX"), "{text}");
 }
 
 #[test]
 fn a_corpus_entry_whose_step_has_no_effect_is_named_and_does_not_pass() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let plan = r#"step = [{at = "1s", do = "lose n0 > n1 news"}, {at = "2s", do = 'invoke n0 {"type": "read"}'}]"#;
     let entry = serde_json::json!({"options": {"node-count": ["2"], "seed": ["77"]}, "plan": plan});
     fs::write(folder.path().join("seeds"), format!("g-set 77 {entry}\n")).expect("a corpus");
     let options = "-w g-set --seeds 1 --nemesis none --time-limit 2 --quiet --corpus seeds --json all.json";
     for line in [options, "merge all.json"] {
-        let (status, text) = swarm(folder.path(), &format!("{line} --junit junit.xml"), false);
+        let Outcome { status, text, .. } = swarm(&folder, &format!("{line} --junit junit.xml"));
         let (_, entry) = text.split_once("seed 77").expect(&text);
         assert!(status == 2 && mentions(entry, "lose n0 > n1 news") && mentions(entry, "had no effect"), "{text}");
         let junit = fs::read_to_string(folder.path().join("junit.xml")).expect("a report");
         assert!(junit.contains(r#"name="corpus seed 77"><error"#), "{junit}");
         let command = entry.lines().find_map(|line| line.trim_start().strip_prefix("gloomers ")).expect(&text);
-        assert_eq!(gloomers(folder.path(), &command.split(' ').collect::<Vec<_>>()).0, Some(2));
+        assert_eq!(folder.run(&command).status, 2);
     }
 }
 
 #[test]
 fn a_consistency_model_without_a_checker_passes_only_a_plain_test() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let options = "-w txn-list-append --node-count 1 --time-limit 5 --rate 20 --consistency-models view-serializable";
     for (command, expected) in [("test --virtual-time", 0), ("test --virtual-time --strict", 2), ("swarm --seeds 1", 2)]
     {
-        let (status, text) = gloomers(folder.path(), &format!("{command} {options}").split(' ').collect::<Vec<_>>());
-        assert_eq!(status, Some(expected), "{text}");
+        let Outcome { status, text, .. } = folder.run(&format!("{command} {options}"));
+        assert_eq!(status, expected, "{text}");
     }
 }

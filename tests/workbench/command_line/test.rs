@@ -1,146 +1,129 @@
 //! End-to-end tests of `gloomers test`: exit code, output, and files in the store.
 
 use gossip_gloomers::simulation::Workload;
-use test_support::tools;
+use test_support::run::{Folder, Outcome};
 
-use super::{count_messages, gloomers, mentions, without_files};
+use super::{count_messages, mentions, without_files};
 
-struct Outcome {
-    status: i32,
-    output: String,
-    folder: tempfile::TempDir,
-}
-
-impl Outcome {
-    fn file(&self, name: &str) -> String {
-        let path = self.folder.path().join("store/latest").join(name);
-        std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-    }
-}
-
-fn run(line: &str) -> Outcome {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let line = format!("test --quiet {line}");
-    let (status, output) = gloomers(folder.path(), &tools::words(&line));
-    Outcome { status: status.expect("gloomers is not killed by a signal"), output, folder }
+/// Runs `gloomers test` with these options.
+fn run(folder: &Folder, options: &str) -> Outcome {
+    folder.run_quoted(&format!("test --quiet {options}"))
 }
 
 #[test]
 fn bad_arguments_exit_with_254_and_print_one_error_each() {
-    let result = run("-w echo --rate x --latency x");
-    assert_eq!((result.status, count_messages(&result.output)), (254, 2), "{}", result.output);
-    let result = run("-w broadcast --virtual-time -- --max-staleness soon");
+    let result = run(&Folder::new(), "-w echo --rate x --latency x");
+    assert_eq!((result.status, count_messages(&result.text)), (254, 2), "{}", result.text);
+    let result = run(&Folder::new(), "-w broadcast --virtual-time -- --max-staleness soon");
     assert_eq!(result.status, 254);
-    assert!(mentions(&result.output, "\"soon\" is not a duration"), "{}", result.output);
+    assert!(mentions(&result.text, "\"soon\" is not a duration"), "{}", result.text);
 }
 
 #[test]
 fn the_default_workload_rejects_the_default_concurrency_before_anything_starts() {
-    let result = run("");
-    assert_eq!((result.status, count_messages(&result.output)), (254, 1), "{}", result.output);
-    assert!(mentions(&result.output, "use --concurrency 2n"), "{}", result.output);
-    assert_eq!(std::fs::read_dir(result.folder.path()).expect("a folder").count(), 0, "no store should be created");
+    let folder = Folder::new();
+    let result = run(&folder, "");
+    assert_eq!((result.status, count_messages(&result.text)), (254, 1), "{}", result.text);
+    assert!(mentions(&result.text, "use --concurrency 2n"), "{}", result.text);
+    assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0, "no store should be created");
 }
 
 #[test]
 fn help_describes_every_command_and_workload() {
-    let printed = |line: &str| {
-        let (status, text) = without_files(line);
-        (status.expect("gloomers is not killed by a signal"), text)
-    };
-    let (status, help) = printed("--help");
+    let Outcome { status, text: help, .. } = without_files("--help");
     assert_eq!(status, 0);
     let workloads = Workload::ALL.map(Workload::name);
     for name in ["test", "check", "explain", "challenges", "swarm", "node"].into_iter().chain(workloads) {
         let line = help.lines().find(|line| line.starts_with(&format!("  {name} ")));
         assert!(line.is_some_and(|line| line.trim().len() > name.len() + 10), "{name}: {help}");
     }
-    assert_eq!(printed("--version"), (0, format!("gloomers {}\n", env!("CARGO_PKG_VERSION"))));
-    assert_eq!(printed("help"), (0, help.clone()));
-    assert!(printed("help test").1.contains("--nemesis-interval"));
-    let challenges = printed("challenges --help").1;
+    assert_eq!(without_files("--version").expect_status(0), format!("gloomers {}\n", env!("CARGO_PKG_VERSION")));
+    assert_eq!(without_files("help").expect_status(0), help);
+    assert!(without_files("help test").text.contains("--nemesis-interval"));
+    let challenges = without_files("challenges --help").text;
     assert!(challenges.contains("--markdown") && challenges.contains("--real"), "{challenges}");
-    let (status, typo) = printed("tset -w echo");
+    let Outcome { status, text: typo, .. } = without_files("tset -w echo");
     assert_eq!(status, 254);
     assert!(typo.starts_with("Unknown command: \"tset\"") && typo.ends_with("did you mean \"test\"?\n"), "{typo}");
-    assert_eq!(printed(""), (254, help));
+    assert_eq!(without_files("").expect_status(254), help);
 }
 
 #[test]
 fn a_missing_executable_exits_with_255_after_printing_the_seed() {
-    let result = run("-w echo --seed 7 --bin /nonexistent/node");
+    let result = run(&Folder::new(), "-w echo --seed 7 --bin /nonexistent/node");
     assert_eq!(result.status, 255);
     let expected = "tested          /nonexistent/node\nseed            7\n/nonexistent/node cannot be executed";
-    assert!(result.output.starts_with(expected), "{}", result.output);
+    assert!(result.text.starts_with(expected), "{}", result.text);
 }
 
 #[test]
 fn the_summary_precedes_maelstroms_closing_line_and_full_results_need_verbose() {
     let line = "-w broadcast --virtual-time --seed 3 --node-count 3 --time-limit 1 --rate 10 --latency 20";
-    let result = run(line);
-    assert_eq!(result.status, 0, "{}", result.output);
+    let folder = Folder::new();
+    let result = run(&folder, line);
+    assert_eq!(result.status, 0, "{}", result.text);
     let first = "tested          built-in broadcast node (no --bin)\nseed            3\n";
-    assert!(result.output.starts_with(&format!("{first}verdict         valid\nmain phase      ")), "{}", result.output);
-    let [closing, "", path, folder] = result.output.lines().rev().take(4).collect::<Vec<_>>()[..] else {
-        panic!("{}", result.output)
+    assert!(result.text.starts_with(&format!("{first}verdict         valid\nmain phase      ")), "{}", result.text);
+    let [closing, "", path, run_folder] = result.text.lines().rev().take(4).collect::<Vec<_>>()[..] else {
+        panic!("{}", result.text)
     };
     assert_eq!(closing, "Everything looks good! ヽ(‘ー`)ノ");
-    let folder = folder.strip_prefix("results         ").expect("the results folder");
+    let run_folder = run_folder.strip_prefix("results         ").expect("the results folder");
     let path = path.strip_prefix("report          ").expect("the path of the report");
-    assert!(path == format!("{folder}/report.html") && result.folder.path().join(path).is_file(), "{path}");
-    assert!(!result.output.contains(":valid?"), "{}", result.output);
-    let result = run(&format!("{line} --verbose"));
-    assert!(result.output.starts_with(&format!("{first}verdict         valid\nmain phase")), "{}", result.output);
-    assert!(result.output.contains(" :valid? true}\n\nresults      "), "{}", result.output);
-    let results = result.file("results.edn");
-    assert!(result.output.contains(&results), "the output should contain results.edn verbatim");
+    assert!(path == format!("{run_folder}/report.html") && folder.path().join(path).is_file(), "{path}");
+    assert!(!result.text.contains(":valid?"), "{}", result.text);
+    let folder = Folder::new();
+    let result = run(&folder, &format!("{line} --verbose"));
+    assert!(result.text.starts_with(&format!("{first}verdict         valid\nmain phase")), "{}", result.text);
+    assert!(result.text.contains(" :valid? true}\n\nresults      "), "{}", result.text);
+    let results = folder.stored("results.edn");
+    assert!(result.text.contains(&results), "the output should contain results.edn verbatim");
     let expected = ":gloomers {:seed 3,\n            :clock :virtual,\n            :main-phase {:lasted ";
     assert!(results.contains(expected), "{results}");
     assert!(results.contains(":delivery-error {:mean 0.0, :p99 0.0, :max 0.0}"), "{results}");
-    assert!(result.file("results.json").contains("\"seed\": 3"));
-    assert_eq!(result.file("history.txt").lines().count(), result.file("history.edn").lines().count());
+    assert!(folder.stored("results.json").contains("\"seed\": 3"));
+    assert_eq!(folder.stored("history.txt").lines().count(), folder.stored("history.edn").lines().count());
 }
 
 #[test]
 fn the_verdict_determines_the_exit_code() {
     let virtual_echo = "-w echo --virtual-time --seed 1 --node-count 1 --time-limit 1";
-    assert_eq!(run(virtual_echo).status, 0);
-    let result = run("-w broadcast --virtual-time --seed 1 --node-count 2 --time-limit 1 --rate 0");
-    assert_eq!(result.status, 2, "{}", result.output);
-    assert!(mentions(&result.output, "verdict unknown workload check: "), "{}", result.output);
+    assert_eq!(run(&Folder::new(), virtual_echo).status, 0);
+    let result = run(&Folder::new(), "-w broadcast --virtual-time --seed 1 --node-count 2 --time-limit 1 --rate 0");
+    assert_eq!(result.status, 2, "{}", result.text);
+    assert!(mentions(&result.text, "verdict unknown workload check: "), "{}", result.text);
 }
 
 #[test]
 fn repeated_tests_use_consecutive_seeds() {
-    let result = run("-w echo --virtual-time --seed 8 --node-count 1 --time-limit 1 --test-count 2");
-    let seeds: Vec<_> = result.output.lines().filter(|line| line.starts_with("seed ")).collect();
+    let result = run(&Folder::new(), "-w echo --virtual-time --seed 8 --node-count 1 --time-limit 1 --test-count 2");
+    let seeds: Vec<_> = result.text.lines().filter(|line| line.starts_with("seed ")).collect();
     assert_eq!(seeds, ["seed            8", "seed            9"]);
 }
 
 #[test]
 fn built_in_nodes_pass_the_determinism_check() {
     let line = "-w broadcast --virtual-time --seed 3 --node-count 3 --time-limit 2 --nemesis kill --check-determinism";
-    let result = run(line);
-    assert_eq!(result.status, 0, "{}", result.output);
-    assert!(
-        result.output.ends_with("\ndeterminism     a second run was identical, byte for byte\n"),
-        "{}",
-        result.output
-    );
-    assert!(result.folder.path().join("store/latest/messages.jsonl.zst").exists());
-    let result = run("-w echo --check-determinism");
-    assert_eq!((result.status, count_messages(&result.output)), (254, 1), "{}", result.output);
+    let folder = Folder::new();
+    let result = run(&folder, line);
+    assert_eq!(result.status, 0, "{}", result.text);
+    assert!(result.text.ends_with("\ndeterminism     a second run was identical, byte for byte\n"), "{}", result.text);
+    assert!(folder.path().join("store/latest/messages.jsonl.zst").exists());
+    let result = run(&Folder::new(), "-w echo --check-determinism");
+    assert_eq!((result.status, count_messages(&result.text)), (254, 1), "{}", result.text);
 }
 
 #[test]
 fn json_output_is_exactly_one_document() {
-    let result = run("-w echo --virtual-time --seed 3 --node-count 1 --time-limit 1 --rate 10 --no-ssh --json");
-    assert_eq!((result.status, result.output.lines().count()), (0, 1), "{}", result.output);
-    let output: serde_json::Value = serde_json::from_str(&result.output).expect("JSON");
-    let stored: serde_json::Value = serde_json::from_str(&result.file("results.json")).expect("JSON");
+    let folder = Folder::new();
+    let result =
+        run(&folder, "-w echo --virtual-time --seed 3 --node-count 1 --time-limit 1 --rate 10 --no-ssh --json");
+    assert_eq!((result.status, result.text.lines().count()), (0, 1), "{}", result.text);
+    let output: serde_json::Value = serde_json::from_str(&result.text).expect("JSON");
+    let stored: serde_json::Value = serde_json::from_str(&folder.stored("results.json")).expect("JSON");
     assert_eq!(output, stored);
-    let result = run("-w echo --bin /nonexistent/node --json");
-    let output: serde_json::Value = serde_json::from_str(&result.output).expect("JSON");
+    let result = run(&Folder::new(), "-w echo --bin /nonexistent/node --json");
+    let output: serde_json::Value = serde_json::from_str(&result.text).expect("JSON");
     assert_eq!((result.status, &output["valid"]), (255, &serde_json::Value::Null));
     assert!(output["error"].as_str().is_some_and(|error| error.contains("cannot be executed")), "{output}");
 }
@@ -151,26 +134,27 @@ const UNAVAILABLE: &str = "-w unique-ids --virtual-time --seed 3 --node-count 3 
 
 #[test]
 fn a_failed_test_reports_which_check_failed_why_and_what_to_look_at() {
-    let result = run(UNAVAILABLE);
-    assert_eq!(result.status, 1, "{}", result.output);
-    assert!(mentions(&result.output, "verdict invalid availability check: "), "{}", result.output);
+    let folder = Folder::new();
+    let result = run(&folder, UNAVAILABLE);
+    assert_eq!(result.status, 1, "{}", result.text);
+    assert!(mentions(&result.text, "verdict invalid availability check: "), "{}", result.text);
     let reason = "% of the operations succeeded, but the test requires all of them";
-    assert!(mentions(&result.output, reason), "{}", result.output);
-    let files = result.output.lines().find_map(|line| line.strip_prefix("see also        ")).expect("files to look at");
+    assert!(mentions(&result.text, reason), "{}", result.text);
+    let files = result.text.lines().find_map(|line| line.strip_prefix("see also        ")).expect("files to look at");
     for file in files.split(", ") {
-        assert!(result.folder.path().join("store/latest").join(file).exists(), "{file}");
+        assert!(folder.path().join("store/latest").join(file).exists(), "{file}");
     }
-    assert!(result.file("report.html").contains(reason));
+    assert!(folder.stored("report.html").contains(reason));
 }
 
 #[test]
 fn summaries_of_several_runs_are_appended_to_one_file_as_markdown() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let file = folder.path().join("summary.md");
     for options in [UNAVAILABLE, "-w echo --virtual-time --seed 4 --node-count 1 --time-limit 1 --json"] {
-        run(&format!("{options} --markdown '{}'", file.display()));
+        run(&Folder::new(), &format!("{options} --markdown '{}'", file.display()));
     }
-    run(&format!("-w echo --bin /nonexistent/node --markdown '{}'", file.display()));
+    run(&Folder::new(), &format!("-w echo --bin /nonexistent/node --markdown '{}'", file.display()));
     let text = std::fs::read_to_string(&file).expect("the report was written");
     let headings: Vec<_> = text.lines().filter(|line| line.starts_with("### ")).collect();
     assert_eq!(headings[..2], ["### ❌ unique-ids, 3 nodes, seed 3: invalid", "### ✅ echo, 1 node, seed 4: valid"]);
@@ -179,13 +163,13 @@ fn summaries_of_several_runs_are_appended_to_one_file_as_markdown() {
 
 #[test]
 fn each_check_is_a_test_case_in_the_junit_report() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let file = folder.path().join("junit.xml");
-    run(&format!("{UNAVAILABLE} --junit '{}'", file.display()));
+    run(&Folder::new(), &format!("{UNAVAILABLE} --junit '{}'", file.display()));
     let text = std::fs::read_to_string(&file).expect("the report was written");
     assert!(text.contains("<testsuite name=\"gloomers.unique-ids\" tests=\"7\" failures=\"1\" errors=\"0\""), "{text}");
     assert!(text.contains("name=\"workload\"/>") && text.contains("name=\"availability\"><failure"), "{text}");
-    run(&format!("-w echo --bin /nonexistent/node --junit '{}'", file.display()));
+    run(&Folder::new(), &format!("-w echo --bin /nonexistent/node --junit '{}'", file.display()));
     let text = std::fs::read_to_string(&file).expect("a JUnit report");
     assert!(text.contains("name=\"run\"><error message=\"/nonexistent/node cannot be executed"), "{text}");
 }
@@ -193,6 +177,6 @@ fn each_check_is_a_test_case_in_the_junit_report() {
 #[test]
 fn the_leader_of_a_busy_cluster_replies_to_its_own_clients_in_time() {
     let options = "--node-count 5 --concurrency 40n --rate 200 --time-limit 3 --latency 50 --virtual-time --seed 1";
-    let result = run(&format!("-w lin-kv {options}"));
-    assert!(result.status == 0 && !mentions(&result.output, "error 11"), "{}", result.output);
+    let result = run(&Folder::new(), &format!("-w lin-kv {options}"));
+    assert!(result.status == 0 && !mentions(&result.text, "error 11"), "{}", result.text);
 }

@@ -5,10 +5,10 @@
 
 use std::fs;
 
-use tempfile::TempDir;
+use test_support::run::{Folder, Outcome};
 use test_support::{binary, built};
 
-use super::{gloomers, mentions};
+use super::mentions;
 
 /// A string with line breaks, terminal escapes, GitHub workflow commands, markup and shell syntax. It contains no slash
 /// or comma, so it is also usable as a file name and as a node name.
@@ -17,7 +17,7 @@ const HOSTILE: &str =
 
 /// A temporary folder with a link to the node `hostile_text.py`, in a subfolder named [`HOSTILE`].
 struct Fixture {
-    folder: TempDir,
+    folder: Folder,
     node: String,
 }
 
@@ -26,7 +26,7 @@ impl Fixture {
         if !binary::can_trace_python("hostile text") {
             return None;
         }
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = Folder::new();
         let node = format!("./{HOSTILE}/node.py");
         fs::create_dir(folder.path().join(HOSTILE)).expect("a folder");
         let source = concat!(env!("REPOSITORY"), "/tests/workbench/command_line/hostile_text.py");
@@ -35,16 +35,15 @@ impl Fixture {
     }
 
     /// Runs `gloomers` with the words of `line` followed by `more`, and asserts that nothing was injected into its
-    /// output. Returns the exit code and stdout.
-    fn run(&self, line: &str, more: &[&str]) -> (i32, String) {
-        let mut command = binary::command();
-        command.args(line.split_whitespace()).args(more).env("HOSTILE", HOSTILE).current_dir(&self.folder);
-        let output = command.output().expect("gloomers starts");
-        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("UTF-8"));
-        for text in [&stdout, &stderr] {
+    /// output.
+    fn run(&self, line: &str, more: &[&str]) -> Outcome {
+        let mut command = self.folder.command();
+        command.args(line.split_whitespace()).args(more).env("HOSTILE", HOSTILE);
+        let outcome = Outcome::of(&mut command);
+        for text in [&outcome.stdout, &outcome.stderr] {
             assert_plain(text, &format!("gloomers {line} {more:?}"));
         }
-        (output.status.code().expect("gloomers is not killed by a signal"), stdout)
+        outcome
     }
 
     fn read(&self, file: &str) -> String {
@@ -68,7 +67,8 @@ impl Fixture {
              --log-stderr --log-net-send --markdown summary.md --junit junit.xml"
         );
         let nodes = if options.contains(&"--nodes") { &[][..] } else { &["--node-count", "2"] };
-        let (status, text) = self.run(&line, &[nodes, options, &["--bin", &self.node, "--", place]].concat());
+        let Outcome { status, stdout: text, .. } =
+            self.run(&line, &[nodes, options, &["--bin", &self.node, "--", place]].concat());
         // The hostile text must appear somewhere other than in the node's path, or the test proves nothing.
         let has_text = text.lines().skip(1).any(|line| !line.contains("node.py") && line.contains("FORGED"));
         assert!(![0, 254].contains(&status) && has_text, "{workload}, {place}: {status}\n{text}");
@@ -78,7 +78,7 @@ impl Fixture {
         }
         self.run("explain --value", &[HOSTILE]);
         self.run(&format!("check store/current -w {workload} --verbose --strict"), &[]);
-        let (_, json) = self.run(&format!("check store/current -w {workload} --json"), &[]);
+        let json = self.run(&format!("check store/current -w {workload} --json"), &[]).stdout;
         serde_json::from_str::<serde_json::Value>(&json).expect("JSON");
         let current = self.folder.path().join("store/current");
         if let Ok(cause) = fs::read_to_string(current.join("cause.toml")) {
@@ -219,22 +219,25 @@ fn a_node_cannot_forge_the_output_of_a_swarm() {
             "swarm -w {workload} --first-seed {seed} --seeds 1 --node-count 1 --time-limit 2 --nemesis none {files} \
              --corpus corpus{seed} --json shard.json --bin"
         );
-        let (status, text) = fixture.run(&line, &[&fixture.node, "--", place]);
+        let Outcome { status, stdout: text, .. } = fixture.run(&line, &[&fixture.node, "--", place]);
         assert_eq!(status, 1, "{text}");
         fixture.assert_reports_are_inert();
-        assert_eq!(fixture.run(&format!("swarm merge shard.json {files}"), &[]).0, 1);
+        assert_eq!(fixture.run(&format!("swarm merge shard.json {files}"), &[]).status, 1);
         fixture.assert_reports_are_inert();
         let corpus = fixture.read(&format!("corpus{seed}"));
         assert_no_forged_line(&corpus, "the corpus");
         assert_eq!(corpus.lines().count(), 2, "expected a header and one test: {corpus}");
-        assert_eq!(fixture.run(&format!("regress corpus{seed} {files} --bin"), &[&fixture.node, "--", place]).0, 1);
+        assert_eq!(
+            fixture.run(&format!("regress corpus{seed} {files} --bin"), &[&fixture.node, "--", place]).status,
+            1
+        );
         fixture.assert_reports_are_inert();
     }
 }
 
 #[test]
 fn a_checker_program_cannot_forge_output() {
-    let fixture = Fixture { folder: tempfile::tempdir().expect("a temporary folder"), node: String::new() };
+    let fixture = Fixture { folder: Folder::new(), node: String::new() };
     let folder = fixture.folder.path();
     super::script(&folder.join("checker"), "printf %s \"$HOSTILE\" >&2; cat answer");
     let finding = |anomaly| serde_json::json!({"valid": false, "findings": [{"anomaly": anomaly, "message": HOSTILE}]});
@@ -242,13 +245,13 @@ fn a_checker_program_cannot_forge_output() {
     for (answer, expected) in [(finding("a").to_string(), 1), (finding(HOSTILE).to_string(), 2), (HOSTILE.into(), 2)] {
         fs::write(folder.join("answer"), answer).expect("the file is writable");
         for line in ["test --virtual-time --seed 1 --experiments 0 --verbose", "swarm --seeds 1 --nemesis none"] {
-            let (status, text) = fixture.run(&format!("{line} {options}"), &[]);
+            let Outcome { status, stdout: text, .. } = fixture.run(&format!("{line} {options}"), &[]);
             assert!(status == expected && text.contains("FORGED"), "{line}: {status}\n{text}");
             fixture.assert_reports_are_inert();
         }
-        assert!(fixture.run("explain", &[]).1.contains("<h1>[x]"));
+        assert!(fixture.run("explain", &[]).stdout.contains("<h1>[x]"));
         for line in ["check store/latest --checker checker --json", "explain --json"] {
-            serde_json::from_str::<serde_json::Value>(&fixture.run(line, &[]).1).expect("JSON");
+            serde_json::from_str::<serde_json::Value>(&fixture.run(line, &[]).stdout).expect("JSON");
         }
         assert!(!fixture.read("store/latest/report.html").contains("<h1>[x]"));
     }
@@ -265,7 +268,8 @@ fn a_node_cannot_forge_the_tables_of_challenges() {
     }
     for folders in [&[HOSTILE][..], &[HOSTILE, "other"]] {
         fixture.run("challenges --only 1,2 --bin-dir", folders);
-        let (status, table) = fixture.run("challenges --only 1,2 --markdown --junit junit.xml --bin-dir", folders);
+        let Outcome { status, stdout: table, .. } =
+            fixture.run("challenges --only 1,2 --markdown --junit junit.xml --bin-dir", folders);
         assert!(status == 255 && table.contains("FORGED"), "{table}");
         fs::write(fixture.folder.path().join("summary.md"), table).expect("the file is writable");
         fixture.assert_reports_are_inert();
@@ -281,10 +285,9 @@ fn encodings(text: &str) -> [Vec<u8>; 5] {
 
 #[test]
 fn input_files_parse_the_same_in_every_encoding_and_line_ending_style() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let run = |line: &str| gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
+    let folder = Folder::new();
     let swarm = "swarm -w echo --seeds 1 --time-limit 1 --quiet";
-    assert_eq!(run(&format!("{swarm} --json shard.json")).0, Some(0));
+    assert_eq!(folder.run(&format!("{swarm} --json shard.json")).status, 0);
     let shard = fs::read_to_string(folder.path().join("shard.json")).expect("a report");
     let test = "test -w broadcast --virtual-time --seed 1 --time-limit 2 --json";
     for (line, text) in [
@@ -296,13 +299,13 @@ fn input_files_parse_the_same_in_every_encoding_and_line_ending_style() {
     ] {
         let outputs = encodings(text).map(|bytes| {
             fs::write(folder.path().join("file"), bytes).expect("the file is writable");
-            let (status, output) = run(&format!("{line} file"));
+            let Outcome { status, text: output, .. } = folder.run(&format!("{line} file"));
             (status, output.lines().filter(|line| !line.starts_with("took")).collect::<Vec<_>>().join("\n"))
         });
-        assert!(outputs[0].0 != Some(254) && outputs.iter().all(|other| *other == outputs[0]), "{line}: {outputs:#?}");
+        assert!(outputs[0].0 != 254 && outputs.iter().all(|other| *other == outputs[0]), "{line}: {outputs:#?}");
         fs::write(folder.path().join("file"), b"\n# caf\xe9\n").expect("the file is writable");
-        let (status, output) = run(&format!("{line} file"));
-        assert!(status == Some(254) && mentions(&output, "line 2 is not valid UTF-8 or UTF-16"), "{line}: {output}");
+        let Outcome { status, text: output, .. } = folder.run(&format!("{line} file"));
+        assert!(status == 254 && mentions(&output, "line 2 is not valid UTF-8 or UTF-16"), "{line}: {output}");
     }
 }
 
@@ -311,25 +314,25 @@ fn a_swarm_appends_to_a_corpus_without_a_trailing_newline() {
     let Some(fixture) = Fixture::new() else { return };
     fs::write(fixture.folder.path().join("corpus"), "kafka 12").expect("the file is writable");
     let line = "swarm -w echo --first-seed 5 --seeds 1 --node-count 1 --time-limit 1 --corpus corpus --bin";
-    assert_eq!(fixture.run(line, &[&fixture.node, "--", "crash"]).0, 1);
+    assert_eq!(fixture.run(line, &[&fixture.node, "--", "crash"]).status, 1);
     assert!(fixture.read("corpus").starts_with("kafka 12\necho 5 {"), "{}", fixture.read("corpus"));
 }
 
 #[test]
 fn the_report_does_not_link_to_a_journal_that_could_not_be_written() {
     const JOURNAL: &str = "\"messages.jsonl.zst\"";
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let html = || fs::read_to_string(folder.path().join("store/latest/report.html")).expect("an HTML report");
     let test = ["test", "-w", "echo", "--nodes", "a/b", "--time-limit", "1", "--rate", "50", "--init-timeout", "120"];
-    gloomers(folder.path(), &[&test[..], &["--virtual-time"]].concat());
+    folder.run_args(&[&test[..], &["--virtual-time"]].concat());
     assert!(html().contains(JOURNAL));
     // The node creates a folder at the journal's path, so that writing the journal fails.
     let node = folder.path().join("node");
     let program = built::binary("gloomers");
     let (root, program) = (folder.path().display(), program.display());
     super::script(&node, &format!("mkdir '{root}'/store/current/{JOURNAL}; exec '{program}' node echo"));
-    gloomers(folder.path(), &[&test[..], &["--bin", "./node"]].concat());
+    folder.run_args(&[&test[..], &["--bin", "./node"]].concat());
     assert!(!html().contains(JOURNAL) && html().contains("\"node-logs/a_b.log\""));
-    let (status, error) = gloomers(folder.path(), &["explain"]);
-    assert!(status == Some(254) && mentions(&error, "could not write it"), "{error}");
+    let Outcome { status, text: error, .. } = folder.run("explain");
+    assert!(status == 254 && mentions(&error, "could not write it"), "{error}");
 }

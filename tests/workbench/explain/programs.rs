@@ -182,7 +182,7 @@ fn after_an_early_end_the_claims_hold_and_none_says_that_something_never_happene
         }
         if oracle.has_ended_early {
             early_ends.fetch_add(1, Ordering::Relaxed);
-            let text = run.explained(&[]) + &run.printed + &run.command("check", &["store/latest"]).1;
+            let text = run.explained(&[]) + &run.printed + &run.command("check", &["store/latest"]).stdout;
             for claim in ["never", "No poll", "availability", "no anomalies found"] {
                 assert!(!text.contains(claim), "{name}: {text}");
             }

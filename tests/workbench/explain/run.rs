@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use test_support::run::{Folder, Outcome};
 use test_support::{binary, tools};
 
 use crate::command_line::cause::plan_file;
@@ -19,7 +20,7 @@ pub(crate) fn source(program: &str) -> String {
 
 /// A run in its own temporary folder.
 pub(crate) struct Run {
-    folder: tempfile::TempDir,
+    folder: Folder,
     pub(crate) status: i32,
     pub(crate) printed: String,
 }
@@ -42,19 +43,17 @@ impl Run {
 
     /// Like [`Run::with`], but allows up to this many experiments. Checks the marks of any printed trace.
     pub(crate) fn with_experiments(program: &str, options: &str, seed: u64, experiments: u32) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = Folder::new();
+        let mut command = folder.command();
+        command.args(["test", "--quiet", "--experiments", &experiments.to_string(), "--seed", &seed.to_string()]);
+        command.arg("--bin").arg(source(program));
         // The expected texts have exact times, which must not depend on the default jitter.
-        let jitter = (!options.contains("--jitter")).then_some(["--jitter", "none"]);
-        let output = binary::command()
-            .current_dir(folder.path())
-            .args(["test", "--quiet", "--experiments", &experiments.to_string(), "--seed", &seed.to_string(), "--bin"])
-            .arg(source(program))
-            .args(jitter.into_iter().flatten())
-            .args(tools::words(options))
-            .output()
-            .expect("gloomers runs");
-        let status = output.status.code().expect("gloomers exits normally");
-        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        if !options.contains("--jitter") {
+            command.args(["--jitter", "none"]);
+        }
+        command.args(tools::words(options));
+
+        let Outcome { status, stdout: printed, .. } = Outcome::of(&mut command);
         checked_marks(&printed);
         Self { folder, status, printed }
     }
@@ -67,20 +66,14 @@ impl Run {
 
     /// Returns the output of `gloomers explain` for this run.
     pub(crate) fn explained(&self, arguments: &[&str]) -> String {
-        let (status, text) = self.command("explain", arguments);
-        assert_eq!(status, Some(0), "{text}");
+        let Outcome { status, stdout: text, .. } = self.command("explain", arguments);
+        assert_eq!(status, 0, "{text}");
         text
     }
 
-    /// Runs a command in the run's temporary folder. Returns its exit status and its stdout.
-    pub(crate) fn command(&self, command: &str, arguments: &[&str]) -> (Option<i32>, String) {
-        let output = binary::command()
-            .current_dir(self.folder.path())
-            .arg(command)
-            .args(arguments)
-            .output()
-            .expect("gloomers runs");
-        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+    /// Runs a command of `gloomers` in the run's temporary folder.
+    pub(crate) fn command(&self, command: &str, arguments: &[&str]) -> Outcome {
+        Outcome::of(self.folder.command().arg(command).args(arguments))
     }
 
     /// Returns the explanations as JSON.

@@ -8,13 +8,14 @@ use std::fs;
 use serde_json::Value;
 use test_support::binary::can_trace;
 use test_support::prose::mentions;
+use test_support::run::Folder;
 use test_support::{binary, executables, tools};
 
 const SOURCES: &str = concat!(env!("REPOSITORY"), "/tests/explain/source_lines");
 
 /// A folder that holds a program named `node`, and its runs.
 struct Program {
-    folder: tempfile::TempDir,
+    folder: Folder,
     source: String,
 }
 
@@ -24,7 +25,7 @@ impl Program {
         if !tools::has("source lines", tool) || !can_trace("source lines") {
             return None;
         }
-        let (folder, source) = (tempfile::tempdir().expect("a temporary folder"), format!("{SOURCES}/{file}"));
+        let (folder, source) = (Folder::new(), format!("{SOURCES}/{file}"));
         let built = executables::build(tool, command, &[source.as_str().into()]).expect("the program builds");
         executables::copy(&built, &folder.path().join("node"));
         Some(Self { folder, source })
@@ -53,24 +54,21 @@ impl Program {
         format!("{}:{}", self.source, self.line(bug).0)
     }
 
-    fn gloomers(&self, line: &str) -> String {
-        let output = binary::command().args(line.split(' ')).current_dir(self.folder.path()).output();
-        String::from_utf8(output.expect("gloomers starts").stdout).expect("UTF-8")
-    }
-
     /// Tests the program with a bug, and returns the printed report.
     fn test(&self, bug: &str) -> String {
         let nodes = if bug == "floods" { 2 } else { 1 };
-        self.gloomers(&format!(
-            "test -w echo --node-count {nodes} --rate 10 --time-limit 12 --virtual-time --seed 1 --experiments 0 \
+        self.folder
+            .run(&format!(
+                "test -w echo --node-count {nodes} --rate 10 --time-limit 12 --virtual-time --seed 1 --experiments 0 \
              --strict --junit junit.xml --bin ./node -- {bug}"
-        ))
+            ))
+            .stdout
     }
 
     /// Tests the program with a bug, and returns the site of the wrong reply.
     fn reply_site(&self, bug: &str) -> Value {
         let printed = self.test(bug);
-        let explanations: Value = serde_json::from_str(&self.gloomers("explain --json")).expect("JSON");
+        let explanations: Value = serde_json::from_str(&self.folder.run("explain --json").stdout).expect("JSON");
         let mut steps = explanations[0]["steps"].as_array().expect("steps").iter();
         steps.find_map(|step| step["sites"].get(0)).expect(&printed).clone()
     }
@@ -79,10 +77,10 @@ impl Program {
     fn assert_finds(&self, bug: &str) {
         let (printed, place, (line, source)) = (self.test(bug), self.place(bug), self.line(bug));
         let junit = fs::read_to_string(self.folder.path().join("junit.xml")).expect("a report");
-        for report in [&printed, &self.gloomers("explain"), &junit] {
+        for report in [&printed, &self.folder.run("explain").stdout, &junit] {
             assert!(mentions(report, &format!("at {place}")), "{bug} is at {place}:\n{report}");
         }
-        let explanations: Value = serde_json::from_str(&self.gloomers("explain --json")).expect("JSON");
+        let explanations: Value = serde_json::from_str(&self.folder.run("explain --json").stdout).expect("JSON");
         let steps = explanations[0]["steps"].as_array().expect("steps");
         let sites = std::iter::once(&explanations[0]).chain(steps).filter_map(|it| it["sites"].as_array()).flatten();
         let places: Vec<_> = sites.map(|site| &site["places"][0]).collect();
@@ -123,17 +121,20 @@ fn a_node_that_never_starts_leads_to_its_line() {
 #[test]
 fn a_race_leads_to_thread_switches_and_to_the_line_at_which_a_thread_was_suspended() {
     let Some(program) = Program::build("race.c", "cc", r#"cc -g -pthread -o node "$1""#) else { return };
-    let printed = program.gloomers(
-        "test -w unique-ids --node-count 1 --concurrency 4 --rate 2000 --time-limit 1 --processors 4 --jitter none \
+    let printed = program
+        .folder
+        .run(
+            "test -w unique-ids --node-count 1 --concurrency 4 --rate 2000 --time-limit 1 --processors 4 --jitter none \
          --virtual-time --seed 1 --bin ./node",
-    );
+        )
+        .stdout;
     assert!(mentions(&printed, "(a thread is suspended at that instruction of this build)"), "{printed}");
     assert!(mentions(&printed, &format!("was suspended at {}:", program.source)), "{printed}");
 }
 
 fn assert_unreached_branches_are_listed(program: &Program) {
     program.test("lies");
-    let listed = program.gloomers("explain --unreached");
+    let listed = program.folder.run("explain --unreached").stdout;
     let [skipped, taken] = ["hangs", "lies"].map(|bug| format!("starting at {} ", program.place(bug)));
     assert!(mentions(&listed, &skipped) && !mentions(&listed, &taken), "{listed}");
 }
@@ -156,15 +157,15 @@ fn the_branches_that_never_ran_are_listed_for_python_and_go() {
 fn a_replay_finds_the_source_lines_of_a_passing_test_unless_the_program_has_changed() {
     let Some(program) = Program::python("node.py", "python3") else { return };
     let test = "test -w echo --node-count 1 --rate 0.01 --time-limit 1 --virtual-time --seed 1 --bin ./node -- lies";
-    let printed = program.gloomers(test);
+    let printed = program.folder.run(test).stdout;
     assert!(mentions(&printed, "Everything looks good"), "{printed}");
-    let has_place = |line: &str| program.gloomers(line).contains(&program.source);
+    let has_place = |line: &str| program.folder.run(line).stdout.contains(&program.source);
     assert_eq!(["explain --op 0", "explain --op 0 --replay"].map(has_place), [false, true]);
 
     let script = program.folder.path().join("node");
     executables::script(&script, "");
     for line in ["explain --op 0 --replay", "explain --unreached", "debug --op 0"] {
-        let printed = program.gloomers(line);
+        let printed = program.folder.run(line).stdout;
         assert!(mentions(&printed, "sent different messages") && !printed.contains(&program.source), "{printed}");
     }
 }
@@ -176,7 +177,7 @@ fn assert_debugger_shows_the_wrong_reply(program: Option<Program>, debugger: &st
         return;
     }
     program.test("lies");
-    let printed = program.gloomers("debug --op 5");
+    let printed = program.folder.run("debug --op 5").stdout;
     let command = printed.lines().last().filter(|line| line.starts_with(debugger)).expect(&printed);
     let output = binary::shell(program.folder.path(), &script.replace("COMMAND", command)).output();
     let output = output.expect("a shell");
@@ -212,11 +213,11 @@ fn an_instant_that_the_run_does_not_have_is_rejected_with_the_reason() {
         ("--op 99999", "no client operation with index 99999"),
         ("--at 1s --node n7", "no node named"),
     ] {
-        let printed = program.gloomers(&format!("debug {instant}"));
+        let printed = program.folder.run(&format!("debug {instant}")).stdout;
         assert!(mentions(&printed, reason), "{printed}");
     }
-    program.gloomers("test -w echo --time-limit 1 --virtual-time");
-    assert!(mentions(&program.gloomers("debug --at 0s"), "it cannot be replayed"));
+    program.folder.run("test -w echo --time-limit 1 --virtual-time").stdout;
+    assert!(mentions(&program.folder.run("debug --at 0s").stdout, "it cannot be replayed"));
 }
 
 #[test]
@@ -278,7 +279,7 @@ fn a_message_without_a_place_gets_the_reason_in_every_format() {
     for (mode, reason) in [("executor", "only library code"), ("buffer", "together with other lines")] {
         let printed = program.test(mode);
         let junit = fs::read_to_string(program.folder.path().join("junit.xml")).expect("a report");
-        for report in [&printed, &program.gloomers("explain"), &junit] {
+        for report in [&printed, &program.folder.run("explain").stdout, &junit] {
             assert!(mentions(report, reason) && !report.contains(&program.source), "{report}");
         }
     }
@@ -308,7 +309,7 @@ fn a_stored_run_keeps_its_source_text_and_prints_it_as_text() {
     let Some(program) = Program::build("node.py", "python3", command) else { return };
     program.test("lies");
     fs::remove_file(program.folder.path().join("node")).expect("remove the program");
-    let explained = program.gloomers("explain");
+    let explained = program.folder.run("explain").stdout;
     assert!(mentions(&explained, "[31m<b>\"}) # lies") && !explained.contains('\x1b'), "{explained}");
 }
 

@@ -1,6 +1,7 @@
 //! Tests `gloomers trace` and the trace of a report on real programs.
 
 use test_support::prose::collapse_whitespace;
+use test_support::run::Outcome;
 
 use crate::explain::citations::checked_marks;
 use crate::explain::oracle::Oracle;
@@ -8,8 +9,8 @@ use crate::explain::run::{Run, hints, is_possible};
 
 /// Returns the rows that the command prints, each as its time in seconds and its text.
 fn rows(run: &Run, arguments: &[&str]) -> Vec<(f64, String)> {
-    let (status, text) = run.command("trace", arguments);
-    assert_eq!(status, Some(0), "{text}");
+    let Outcome { status, stdout: text, .. } = run.command("trace", arguments);
+    assert_eq!(status, 0, "{text}");
     let row = |line: &str| {
         let (time, text) = line.split_once(" s  ").expect("a row starts with its time");
         (time.trim().parse().expect("seconds"), text.to_owned())
@@ -57,8 +58,8 @@ fn a_small_failed_run_has_the_place_of_each_send_and_can_be_filtered() {
         (&["--from", "soon"], "--from soon"),
         (&["elsewhere"], "no such run"),
     ] {
-        let (status, text) = run.command("trace", arguments);
-        assert!(status == Some(254) && text.contains(error), "{text}");
+        let Outcome { status, stdout: text, .. } = run.command("trace", arguments);
+        assert!(status == 254 && text.contains(error), "{text}");
     }
 }
 

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 
 use serde_json::json;
 use test_support::patience::with_slack;
+use test_support::run::Folder;
 
 use super::run::{Run, gloomers, time_limit};
 
@@ -25,7 +26,7 @@ fn kills(seconds: u32, slack: u32) -> String {
 fn assert_durable(workload: &str) {
     let seconds = std::env::var("SECONDS").ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(6);
     let attempt = |slack| {
-        let folder = tempfile::tempdir().expect("create a temporary folder");
+        let folder = Folder::new();
         std::fs::write(folder.path().join("kills.toml"), kills(seconds, slack)).expect("write the scenario");
         let options = format!("-w {workload} {OPTIONS} {} --client-timeout {slack}", time_limit(seconds, slack));
         Run::finish(gloomers(&folder, &options), folder)

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use test_support::patience::with_slack;
+use test_support::run::Folder;
 
 use super::broken::{EXIT_STATUS, GARBAGE, GOOD_REQUESTS, LAST_GARBAGE_LINE};
 use super::run::{Run, time_limit};
@@ -178,7 +179,7 @@ fn a_bad_topology_reply_is_diagnosed() {
 
 #[test]
 fn a_malformed_reply_is_reported_with_its_count_in_every_output() {
-    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let folder = Folder::new();
     let file = folder.path().join("junit.xml");
     let options = format!("-w broadcast --node-count 1 --rate 50 --junit '{}'", file.display());
     let run = Run::of_broken_lasting(2, "keeps-the-message", &options);

@@ -11,6 +11,7 @@ use std::thread;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use test_support::patience::{poll_until, with_slack};
+use test_support::run::Folder;
 
 use super::broken::WITNESS_VARIABLE;
 use super::run::{Run, gloomers, gloomers_on_broken, time_limit};
@@ -29,7 +30,7 @@ fn nodes(store: &Path) -> Option<Vec<Pid>> {
 
 #[test]
 fn ctrl_c_kills_every_node() {
-    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let folder = Folder::new();
     let mut gloomers = gloomers_on_broken(&folder, "none", "-w echo --node-count 3 --time-limit 600 --rate 20")
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -62,12 +63,12 @@ fn signal_after(messages: usize, gloomers: &mut Child, signal: Signal) {
 }
 
 fn assert_cut_short(arguments: &str) {
-    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let folder = Folder::new();
     let mut command = gloomers(&folder, arguments);
     let mut gloomers = command.arg("--log-net-send").stderr(Stdio::piped()).spawn().expect("run gloomers");
     signal_after(100, &mut gloomers, Signal::INT);
     let run = Run::of_child(gloomers, folder);
-    assert_eq!(run.status, Some(130), "{}", run.stdout);
+    assert_eq!(run.status, 130, "{}", run.stdout);
     assert!(run.reports("!!! CUT SHORT: The test ended early ("), "{}", run.stdout);
     assert_eq!(run.stdout.lines().last(), Some("Interrupted. All nodes have been stopped."));
     assert_eq!(run.result("/gloomers/cut-short"), "interrupted");
@@ -121,7 +122,7 @@ fn no_node_outlives_a_killed_workbench() {
     thread::scope(|scope| {
         for signal in [Signal::KILL, Signal::QUIT, Signal::USR1, Signal::ABORT] {
             scope.spawn(move || {
-                let folder = tempfile::tempdir().expect("create a temporary folder");
+                let folder = Folder::new();
                 let arguments = "-w echo --node-count 3 --time-limit 600 --rate 20";
                 let mut command = gloomers_on_broken(&folder, "ignores-the-end", arguments);
                 let witness = Witness::of(&mut command, folder.path());
@@ -140,7 +141,7 @@ fn no_node_outlives_a_killed_workbench() {
 #[test]
 fn children_of_a_node_do_not_outlive_the_test() {
     let attempt = |slack| {
-        let folder = tempfile::tempdir().expect("create a temporary folder");
+        let folder = Folder::new();
         let options = format!("-w echo --node-count 1 --rate 50 --client-timeout {slack} {}", time_limit(2, slack));
         let mut command = gloomers_on_broken(&folder, "leaves-a-child", &options);
         let witness = Witness::of(&mut command, folder.path());

@@ -4,17 +4,17 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
-use tempfile::TempDir;
 use test_support::patience::{HANG_LIMIT, with_slack};
 use test_support::prose::mentions;
-use test_support::{binary, built, tools};
+use test_support::run::{Folder, Outcome};
+use test_support::{built, tools};
 
 /// The output of a run.
 pub(crate) struct Run {
-    pub(crate) status: Option<i32>,
+    pub(crate) status: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
-    folder: TempDir,
+    folder: Folder,
 }
 
 /// The number of operations that a run needs before a test can conclude anything from it.
@@ -22,15 +22,16 @@ const MIN_OPERATIONS: usize = 30;
 
 /// Builds a `gloomers test` command that runs in `folder`. Only a hang exceeds its timeouts, unless `arguments` shorten
 /// them.
-pub(crate) fn gloomers(folder: &TempDir, arguments: &str) -> Command {
-    let (mut command, limit) = (binary::command(), HANG_LIMIT.as_secs().to_string());
+pub(crate) fn gloomers(folder: &Folder, arguments: &str) -> Command {
+    let limit = HANG_LIMIT.as_secs().to_string();
+    let mut command = folder.command();
     command.args(["test", "--init-timeout", &limit, "--client-timeout", &limit]).args(tools::words(arguments));
-    command.current_dir(folder.path()).stdin(Stdio::null()).stdout(Stdio::piped());
+    command.stdin(Stdio::null()).stdout(Stdio::piped());
     command
 }
 
 /// Like [`gloomers`], but tests the node in `tests/programs/broken_node.rs` with the given bug.
-pub(crate) fn gloomers_on_broken(folder: &TempDir, bug: &str, arguments: &str) -> Command {
+pub(crate) fn gloomers_on_broken(folder: &Folder, bug: &str, arguments: &str) -> Command {
     let mut command = gloomers(folder, arguments);
     command.arg("--bin").arg(built::example("broken_node")).args(["--", bug]);
     command
@@ -44,13 +45,13 @@ pub(crate) fn time_limit(seconds: u32, slack: u32) -> String {
 impl Run {
     /// Runs the built-in node.
     pub(crate) fn of(arguments: &str) -> Self {
-        let folder = tempfile::tempdir().expect("create a temporary folder");
+        let folder = Folder::new();
         Self::finish(gloomers(&folder, arguments), folder)
     }
 
     /// Runs a broken node.
     pub(crate) fn of_broken(bug: &str, arguments: &str) -> Self {
-        let folder = tempfile::tempdir().expect("create a temporary folder");
+        let folder = Folder::new();
         Self::finish(gloomers_on_broken(&folder, bug, arguments), folder)
     }
 
@@ -77,15 +78,14 @@ impl Run {
     }
 
     /// Runs `command`, which must have been built for `folder`, to completion.
-    pub(crate) fn finish(mut command: Command, folder: TempDir) -> Self {
+    pub(crate) fn finish(mut command: Command, folder: Folder) -> Self {
         Self::of_child(command.stderr(Stdio::piped()).spawn().expect("run gloomers"), folder)
     }
 
     /// Waits for `gloomers` to exit and collects its output.
-    pub(crate) fn of_child(gloomers: Child, folder: TempDir) -> Self {
-        let output = gloomers.wait_with_output().expect("wait for the child process");
-        let text = |bytes| String::from_utf8(bytes).expect("the output is UTF-8");
-        Self { status: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr), folder }
+    pub(crate) fn of_child(gloomers: Child, folder: Folder) -> Self {
+        let Outcome { status, stdout, stderr, .. } = Outcome::wait_for(gloomers);
+        Self { status, stdout, stderr, folder }
     }
 
     /// Returns whether stdout contains `phrase`, regardless of line wrapping.
@@ -118,12 +118,12 @@ impl Run {
 
     /// Asserts the verdict and the exit status.
     pub(crate) fn assert_verdict(&self, valid: bool, status: i32) {
-        assert_eq!((self.result("/valid"), self.status), (Value::Bool(valid), Some(status)), "{}", self.stdout);
+        assert_eq!((self.result("/valid"), self.status), (Value::Bool(valid), status), "{}", self.stdout);
     }
 
     /// Asserts that the run was aborted and wrote no results.
     pub(crate) fn assert_no_verdict(&self) {
-        assert_eq!(self.status, Some(255), "{}", self.stdout);
+        assert_eq!(self.status, 255, "{}", self.stdout);
         assert_eq!(self.file("results.json"), None, "{}", self.stdout);
         assert_eq!(self.file("results.edn"), None, "{}", self.stdout);
     }

@@ -1,6 +1,7 @@
 //! Runs a scenario in real time. `tests/workbench/command_line/scenario.rs` checks the exact times, in virtual time.
 
 use test_support::patience::with_slack;
+use test_support::run::Folder;
 
 use super::run::{Run, gloomers, time_limit};
 
@@ -43,7 +44,7 @@ fn check_faults(history: &str) -> bool {
 #[test]
 fn scenario_steps_run_at_their_scheduled_times() {
     let attempt = |slack| {
-        let folder = tempfile::tempdir().expect("create a temporary folder");
+        let folder = Folder::new();
         std::fs::write(folder.path().join("cut.toml"), SCENARIO).expect("write the file");
         let options = "-w broadcast --seed 3 --node-count 3 --rate 20 --latency 50 --scenario cut.toml";
         let options = format!("{options} {} --client-timeout {}", time_limit(3, slack), 5 * slack);

@@ -1,13 +1,12 @@
 //! Checks that `--assertions` reads what programs write in the format of the Antithesis SDKs, and reports it.
 
 use std::fs;
-use std::path::Path;
 
 use serde_json::{Value, json};
 use test_support::patience::with_slack;
+use test_support::run::{Folder, Outcome};
 use test_support::{binary, executables, tools};
 
-use super::swarm::{shell, text};
 use super::{forbidding, mentions, program, run, run_with};
 use crate::command_line::schema::Schema;
 
@@ -16,16 +15,10 @@ const ECHO: &str = "-w echo --node-count 2 --time-limit 2 --assertions";
 const ESCAPED: &str = r#"always "the <b>count</b> is\n\u{1b}[31msmall""#;
 
 /// Returns a temporary folder that holds the program `name` as `./node`.
-fn folder_with(name: &str) -> Option<tempfile::TempDir> {
+fn folder_with(name: &str) -> Option<Folder> {
     let (folder, source) = program(name)?;
     executables::copy(&source, &folder.path().join("node"));
     Some(folder)
-}
-
-/// Runs `gloomers` with these arguments, and returns its exit status and its output.
-fn gloomers(folder: &Path, arguments: &str) -> (i32, String) {
-    let output = shell(folder, &format!("gloomers {arguments}"));
-    (output.status.code().expect("gloomers is not killed by a signal"), text(&output))
 }
 
 /// Parses a test's results, and checks them against the schema.
@@ -41,15 +34,15 @@ fn messages(assertions: &Value) -> Vec<&str> {
 #[test]
 fn a_violation_fails_the_test_and_every_report_explains_it() {
     let Some(folder) = folder_with("asserting.py") else { return };
-    let folder = folder.path();
     let options = "--virtual-time --seed 1 --experiments 0 --junit junit.xml --markdown summary.md";
-    let (status, report) = gloomers(folder, &format!("test {ECHO} {options} --bin ./node -- violates"));
+    let Outcome { status, text: report, .. } =
+        folder.shell(&format!("gloomers test {ECHO} {options} --bin ./node -- violates"));
     assert_eq!(status, 1, "{report}");
     let read = |path: &str| fs::read_to_string(folder.join(path)).expect(path);
     let source = r#"OUTPUT.write(line("always", False, "the <b>"#;
     let line = read("node").lines().position(|line| line.contains(source)).expect("the line exists") + 1;
     fs::remove_file(folder.join("node")).expect("remove the program");
-    for report in [report, gloomers(folder, "explain").1, read("summary.md")] {
+    for report in [report, folder.shell("gloomers explain").text, read("summary.md")] {
         let place = format!("The assertion is at node:{line} in handle");
         for phrase in [&format!("n1 violated {ESCAPED} at"), &place, source, r#"details: {"count": 2}"#, "n1 received"]
         {
@@ -85,7 +78,7 @@ fn real_time_reads_the_last_line_of_a_node_that_crashes() {
     let test = |slack| {
         let options = "-w echo --node-count 2 --rate 20 --init-timeout 120 --assertions --json --quiet";
         let limits = format!("--time-limit {slack} --client-timeout {}", f64::from(slack) / 10.0);
-        gloomers(folder.path(), &format!("test {options} {limits} --bin ./node -- crashes")).1
+        folder.shell(&format!("gloomers test {options} {limits} --bin ./node -- crashes")).text
     };
     let log = folder.path().join("store/latest/node-logs/n1.log");
     let results = results(&with_slack(test, |_| fs::read_to_string(&log).is_ok_and(|log| log.contains("giving up"))));
@@ -135,10 +128,10 @@ fn merged_shards_list_only_the_assertions_that_no_seed_reached() {
     let unreached = |report: &str| ["heads", "tails", "never true\"", "only declared"].map(|it| report.contains(it));
     for (shard, side) in [(1, "heads"), (2, "tails")] {
         let line = format!("{swarm} --shard {shard}/2 --json {shard}.json -- covers");
-        let report = text(&shell(folder.path(), &format!("COIN={side} gloomers {line}")));
+        let report = folder.shell(&format!("COIN={side} gloomers {line}")).text;
         assert_eq!(unreached(&report), [side != "heads", side != "tails", true, true], "{report}");
     }
-    let (status, report) = gloomers(folder.path(), "swarm merge 1.json 2.json --markdown all.md");
+    let Outcome { status, text: report, .. } = folder.shell("gloomers swarm merge 1.json 2.json --markdown all.md");
     assert_eq!((status, unreached(&report)), (0, [false, false, true, true]), "{report}");
     let markdown = fs::read_to_string(folder.path().join("all.md")).expect("read the summary");
     assert!(markdown.contains("only declared") && !markdown.contains("heads"), "{markdown}");
@@ -149,13 +142,13 @@ fn merged_shards_list_only_the_assertions_that_no_seed_reached() {
 fn a_swarm_shrinks_a_violation_to_a_test_that_violates_the_same_assertion() {
     let Some(folder) = folder_with("asserting.py") else { return };
     let swarm = "swarm -w echo --node-count 2-3 --seeds 1 --assertions --bin ./node --json report.json -- violates";
-    assert_eq!(gloomers(folder.path(), swarm).0, 1);
+    assert_eq!(folder.shell(&format!("gloomers {swarm}")).status, 1);
     let report = fs::read(folder.path().join("report.json")).expect("read the report");
     let failure = &serde_json::from_slice::<Value>(&report).expect("the report is JSON")["failures"][0];
     assert!(failure["signature"]["check"] == "assertions" && failure["shrunk"]["signature"] == failure["signature"]);
     assert_ne!(failure["shrunk"]["command"], failure["command"]);
-    let shrunk = shell(folder.path(), failure["shrunk"]["command"].as_str().expect("a command"));
-    assert!(mentions(&text(&shrunk), ESCAPED), "{}", text(&shrunk));
+    let shrunk = folder.shell(failure["shrunk"]["command"].as_str().expect("a command"));
+    assert!(mentions(&shrunk.text, ESCAPED), "{}", shrunk.text);
 }
 
 #[test]
@@ -167,7 +160,7 @@ fn each_kind_of_assertion_of_the_python_sdk_is_read_in_virtual_and_in_real_time(
     }
     for clock in ["--virtual-time", ""] {
         let test = format!("test {ECHO} {clock} --rate 20 --experiments 0 --json --quiet --bin ./node");
-        let results = results(&gloomers(folder.path(), &test).1);
+        let results = results(&folder.shell(&format!("gloomers {test}")).text);
         let assertions = &results["assertions"];
         assert_eq!(messages(&assertions["violations"]), ["few requests", "a fifth request"], "{results}");
         assert_eq!((messages(&assertions["unreached"]), &assertions["count"]), (vec!["a negative count"], &json!(5)));

@@ -8,9 +8,9 @@ mod test_kit;
 use std::fs;
 
 use serde_json::Value;
-use tempfile::TempDir;
 use test_support::binary::can_trace_python;
 use test_support::prose::mentions;
+use test_support::run::{Folder, Outcome};
 
 use super::regressions::{printed, run};
 
@@ -124,7 +124,7 @@ const BUGS: [Bug; 8] = [
 /// A folder with the program, its copy in `moved`, and the regression tests of one bug in `kept`.
 struct Checkout {
     bug: &'static Bug,
-    folder: TempDir,
+    folder: Folder,
     /// The full name of the bug's kind.
     kind: String,
 }
@@ -132,19 +132,19 @@ struct Checkout {
 impl Checkout {
     /// Finds the bug, and keeps the regression tests that `test` and `swarm` save for it.
     fn with_saved_tests(bug: &'static Bug) -> Self {
-        let mut checkout = Self { bug, folder: tempfile::tempdir().expect("a temporary folder"), kind: String::new() };
+        let mut checkout = Self { bug, folder: Folder::new(), kind: String::new() };
         let copy = "mkdir moved && cp \"$SOURCES/bug_and_fix.py\" node.py && cp node.py moved";
-        assert_eq!(run(checkout.folder.path(), copy).0, 0);
+        assert_eq!(run(checkout.folder.path(), copy).status, 0);
         let (options, seeds) = (bug.options, "--seed 1 --seeds 20");
         let (status, text, kinds) = checkout.swarm(&format!("{options} --corpus kept/"), "");
         checkout.kind = kinds.into_iter().find(|kind| kind.starts_with(bug.kind)).expect(&text);
-        assert!(status == 1 && run(checkout.folder.path(), "ls kept/*.toml && rm -r store").0 == 0, "{text}");
+        assert!(status == 1 && run(checkout.folder.path(), "ls kept/*.toml && rm -r store").status == 0, "{text}");
 
-        let (_, report) = checkout.run(&format!("test --quiet --strict --virtual-time {seeds} {options}"), "");
-        let (status, text) = run(checkout.folder.path(), printed(&report, "gloomers regress "));
+        let report = checkout.run(&format!("test --quiet --strict --virtual-time {seeds} {options}"), "").text;
+        let Outcome { status, text, .. } = run(checkout.folder.path(), printed(&report, "gloomers regress "));
         assert!(status == 1 && mentions(&text, bug.finding), "{report}{text}");
         let keep = "cp store/causes/*/regression.toml kept/of-test.toml && rm -r store";
-        assert_eq!(run(checkout.folder.path(), keep).0, 0);
+        assert_eq!(run(checkout.folder.path(), keep).status, 0);
         checkout
     }
 
@@ -152,7 +152,7 @@ impl Checkout {
         (if edit.contains("moved") { "moved/node.py" } else { "./node.py" }, format!("{} {edit}", self.bug.name))
     }
 
-    fn run(&self, command: &str, edit: &str) -> (i32, String) {
+    fn run(&self, command: &str, edit: &str) -> Outcome {
         let (bin, arguments) = self.program(edit);
         run(self.folder.path(), &format!("gloomers {command} --bin {bin} -- {arguments}"))
     }
@@ -161,7 +161,7 @@ impl Checkout {
     fn swarm(&self, options: &str, edit: &str) -> (i32, String, Vec<String>) {
         let seeds = if edit.contains("fixed") { 4 } else { 20 };
         let swarm = format!("swarm --quiet --jobs 1 --seeds {seeds} --until-failure --json-file swarm.json {options}");
-        let (status, text) = self.run(&format!("{swarm} --known {SECOND}"), edit);
+        let Outcome { status, text, .. } = self.run(&format!("{swarm} --known {SECOND}"), edit);
         let report = fs::read_to_string(self.folder.path().join("swarm.json")).expect(&text);
         let report: Value = serde_json::from_str(&report).expect("the report is JSON");
         let failures = report["failures"].as_array().expect("a list of failures");
@@ -172,7 +172,7 @@ impl Checkout {
     /// Runs each command that draws its own tests, and returns its exit status, its output and the kinds it has named.
     fn fresh_runs(&self, edit: &str) -> Vec<(i32, String, Option<Vec<String>>)> {
         let Bug { options, challenge, .. } = self.bug;
-        let plain = |(status, text)| (status, text, None);
+        let plain = |outcome: Outcome| (outcome.status, outcome.text, None);
         let swarm = |options: &str| {
             let (status, text, kinds) = self.swarm(&format!("{options} --no-shrink"), edit);
             (status, text, Some(kinds))
@@ -196,7 +196,7 @@ impl Checkout {
         runs
     }
 
-    fn regress(&self, edit: &str) -> (i32, String) {
+    fn regress(&self, edit: &str) -> Outcome {
         self.run(&format!("regress kept --jobs 1 --seed 500000 --known {SECOND}"), edit)
     }
 
@@ -208,7 +208,7 @@ impl Checkout {
             // `test` exits with 255 after a crash.
             assert!(matches!(status, 1 | 255) && is_same && !text.contains("Everything looks good"), "{text}");
         }
-        let (status, text) = self.regress(edit);
+        let Outcome { status, text, .. } = self.regress(edit);
         let is_same = status == 1 && mentions(&text, self.bug.finding);
         let is_explained = status == 2 && printed(&text, "undecided ").contains(": seed ");
         assert!((is_same || is_explained) && text.contains("\n0 passed"), "{text}{}", self.saved_tests());
@@ -220,12 +220,12 @@ impl Checkout {
             assert_eq!(status, 0, "{text}");
         }
         // A plan may miss a program that has changed in other ways too, but it must not fail it.
-        let (status, text) = self.regress(&fixed);
+        let Outcome { status, text, .. } = self.regress(&fixed);
         assert!(status == 0 || status == 2 && !edit.is_empty(), "{text}{}", self.saved_tests());
     }
 
     fn saved_tests(&self) -> String {
-        run(self.folder.path(), "cat kept/*").1
+        run(self.folder.path(), "cat kept/*").text
     }
 }
 
@@ -246,7 +246,7 @@ fn assert_row(name: &str, is_sample: bool) {
         checkout.assert_fix_passes(edit);
     }
     for variant in ["dead"].iter().chain(bug.untestable) {
-        let (status, text) = checkout.regress(variant);
+        let Outcome { status, text, .. } = checkout.regress(variant);
         assert!(matches!(status, 1 | 2) && text.contains("\n0 passed"), "{text}");
     }
 }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use test_support::run::Folder;
 use test_support::skip::skip;
 use test_support::{built, executables, tools};
 
@@ -11,7 +12,7 @@ use super::{CD_TO_SCRIPT_FOLDER, SOURCES, can_trace};
 /// the executable.
 ///
 /// Returns `None` and prints a skip notice if the language is not installed or tracing is forbidden.
-pub(super) fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
+pub(super) fn program(name: &str) -> Option<(Folder, PathBuf)> {
     if !can_trace() {
         return None;
     }
@@ -42,7 +43,7 @@ pub(super) fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
         "rs" => Some(built::example("first_node")),
         other => panic!("no language for .{other}"),
     };
-    Some((tempfile::tempdir().expect("create a temporary folder"), executable?))
+    Some((Folder::new(), executable?))
 }
 
 /// The shell command that builds a Go program, for [`build`].

@@ -1,19 +1,13 @@
 //! Tests `gloomers challenges` with user-supplied programs.
 
-use std::path::Path;
-
-use test_support::{binary, executables};
+use test_support::executables;
+use test_support::run::{Folder, Outcome};
 
 use super::{mentions, program};
 
-/// Runs `gloomers challenges` in `folder`, and returns its exit status and stdout.
-fn challenges(folder: &Path, options: &[&str]) -> (i32, String) {
-    let mut gloomers = binary::command();
-    let output = gloomers.arg("challenges").args(options).current_dir(folder).output().expect("run gloomers");
-    (
-        output.status.code().expect("gloomers is not killed by a signal"),
-        String::from_utf8_lossy(&output.stdout).into_owned(),
-    )
+/// Runs `gloomers challenges` with these options.
+fn challenges(folder: &Folder, options: &[&str]) -> Outcome {
+    Outcome::of(folder.command().arg("challenges").args(options))
 }
 
 /// Returns the cells of the table row for the challenge `name`.
@@ -28,7 +22,7 @@ fn programs_in_a_folder_are_matched_to_challenges_by_name() {
     std::fs::create_dir(folder.path().join("bin")).expect("create the folder");
     executables::copy(&source, &folder.path().join("bin/maelstrom-echo-1.py"));
     std::fs::write(folder.path().join("bin/broadcast-2"), "").expect("write the file");
-    let (status, table) = challenges(folder.path(), &["--bin-dir", "bin"]);
+    let Outcome { status, stdout: table, .. } = challenges(&folder, &["--bin-dir", "bin"]);
     assert_eq!(status, 0, "{table}");
     assert_eq!(row(&table, "1"), ["1", "met", "every request succeeds", "52 of 52 ok"]);
     assert_eq!(row(&table, "3a")[1], "-");
@@ -43,11 +37,11 @@ fn a_manifest_passes_arguments_and_one_crash_does_not_stop_other_challenges() {
     std::fs::copy(source, folder.path().join("node.py")).expect("copy the program");
     std::fs::write(folder.path().join("mine"), "1 = python3 node.py\nunique-ids = sh -c 'exit 3'\n")
         .expect("write the file");
-    let (status, table) = challenges(folder.path(), &["--manifest", "mine"]);
+    let Outcome { status, stdout: table, .. } = challenges(&folder, &["--manifest", "mine"]);
     assert_eq!(status, 255, "{table}");
     assert_eq!((row(&table, "1")[1], row(&table, "2")[1]), ("met", "not run"), "{table}");
     assert!(mentions(&table, "(exit status: 3) before replying to init"), "{table}");
-    let (status, error) = challenges(folder.path(), &["--bin-dir", "."]);
+    let Outcome { status, stdout: error, .. } = challenges(&folder, &["--bin-dir", "."]);
     assert!(status == 254 && mentions(&error, "has no program for any challenge"), "{error}");
 }
 
@@ -63,14 +57,14 @@ fn a_program_with_several_threads_must_also_pass_with_preemption() {
     std::fs::write(folder.path().join("start.py"), start).expect("write the file");
     let run = |argument: &str, options: &[&str]| {
         std::fs::write(folder.path().join("mine"), format!("1 = python3 start.py {argument}")).expect("write the file");
-        challenges(folder.path(), &[&["--manifest", "mine", "--only", "1"], options].concat())
+        challenges(&folder, &[&["--manifest", "mine", "--only", "1"], options].concat())
     };
     for (options, shown) in [(&[][..], "--processors 2"), (&["--processors", "3"], "--processors 3")] {
-        let (status, table) = run("threads", options);
+        let Outcome { status, stdout: table, .. } = run("threads", options);
         assert!(status == 1 && row(&table, "1")[1] == "missed" && mentions(&table, "fails when preempted"), "{table}");
         assert!(table.lines().any(|line| line.starts_with("  gloomers test") && line.contains(shown)), "{table}");
     }
-    assert_eq!([run("threads", &["--processors", "1"]).0, run("", &[]).0], [0, 0]);
+    assert_eq!([run("threads", &["--processors", "1"]).status, run("", &[]).status], [0, 0]);
 }
 
 #[test]
@@ -79,12 +73,12 @@ fn the_examples_meet_the_challenges_that_depend_on_timing() {
     let Some((folder, example)) = program("../../examples/challenges/ids.py") else { return };
     let manifest = example.with_file_name("challenges.txt");
     let options = ["--manifest", manifest.to_str().expect("valid UTF-8"), "--only", "3d,3e,5a,5b"];
-    let (status, table) = challenges(folder.path(), &options);
+    let Outcome { status, stdout: table, .. } = challenges(&folder, &options);
     assert!(status == 0 && table.contains("\n4 of 4 met"), "{table}");
 }
 
 /// Runs challenge 1 on an echo node that executes a Python `statement` before it sends the reply `body`.
-fn first_challenge_with(statement: &str) -> Option<(i32, String)> {
+fn first_challenge_with(statement: &str) -> Option<Outcome> {
     let (folder, _) = program("node_asyncio.py")?;
     let node = format!(
         "import json, sys, time\n\
@@ -94,18 +88,18 @@ fn first_challenge_with(statement: &str) -> Option<(i32, String)> {
     );
     std::fs::write(folder.path().join("node.py"), node).expect("write the program");
     std::fs::write(folder.path().join("mine"), "1 = python3 node.py\n").expect("write the manifest");
-    Some(challenges(folder.path(), &["--manifest", "mine"]))
+    Some(challenges(&folder, &["--manifest", "mine"]))
 }
 
 #[test]
 fn a_slow_program_meets_a_challenge_that_has_no_limits() {
-    let Some((status, table)) = first_challenge_with("time.sleep(2)") else { return };
+    let Some(Outcome { status, stdout: table, .. }) = first_challenge_with("time.sleep(2)") else { return };
     assert_eq!((status, row(&table, "1")[1]), (0, "met"), "{table}");
 }
 
 #[test]
 fn an_invalid_challenge_names_its_finding() {
-    let Some((status, table)) = first_challenge_with("body.update(echo='wrong')") else { return };
+    let Some(Outcome { status, stdout: table, .. }) = first_challenge_with("body.update(echo='wrong')") else { return };
     let (_, finding) = table.split_once("(limit: every request succeeds); ").expect(&table);
     assert!(status == 1 && finding.contains("wrong"), "{table}");
 }
@@ -114,7 +108,7 @@ fn an_invalid_challenge_names_its_finding() {
 fn a_challenge_that_is_invalid_only_with_preemption_names_its_finding() {
     let statement = "import os, threading; threading.Thread().start(); \
                      body.update({'echo': 'wrong'} if len(os.sched_getaffinity(0)) > 1 else {})";
-    let Some((status, table)) = first_challenge_with(statement) else { return };
+    let Some(Outcome { status, stdout: table, .. }) = first_challenge_with(statement) else { return };
     let (_, finding) = table.split_once("; with --processors 2, ").expect(&table);
     assert!(status == 1 && finding.contains("wrong"), "{table}");
 }

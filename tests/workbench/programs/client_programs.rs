@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use test_support::binary;
+use test_support::run::{Folder, Outcome};
 
 use super::{Run, SOURCES, program};
 
@@ -11,9 +11,9 @@ pub(super) const VOLATILE: &str = "./set_server.py $NODE";
 pub(super) const DURABLE: &str = "./set_server.py $NODE set.txt";
 
 /// A folder with the client and the server, in which commands run.
-pub(super) struct Folder(pub(super) tempfile::TempDir);
+pub(super) struct SetFixture(pub(super) Folder);
 
-impl Folder {
+impl SetFixture {
     pub(super) fn new() -> Option<Self> {
         let (folder, _) = program("set_client.py")?;
         for name in ["set_client.py", "set_server.py"] {
@@ -24,10 +24,10 @@ impl Folder {
 
     /// Runs a command line of gloomers in a shell.
     pub(super) fn run(&self, line: &str) -> Run {
-        let output = binary::shell(self.0.path(), line).output().expect("run gloomers");
+        let Outcome { status, stdout, .. } = self.0.shell(line);
         Run {
-            status: output.status.code().expect("gloomers is not killed by a signal"),
-            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            status,
+            stdout,
             history: self.read("history.edn"),
             results: self.read("results.json"),
             log: self.read("node-logs/n0.log"),
@@ -54,7 +54,7 @@ pub(super) fn assert_reports(run: &Run, status: i32, phrases: &[&str]) {
 
 #[test]
 fn clients_outlive_kills_and_the_seed_determines_the_history() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let faults = "--nemesis kill --nemesis-interval 1 --warm-up 1 --strict --check-determinism";
     let run = folder.test("tcp", DURABLE, faults);
     assert_reports(&run, 0, &["a second run was identical", "turns in"]);
@@ -70,7 +70,7 @@ fn clients_outlive_kills_and_the_seed_determines_the_history() {
 
 #[test]
 fn a_durable_server_keeps_its_folder_and_no_server_is_said_to_lack_a_disk() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     assert_reports(&folder.test("tcp", DURABLE, "--durable"), 0, &[]);
     assert!(!folder.read("data/n0/set.txt").is_empty());
     let steps = "step = [{ at = '1.5s', do = 'kill n0' }, { at = '1.6s', do = 'start' }]";
@@ -82,7 +82,7 @@ fn a_durable_server_keeps_its_folder_and_no_server_is_said_to_lack_a_disk() {
 
 #[test]
 fn a_fault_that_blocks_a_client_until_the_heal_is_no_hang() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     std::fs::write(folder.0.path().join("pause.toml"), "[[step]]\nat = \"1s\"\ndo = \"pause n0\"\n").expect("write");
     assert_reports(
         &folder.test("tcp", VOLATILE, "--scenario pause.toml --time-limit 70 --rate 1"),
@@ -93,7 +93,7 @@ fn a_fault_that_blocks_a_client_until_the_heal_is_no_hang() {
 
 #[test]
 fn a_lost_value_is_explained_reduced_to_one_kill_and_reproduced() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let run = folder.test("tcp", VOLATILE, "--nemesis kill --nemesis-interval 1 --warm-up 1 --time-limit 4 --strict");
     assert_reports(&run, 1, &["was acknowledged but is missing", "n0 was killed", "with 1 turn and 1 fault"]);
     let command = run.stdout.lines().find(|line| line.starts_with("gloomers test")).expect("a command");
@@ -103,7 +103,7 @@ fn a_lost_value_is_explained_reduced_to_one_kill_and_reproduced() {
 
 #[test]
 fn the_loopback_of_a_server_leads_to_no_other_node() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let server = format!("[ $NODE = n0 ] && exec \"{}\"/set_server.py 0.0.0.0; sleep 100", folder.0.path().display());
     let run = folder.test("tcp", &server, "--node-count 2 --init-timeout 4");
     assert_reports(&run, 255, &["cannot connect to n1:7000"]);
@@ -111,7 +111,7 @@ fn the_loopback_of_a_server_leads_to_no_other_node() {
 
 #[test]
 fn an_unused_unix_socket_leaves_a_test_exact_and_no_note_sends_a_server_to_real_time() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let helper = "import socket, time\n\
                   socket.socket().connect_ex(('10.0.0.9', 1))\n\
                   admin = socket.create_server('admin', family=socket.AF_UNIX)\n\
@@ -125,7 +125,7 @@ fn an_unused_unix_socket_leaves_a_test_exact_and_no_note_sends_a_server_to_real_
 
 #[test]
 fn a_client_talks_to_nodes_in_virtual_and_in_real_time() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let test =
         "gloomers test -w g-set --quiet --client set_client.py --client-arg messages --node-count 2 --time-limit 1";
     assert_reports(&folder.run(&format!("{test} --virtual-time --nemesis partition --strict")), 0, &["0 fail, 0 info"]);
@@ -138,26 +138,26 @@ fn a_client_talks_to_nodes_in_virtual_and_in_real_time() {
 
 #[test]
 fn nodes_get_the_setup_request_of_their_workload() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let test = "gloomers test -w broadcast --virtual-time --client set_client.py --client-arg setup-operation";
     assert_reports(&folder.run(&format!("{test} --node-count 1 --log-net-recv 2>&1")), 255, &[r#""type":"topology""#]);
 }
 
 #[test]
 fn a_set_without_a_final_read_is_not_valid() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     assert_reports(&folder.test("no-final-read", VOLATILE, ""), 2, &["lost adds cannot be detected"]);
 }
 
 #[test]
 fn a_client_that_crashes_ends_the_test_with_its_exception() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     assert_reports(&folder.test("crash", VOLATILE, "--experiments 0"), 255, &["c1 crashed", "KeyError"]);
 }
 
 #[test]
 fn a_client_that_breaks_a_rule_ends_the_test_with_its_line_and_never_passes() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let open = r#"{"type": "invoke", "f": "add", "value": -1}"#;
     for (behavior, phrases) in [
         ("crash", &["c1 crashed", "KeyError", r#"raise KeyError("a bug")"#, open][..]),
@@ -193,7 +193,7 @@ fn a_client_that_breaks_a_rule_ends_the_test_with_its_line_and_never_passes() {
 
 #[test]
 fn a_server_that_does_not_become_ready_is_reported_with_the_reason() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     for (server, options, phrases) in [
         ("./set_server.py 127.0.0.1", "", &["n0 was not ready within 10 s", "which clients cannot reach"][..]),
         (VOLATILE, "--ready 'exit 3' --init-timeout 4", &["the command of --ready failed (exit status: 3)"]),
@@ -207,7 +207,7 @@ fn a_server_that_does_not_become_ready_is_reported_with_the_reason() {
 
 #[test]
 fn programs_that_do_not_fit_together_are_rejected() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     for (options, phrase) in [
         ("-w custom --bin x --checker x", "-w custom has no built-in clients"),
         ("--client x --checker x", "-w custom has no built-in node"),

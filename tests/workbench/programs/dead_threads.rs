@@ -4,10 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use gossip_gloomers::simulation::{Simulation, Workload};
-use tempfile::TempDir;
+use test_support::run::Folder;
 use test_support::{executables, tools};
 
-use super::swarm::{shell, text};
 use super::{CD_TO_SCRIPT_FOLDER, build, can_trace, mentions, program, script};
 
 const NODE: &str = "-w echo --bin ./node.py --node-count 1 --time-limit 1 --rate 20 --quiet";
@@ -17,16 +16,10 @@ const RACY_SWARM: &str = "gloomers swarm --nemesis none --latency 0 --jobs 1 --s
 const TEST: &str = "gloomers test --seed 1 --experiments 0";
 const LIVED_ON: &str = "the process lived on; Maelstrom does not check this";
 
-fn folder() -> Option<TempDir> {
+fn folder() -> Option<Folder> {
     let (folder, source) = program("dead_thread.py")?;
     executables::copy(&source, &folder.path().join("node.py"));
     Some(folder)
-}
-
-fn run(folder: &TempDir, line: &str, status: i32) -> String {
-    let output = shell(folder.path(), line);
-    assert_eq!(output.status.code(), Some(status), "{line}: {}", text(&output));
-    text(&output)
 }
 
 #[test]
@@ -34,12 +27,12 @@ fn a_dead_thread_has_a_kind_and_a_regression_test_that_passes_after_the_fix() {
     for (trouble, error) in [("assertion", "AssertionError"), ("main", "KeyError")] {
         let Some(folder) = folder() else { return };
         let kind = format!("crashed:{error}@node.py:fail");
-        let printed = run(&folder, &format!("TROUBLE={trouble} {SWARM} {NODE} --corpus kept/"), 1);
+        let printed = folder.shell(&format!("TROUBLE={trouble} {SWARM} {NODE} --corpus kept/")).expect_status(1);
         assert!(mentions(&printed, &kind) && mentions(&printed, LIVED_ON), "{printed}");
 
-        run(&folder, &format!("TROUBLE={trouble} gloomers regress kept --bin ./node.py"), 1);
-        run(&folder, "TROUBLE=none gloomers regress kept --bin ./node.py", 0);
-        let known = run(&folder, &format!("TROUBLE={trouble} {SWARM} {NODE} --known {kind}"), 2);
+        folder.shell(&format!("TROUBLE={trouble} gloomers regress kept --bin ./node.py")).expect_status(1);
+        folder.shell("TROUBLE=none gloomers regress kept --bin ./node.py").expect_status(0);
+        let known = folder.shell(&format!("TROUBLE={trouble} {SWARM} {NODE} --known {kind}")).expect_status(2);
         assert!(known.contains("(2 known)"), "{known}");
     }
 }
@@ -49,8 +42,9 @@ fn python_threads_that_fail_together_get_the_kind_of_the_assertion() {
     let Some(folder) = folder() else { return };
     let swarm = format!("{RACY_SWARM} {NODE} --known crashed:AssertionError@node.py:check:0ba2");
     for (unbuffered, threads) in [("1", "check,log_timeout"), ("", "check,time_out,time_out")] {
-        let printed =
-            run(&folder, &format!("PYTHONUNBUFFERED={unbuffered} TROUBLE=together THREADS={threads} {swarm}"), 2);
+        let printed = folder
+            .shell(&format!("PYTHONUNBUFFERED={unbuffered} TROUBLE=together THREADS={threads} {swarm}"))
+            .expect_status(2);
         assert!(printed.contains("(4 known)"), "{printed}");
     }
 }
@@ -59,7 +53,7 @@ fn python_threads_that_fail_together_get_the_kind_of_the_assertion() {
 fn a_swarm_quotes_the_error_of_threads_that_time_out_together() {
     let Some(folder) = folder() else { return };
     let line = format!("PYTHONUNBUFFERED=1 TROUBLE=together THREADS=time_out,time_out,time_out {RACY_SWARM} {NODE}");
-    let printed = run(&folder, &line, 0);
+    let printed = folder.shell(&line).expect_status(0);
     assert!(mentions(&printed, "s: TimeoutError"), "{printed}");
 }
 
@@ -69,9 +63,9 @@ fn assert_only_the_node_is_watched(time: &str) {
     script(folder.path(), &format!("{CD_TO_SCRIPT_FOLDER}\n\"$PWD/node.py\"\nexit $?"));
     let test = format!("{TEST} {} --strict {time}", NODE.replace("node.py", "node.sh"));
 
-    let printed = run(&folder, &format!("TROUBLE=child CHILD=\"$PWD/child.py\" {test}"), 0);
+    let printed = folder.shell(&format!("TROUBLE=child CHILD=\"$PWD/child.py\" {test}")).expect_status(0);
     assert!(mentions(&printed, "OSError: probe"), "{printed}");
-    let printed = run(&folder, &format!("TROUBLE=main {test}"), 255);
+    let printed = folder.shell(&format!("TROUBLE=main {test}")).expect_status(255);
     assert!(mentions(&printed, LIVED_ON), "{printed}");
 }
 
@@ -87,9 +81,9 @@ fn a_node_behind_a_wrapper_is_watched_but_its_child_may_fail_in_real_time() {
 }
 
 fn assert_every_seed_crashes(node: &Path, kind: &str) {
-    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let folder = Folder::new();
     let options = NODE.replace("./node.py", &format!("'{}'", node.display()));
-    let printed = run(&folder, &format!("{RACY_SWARM} {options} --known {kind}"), 2);
+    let printed = folder.shell(&format!("{RACY_SWARM} {options} --known {kind}")).expect_status(2);
     assert!(printed.contains("(4 known)"), "{printed}");
 }
 
@@ -113,7 +107,8 @@ fn a_failed_assertion_in_a_thread_of_a_java_node_is_a_crash() {
 fn only_the_strict_rules_count_a_dead_thread() {
     let Some(folder) = folder() else { return };
     for (rules, status) in [("", 0), ("--challenge-rules", 0), ("--strict", 255)] {
-        let printed = run(&folder, &format!("TROUBLE=assertion {TEST} {NODE} --virtual-time {rules}"), status);
+        let printed =
+            folder.shell(&format!("TROUBLE=assertion {TEST} {NODE} --virtual-time {rules}")).expect_status(status);
         assert!(mentions(&printed, "AssertionError: a <gap>"), "{printed}");
     }
 }
@@ -124,21 +119,21 @@ fn neither_a_large_log_nor_a_restart_hides_a_dead_thread() {
     let steps = "[[step]]\nat = '0.8s'\ndo = 'kill n0'\n[[step]]\nat = '0.9s'\ndo = 'start'\n";
     fs::write(folder.path().join("steps"), steps).expect("write the scenario");
     let line = format!("TROUBLE=assertion LOG_KB=2000 {TEST} {NODE} --virtual-time --strict --scenario steps");
-    let printed = run(&folder, &line, 255);
+    let printed = folder.shell(&line).expect_status(255);
     assert!(mentions(&printed, LIVED_ON) && mentions(&printed, "AssertionError"), "{printed}");
 }
 
 #[test]
 fn a_dead_thread_ends_a_test_in_real_time() {
     let Some(folder) = folder() else { return };
-    let printed = run(&folder, &format!("TROUBLE=main {TEST} {NODE} --strict --time-limit 60"), 255);
+    let printed = folder.shell(&format!("TROUBLE=main {TEST} {NODE} --strict --time-limit 60")).expect_status(255);
     assert!(mentions(&printed, LIVED_ON), "{printed}");
 }
 
 #[test]
 fn a_process_that_exits_with_its_main_thread_is_not_said_to_live_on() {
     let Some(folder) = folder() else { return };
-    let printed = run(&folder, &format!("TROUBLE=exit {TEST} {NODE} --virtual-time --strict"), 255);
+    let printed = folder.shell(&format!("TROUBLE=exit {TEST} {NODE} --virtual-time --strict")).expect_status(255);
     assert!(!mentions(&printed, LIVED_ON), "{printed}");
 }
 
@@ -146,8 +141,8 @@ fn a_process_that_exits_with_its_main_thread_is_not_said_to_live_on() {
 fn checking_a_stored_run_names_its_crash_and_fails_if_the_run_was_strict() {
     for (trouble, rules, status) in [("assertion", "--strict", 1), ("exit", "--strict", 1), ("exit", "", 0)] {
         let Some(folder) = folder() else { return };
-        run(&folder, &format!("TROUBLE={trouble} {TEST} {NODE} --virtual-time {rules}"), 255);
-        let checked = run(&folder, "gloomers check store/latest", status);
+        folder.shell(&format!("TROUBLE={trouble} {TEST} {NODE} --virtual-time {rules}")).expect_status(255);
+        let checked = folder.shell("gloomers check store/latest").expect_status(status);
         assert!(mentions(&checked, "n0 crashed"), "{checked}");
     }
 }
@@ -164,9 +159,11 @@ fn the_test_kit_counts_a_dead_thread() {
 fn a_swarm_passes_other_stack_traces_and_quotes_the_first_in_every_format() {
     let Some(folder) = folder() else { return };
     for shard in 1..=2 {
-        run(&folder, &format!("TROUBLE=harmless {SWARM} {NODE} --shard {shard}/2 --json {shard}.json"), 0);
+        folder
+            .shell(&format!("TROUBLE=harmless {SWARM} {NODE} --shard {shard}/2 --json {shard}.json"))
+            .expect_status(0);
     }
-    let merged = run(&folder, "gloomers swarm merge 2.json 1.json --markdown all.md --junit all.xml", 0);
+    let merged = folder.shell("gloomers swarm merge 2.json 1.json --markdown all.md --junit all.xml").expect_status(0);
     assert!(mentions(&merged, "a stack trace in 2 of the tests, first in seed 1,"), "{merged}");
 
     let read = |file| fs::read_to_string(folder.path().join(file)).expect("the swarm has written the file");

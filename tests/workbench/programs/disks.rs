@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use test_support::built;
+use test_support::run::Folder;
 
-use super::swarm::shell;
 use super::{program, run, run_without_search};
 
 const KILLS: &str = "-w unique-ids --node-count 1 --rate 20 --time-limit 30 --nemesis kill --nemesis-interval 3";
@@ -40,8 +40,8 @@ fn a_power_failure_loses_only_what_was_not_synced() {
 fn a_swarm_with_power_failures_tolerates_no_data_loss() {
     let Some((folder, node)) = program("../explain/programs/broadcast_local.py") else { return };
     let swarm = "gloomers swarm -w broadcast --node-count 1 --nemesis kill --first-seed 2 --seeds 1 --time-limit 10";
-    let status = |option| shell(folder.path(), &format!("{swarm} --bin '{}' {option}", node.display())).status.code();
-    assert_eq!((status(""), status("--power-loss")), (Some(0), Some(1)));
+    let status = |option| folder.shell(&format!("{swarm} --bin '{}' {option}", node.display())).status;
+    assert_eq!((status(""), status("--power-loss")), (0, 1));
 }
 
 /// Writes a scenario to `folder`, and returns the options of an echo test that uses it.
@@ -99,10 +99,10 @@ fn our_durable_nodes_lose_nothing_under_disk_faults_and_power_failures() {
     if !super::can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let folder = Folder::new();
     let options = "--durable --power-loss --nemesis kill,disk-error,disk-full,fsync-error,disk-stall --node-count 3 \
                    --time-limit 8 --rate 10 --nemesis-interval 1 --processors 1 --seeds 4 --jobs 1";
     let kafka = built::binary("kafka");
-    let output = shell(folder.path(), &format!("gloomers swarm -w kafka --bin '{}' {options}", kafka.display()));
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    let output = folder.shell(&format!("gloomers swarm -w kafka --bin '{}' {options}", kafka.display()));
+    output.expect_status(0);
 }

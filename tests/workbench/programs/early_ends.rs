@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use tempfile::TempDir;
 use test_support::binary::can_trace_python;
 use test_support::prose::mentions;
+use test_support::run::Folder;
 
 use super::evidence::{assert_ends, folder};
 
@@ -14,11 +14,11 @@ fn node(modes: &str) -> String {
     format!("--bin \"$SOURCES/early_ends.py\" -- {modes}")
 }
 
-fn history(folder: &TempDir) -> String {
+fn history(folder: &Folder) -> String {
     fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("the test has a history")
 }
 
-fn operations(folder: &TempDir) -> usize {
+fn operations(folder: &Folder) -> usize {
     history(folder).matches("invoke").count()
 }
 

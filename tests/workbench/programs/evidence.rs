@@ -1,21 +1,21 @@
 //! Tests that a pass has tested something: a challenge's requirements, its faults, and the loss of a minority.
 
-use tempfile::TempDir;
 use test_support::binary::can_trace_python;
 use test_support::prose::mentions;
+use test_support::run::{Folder, Outcome};
 
 use super::regressions::run;
 
 /// The arguments of a built-in node that meets challenge 3e, but not 3d.
 const SLOW_GOSSIP: &str = "-- --max-staleness 1700ms";
 
-pub(super) fn folder() -> TempDir {
-    tempfile::tempdir().expect("a temporary folder")
+pub(super) fn folder() -> Folder {
+    Folder::new()
 }
 
 #[track_caller]
-pub(super) fn assert_ends(folder: &TempDir, line: &str, expected: i32, words: &str) -> String {
-    let (status, text) = run(folder.path(), &format!("gloomers {line}"));
+pub(super) fn assert_ends(folder: &Folder, line: &str, expected: i32, words: &str) -> String {
+    let Outcome { status, text, .. } = run(folder.path(), &format!("gloomers {line}"));
     assert!(status == expected && mentions(&text, words), "status {status}: {text}");
     text
 }
@@ -161,6 +161,6 @@ fn a_cluster_may_form_before_its_majority_must_serve() {
     // An even seed heals the majority first if it can.
     let line = "test -w lin-kv --virtual-time --seed 2 --node-count 3 --concurrency 2n --time-limit 2 --latency 50 \
                 --check-progress --experiments 0 --scenario apart.toml --availability majority";
-    let (_, text) = run(folder.path(), &format!("gloomers {line}"));
+    let text = run(folder.path(), &format!("gloomers {line}")).text;
     assert!(text.contains("verdict") && !mentions(&text, "majority check"), "{text}");
 }

@@ -4,8 +4,8 @@ use std::fs;
 
 use serde_json::{Value, json};
 use test_support::executables;
+use test_support::run::Folder;
 
-use super::swarm::{shell, text};
 use super::{mentions, program};
 use crate::command_line::schema::Schema;
 
@@ -18,9 +18,9 @@ fn parse(text: &str) -> Value {
 }
 
 /// A temporary folder that holds `reporting.py` as `./node`.
-struct Folder(tempfile::TempDir);
+struct Fixture(Folder);
 
-impl Folder {
+impl Fixture {
     fn new() -> Option<Self> {
         let (folder, source) = program("reporting.py")?;
         executables::copy(&source, &folder.path().join("node"));
@@ -30,9 +30,7 @@ impl Folder {
     /// Runs `gloomers`, and asserts that it has this exit status and prints these phrases. Returns its output.
     #[track_caller]
     fn expect(&self, arguments: &str, status: i32, phrases: &[&str]) -> String {
-        let output = shell(self.0.path(), &format!("gloomers {arguments}"));
-        let report = text(&output);
-        assert_eq!(output.status.code(), Some(status), "{report}");
+        let report = self.0.shell(&format!("gloomers {arguments}")).expect_status(status);
         assert!(phrases.iter().all(|phrase| mentions(&report, phrase)), "{phrases:?}\n{report}");
         report
     }
@@ -60,7 +58,7 @@ impl Folder {
 
 #[test]
 fn a_disagreement_fails_the_test_and_names_both_reports_with_their_source_lines() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = Fixture::new() else { return };
     let phrases = [
         "n0 and n1 disagree about `leader 1`",
         "n0 reported `leader 1 = n0`",
@@ -79,15 +77,15 @@ fn a_disagreement_fails_the_test_and_names_both_reports_with_their_source_lines(
     assert!(first["host"] == "n0" && first["time"].as_i64() < second["time"].as_i64(), "{results}");
 
     let crashes = format!("{TEST} --virtual-time --experiments 0 --json -- crashes");
-    let printed = shell(folder.0.path(), &format!("gloomers {crashes}")).stdout;
-    let results = parse(&String::from_utf8_lossy(&printed));
+    let printed = folder.0.shell(&format!("gloomers {crashes}")).stdout;
+    let results = parse(&printed);
     assert!(results["valid"].is_null() && results["facts"]["valid"] == false, "{results}");
     assert_eq!(results["gloomers"]["signature"]["check"], "facts");
 }
 
 #[test]
 fn a_value_that_a_restart_loses_breaks_only_the_durable_rule_and_shrinks_to_the_kill() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = Fixture::new() else { return };
     folder.write_steps(&["pause n0", "resume", "slow n2 1ms", "end-slow", "kill role:leader", "start"]);
     let test = format!("{TEST} --virtual-time --scenario steps.toml");
     folder.expect(&format!("{test} -- monotonic"), 0, &[]);
@@ -98,7 +96,7 @@ fn a_value_that_a_restart_loses_breaks_only_the_durable_rule_and_shrinks_to_the_
 
 #[test]
 fn a_shrunk_plan_keeps_the_operations_that_its_violation_needs() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = Fixture::new() else { return };
     // The operations that follow an empty plan would violate the fact too, but no trace could show them.
     let test = TEST.replace("count 3", "count 2").replace("limit 2", "limit 1");
     folder.expect(&format!("{test} --virtual-time --jitter none -- disagrees"), 1, &["with 2 operations", "trace ("]);
@@ -106,7 +104,7 @@ fn a_shrunk_plan_keeps_the_operations_that_its_violation_needs() {
 
 #[test]
 fn a_swarm_fails_on_a_violation_and_does_not_pass_with_a_malformed_fact() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = Fixture::new() else { return };
     let swarm = "swarm -w echo --seeds 1 --node-count 2 --time-limit 1 --nemesis pause --quiet --bin ./node";
     folder.expect(&format!("{swarm} --assertions -- events"), 1, &["disagree about `leader 1`", "shrunk"]);
     let problem = "wrote @fact agree leader n1, but a fact needs a key and a value";
@@ -117,7 +115,7 @@ fn a_swarm_fails_on_a_violation_and_does_not_pass_with_a_malformed_fact() {
 
 #[test]
 fn an_event_of_an_sdk_is_a_fact_with_a_source_line() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = Fixture::new() else { return };
     let phrases = ["disagree about `leader 1`", &folder.place_of("send_event({")];
     let report = folder.expect(&format!("{TEST} --virtual-time --experiments 0 --assertions -- events"), 1, &phrases);
     assert!(!mentions(&report, "no assertion was read"), "{report}");
@@ -125,7 +123,7 @@ fn an_event_of_an_sdk_is_a_fact_with_a_source_line() {
 
 #[test]
 fn facts_are_checked_in_real_time_too() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = Fixture::new() else { return };
     let test = "test -w echo --node-count 2 --time-limit 200ms --seed 1 --init-timeout 120 --client-timeout 120 \
                 --quiet --experiments 0 --bin ./node";
     folder.expect(&format!("{test} --assertions -- events"), 1, &["disagree about `leader 1`"]);
@@ -134,7 +132,7 @@ fn facts_are_checked_in_real_time_too() {
 
 #[test]
 fn a_step_hits_the_nodes_that_have_its_role_at_that_time_or_is_noted() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = Fixture::new() else { return };
     let steps = ["cut role:leader | rest", "kill role:leader", "pause role:leader", "start", "pause role:follower"];
     folder.write_steps(&[&steps[..], &["resume"]].concat());
     let note = "the step `pause role:leader` at 0.6s had no effect: no running node had the role leader (n0: follower";
@@ -150,7 +148,7 @@ fn a_step_hits_the_nodes_that_have_its_role_at_that_time_or_is_noted() {
 
 #[test]
 fn a_client_reports_facts_and_roles_for_an_unmodified_server() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = Fixture::new() else { return };
     folder.write_steps(&["kill role:primary"]);
     let test = "test -w g-set --virtual-time --seed 1 --time-limit 1 --node-count 1 --concurrency 1 --quiet \
                 --experiments 0 --server 'sleep 1000' --ready true --client ./node --client-arg client \
@@ -162,7 +160,7 @@ fn a_client_reports_facts_and_roles_for_an_unmodified_server() {
 
 #[test]
 fn a_valid_test_quotes_the_exception_that_ended_a_thread() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = Fixture::new() else { return };
     let place = folder.place_of("threading.Timer").replace(" in", ")");
     folder.expect(
         &format!("{TEST} --virtual-time --strict -- loses-thread"),
@@ -174,7 +172,7 @@ fn a_valid_test_quotes_the_exception_that_ended_a_thread() {
 #[test]
 fn a_follower_fails_only_if_neither_the_heal_nor_further_operations_let_it_catch_up() {
     let Some((folder, source)) = program("follower.py") else { return };
-    let folder = Folder(folder);
+    let folder = Fixture(folder);
     let plan = r#"step = [
         { at = "1s", do = "cut n0 | n1" },
         { at = "2s", do = 'invoke n0 {"type":"echo","echo":"a"}' },

@@ -11,7 +11,7 @@ const NODE: &str = "--bin \"$SOURCES/failover.py\" --";
 
 fn swarm(options: &str, arguments: &str) -> String {
     let swarm = "gloomers swarm -w lin-kv --quiet --no-shrink --node-count 2 --processors 1 --nemesis partition";
-    run(folder().path(), &format!("{swarm} --loss 0 {options} {NODE} {arguments}")).1
+    run(folder().path(), &format!("{swarm} --loss 0 {options} {NODE} {arguments}")).text
 }
 
 /// Returns the value of an option in the first command of a report.

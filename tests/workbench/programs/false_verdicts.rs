@@ -63,7 +63,7 @@ fn a_second_init_ok_is_named_whether_or_not_it_mutes_the_node() {
         for options in ["-w echo --jitter none", "-w echo --jitter busy", "-w kafka --concurrency 1"] {
             let line =
                 format!("gloomers test {options} --node-count 3 --time-limit 1 --experiments 0 {}", node("twice"));
-            let (_, text) = run(folder().path(), &line);
+            let text = run(folder().path(), &line).text;
             assert!(mentions(&text, "answered init twice") && !mentions(&text, "client's timeout"), "{text}");
         }
     }

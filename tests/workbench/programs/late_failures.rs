@@ -1,10 +1,8 @@
 //! Tests that a crash or a stall in the checks after the history gets the usual report.
 
-use std::fs;
-
-use tempfile::TempDir;
 use test_support::binary::can_trace_python;
 use test_support::prose::mentions;
+use test_support::run::Outcome;
 
 use super::evidence::{assert_ends, folder};
 use super::regressions::{printed, run};
@@ -18,10 +16,6 @@ fn node(mode: &str) -> String {
     format!("--bin \"$SOURCES/late_failures.py\" -- {mode}")
 }
 
-fn stored(folder: &TempDir, name: &str) -> String {
-    fs::read_to_string(folder.path().join("store/latest").join(name)).expect("the run has the file")
-}
-
 #[test]
 fn a_crash_in_a_trial_has_a_story_and_a_regression_test() {
     if !can_trace_python("late failures") {
@@ -33,13 +27,13 @@ fn a_crash_in_a_trial_has_a_story_and_a_regression_test() {
     for words in [CUT_OF_N0, CUT_AFTER_PLAN, "late_failures.py:"] {
         assert!(mentions(&report, words), "{report}");
     }
-    assert!(stored(&folder, "report.html").contains("KeyError"));
+    assert!(folder.stored("report.html").contains("KeyError"));
     assert_ends(&folder, "trace store/latest", 0, CUT_OF_N0);
 
     let regress = printed(&report, "gloomers regress ");
-    assert_eq!(run(folder.path(), regress).0, 1);
+    assert_eq!(run(folder.path(), regress).status, 1);
     let (without_node, _) = regress.split_once("--bin").expect("the command names the program");
-    let (status, output) = run(folder.path(), &format!("{without_node} {}", node("fixed")));
+    let Outcome { status, text: output, .. } = run(folder.path(), &format!("{without_node} {}", node("fixed")));
     assert_eq!(status, 0, "{output}");
 }
 
@@ -83,9 +77,9 @@ fn the_trials_change_none_of_maelstroms_figures() {
     let folder = folder();
     let figures = |options: &str| {
         assert_ends(&folder, &format!("{TEST} --seed 1 {options}"), 0, "valid");
-        let mut results: serde_json::Value = stored(&folder, "results.json").parse().expect("the results are JSON");
+        let mut results: serde_json::Value = folder.stored("results.json").parse().expect("the results are JSON");
         results["gloomers"].take();
-        (results, stored(&folder, "history.edn"))
+        (results, folder.stored("history.edn"))
     };
     assert_eq!(figures(""), figures("--availability majority"));
     assert_ends(&folder, "trace store/latest", 0, CUT_OF_N0);

@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 
 use test_support::executables;
 
-use super::client_programs::{DURABLE, Folder, VOLATILE, assert_reports};
+use super::client_programs::{DURABLE, SetFixture, VOLATILE, assert_reports};
 use super::{Run, SOURCES};
 
 /// Writes a scenario whose steps are each a time and an action. Returns the option that runs it.
-fn scenario(folder: &Folder, steps: &[&str]) -> &'static str {
+fn scenario(folder: &SetFixture, steps: &[&str]) -> &'static str {
     let mut text = String::new();
     for (at, action) in steps.iter().map(|step| step.split_once(' ').expect("a time and an action")) {
         writeln!(text, "[[step]]\nat = \"{at}\"\ndo = \"{action}\"").expect("write to a string");
@@ -18,7 +18,7 @@ fn scenario(folder: &Folder, steps: &[&str]) -> &'static str {
 }
 
 /// Runs a plan with `named_faults.py`, a client that uses the helper of the examples.
-fn run_plan(folder: &Folder, options: &str, steps: &[&str]) -> Run {
+fn run_plan(folder: &SetFixture, options: &str, steps: &[&str]) -> Run {
     let launcher =
         format!("#!/bin/sh\nPYTHONPATH='{SOURCES}'/../../examples/workloads exec '{SOURCES}'/named_faults.py $1\n");
     executables::write(&folder.0.path().join("client.sh"), launcher.as_bytes());
@@ -30,7 +30,7 @@ fn run_plan(folder: &Folder, options: &str, steps: &[&str]) -> Run {
 }
 
 /// Runs a test with a nemesis, and asserts that its saved plan gives the same history.
-fn assert_replays(folder: &Folder, options: &str, nemesis: &str) -> Run {
+fn assert_replays(folder: &SetFixture, options: &str, nemesis: &str) -> Run {
     let options = format!("--experiments 0 {options}");
     let faults = format!("--nemesis {nemesis} --nemesis-interval 0.2 --warm-up 0.5 --save-plan plan.toml");
     let run = folder.test("tcp", DURABLE, &format!("{options} {faults}"));
@@ -40,7 +40,7 @@ fn assert_replays(folder: &Folder, options: &str, nemesis: &str) -> Run {
 
 #[test]
 fn a_wipe_loses_the_data_and_is_all_that_the_shrinker_keeps() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let steps = ["0.1s turn c0 1", "0.2s pause c1", "0.5s wipe n0 in other", "0.6s start", "1.5s wipe n0"];
     let run = folder.test("tcp", DURABLE, scenario(&folder, &steps));
     assert_reports(&run, 1, &["lost", "`wipe` removed 1 file on n0", "`wipe n0 in other` at 0.5s had no effect"]);
@@ -51,7 +51,7 @@ fn a_wipe_loses_the_data_and_is_all_that_the_shrinker_keeps() {
 
 #[test]
 fn a_server_that_cannot_read_its_damaged_files_has_crashed() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let server = format!("[ -e v ] || echo 1 > v; echo 1 | cmp -s - v || exit 7; \"{SOURCES}\"/{VOLATILE}");
     for damage in ["0.5s bit-flip n0", "0.5s truncate n0 seed 3 in v"] {
         let steps = scenario(&folder, &["0.1s turn c0 1", "0.4s kill n0", damage, "1s start"]);
@@ -62,7 +62,7 @@ fn a_server_that_cannot_read_its_damaged_files_has_crashed() {
 
 #[test]
 fn a_recorded_plan_repeats_the_damage_of_a_minority() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let options = "--node-count 3 --concurrency 3 --rate 30 --damage-minority";
     let run = assert_replays(&folder, options, "bit-flip,truncate");
     let damaged = |node: &&&str| run.history.contains(&format!(":damaged {{\"{node}\""));
@@ -71,7 +71,7 @@ fn a_recorded_plan_repeats_the_damage_of_a_minority() {
 
 #[test]
 fn a_recorded_plan_repeats_the_faults_of_clients() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let run = assert_replays(&folder, "--time-limit 4", "client-partition,client-pause,client-kill");
     assert!([":paused", ":killed", ":isolated"].iter().all(|it| run.history.contains(it)), "{}", run.history);
     assert!(!run.history.contains("\"n0\" :paused") && !run.history.contains("\"n0\" :killed"), "{}", run.history);
@@ -79,7 +79,7 @@ fn a_recorded_plan_repeats_the_faults_of_clients() {
 
 #[test]
 fn a_partition_of_one_server_cuts_clients_off() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let run = folder.test("tcp", VOLATILE, "--concurrency 1 --rate 50 --nemesis partition");
     assert!(run.history.contains(r#"[:isolated {"n0" #{"c0"}, "c0" #{"n0"}}]"#), "{}", run.history);
     assert!(run.status == 0 && run.reports("partition (") && !run.reports("had no effect"), "{}", run.stdout);
@@ -87,7 +87,7 @@ fn a_partition_of_one_server_cuts_clients_off() {
 
 #[test]
 fn a_cut_drops_the_messages_of_only_its_client_and_spares_the_services() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     for cut in ["0.1s cut c0 | n0", "0.1s cut c0 > n0", "0.1s cut n0 > c0"] {
         let steps = [cut, "0.2s turn c0 1", "0.2s turn c1 1", "0.6s heal", "0.7s turn c0 1"];
         let run = run_plan(&folder, "-w g-set --client-arg set", &steps);
@@ -99,7 +99,7 @@ fn a_cut_drops_the_messages_of_only_its_client_and_spares_the_services() {
 
 #[test]
 fn the_shrinker_moves_a_fault_along_with_its_client() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let steps = ["0.1s turn c0 1", "0.2s cut c1 c2 | n0", "0.3s turn c2 1"];
     let run = run_plan(&folder, "-w g-set --client-arg set --concurrency 3 --availability total", &steps);
     assert_reports(&run, 1, &["--concurrency 1"]);
@@ -108,7 +108,7 @@ fn the_shrinker_moves_a_fault_along_with_its_client() {
 
 #[test]
 fn a_paused_holder_conflicts_with_the_next_one_but_a_killed_holder_does_not() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let options = format!("-w mutex --experiments 0 --client-arg lock --server '{VOLATILE}' --ready 7000");
     let steps = |fault, end| ["0.1s turn c0 1", fault, "1s turn c1 1", end, "2s turn c0 1"];
     assert_reports(&run_plan(&folder, &options, &steps("0.2s pause c0", "3s resume")), 1, &["two-holders"]);
@@ -120,7 +120,7 @@ fn a_paused_holder_conflicts_with_the_next_one_but_a_killed_holder_does_not() {
 
 #[test]
 fn a_restarted_client_does_not_repeat_its_unique_values() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let steps = ["0.1s turn c0 1", "0.5s kill c0", "0.5s start", "0.5s turn c0 1"];
     let run = run_plan(&folder, "-w g-set --client-arg set", &steps);
     assert_reports(&run, 0, &[]);
@@ -129,7 +129,7 @@ fn a_restarted_client_does_not_repeat_its_unique_values() {
 
 #[test]
 fn only_allow_exit_and_status_zero_let_a_server_leave() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let test = |status, option| {
         let server = format!(
             "[ $NODE = n0 ] && exec \"{SOURCES}\"/{VOLATILE}; \"{SOURCES}\"/{VOLATILE} & sleep 1; exit {status}"
@@ -145,7 +145,7 @@ fn only_allow_exit_and_status_zero_let_a_server_leave() {
 
 #[test]
 fn a_restarted_server_may_leave_before_it_is_ready() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let server = format!("[ -e started ] && exit 0; touch started; \"{SOURCES}\"/{VOLATILE}");
     let steps = scenario(&folder, &["0.5s kill n1", "1s start"]);
     let run = folder.test("tcp", &server, &format!("--node-count 2 --concurrency 1 --allow-exit {steps}"));
@@ -154,7 +154,7 @@ fn a_restarted_server_may_leave_before_it_is_ready() {
 
 #[test]
 fn a_fault_that_the_test_cannot_have_is_refused() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(folder) = SetFixture::new() else { return };
     let with_client = "--client set_client.py --concurrency 2";
     for (options, step, reason) in [
         ("--nemesis client-kill", "1s heal", "--nemesis client-kill needs --client"),

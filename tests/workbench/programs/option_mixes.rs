@@ -9,6 +9,7 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::Value;
 use test_support::binary::can_trace_python;
 use test_support::rng::Rng;
+use test_support::run::{Folder, Outcome};
 
 use super::regressions::run;
 
@@ -43,7 +44,7 @@ fn values(option: &TestOption) -> Vec<&'static str> {
 /// The options of one seed, and the folder in which its commands run.
 struct Mix {
     seed: u64,
-    folder: tempfile::TempDir,
+    folder: Folder,
     base: String,
     drawn: Vec<String>,
 }
@@ -75,7 +76,7 @@ impl Mix {
             }
         }
         rng.shuffle(&mut drawn);
-        Self { seed, folder: tempfile::tempdir().expect("a temporary folder"), base, drawn }
+        Self { seed, folder: Folder::new(), base, drawn }
     }
 
     fn options(&self) -> String {
@@ -84,20 +85,23 @@ impl Mix {
 
     /// Runs a command, and asserts that it does not panic and has one of the `expected` statuses.
     #[track_caller]
-    fn run(&self, line: &str, expected: &[i32]) -> (i32, String) {
-        let (status, text) = run(self.folder.path(), &format!("{line}; exit $?"));
-        let is_expected = expected.contains(&status) && !text.contains("panicked at");
+    fn run(&self, line: &str, expected: &[i32]) -> Outcome {
+        let outcome = run(&self.folder, &format!("{line}; exit $?"));
+        let Outcome { status, text, .. } = &outcome;
+        let is_expected = expected.contains(status) && !text.contains("panicked at");
         assert!(is_expected, "mix {} ({}) has status {status}:\n{text}", self.seed, self.options());
-        (status, text)
+        outcome
     }
 
     /// Runs the first command. While it rejects the mix, drops an option, preferably one that the error names.
-    fn start(&mut self, command: &str) -> (i32, String) {
+    fn start(&mut self, command: &str) -> Outcome {
         loop {
-            let (status, text) = self.run(&format!("gloomers {command} {}", self.options()), &STATUSES);
-            if status != BAD_ARGUMENTS {
-                return (status, text);
+            let outcome = self.run(&format!("gloomers {command} {}", self.options()), &STATUSES);
+            if outcome.status != BAD_ARGUMENTS {
+                return outcome;
             }
+
+            let text = outcome.text;
             assert!(!self.drawn.is_empty(), "{text}");
             let (_, error) = text.split_once('\n').expect("the command precedes its output");
             let named = self.drawn.iter().position(|it| it.split('=').next().is_some_and(|name| error.contains(name)));
@@ -116,7 +120,7 @@ impl Mix {
             let is_promise = PROMISES.iter().any(|promise| option.starts_with(promise));
             assert!(!is_promise || command.contains(&printed), "mix {} lost {option}: {command}", self.seed);
         }
-        let (_, text) = self.run(&command.replacen(" test ", " test --experiments 0 ", 1), &[1, 255]);
+        let text = self.run(&command.replacen(" test ", " test --experiments 0 ", 1), &[1, 255]).text;
         let found = kinds_of(&self.latest_run(), command.contains("--strict"));
         let is_same = kinds.iter().any(|kind| found.iter().any(|other| is_same_kind(kind, other)));
         assert!(is_same, "mix {} ({}) has {kinds:?}, and then {found:?}:\n{text}", self.seed, self.options());
@@ -124,7 +128,7 @@ impl Mix {
 
     /// Runs a test and its next steps. Returns whether the test failed.
     fn follow_test(&mut self) -> bool {
-        let (status, report) = self.start("test");
+        let Outcome { status, text: report, .. } = self.start("test");
         let run = self.latest_run();
         if !run.join("history.edn").exists() {
             return false;
@@ -150,10 +154,10 @@ impl Mix {
     /// Runs a swarm in two shards, and the next steps of its merged report. Returns whether the swarm failed.
     fn follow_swarm(&mut self) -> bool {
         let shard = |number| format!("swarm --quiet --jobs 1 --seeds 2 --shard {number}/2 --json {number}.json");
-        let (first, _) = self.start(&shard(1));
-        let (second, _) = self.run(&format!("gloomers {} {}", shard(2), self.options()), &[0, 1, 2]);
+        let first = self.start(&shard(1)).status;
+        let second = self.run(&format!("gloomers {} {}", shard(2), self.options()), &[0, 1, 2]).status;
         let has_failed = first == 1 || second == 1;
-        let (_, report) = self.run("gloomers swarm merge 1.json 2.json", if has_failed { &[1] } else { &[0, 2] });
+        let report = self.run("gloomers swarm merge 1.json 2.json", if has_failed { &[1] } else { &[0, 2] }).text;
         for paragraph in report.split("\n\n") {
             let kind = paragraph.lines().find_map(|line| line.strip_prefix("  kind ")?.trim().split(',').next());
             for command in paragraph.lines().map(str::trim).filter(|line| is_command(line)) {

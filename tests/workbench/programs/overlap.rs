@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
+use test_support::run::Outcome;
 use test_support::{binary, tools};
 
 use super::{ECHO, GO_BUILD, build, can_trace, program, run, shared_folder};
@@ -73,7 +74,7 @@ impl Programs {
         let mut test = binary::command();
         test.args(["test", "--quiet"]).args(race.options.split(' ')).args(options.split(' ')).arg("--bin").arg(path);
         test.arg("--").args(words).args(arguments).current_dir(self.folder.path());
-        test.output().expect("run gloomers").status.code()
+        Some(Outcome::of(&mut test).status)
     }
 
     /// Like [`Self::status`], but in virtual time.

@@ -4,6 +4,7 @@ use std::fs;
 
 use test_support::binary::can_trace_python;
 use test_support::prose::mentions;
+use test_support::run::{Folder, Outcome};
 
 use super::regressions::run;
 
@@ -12,15 +13,15 @@ fn assert_finding(bug: &str, options: &str, steps: &[&str], present: &[&str], ab
     if !can_trace_python("the messages that a report cites") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let step = |(step, tenths)| format!("[[step]]\nat = '{}ms'\ndo = '{step}'\n", tenths * 100);
     let plan: String = steps.iter().zip(1..).map(step).collect();
     fs::write(folder.path().join("plan.toml"), format!("[plan]\n{plan}")).expect("the folder is writable");
     let scenario = if steps.is_empty() { "" } else { "--scenario plan.toml" };
     let test = format!("gloomers test --virtual-time --strict --seed 1 --experiments 0 --jitter none {scenario}");
-    let (status, printed) =
+    let Outcome { status, text: printed, .. } =
         run(folder.path(), &format!("{test} {options} --bin \"$SOURCES/own_messages.py\" -- {bug}"));
-    let (_, explained) = run(folder.path(), "gloomers explain store/latest");
+    let explained = run(folder.path(), "gloomers explain store/latest").text;
     let last = crate::explain::citations::finding(&printed);
     let paragraphs = [&*last, explained.split("\n\n").nth(1).expect("a report has paragraphs")];
     let marked = printed.lines().filter(|line| line.starts_with('>'));

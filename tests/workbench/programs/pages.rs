@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
 
-use test_support::binary;
 use test_support::prose::collapse_whitespace;
+use test_support::run::Folder;
 
 const ROOT: &str = env!("REPOSITORY");
 
@@ -93,14 +93,13 @@ fn mirror(programs: &Path, tree: &Path) -> PathBuf {
 
 /// Runs a block's commands in order, and describes the first mismatch with the page.
 fn run(block: &str, programs: &Path) -> Option<String> {
-    let tree = tempfile::tempdir().expect("create a folder");
+    let tree = Folder::new();
     let here = mirror(programs, tree.path());
     commands(block).into_iter().find_map(|(command, shown)| {
-        let output = binary::shell(&here, command).output().expect("run sh");
-        let printed = [output.stdout, output.stderr].concat();
+        let printed = Folder::existing(&here).shell(command).text;
         // The programs are symlinks here. In their real folder, source files are printed with relative paths.
         let folder = format!("{}/", programs.components().as_path().display());
-        let printed = String::from_utf8_lossy(&printed).replace(&folder, "");
+        let printed = printed.replace(&folder, "");
         let ineffective = printed.contains(INEFFECTIVE_PARTITIONS).then(|| INEFFECTIVE_PARTITIONS.to_owned());
         let mismatch = difference(&printed, shown).or(ineffective)?;
         Some(format!("$ {command}\n{mismatch}\n"))

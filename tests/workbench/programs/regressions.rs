@@ -5,6 +5,7 @@ use std::path::Path;
 
 use test_support::binary::{can_trace_python, shell};
 use test_support::prose::mentions;
+use test_support::run::{Folder, Outcome};
 
 use super::{SOURCES, compile_c};
 
@@ -13,10 +14,12 @@ const SUBJECT: &str = "regression tests";
 /// The arguments of a built-in node that gossips far too late.
 const LATE: &str = "-- --max-staleness 3600s";
 
-pub(super) fn run(folder: &Path, line: &str) -> (i32, String) {
-    let output = shell(folder, line).env("SOURCES", SOURCES).output().expect("the shell runs");
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    (output.status.code().expect("no signal ends gloomers"), format!("$ {line}\n{text}"))
+/// Runs a shell command line in which `$SOURCES` is the folder of the test programs. The outcome's `text` starts with
+/// that line, so that a failed assertion shows it.
+pub(super) fn run(folder: &Path, line: &str) -> Outcome {
+    let mut outcome = Outcome::of(shell(folder, line).env("SOURCES", SOURCES));
+    outcome.text.insert_str(0, &format!("$ {line}\n"));
+    outcome
 }
 
 /// Returns the first printed command that starts with `start`.
@@ -31,17 +34,18 @@ fn the_test_of_a_race_between_threads_fails_in_other_builds_until_the_fix() {
         return;
     }
     let program = |variant: &str| format!("--bin '{}'", build(variant).expect("it compiles").display());
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let run = |line: &str| run(folder.path(), line);
     let options = "-w unique-ids --node-count 1 --concurrency 4 --rate 1000 --time-limit 1 --processors 2 --seeds 20";
-    let (_, report) = run(&format!("gloomers test --quiet --virtual-time --seed 1 {options} {}", program("buggy")));
-    let (status, text) = run(printed(&report, "gloomers regress "));
+    let report = run(&format!("gloomers test --quiet --virtual-time --seed 1 {options} {}", program("buggy"))).text;
+    let Outcome { status, text, .. } = run(printed(&report, "gloomers regress "));
     assert!(status == 1 && mentions(&text, "more than once"), "{report}{text}");
 
-    assert_eq!(run("mkdir kept && cp store/causes/*/regression.toml kept/bug.toml && rm -r store").0, 0);
+    assert_eq!(run("mkdir kept && cp store/causes/*/regression.toml kept/bug.toml && rm -r store").status, 0);
     for (variant, expected) in [("buggy", 1..=1), ("logged", 1..=1), ("fixed", 0..=0), ("dead", 1..=2)] {
-        let (status, text) = run(&format!("gloomers regress kept --jobs 1 --seed 500000 {}", program(variant)));
-        assert!(expected.contains(&status), "{report}{}{text}", run("cat kept/bug.toml").1);
+        let Outcome { status, text, .. } =
+            run(&format!("gloomers regress kept --jobs 1 --seed 500000 {}", program(variant)));
+        assert!(expected.contains(&status), "{report}{}{text}", run("cat kept/bug.toml").text);
     }
 }
 
@@ -50,7 +54,7 @@ fn a_plan_that_loses_a_value_fails_whichever_node_is_read_last() {
     if !can_trace_python(SUBJECT) {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let plan = r#"step = [
         { at = "1s", do = "lose n1 > n0" },
         { at = "1s", do = 'invoke n1 {"type": "broadcast", "message": 1}' },
@@ -58,7 +62,7 @@ fn a_plan_that_loses_a_value_fails_whichever_node_is_read_last() {
     fs::write(folder.path().join("plan.toml"), plan).expect("a writable folder");
     for seed in 0..8 {
         let line = "gloomers test -w broadcast --virtual-time --node-count 2 --scenario plan.toml --experiments 0";
-        let (status, text) =
+        let Outcome { status, text, .. } =
             run(folder.path(), &format!("{line} --seed {seed} --bin \"$SOURCES/bug_and_fix.py\" -- lost"));
         assert_eq!(status, 1, "{text}");
     }
@@ -66,32 +70,32 @@ fn a_plan_that_loses_a_value_fails_whichever_node_is_read_last() {
 
 #[test]
 fn a_swarm_keeps_its_tests_in_a_folder_or_a_file_and_each_format_has_their_results() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let run = |line: &str| run(folder.path(), line);
     let swarm = "gloomers swarm -w broadcast --node-count 2 --nemesis none --time-limit 3 --jobs 1 --until-failure";
     for corpus in ["kept/", "seeds.txt"] {
-        let (_, report) = run(&format!("{swarm} --corpus {corpus} {LATE}"));
-        assert_eq!(run(printed(&report, "gloomers regress ")).0, 1, "{report}");
-        let (status, text) = run(&format!("{swarm} --seeds 1 --no-shrink --corpus {corpus} {LATE}"));
+        let report = run(&format!("{swarm} --corpus {corpus} {LATE}")).text;
+        assert_eq!(run(printed(&report, "gloomers regress ")).status, 1, "{report}");
+        let Outcome { status, text, .. } = run(&format!("{swarm} --seeds 1 --no-shrink --corpus {corpus} {LATE}"));
         assert!(status == 1 && printed(&text, "gloomers test ").contains("--scenario"), "{text}");
     }
     let all = "gloomers regress kept seeds.txt --junit all.xml --json-file all.json --markdown all.md";
-    let (status, text) = run(&format!("{all} {LATE}"));
+    let Outcome { status, text, .. } = run(&format!("{all} {LATE}"));
     assert!(status == 1 && text.contains("0 passed, 2 failed") && text.contains("seeds.txt, line 2"), "{text}");
     for (file, mark) in [("all.xml", "<failure"), ("all.json", "\"failed\""), ("all.md", "**failed**")] {
-        assert_eq!(run(&format!("cat {file}")).1.matches(mark).count(), 2, "{file}");
+        assert_eq!(run(&format!("cat {file}")).text.matches(mark).count(), 2, "{file}");
     }
-    let (status, text) = run(all);
+    let Outcome { status, text, .. } = run(all);
     assert!(status == 0 && text.contains("2 passed, 0 failed"), "{text}");
-    assert_eq!(run("mkdir empty && gloomers regress empty").0, 254);
+    assert_eq!(run("mkdir empty && gloomers regress empty").status, 254);
 }
 
 #[test]
 fn a_fault_in_the_last_step_of_a_plan_is_healed_before_the_fault_free_period() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let plan = "step = [{ at = \"1s\", do = \"kill n0\" }]\n[plan]\n";
     fs::write(folder.path().join("plan.toml"), plan).expect("the folder is writable");
     let line = "gloomers test -w echo --virtual-time --seed 1 --node-count 1 --experiments 0 --scenario plan.toml";
-    let (status, text) = run(folder.path(), line);
+    let Outcome { status, text, .. } = run(folder.path(), line);
     assert_eq!(status, 0, "{text}");
 }

@@ -5,6 +5,7 @@ use std::fs;
 use gossip_gloomers::simulation::Workload;
 use serde_json::Value;
 use test_support::binary::can_trace_python;
+use test_support::run::Outcome;
 
 use super::evidence::{assert_ends, folder};
 use super::regressions::run;
@@ -51,7 +52,7 @@ fn an_early_end_keeps_every_key_in_every_workload() {
         assert!(!early["workload"].to_string().contains(":0"), "an invented figure: {early}");
 
         assert_ends(&folder, "explain store/latest", 0, "muted");
-        let (status, output) = run(folder.path(), "gloomers check store/latest --json");
+        let Outcome { status, text: output, .. } = run(folder.path(), "gloomers check store/latest --json");
         assert!(matches!(status, 1 | 2), "{output}");
         for key in whole["workload"].as_object().expect("a report is a map").keys() {
             assert!(output.contains(key), "{key}: {output}");

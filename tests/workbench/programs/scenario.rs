@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use test_support::binary::can_trace_python;
+use test_support::run::Folder;
 
 use super::mentions;
-use super::swarm::{shell, text};
 
 const TEST: &str = "gloomers test --quiet -w broadcast --virtual-time --seed 1 --node-count 5 --rate 10 --time-limit 5 \
                     --latency 100 --experiments 0";
@@ -20,13 +20,13 @@ fn an_interactive_session_is_explained_and_its_scenario_replays_it() {
         return;
     }
     let programs = concat!(env!("REPOSITORY"), "/examples/challenges");
-    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let folder = Folder::new();
     // The typed steps rely on the exact order of deliveries.
     let test = format!("{TEST} --jitter none --bin '{programs}/broadcast_once.py'");
     let typed = r#"run 1.2s\ncut n0 n3 | n1 n2 n4\nstep\nsend n0 {"type": "broadcast", "message": 1000}\nstep\n"#;
     let typed = format!("{typed}state n0\\nmessages\\nkill n4\\nrun 500ms\\nheal\\nstart\\ncontinue\\n");
-    let session = shell(folder.path(), &format!("printf '{typed}' | {test} --interactive"));
-    let shown = text(&session);
+    let session = folder.shell(&format!("printf '{typed}' | {test} --interactive"));
+    let shown = session.text;
     for expected in [
         "extra request to n0: {\"type\":\"broadcast_ok\"",
         "\"broadcast_ok\", \"in_reply_to\": 1}}\n", // the last line that n0 printed
@@ -37,8 +37,8 @@ fn an_interactive_session_is_explained_and_its_scenario_replays_it() {
     assert!(mentions(&shown, "was dropped by the partition [n0 n3 | n1 n2 n4], which lasted"), "{shown}");
     assert!(!mentions(&shown, "had no disk (see --durable); value 4 "), "n4 never had that value: {shown}");
     let first = history(folder.path());
-    let again = shell(folder.path(), &format!("cp store/latest/scenario.toml . && {test} --scenario scenario.toml"));
-    assert_eq!(again.status.code(), session.status.code(), "{}", text(&again));
+    let again = folder.shell(&format!("cp store/latest/scenario.toml . && {test} --scenario scenario.toml"));
+    assert_eq!(again.status, session.status, "{}", again.text);
     assert!(history(folder.path()) == first, "the replay produced a different history");
 }
 
@@ -47,11 +47,11 @@ fn until_shows_the_last_line_of_each_program() {
     if !can_trace_python("scenarios with programs") {
         return;
     }
-    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let folder = Folder::new();
     let node = concat!(env!("REPOSITORY"), "/examples/challenges/broadcast_once.py");
-    let stopped = shell(folder.path(), &format!("{TEST} --bin '{node}' --until 1s"));
-    assert_eq!(stopped.status.code(), Some(2));
-    let shown = text(&stopped);
+    let stopped = folder.shell(&format!("{TEST} --bin '{node}' --until 1s"));
+    assert_eq!(stopped.status, 2);
+    let shown = stopped.text;
     for node in 0..5 {
         assert!(shown.contains(&format!("\nn{node}  {{\"src\": \"n{node}\"")), "n{node}: {shown}");
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use test_support::prose::mentions;
+use test_support::run::Outcome;
 use test_support::skip::skip;
 use test_support::{binary, tools};
 
@@ -139,10 +140,9 @@ fn assert_sealed(adapter: &Path, options: &str, arguments: &[&Path]) {
         command.current_dir(folder.path()).env("TMPDIR", temporary.path());
         command.args(["test", "--quiet", "--virtual-time", "--check-determinism", "--seed", &seed.to_string()]);
         command.args(options.split_whitespace()).arg("--bin").arg(adapter).arg("--").args(arguments);
-        let output = command.output().expect("run gloomers");
-        let stdout = String::from_utf8_lossy(&output.stdout);
+        let Outcome { status, stdout, .. } = Outcome::of(&mut command);
         // The verdict does not matter here, as long as there is one.
-        assert!(matches!(output.status.code(), Some(0 | 1)), "seed {seed}: {stdout}");
+        assert!(matches!(status, 0 | 1), "seed {seed}: {stdout}");
         assert!(mentions(&stdout, "a second run was identical, byte for byte"), "seed {seed}: {stdout}");
         assert!(!mentions(&stdout, "depended on real time"), "seed {seed}: {stdout}");
     };

@@ -1,6 +1,5 @@
 //! Tests that `gloomers check` on the folder of a test with client programs gives the verdict of that test.
 
-use super::swarm::{shell, text};
 use super::{mentions, program};
 
 /// Runs a test whose client reports `operations`, and checks its folder with and without `-w`. Asserts that all three
@@ -16,9 +15,9 @@ fn assert_judged(workload: &str, options: &str, operations: &[&str], status: i32
         super::SOURCES
     );
     for line in [&test, "check store/latest", &format!("check store/latest -w {workload} --strict")] {
-        let output = shell(folder.path(), &format!("gloomers {line}"));
-        let report = text(&output);
-        assert!(output.status.code() == Some(status) && mentions(&report, phrase), "{line}\n{report}");
+        let output = folder.shell(&format!("gloomers {line}"));
+        let report = output.text;
+        assert!(output.status == status && mentions(&report, phrase), "{line}\n{report}");
     }
 }
 

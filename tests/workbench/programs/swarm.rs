@@ -1,25 +1,15 @@
 //! Runs swarms on programs with one bug each. The swarm must find and shrink the failure, the printed command must
 //! reproduce it, and the fixed program must pass the same seeds.
 
-use std::path::Path;
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::patience::poll_until;
+use test_support::run::{Folder, Outcome};
 use test_support::{binary, executables};
 
 use super::{can_trace, mentions, program};
 use crate::command_line::stopping::is_running_with;
-
-/// Runs a shell command in `folder`, with the `gloomers` binary on the `PATH`.
-pub(super) fn shell(folder: &Path, line: &str) -> Output {
-    binary::shell(folder, line).output().expect("run the shell")
-}
-
-/// Returns stdout followed by stderr.
-pub(super) fn text(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
-}
 
 /// Returns the failure and the command of the first shrunk test in a swarm's report.
 fn first_shrunk_test(report: &str) -> Option<(&str, &str)> {
@@ -39,18 +29,18 @@ fn assert_bug_found(name: &str, options: &str, anomaly: &str, fix: &str) {
     // This file name checks that the printed command is quoted for the shell.
     executables::copy(&source, &folder.path().join("it's my node"));
     let swarm = format!("gloomers swarm {options} --quiet --bin \"./it's my node\"");
-    let found = shell(folder.path(), &swarm);
-    let report = text(&found);
-    assert_eq!(found.status.code(), Some(1), "{report}");
+    let found = folder.shell(&swarm);
+    let report = found.text;
+    assert_eq!(found.status, 1, "{report}");
     let (failure, command) = first_shrunk_test(&report).unwrap_or_else(|| panic!("no shrunk test in: {report}"));
     assert!(mentions(failure, anomaly), "{report}");
-    let replayed = shell(folder.path(), &format!("{command} --quiet"));
+    let replayed = folder.shell(&format!("{command} --quiet"));
     let (_, summary) = failure.split_once(" invalid: ").expect("the verdict is invalid");
     let summary: String = summary.chars().take_while(|letter| *letter != ';' && *letter != '…').collect();
     let summary = summary.trim_end_matches("...");
-    assert!(replayed.status.code() == Some(1) && mentions(&text(&replayed), summary), "{report}\n{}", text(&replayed));
-    let passed = shell(folder.path(), &format!("{swarm} -- {fix}"));
-    assert_eq!(passed.status.code(), Some(0), "{}", text(&passed));
+    assert!(replayed.status == 1 && mentions(&replayed.text, summary), "{report}\n{}", replayed.text);
+    let passed = folder.shell(&format!("{swarm} -- {fix}"));
+    assert_eq!(passed.status, 0, "{}", passed.text);
 }
 
 #[test]
@@ -86,10 +76,10 @@ fn a_crash_is_a_failure_that_quotes_stderr() {
     if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let folder = Folder::new();
     executables::script(&folder.path().join("node.sh"), "read line\necho 'no such table' >&2\nexit 3");
     let swarm = "gloomers swarm -w echo --bin ./node.sh --seeds 1 --node-count 1 --quiet";
-    let report = text(&shell(folder.path(), swarm));
+    let report = folder.shell(swarm).text;
     let failure = "n0 exited (exit status: 3) before replying to init; it wrote to stderr: no such table";
     assert!(mentions(&report, failure), "{report}");
 }
@@ -99,11 +89,11 @@ fn a_reply_to_init_counts_if_it_is_read_after_the_node_has_exited() {
     if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let folder = Folder::new();
     let reply = r#"{"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1}}"#;
     executables::script(&folder.path().join("node.sh"), &format!("read line\necho '{reply}'\nexit 3"));
     let test = "gloomers test -w echo --bin ./node.sh --node-count 1 --virtual-time --jitter overloaded --seed 1";
-    let report = text(&shell(folder.path(), test));
+    let report = folder.shell(test).text;
     assert!(mentions(&report, "crashed") && !mentions(&report, "before replying to init"), "{report}");
 }
 
@@ -112,10 +102,10 @@ fn a_program_that_cannot_be_executed_aborts_the_swarm_with_an_error() {
     if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("create a temporary folder");
-    let missing = shell(folder.path(), "gloomers swarm -w echo --bin ./other");
+    let folder = Folder::new();
+    let missing = folder.shell("gloomers swarm -w echo --bin ./other");
     let expected = "./other cannot be executed: no such file";
-    assert!(missing.status.code() == Some(255) && text(&missing).starts_with(expected), "{}", text(&missing));
+    assert!(missing.status == 255 && missing.text.starts_with(expected), "{}", missing.text);
 }
 
 #[test]
@@ -131,7 +121,7 @@ fn ctrl_c_stops_a_swarm_and_kills_its_nodes() {
     let marker = node.to_str().expect("a path in UTF-8");
     poll_until("a node", || is_running_with(marker).then_some(()));
     kill_process(Pid::from_child(&swarm), Signal::INT).expect("the swarm is running");
-    let output = swarm.wait_with_output().expect("the swarm exits");
-    assert!(output.status.code() == Some(130) && text(&output).contains("Interrupted after "), "{output:?}");
+    let output = Outcome::wait_for(swarm);
+    assert!(output.status == 130 && output.text.contains("Interrupted after "), "{output:?}");
     assert!(!is_running_with(marker), "a node is still running");
 }

@@ -3,10 +3,9 @@
 use std::fs;
 
 use serde_json::Value;
-use tempfile::TempDir;
 use test_support::executables;
+use test_support::run::Folder;
 
-use super::swarm::{shell, text};
 use super::{can_trace, mentions};
 
 /// Breaks more facts at `init` than a signature names. At its third echo, it runs its argument.
@@ -26,20 +25,10 @@ done"#;
 const SWARM: &str = "gloomers swarm -w echo --bin ./node --node-count 1 --time-limit 1 --rate 20 --nemesis none \
                      --processors 1 --jitter none --latency 0 --jobs 1 --seeds 2 --quiet";
 
-fn folder() -> Option<TempDir> {
-    let folder = can_trace().then(|| tempfile::tempdir().expect("a temporary folder"))?;
+fn folder() -> Option<Folder> {
+    let folder = can_trace().then(Folder::new)?;
     executables::script(&folder.path().join("node"), NODE);
     Some(folder)
-}
-
-fn run(folder: &TempDir, line: &str, status: i32) -> String {
-    let output = shell(folder.path(), line);
-    assert_eq!(output.status.code(), Some(status), "{line}: {}", text(&output));
-    text(&output)
-}
-
-fn read(folder: &TempDir, file: &str) -> String {
-    fs::read_to_string(folder.path().join(file)).expect("the swarm has written the file")
 }
 
 #[test]
@@ -51,15 +40,16 @@ fn a_kind_that_is_not_the_first_finding_is_shrunk_and_shown_in_every_format() {
         ("while read -r line; do :; done; exit", "progress:", "n0"),
     ] {
         let Some(folder) = folder() else { return };
-        let printed = run(&folder, &format!("{SWARM} --known 'facts:agree-common*' --json all.json -- '{bug}'"), 1);
-        let report: Value = serde_json::from_str(&read(&folder, "all.json")).expect("JSON");
+        let printed =
+            folder.shell(&format!("{SWARM} --known 'facts:agree-common*' --json all.json -- '{bug}'")).expect_status(1);
+        let report: Value = serde_json::from_str(&folder.read("all.json")).expect("JSON");
         let failures = report["failures"].as_array().expect("a list").iter();
         let mut all = failures.flat_map(|it| it["also_shrunk"].as_array().into_iter().flatten().chain([&it["shrunk"]]));
         let shrunk = all.find(|it| it["kind"].to_string().contains(kind)).expect(&printed);
         assert!(shrunk["finding"][0].to_string().contains(finding), "{printed}");
         assert!(shrunk["plan"].to_string().matches("invoke").count() <= 4, "{printed}");
-        let merged = run(&folder, "gloomers swarm merge all.json --markdown all.md --junit all.xml", 1);
-        for text in [printed, merged, read(&folder, "all.md"), read(&folder, "all.xml")] {
+        let merged = folder.shell("gloomers swarm merge all.json --markdown all.md --junit all.xml").expect_status(1);
+        for text in [printed, merged, folder.read("all.md"), folder.read("all.xml")] {
             let parts = [kind, finding, "this plan reproduces", "gloomers regress ", "facts:agree-common-c"];
             assert!(parts.iter().all(|part| mentions(&text, part)), "{text}");
         }
@@ -70,8 +60,8 @@ fn a_kind_that_is_not_the_first_finding_is_shrunk_and_shown_in_every_format() {
 fn each_kind_of_one_seed_gets_its_own_regression_test() {
     for options in ["", "--no-shrink"] {
         let Some(folder) = folder() else { return };
-        run(&folder, &format!("{SWARM} --known facts:agree-common-a --corpus kept {options}"), 1);
-        let corpus = read(&folder, "kept");
+        folder.shell(&format!("{SWARM} --known facts:agree-common-a --corpus kept {options}")).expect_status(1);
+        let corpus = folder.read("kept");
         // A test names its fact in its finding and among its needs.
         let count =
             |name| [format!("`common-{name}`"), format!("fact common-{name}")].map(|it| corpus.matches(&it).count());
@@ -98,15 +88,15 @@ fn a_known_crash_does_not_hide_an_anomaly_in_the_history() {
     executables::script(&folder.path().join("node"), node);
     let swarm = SWARM.replace("echo", "lin-kv").replace("count 1", "count 2").replace("rate 20", "rate 200")
         + " --known crashed:exit-3 --no-shrink";
-    run(&folder, &format!(r#"{swarm} -- '"error","code":11' '"error","code":11'"#), 2);
+    folder.shell(&format!(r#"{swarm} -- '"error","code":11' '"error","code":11'"#)).expect_status(2);
     for (read, kind, finding) in [
         (r#""read_ok","value":-1"#, "2 tests workload:", "not linearizable"),
         (r#""error","code":20"#, "2 tests gloomers:vanished", "vanished"),
     ] {
-        let printed = run(&folder, &format!(r#"{swarm} -- '"write_ok"' '{read}'"#), 1);
+        let printed = folder.shell(&format!(r#"{swarm} -- '"write_ok"' '{read}'"#)).expect_status(1);
         assert!([kind, "2 tests crashed:exit-3"].iter().all(|it| mentions(&printed, it)), "{printed}");
         let command = printed.lines().find(|line| line.trim().starts_with("gloomers test")).expect("a command");
-        let replayed = run(&folder, &command.replacen(" test", " test --experiments 0", 1), 255);
+        let replayed = folder.shell(&command.replacen(" test", " test --experiments 0", 1)).expect_status(255);
         assert!(mentions(&replayed, finding) && mentions(&replayed, "the history has an anomaly"), "{replayed}");
     }
 }
@@ -115,10 +105,10 @@ fn a_known_crash_does_not_hide_an_anomaly_in_the_history() {
 fn known_kinds_neither_stop_nor_fail_a_swarm_and_a_misspelled_one_is_noted() {
     let Some(folder) = folder() else { return };
     fs::write(folder.path().join("known.toml"), "known = ['facts:agree-common*', 'flod']").expect("a file");
-    let text = run(&folder, &format!("{SWARM} --until-failure --config known.toml --junit all.xml"), 0);
+    let text = folder.shell(&format!("{SWARM} --until-failure --config known.toml --junit all.xml")).expect_status(0);
     let parts = ["failures 2 (2 known)", "2 tests facts:agree-common-b (known)", "--known flod matches no failure"];
     assert!(parts.iter().all(|part| mentions(&text, part)), "{text}");
-    assert_eq!(read(&folder, "all.xml").matches("<skipped").count(), 3);
+    assert_eq!(folder.read("all.xml").matches("<skipped").count(), 3);
 }
 
 #[test]
@@ -128,18 +118,18 @@ fn the_regression_test_of_a_new_kind_passes_after_its_fix_while_a_known_kind_rem
     bug("1 2").expect("a file");
     fs::write(folder.path().join("known.toml"), "known = ['facts:agree-common-a']").expect("a file");
     let known = "--config known.toml --known facts:agree-common-b,facts:agree-common-c";
-    let printed = run(&folder, &format!("{SWARM} {known} --corpus kept -- \". '$PWD/bug'\""), 1);
+    let printed = folder.shell(&format!("{SWARM} {known} --corpus kept -- \". '$PWD/bug'\"")).expect_status(1);
     let command = printed.lines().find(|line| line.trim().starts_with("gloomers regress")).expect(&printed);
-    assert!(run(&folder, command, 1).contains("`rare`"));
+    assert!(folder.shell(command).expect_status(1).contains("`rare`"));
     bug("1 1").expect("a file");
-    assert!(mentions(&run(&folder, command, 0), "the known failure facts:agree-common-a"));
-    let without_fact = run(&folder, &format!("{SWARM} {known} --corpus kept"), 2);
+    assert!(mentions(&folder.shell(command).expect_status(0), "the known failure facts:agree-common-a"));
+    let without_fact = folder.shell(&format!("{SWARM} {known} --corpus kept")).expect_status(2);
     assert!(mentions(&without_fact, "the fact `rare`, which no program reported"), "{without_fact}");
 }
 
 #[test]
 fn a_known_kind_does_not_hide_a_fact_that_cannot_be_read() {
     let Some(folder) = folder() else { return };
-    let text = run(&folder, &format!("{SWARM} --known 'facts:*' -- 'echo @fact agree leader >&2'"), 2);
+    let text = folder.shell(&format!("{SWARM} --known 'facts:*' -- 'echo @fact agree leader >&2'")).expect_status(2);
     assert!(mentions(&text, "a fact needs a key and a value"), "{text}");
 }

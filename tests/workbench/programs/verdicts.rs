@@ -4,24 +4,18 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
+use test_support::run::{Folder, Outcome};
 
-use super::swarm::{shell, text};
 use super::{mentions, program};
 
 const BROADCAST: &str =
     "-w broadcast --node-count 1 --rate 20 --time-limit 4 --virtual-time --seed 1 --quiet --bin ./node";
 
 /// Creates a folder in which `./node` links to `breaks_down.py`.
-fn folder() -> Option<tempfile::TempDir> {
+fn folder() -> Option<Folder> {
     let (folder, source) = program("breaks_down.py")?;
     std::os::unix::fs::symlink(source, folder.path().join("node")).expect("create the symlink");
     Some(folder)
-}
-
-/// Runs a shell command, and returns its exit status and output.
-fn run(folder: &Path, line: &str) -> (i32, String) {
-    let output = shell(folder, line);
-    (output.status.code().expect("the shell is not killed by a signal"), text(&output))
 }
 
 fn read_json(file: &Path) -> Value {
@@ -29,12 +23,12 @@ fn read_json(file: &Path) -> Value {
 }
 
 /// Asserts that a command fails with this signature.
-fn assert_replays(folder: &Path, command: &Value, signature: &Value) {
+fn assert_replays(folder: &Folder, command: &Value, signature: &Value) {
     let command = command.as_str().expect("the command is a string");
     let command = command.replacen("gloomers test", "gloomers test --json --quiet --experiments 0", 1);
-    let output = shell(folder, &command);
-    let results: Value = serde_json::from_slice(&output.stdout).expect(&command);
-    assert!(signature.is_object() && matches!(output.status.code(), Some(1 | 255)), "{command}");
+    let output = folder.shell(&command);
+    let results: Value = serde_json::from_str(&output.stdout).expect(&command);
+    assert!(signature.is_object() && matches!(output.status, 1 | 255), "{command}");
     assert_eq!(&results["gloomers"]["signature"], signature, "{command}");
 }
 
@@ -46,8 +40,8 @@ fn a_run_that_passes_only_maelstroms_checks_gets_a_warning_and_fails_with_strict
         ("errors", "progress", "failing-node"),
         ("drops-final-read", "evidence", "no-final-read"),
     ] {
-        let (status, out) =
-            run(folder.path(), &format!("gloomers test {BROADCAST} --experiments 0 --markdown {mode}.md -- {mode}"));
+        let Outcome { status, text: out, .. } =
+            folder.shell(&format!("gloomers test {BROADCAST} --experiments 0 --markdown {mode}.md -- {mode}"));
         let results = read_json(&folder.path().join("store/latest/results.json"));
         let findings = results["gloomers"]["strict-findings"].as_array().expect("an array");
         let finding = findings.iter().find(|finding| finding["check"] == check).expect(&out);
@@ -62,8 +56,8 @@ fn a_run_that_passes_only_maelstroms_checks_gets_a_warning_and_fails_with_strict
                 .contains('✅')
         );
 
-        let (status, out) =
-            run(folder.path(), &format!("gloomers test {BROADCAST} --strict --experiments 0 -- {mode}"));
+        let Outcome { status, text: out, .. } =
+            folder.shell(&format!("gloomers test {BROADCAST} --strict --experiments 0 -- {mode}"));
         let results = read_json(&folder.path().join("store/latest/results.json"));
         assert_eq!(
             (status, &results["valid"], &results["workload"]["valid"]),
@@ -77,7 +71,8 @@ fn a_run_that_passes_only_maelstroms_checks_gets_a_warning_and_fails_with_strict
 #[test]
 fn a_healthy_deterministic_run_looks_good_and_keeps_its_remarks() {
     let Some(folder) = folder() else { return };
-    let (status, out) = run(folder.path(), &format!("gloomers test {BROADCAST} --strict --check-progress -- never"));
+    let Outcome { status, text: out, .. } =
+        folder.shell(&format!("gloomers test {BROADCAST} --strict --check-progress -- never"));
     assert!(status == 0 && out.contains("Everything looks good!"), "{out}");
     let ours = &read_json(&folder.path().join("store/latest/results.json"))["gloomers"];
     assert_eq!((ours["remarks"].as_array().map(Vec::len), &ours["strict-findings"]), (Some(1), &json!([])));
@@ -88,10 +83,11 @@ fn a_node_that_hangs_or_floods_misses_the_challenge_and_the_replay_fails() {
     let Some(folder) = folder() else { return };
     for (mode, test_status, verdict) in [("hangs", 1, "invalid"), ("floods", 255, "inconclusive")] {
         std::fs::write(folder.path().join("programs"), format!("3a = ./node {mode}\n")).expect("write the file");
-        let (status, table) = run(folder.path(), "gloomers challenges --manifest programs --only 3a");
+        let Outcome { status, text: table, .. } = folder.shell("gloomers challenges --manifest programs --only 3a");
         assert!(status == 1 && table.contains("\n3a            missed "), "{table}");
         let command = table.lines().find(|line| line.starts_with("  gloomers test ")).expect(&table);
-        let (status, out) = run(folder.path(), &command.replacen("test", "test --experiments 0 --quiet", 1));
+        let Outcome { status, text: out, .. } =
+            folder.shell(&command.replacen("test", "test --experiments 0 --quiet", 1));
         assert!(status == test_status && out.contains(&format!("\nverdict         {verdict}")), "{out}");
     }
 }
@@ -102,10 +98,10 @@ fn a_swarm_fails_a_node_that_stops_working_and_the_replay_has_the_same_signature
     for (workload, mode) in [("lin-kv", "hangs"), ("lin-kv", "errors"), ("broadcast", "drops-final-read")] {
         let options = "--seeds 1 --node-count 1 --time-limit 2 --nemesis none --processors 1 --no-shrink";
         let swarm = format!("gloomers swarm -w {workload} {options} --json swarm.json --bin ./node -- {mode}");
-        let (status, out) = run(folder.path(), &swarm);
+        let Outcome { status, text: out, .. } = folder.shell(&swarm);
         assert_eq!(status, 1, "{out}");
         let failure = &read_json(&folder.path().join("swarm.json"))["failures"][0];
-        assert_replays(folder.path(), &failure["command"], &failure["signature"]);
+        assert_replays(&folder, &failure["command"], &failure["signature"]);
     }
 }
 
@@ -115,15 +111,15 @@ fn a_failure_that_needs_a_kill_names_the_option_that_disables_kills() {
     let Some(folder) = folder() else { return };
     let swarm = |option: &str| {
         let options = "--first-seed 4 --seeds 1 --node-count 1 --time-limit 12 --processors 1 --json swarm.json";
-        run(folder.path(), &format!("gloomers swarm -w g-counter {options} {option} --bin ./node -- never counter"))
+        folder.shell(&format!("gloomers swarm -w g-counter {options} {option} --bin ./node -- never counter"))
     };
-    let (status, out) = swarm("");
+    let Outcome { status, text: out, .. } = swarm("");
     assert_eq!(status, 1, "{out}");
     let shrunk = &read_json(&folder.path().join("swarm.json"))["failures"][0]["shrunk"];
     assert_eq!(shrunk["extra_faults"], json!([{"fault": "kill", "left_out_by": "--nemesis partition"}]), "{out}");
     assert!(mentions(&out, "use --challenge 4."), "{out}");
-    assert_replays(folder.path(), &shrunk["command"], &shrunk["signature"]);
-    assert_eq!(swarm("--nemesis partition").0, 0);
+    assert_replays(&folder, &shrunk["command"], &shrunk["signature"]);
+    assert_eq!(swarm("--nemesis partition").status, 0);
 }
 
 #[test]
@@ -147,12 +143,12 @@ fn the_commands_of_two_hundred_failing_seeds_fail_with_the_same_signature() {
     ] {
         let Some((folder, source)) = program(&crate::explain::source(&format!("{name}.py"))) else { return };
         let options = "--seeds 32 --node-count 2-3 --time-limit 3 --quiet --json swarm.json";
-        let (status, out) =
-            run(folder.path(), &format!("gloomers swarm -w {workload} {options} --bin '{}'", source.display()));
+        let Outcome { status, text: out, .. } =
+            folder.shell(&format!("gloomers swarm -w {workload} {options} --bin '{}'", source.display()));
         assert_eq!(status, 1, "{name}: {out}");
         for failure in read_json(&folder.path().join("swarm.json"))["failures"].as_array().expect("an array") {
             for case in [failure].into_iter().chain(failure.get("shrunk")) {
-                assert_replays(folder.path(), &case["command"], &case["signature"]);
+                assert_replays(&folder, &case["command"], &case["signature"]);
             }
             replayed += 1;
         }

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use test_support::run::Folder;
 use test_support::skip::skip;
 use test_support::{built, executables, tools};
 
-use super::swarm::{shell, text};
 use super::{can_trace, mentions};
 
 /// Runs one test without searching for the cause of a failure.
@@ -37,12 +37,12 @@ const NEEDS_ETCD: &Needs = &[("etcd", "${ETCD:-etcd} --version"), ("python3", "p
 const NEEDS_GO: &Needs = &[("go", "go version")];
 
 /// A temporary folder in which commands find `examples`, as they do at the root of the repository.
-struct Folder(tempfile::TempDir);
+struct Examples(Folder);
 
-impl Folder {
+impl Examples {
     /// Returns `None` and prints a skip notice if a prerequisite is missing.
     fn new(needs: &Needs) -> Option<Self> {
-        let folder = tempfile::tempdir().expect("create a temporary folder");
+        let folder = Folder::new();
         if let Some((missing, _)) = needs.iter().find(|(_, probe)| tools::probe(probe).is_none()) {
             skip("examples/workloads", missing);
             return None;
@@ -52,18 +52,10 @@ impl Folder {
         can_trace().then_some(Self(folder))
     }
 
-    /// Runs a shell command, asserts its exit status, and returns its output.
-    #[track_caller]
-    fn run(&self, line: &str, status: i32) -> String {
-        let output = shell(self.0.path(), line);
-        assert_eq!(output.status.code(), Some(status), "{line}\n{}", text(&output));
-        text(&output)
-    }
-
     /// Runs [`TEST`] with further options.
     #[track_caller]
     fn test(&self, options: &str, status: i32) -> String {
-        self.run(&format!("{TEST} {options}"), status)
+        self.0.shell(&format!("{TEST} {options}")).expect_status(status)
     }
 
     /// Returns a file of the latest test.
@@ -90,7 +82,7 @@ impl Folder {
     #[track_caller]
     fn assert_found_and_shrunk(&self, options: &str, anomaly: &str) {
         let swarm = "gloomers swarm --quiet --seeds 20 --until-failure --jobs 1 --json swarm.json";
-        let report = self.run(&format!("{swarm} {options}"), 1);
+        let report = self.0.shell(&format!("{swarm} {options}")).expect_status(1);
         let (_, shrunk) = report.split_once("\n  shrunk ").unwrap_or_else(|| panic!("not shrunk: {report}"));
         let shrunk = shrunk.lines().find(|line| line.starts_with("    gloomers test "));
         // Only the JSON report also has the command of the whole test.
@@ -98,7 +90,8 @@ impl Folder {
         let json: serde_json::Value = serde_json::from_slice(&json).expect("the report is JSON");
         let [original, shrunk] = [json["failures"][0]["command"].as_str(), shrunk].map(|command| {
             let command = command.expect("has a command");
-            let replay = self.run(&format!("{command} --quiet --experiments 0 --check-determinism"), 1);
+            let replay =
+                self.0.shell(&format!("{command} --quiet --experiments 0 --check-determinism")).expect_status(1);
             assert!(mentions(&replay, "a second run was identical, byte for byte"), "{replay}");
             self.assert_shown(&replay, anomaly);
             self.count(&[":type :invoke"])
@@ -115,7 +108,7 @@ fn the_tutorial_shows_the_whole_redis_queue() {
 
 #[test]
 fn redis_without_persistence_loses_messages_in_a_kill() {
-    let Some(folder) = Folder::new(NEEDS_REDIS) else { return };
+    let Some(folder) = Examples::new(NEEDS_REDIS) else { return };
     let kill = "[[step]]\nat = \"1s\"\ndo = \"kill n0\"\n";
     fs::write(folder.0.path().join("kill.toml"), kill).expect("write the file");
     let queue = "-w queue --client examples/workloads/redis_queue.py --concurrency 1 --rate 40 --time-limit 2";
@@ -126,16 +119,16 @@ fn redis_without_persistence_loses_messages_in_a_kill() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn redis_keeps_its_messages_if_it_syncs_every_write() {
-    let Some(folder) = Folder::new(NEEDS_REDIS) else { return };
+    let Some(folder) = Examples::new(NEEDS_REDIS) else { return };
     let server = REDIS.replace("redis-server", "redis-server --appendonly yes --appendfsync always");
     let queue = "-w queue --client examples/workloads/redis_queue.py --rate 20 --time-limit 10";
     let kills = "--nemesis kill --nemesis-interval 2 --warm-up 2";
     let is_valid = |seed: &u32| {
-        let output = shell(folder.0.path(), &format!("{TEST} {kills} {queue} {server} --seed {seed}"));
+        let output = folder.0.shell(&format!("{TEST} {kills} {queue} {server} --seed {seed}"));
         assert!(folder.count(&[":f :kill"]) > 0, "seed {seed} has no kill");
         // If the kill comes between a removal and its reply, nobody can tell whether that message was lost.
-        let is_undecided = mentions(&text(&output), "a dequeue with an unknown outcome");
-        assert_eq!(output.status.code(), Some(if is_undecided { 2 } else { 0 }), "seed {seed}: {}", text(&output));
+        let is_undecided = mentions(&output.text, "a dequeue with an unknown outcome");
+        assert_eq!(output.status, if is_undecided { 2 } else { 0 }, "seed {seed}: {}", output.text);
         !is_undecided
     };
     assert_eq!((1..=20).filter(is_valid).take(3).count(), 3);
@@ -144,14 +137,14 @@ fn redis_keeps_its_messages_if_it_syncs_every_write() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn postgres_shows_read_skew_at_read_committed() {
-    let Some(folder) = Folder::new(NEEDS_POSTGRES) else { return };
+    let Some(folder) = Examples::new(NEEDS_POSTGRES) else { return };
     folder.assert_found_and_shrunk(&format!("{BANK} --client-arg read-committed --nemesis none"), "wrong-total");
 }
 
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn postgres_keeps_the_total_at_serializable_for_50_seeds() {
-    let Some(folder) = Folder::new(NEEDS_POSTGRES) else { return };
+    let Some(folder) = Examples::new(NEEDS_POSTGRES) else { return };
     let mut conflicts = 0;
     for seed in 1..=50 {
         folder.test(&format!("{BANK} --client-arg serializable --seed {seed}"), 0);
@@ -163,7 +156,7 @@ fn postgres_keeps_the_total_at_serializable_for_50_seeds() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn a_nats_cluster_loses_nothing_without_faults() {
-    let Some(folder) = Folder::new(NEEDS_NATS) else { return };
+    let Some(folder) = Examples::new(NEEDS_NATS) else { return };
     for seed in 1..=5 {
         folder.test(&format!("{NATS_QUEUE} {THREE_NATS} --time-limit 10 --latency 5 --seed {seed}"), 0);
     }
@@ -172,7 +165,7 @@ fn a_nats_cluster_loses_nothing_without_faults() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn nats_loses_acknowledged_messages_in_a_power_failure() {
-    let Some(folder) = Folder::new(NEEDS_NATS) else { return };
+    let Some(folder) = Examples::new(NEEDS_NATS) else { return };
     let faults = "--time-limit 6 --warm-up 2 --nemesis kill --power-loss";
     folder.assert_found_and_shrunk(&format!("{NATS_QUEUE} {ONE_NATS} {faults}"), "lost");
 }
@@ -180,7 +173,7 @@ fn nats_loses_acknowledged_messages_in_a_power_failure() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn a_redis_lease_has_two_holders_after_a_pause_and_one_without_faults() {
-    let Some(folder) = Folder::new(NEEDS_REDIS) else { return };
+    let Some(folder) = Examples::new(NEEDS_REDIS) else { return };
     let lock = format!("-w mutex --client examples/workloads/redis_lock.py {REDIS} --concurrency 2 --rate 20");
     folder.assert_found_and_shrunk(&format!("{lock} --nemesis pause --latency 0"), "two-holders");
     for seed in 1..=5 {
@@ -192,10 +185,13 @@ fn a_redis_lease_has_two_holders_after_a_pause_and_one_without_faults() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn the_lock_service_has_one_holder_under_partitions_and_kills() {
-    let Some(folder) = Folder::new(NEEDS_GO) else { return };
+    let Some(folder) = Examples::new(NEEDS_GO) else { return };
     let service = built::example("lock_service");
     executables::copy(&service, &folder.0.path().join("service"));
-    folder.run("go build -o client examples/workloads/client.go examples/workloads/lock_service.go", 0);
+    folder
+        .0
+        .shell("go build -o client examples/workloads/client.go examples/workloads/lock_service.go")
+        .expect_status(0);
     let lock = "-w mutex --client ./client --bin ./service --concurrency 3 --rate 20 --time-limit 30 \
                 --client-timeout 0.5 --nemesis partition,kill";
     for seed in 1..=10 {
@@ -228,14 +224,14 @@ const SESSION: &str = r#"
 
 /// Asserts the output of a client that prints `stray` and makes four requests, the last of which times out. Then the
 /// client has a bug within a fifth operation.
-fn assert_helper_follows_the_protocol(folder: &Folder, client: &str, bug: &str) {
+fn assert_helper_follows_the_protocol(folder: &Examples, client: &str, bug: &str) {
     fs::write(folder.0.path().join("input"), SESSION.trim_start()).expect("write the file");
     // The last line is written only after the timeout, and stdin stays open until the client has exited.
     let line = format!(
         "touch output; (cat input; until grep -q 'did not reply' output || [ -e exited ]; do sleep 0.02; done; \
          echo '{{\"type\":\"invoked\"}}'; until [ -e exited ]; do sleep 0.02; done) | ({client} >output; touch exited)"
     );
-    let log = folder.run(&line, 0);
+    let log = folder.0.shell(&line).expect_status(0);
     assert!(log.contains("stray") && log.contains(bug), "{log}");
     let output = fs::read_to_string(folder.0.path().join("output")).expect("read the output");
     let lines = output.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("a line of JSON"));
@@ -247,7 +243,7 @@ fn assert_helper_follows_the_protocol(folder: &Folder, client: &str, bug: &str) 
 
 #[test]
 fn the_python_helper_reports_outcomes_and_crashes_on_a_bug() {
-    let Some(folder) = Folder::new(&[("python3", "python3 --version")]) else { return };
+    let Some(folder) = Examples::new(&[("python3", "python3 --version")]) else { return };
     fs::write(folder.0.path().join("user.py"), PYTHON_USER).expect("write the file");
     assert_helper_follows_the_protocol(&folder, "PYTHONPATH=examples/workloads python3 -B user.py", "KeyError");
 }
@@ -255,9 +251,9 @@ fn the_python_helper_reports_outcomes_and_crashes_on_a_bug() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn the_go_helper_reports_outcomes_and_crashes_on_a_bug() {
-    let Some(folder) = Folder::new(NEEDS_GO) else { return };
+    let Some(folder) = Examples::new(NEEDS_GO) else { return };
     fs::write(folder.0.path().join("user.go"), GO_USER).expect("write the file");
-    folder.run("cp examples/workloads/client.go . && go build -o user client.go user.go", 0);
+    folder.0.shell("cp examples/workloads/client.go . && go build -o user client.go user.go").expect_status(0);
     assert_helper_follows_the_protocol(&folder, "./user", "nil map");
 }
 
@@ -294,7 +290,7 @@ func main() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn etcd_panics_after_a_wiped_disk_but_not_after_a_kill() {
-    let Some(folder) = Folder::new(NEEDS_ETCD) else { return };
+    let Some(folder) = Examples::new(NEEDS_ETCD) else { return };
     let example = "--config examples/workloads/etcd_wipe.test.toml";
     let report = folder.test(example, 255);
     assert!(mentions(&report, "tocommit(") && mentions(&report, "is out of range [lastIndex(0)]"), "{report}");
@@ -304,7 +300,7 @@ fn etcd_panics_after_a_wiped_disk_but_not_after_a_kill() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn etcd_stays_valid_when_a_member_is_removed() {
-    let Some(folder) = Folder::new(NEEDS_ETCD) else { return };
+    let Some(folder) = Examples::new(NEEDS_ETCD) else { return };
     folder.test("--config examples/workloads/etcd_remove.test.toml", 0);
     assert_eq!(folder.count(&[r#"{"n2" :left}"#]), 1);
 }
@@ -312,7 +308,7 @@ fn etcd_stays_valid_when_a_member_is_removed() {
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn etcd_gives_the_lock_of_a_holder_that_is_cut_off_to_another_client() {
-    let Some(folder) = Folder::new(NEEDS_ETCD) else { return };
+    let Some(folder) = Examples::new(NEEDS_ETCD) else { return };
     let example = "--config examples/workloads/etcd_lock.test.toml";
     folder.assert_shown(&folder.test(example, 1), "two-holders");
     let plan = include_str!("../../../examples/workloads/etcd_lock.plan.toml");

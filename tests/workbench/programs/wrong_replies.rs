@@ -3,9 +3,9 @@
 use std::fs;
 
 use serde_json::Value;
-use tempfile::TempDir;
 use test_support::binary::can_trace_python;
 use test_support::prose::mentions;
+use test_support::run::Folder;
 
 use super::SOURCES;
 use super::evidence::{assert_ends, folder};
@@ -14,17 +14,13 @@ const TEST: &str = "test --virtual-time --seed 1 --experiments 0";
 const NODE: &str = "--bin \"$SOURCES/wrong_replies.py\"";
 
 /// Grades the node with these arguments, and returns the folder with every format of the table.
-fn graded(challenge: &str, arguments: &str, status: i32, words: &str) -> TempDir {
+fn graded(challenge: &str, arguments: &str, status: i32, words: &str) -> Folder {
     let folder = folder();
     std::os::unix::fs::symlink(format!("{SOURCES}/wrong_replies.py"), folder.path().join("node.py")).expect("a link");
     fs::write(folder.path().join("list"), format!("{challenge} = ./node.py {arguments}")).expect("write the manifest");
     let files = "--json-file json --junit junit --markdown-file markdown";
     assert_ends(&folder, &format!("challenges --manifest list --only {challenge} {files}"), status, words);
     folder
-}
-
-fn read(folder: &TempDir, name: &str) -> String {
-    fs::read_to_string(folder.path().join(name)).expect("the file was written")
 }
 
 #[test]
@@ -54,7 +50,7 @@ fn a_malformed_reply_ends_a_challenge_at_once_but_leaves_a_plain_test_to_maelstr
     let finding = "`generate_ok` has the key `uid`, not `id`";
     let report = assert_ends(&folder, &format!("{TEST} --challenge 2 {NODE} -- renames"), 1, finding);
     assert!(!mentions(&report, "stopped working") && !mentions(&report, "Maelstrom's rules"), "{report}");
-    assert!(read(&folder, "store/latest/history.txt").lines().count() < 10);
+    assert!(folder.read("store/latest/history.txt").lines().count() < 10);
     assert_ends(&folder, "explain store/latest", 0, finding);
     assert_ends(&folder, "check store/latest", 1, finding);
 
@@ -85,9 +81,9 @@ fn a_broken_rule_is_graded_as_missed_and_is_called_valid_only_after_a_whole_run(
         ("3a", "invents", "reads invent values", "| valid, missed |"),
     ] {
         let folder = graded(challenge, arguments, 1, summary);
-        let line: Value = serde_json::from_str(&read(&folder, "json")).expect("one line of JSON");
+        let line: Value = serde_json::from_str(&folder.read("json")).expect("one line of JSON");
         assert_eq!(line["result"], "missed", "{line}");
-        assert!(read(&folder, "markdown").contains(verdict), "{arguments}");
+        assert!(folder.read("markdown").contains(verdict), "{arguments}");
     }
 }
 
@@ -97,7 +93,7 @@ fn every_format_of_the_grades_has_the_warnings() {
         let warning = "more than once in a read";
         let folder = graded("3a", "repeats", 0, warning);
         for format in ["json", "junit", "markdown"] {
-            assert!(read(&folder, format).contains(warning), "{format}");
+            assert!(folder.read(format).contains(warning), "{format}");
         }
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn failed_run() -> Option<&'static Store> {
         flock(&lock, FlockOperation::LockExclusive).expect("lock the file");
         fs::remove_dir_all(cache.join(name)).ok();
         let folder = tempfile::Builder::new().prefix(name).rand_bytes(0).tempdir_in(cache).expect("create the folder");
-        let store = Store { folder };
+        let store = Store { folder: folder.into() };
         let program = concat!(env!("REPOSITORY"), "/examples/challenges/broadcast_once.py");
         store.test(&FAILURE.replace("PROGRAM", program));
         (store, lock)

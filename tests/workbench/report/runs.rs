@@ -2,6 +2,7 @@
 
 use test_support::binary;
 use test_support::binary::can_trace_python;
+use test_support::run::Folder;
 
 use crate::report::Store;
 use crate::report::browser::Browser;
@@ -36,7 +37,7 @@ fn a_copy_of_the_page_opens_on_the_minimal_test_and_leads_to_the_full_run_and_ba
     if !can_trace_python("the report of a minimal test") {
         return;
     }
-    let store = Store { folder: tempfile::tempdir().expect("a temporary folder") };
+    let store = Store { folder: Folder::new() };
     let options = "test --virtual-time --quiet -w broadcast --node-count 2 --rate 20 --time-limit 2 --seed 1 --bin";
     let mut command = binary::command();
     command.args(options.split(' ')).arg(format!("{PROGRAMS}/broadcast_local.py"));

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use test_support::binary::can_trace_python;
+use test_support::run::Folder;
 
 use crate::report::Store;
 use crate::report::browser::Browser;
@@ -18,7 +19,7 @@ fn open_plan(program: &str, options: &str, plan: &str) -> Option<(Store, Browser
     if !can_trace_python("the diagram of a plan") {
         return None;
     }
-    let store = Store { folder: tempfile::tempdir().expect("a temporary folder") };
+    let store = Store { folder: Folder::new() };
     std::fs::write(store.folder.path().join("plan.toml"), plan).expect("write the plan");
     store.test(&format!("{options} --bin '{PROGRAMS}/{program}' --node-count 2 --seed 1 --scenario plan.toml"));
     let browser = open_report(&store)?;

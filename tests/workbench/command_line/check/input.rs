@@ -1,18 +1,16 @@
 //! `gloomers check` either honors or rejects every field and option, and never passes a history that it did not check.
 
 use std::fs;
-use std::io::Write as _;
-use std::process::Stdio;
 
-use test_support::binary;
+use test_support::run::{Folder, Outcome};
 
-use super::{BAD_ARGUMENTS, gloomers, mentions, run};
+use super::{BAD_ARGUMENTS, mentions, run};
 
 /// Checks a history written in shorthand: `process type f value`, then any other fields, as in `0 ok read 3 :key 1`.
 ///
 /// A value of `_` omits `:value`. If a completion has no invocation, one is inserted with the same fields, except for
 /// the result of a read.
-fn check(ops: &[&str], arguments: &str) -> (i32, String) {
+fn check(ops: &[&str], arguments: &str) -> Outcome {
     let (mut lines, mut open) = (Vec::new(), Vec::new());
     for op in ops {
         let [process, kind, f, rest] = op.splitn(4, ' ').collect::<Vec<_>>()[..] else { panic!("{op}") };
@@ -34,7 +32,7 @@ fn check(ops: &[&str], arguments: &str) -> (i32, String) {
 
 #[track_caller]
 fn assert_check(ops: &[&str], arguments: &str, status: i32, expected: &str) {
-    let (actual, output) = check(ops, arguments);
+    let Outcome { status: actual, text: output, .. } = check(ops, arguments);
     assert!(actual == status && mentions(&output, expected), "{ops:?} {arguments}: status {actual}\n{output}");
     assert_eq!(output.contains("Everything looks good"), status == 0, "{output}");
 }
@@ -70,7 +68,7 @@ fn a_history_in_which_nothing_is_read_is_unknown() {
     }
     assert_check(&["0 ok write 1", "0 ok read nil"], "lin-kv", 2, "every successful read returned nil");
     assert_check(&["0 ok write 1", "0 ok read nil"], "lin-kv --strict", 1, "found a key missing");
-    let (_, json) = check(&["0 ok write 1"], "lin-kv --json");
+    let json = check(&["0 ok write 1"], "lin-kv --json").text;
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert!(json["valid"] == "unknown" && json["workload"]["valid"] == true, "{json}");
 }
@@ -178,7 +176,7 @@ fn a_session_guarantee_is_checked_even_without_dependencies_between_transactions
         assert_check(&["0 ok txn [[:r 1 nil]]"], &with_model, 2, "no operation depends on another");
     }
     let aborted = ["0 fail txn [[:append 1 1]]", "1 ok txn [[:r 1 [1]]]"];
-    let (status, output) = check(&aborted, "txn-list-append --consistency-models sequential");
+    let Outcome { status, text: output, .. } = check(&aborted, "txn-list-append --consistency-models sequential");
     assert!(status == 1 && output.contains("G1a") && !output.contains("empty-transaction-graph"), "{output}");
 }
 
@@ -196,13 +194,13 @@ fn an_add_that_never_completed_may_or_may_not_count() {
 
 #[test]
 fn a_test_reports_which_models_it_does_not_check() {
-    let store = tempfile::tempdir().expect("a temporary folder");
+    let store = Folder::new();
     for (workload, note) in
         [("txn-list-append", "causal is only partially checked"), ("echo", "the consistency model has no effect")]
     {
         let line = format!("test -w {workload} --virtual-time --seed 1 --time-limit 3 --consistency-models causal");
-        let (status, output) = gloomers(store.path(), &line.split(' ').collect::<Vec<_>>());
-        assert!(status == Some(0) && mentions(&output, note), "{output}");
+        let Outcome { status, text: output, .. } = store.run(&line);
+        assert!(status == 0 && mentions(&output, note), "{output}");
     }
 }
 
@@ -221,7 +219,7 @@ fn an_unused_option_or_field_gets_a_note() {
         0,
         ":time goes backward at 1 of",
     );
-    let (_, output) = check(&["0 ok write 1", "0 ok read 1"], "lin-kv --strict --check-timeout 5 --initial-value 0");
+    let output = check(&["0 ok write 1", "0 ok read 1"], "lin-kv --strict --check-timeout 5 --initial-value 0").text;
     assert!(!output.contains("note") && !output.contains("results"), "{output}");
 }
 
@@ -248,35 +246,28 @@ fn the_statistics_rule_is_reported_separately_and_can_be_disabled() {
     assert_check(&refused, "lin-kv --no-stats", 0, "statistics rule was not applied");
     assert_check(&refused[..2], "lin-kv", 1, "The history is linearizable, but");
     assert_check(&refused[..2], "lin-kv --no-stats", 0, "no read or cas succeeded");
-    let (status, output) = check(&[&refused[..], &["0 ok read 2"]].concat(), "lin-kv");
+    let Outcome { status, text: output, .. } = check(&[&refused[..], &["0 ok read 2"]].concat(), "lin-kv");
     assert!(status == 1 && !mentions(&output, "is linearizable"), "{output}");
 }
 
 #[test]
 fn each_history_gets_a_verdict_and_the_worst_determines_the_exit_code() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = Folder::new();
     let history = |read: i64| format!("0 :invoke :write 1\r0 :ok :write 1\r0 :invoke :read nil\r0 :ok :read {read}\r");
     for (name, text) in [("good", history(1)), ("bad", history(2)), ("open", "0 :invoke :read nil".to_owned())] {
         fs::write(folder.path().join(name), text).expect("a file");
     }
     let run = |arguments: &str| {
-        let mut command = binary::command();
-        command.args(["check", "-w", "lin-kv"]).args(arguments.split(' ')).current_dir(folder.path());
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("gloomers starts");
-        // The pipe may be closed already if the command does not read it.
-        child.stdin.take().expect("a pipe").write_all(history(2).as_bytes()).ok();
-        let output = child.wait_with_output().expect("gloomers exits");
-        (
-            output.status.code().expect("gloomers is not killed by a signal"),
-            String::from_utf8(output.stdout).expect("UTF-8"),
-        )
+        let mut command = folder.command();
+        command.args(["check", "-w", "lin-kv"]).args(arguments.split(' '));
+        Outcome::with_input(&mut command, history(2).as_bytes())
     };
     for (arguments, expected) in [("good good", 0), ("good open", 2), ("bad open good", 1), ("-", 1), ("- -", 254)] {
-        assert_eq!(run(arguments).0, expected, "{arguments}");
+        assert_eq!(run(arguments).status, expected, "{arguments}");
     }
-    let (status, output) = run("good absent -");
+    let Outcome { status, stdout: output, .. } = run("good absent -");
     assert!(status == BAD_ARGUMENTS && output.ends_with("good\tvalid\nabsent\tnot checked\n-\tinvalid\n"), "{output}");
-    let (_, output) = run("--json bad good");
+    let output = run("--json bad good").stdout;
     let verdict = |line| {
         let json: serde_json::Value = serde_json::from_str(line).expect("JSON");
         format!("{} {}", json["gloomers"]["history"], json["valid"])
@@ -304,7 +295,7 @@ fn a_valid_history_of_register_transactions_says_what_was_not_checked() {
     let ops = [(0, "w"), (0, "r"), (1, "r")].into_iter().enumerate();
     let ops: Vec<_> =
         ops.map(|(time, (by, f))| format!("{{:process {by} :type :ok :value [[:{f} 7 1]] :time {time}}}")).collect();
-    let (status, output) = run(&[&ops.concat()], "HISTORY -w txn-rw-register");
+    let Outcome { status, text: output, .. } = run(&[&ops.concat()], "HISTORY -w txn-rw-register");
     assert!(status == 0 && !mentions(&output, "goes backward"), "{output}");
     assert!(mentions(&output, "has no invocations") && mentions(&output, "can miss an anomaly"), "{output}");
 }
@@ -317,7 +308,7 @@ fn a_history_whose_verdict_depends_on_its_order_needs_a_choice() {
         });
         let entries: Vec<_> = entries.collect();
         let entries: Vec<_> = entries.iter().map(String::as_str).collect();
-        ["", "--order file", "--order time"].map(|order| check(&entries, &format!("lin-kv {order}")).0)
+        ["", "--order file", "--order time"].map(|order| check(&entries, &format!("lin-kv {order}")).status)
     };
     let first = (0, "write 1", 1, 2);
     assert_eq!(verdicts(&[first, (0, "read 1", 6, 7), (1, "write 2", 3, 4)]), [BAD_ARGUMENTS, 0, 1]);
@@ -329,7 +320,7 @@ fn a_history_whose_verdict_depends_on_its_order_needs_a_choice() {
 
 #[test]
 fn a_folder_of_maelstrom_is_checked_with_the_options_in_its_log() {
-    let store = tempfile::tempdir().expect("a temporary folder");
+    let store = Folder::new();
     let folder = store.path().join("txn-rw-register/20260102T030405.678Z");
     fs::create_dir_all(&folder).expect("the folder is writable");
     let write = |name: &str, text: &str| fs::write(folder.join(name), text).expect("the folder is writable");
@@ -351,7 +342,7 @@ fn a_folder_of_maelstrom_is_checked_with_the_options_in_its_log() {
         (" ".repeat(64 << 10) + &weak, 1, "so strict-serializable was checked"),
     ] {
         write("jepsen.log", &log);
-        let (actual, output) = gloomers(&folder, &["check", "."]);
-        assert!(actual == Some(status) && mentions(&output, phrase), "{}\n{output}", log.trim());
+        let Outcome { status: actual, text: output, .. } = Folder::existing(&folder).run("check .");
+        assert!(actual == status && mentions(&output, phrase), "{}\n{output}", log.trim());
     }
 }

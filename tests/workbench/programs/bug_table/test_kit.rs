@@ -6,6 +6,7 @@ use gossip_gloomers::prelude::*;
 use gossip_gloomers::simulation::Simulation;
 use serde_json::json;
 use test_support::binary::can_trace_python;
+use test_support::run::Outcome;
 
 use super::{BUGS, Checkout};
 
@@ -65,6 +66,6 @@ fn the_test_kit_fails_a_saved_test_until_the_fix_with_or_without_a_timer() {
     assert_eq!([verdicts::<Sender<false, 0>>(checkout), verdicts::<Sender<false, 1000>>(checkout)], ["failed"; 2]);
     assert_eq!([verdicts::<Sender<true, 0>>(checkout), verdicts::<Sender<true, 1000>>(checkout)], ["passed"; 2]);
     // The built-in node would pass.
-    let (status, text) = super::run(checkout.folder.path(), "gloomers regress kept");
+    let Outcome { status, text, .. } = super::run(checkout.folder.path(), "gloomers regress kept");
     assert!(status == 254 && super::mentions(&text, "saved with --bin"), "{text}");
 }
