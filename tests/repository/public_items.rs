@@ -382,7 +382,7 @@ fn the_public_items_match_the_list() {
         writeln!(found, "{}", line.trim_start_matches("::")).expect("writing to a String cannot fail");
     }
     let list = Path::new(ROOT).join("tests/repository/public_items.txt");
-    if std::env::var_os("GOLDEN").is_some_and(|mode| mode == "write") {
+    if test_support::golden::is_writing() {
         std::fs::write(&list, found).expect("writable");
         return;
     }

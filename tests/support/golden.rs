@@ -1,8 +1,7 @@
-//! Compares output with one section of a golden file. `GOLDEN=write` rewrites that section instead.
+//! Compares output with a golden file, or with one section of it. `GOLDEN=write` rewrites the expected text instead.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 
 use rustix::fs::{FlockOperation, flock};
@@ -10,29 +9,64 @@ use rustix::fs::{FlockOperation, flock};
 /// Starts a section, and is followed by the section's name on the same line.
 const HEADING: &str = "\n#### case ";
 
+/// Returns whether this run rewrites the golden files instead of comparing them.
+pub fn is_writing() -> bool {
+    std::env::var_os("GOLDEN").is_some_and(|mode| mode == "write")
+}
+
+/// Asserts that the whole file holds `actual`.
+#[track_caller]
+pub fn assert_file(path: &Path, actual: &str) {
+    if is_writing() {
+        std::fs::write(path, actual).expect("the file is writable");
+        return;
+    }
+    assert_same_text(actual, &read(path), &path.display().to_string());
+}
+
 /// Asserts that the section `case` of the file holds `actual`.
 #[track_caller]
 pub fn assert_section(path: &Path, case: &str, actual: &str) {
     assert!(!actual.contains(HEADING), "{case}: the output contains a heading");
-    let writes = std::env::var_os("GOLDEN").is_some_and(|mode| mode == "write");
-    let file = File::options().read(true).append(writes).create(writes).open(path);
-    let mut file = file.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    if writes {
-        // Other tests rewrite other sections at the same time.
-        flock(&file, FlockOperation::LockExclusive).expect("lock the file");
+    if is_writing() {
+        write_section(path, case, actual);
+        return;
     }
-    let mut text = String::new();
-    file.read_to_string(&mut text).expect("the file is text");
-    let mut sections: BTreeMap<_, _> = text.split(HEADING).filter_map(|section| section.split_once('\n')).collect();
-    if writes {
-        sections.insert(case, actual);
-        let text: String = sections.into_iter().flat_map(|(case, text)| [HEADING, case, "\n", text]).collect();
-        return std::fs::write(path, text).expect("the file is writable");
-    }
+
+    let text = read(path);
     let place = format!("{}, case {case}", path.display());
-    let expected = *sections.get(case).unwrap_or_else(|| panic!("{place} is missing"));
-    for (number, (actual, expected)) in (1..).zip(actual.lines().zip(expected.lines())) {
-        assert_eq!(actual, expected, "{place}, line {number}");
+    let Some(expected) = sections(&text).remove(case) else { panic!("{place} is missing") };
+    assert_same_text(actual, expected, &place);
+}
+
+/// Adds or replaces one section. Creates the file if necessary.
+fn write_section(path: &Path, case: &str, contents: &str) {
+    // Other tests rewrite other sections at the same time. The lock lasts until `file` is dropped.
+    let file = File::options().append(true).create(true).open(path).expect("the file is writable");
+    flock(&file, FlockOperation::LockExclusive).expect("lock the file");
+
+    let old_text = read(path);
+    let mut sections = sections(&old_text);
+    sections.insert(case, contents);
+    let new_text: String = sections.into_iter().flat_map(|(name, text)| [HEADING, name, "\n", text]).collect();
+    std::fs::write(path, new_text).expect("the file is writable");
+}
+
+fn read(path: &Path) -> String {
+    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// Returns the contents of each section by its name.
+fn sections(text: &str) -> BTreeMap<&str, &str> {
+    text.split(HEADING).filter_map(|section| section.split_once('\n')).collect()
+}
+
+/// Asserts that two texts are equal. A failure shows the first line that differs.
+#[track_caller]
+fn assert_same_text(actual: &str, expected: &str, place: &str) {
+    const ADVICE: &str = "rerun with GOLDEN=write to accept the change";
+    for (number, (actual_line, expected_line)) in (1..).zip(actual.lines().zip(expected.lines())) {
+        assert_eq!(actual_line, expected_line, "{place}, line {number}; {ADVICE}");
     }
-    assert_eq!(actual, expected, "{place}");
+    assert_eq!(actual, expected, "{place}; {ADVICE}");
 }

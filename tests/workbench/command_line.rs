@@ -117,10 +117,7 @@ fn the_documented_options_match_the_help_of_every_command() {
     ];
     let sections = commands.map(|command| format!("\n## gloomers {command}\n\n```text\n{}```\n", help(command)));
     let expected = format!("# Options\n\nThis page shows the `--help` output of each command.\n{}", sections.concat());
-    if std::env::var_os("GOLDEN").is_some_and(|value| value == "write") {
-        std::fs::write(path, &expected).expect("the file is writable");
-    }
-    assert!(std::fs::read_to_string(path).is_ok_and(|text| text == expected), "{path} is stale; set GOLDEN=write");
+    test_support::golden::assert_file(path.as_ref(), &expected);
 }
 
 #[test]

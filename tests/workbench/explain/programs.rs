@@ -156,7 +156,7 @@ fn assert_explained_line_by_line(programs: &[BuggyProgram]) {
 #[test]
 fn a_broken_program_is_explained_line_by_line() {
     // One command regenerates all the expected texts.
-    let is_writing = env::var_os("GOLDEN").is_some_and(|mode| mode == "write");
+    let is_writing = test_support::golden::is_writing();
     assert_explained_line_by_line(if is_writing { &BROKEN } else { &BROKEN[..1] });
 }
 

@@ -143,10 +143,6 @@ fn messages_match_the_transcripts() {
             }
         }
 
-        if std::env::var_os("GOLDEN").is_some_and(|value| value == "write") {
-            std::fs::write(&path, actual).expect("writable");
-        } else {
-            assert_eq!(actual, expected, "{}", path.display());
-        }
+        test_support::golden::assert_file(&path, &actual);
     }
 }

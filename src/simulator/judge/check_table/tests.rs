@@ -94,9 +94,5 @@ fn assert_in_manual(head: &str, table: &str) {
     let (before, rest) = page.split_once(head).expect("the page has the table");
     let (_, after) = rest.split_once("\n\n").expect("text follows the table");
     let expected = format!("{before}{table}\n\n{after}");
-    if std::env::var_os("GOLDEN").is_some_and(|mode| mode == "write") {
-        std::fs::write(&path, expected).expect("the page is writable");
-    } else {
-        assert!(page == expected, "docs/verdicts.md is out of date; run this test with GOLDEN=write");
-    }
+    test_support::golden::assert_file(&path, &expected);
 }
