@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::random::Random;
+use fastrand::Rng;
 
 /// The type, function and value of a history entry.
 pub(crate) struct Entry {
@@ -18,10 +18,10 @@ pub(crate) trait Database {
     type Request;
 
     /// Generates the next operation, and returns it with its invocation.
-    fn invoke(&mut self, random: &mut Random) -> (Self::Request, Entry);
+    fn invoke(&mut self, random: &mut Rng) -> (Self::Request, Entry);
 
     /// Executes an operation, and returns its completion.
-    fn execute(&mut self, request: Self::Request, random: &mut Random) -> Entry;
+    fn execute(&mut self, request: Self::Request, random: &mut Rng) -> Entry;
 }
 
 enum Client<R> {
@@ -33,7 +33,7 @@ enum Client<R> {
 /// Returns the text of a `history.edn`. In each step, the database executes the operation of a random client, or that
 /// client receives its reply and invokes its next operation at once. All clients are therefore busy at all times.
 pub(crate) fn history(mut database: impl Database, operations: u32, clients: usize) -> String {
-    let mut random = Random(1);
+    let mut random = Rng::with_seed(1);
     let mut threads: Vec<_> = (0..clients).map(|process| (process, Client::Idle)).collect();
     let (mut text, mut index, mut invoked, mut completed) = (String::new(), 0_u64, 0, 0);
     let mut record = |process: usize, Entry { kind, f, value }: &Entry| {
@@ -43,7 +43,7 @@ pub(crate) fn history(mut database: impl Database, operations: u32, clients: usi
         index += 1;
     };
     while completed < operations {
-        let (process, client) = &mut threads[random.below(clients)];
+        let (process, client) = &mut threads[random.usize(..clients)];
         match std::mem::replace(client, Client::Idle) {
             Client::Idle => {}
             Client::Invoked(request) => {

@@ -1,7 +1,8 @@
 //! A strictly serializable database of lists, with transactions of one to four reads and appends.
 
+use fastrand::Rng;
+
 use crate::clients::{Database, Entry};
-use crate::random::Random;
 
 /// The number of keys that are in use at a time.
 const ACTIVE_KEYS: usize = 10;
@@ -31,9 +32,9 @@ impl Lists {
         Self { elements: vec![Vec::new(); ACTIVE_KEYS], active: std::array::from_fn(|key| (key, 0)), has_stale_reads }
     }
 
-    fn step(&mut self, random: &mut Random) -> Step {
-        let active = &mut self.active[random.below(ACTIVE_KEYS)];
-        if random.chance(50) {
+    fn step(&mut self, random: &mut Rng) -> Step {
+        let active = &mut self.active[random.usize(..ACTIVE_KEYS)];
+        if random.bool() {
             return (active.0, None);
         }
         active.1 += 1;
@@ -62,14 +63,14 @@ fn entry(kind: &'static str, steps: impl Iterator<Item = String>) -> Entry {
 impl Database for Lists {
     type Request = Vec<Step>;
 
-    fn invoke(&mut self, random: &mut Random) -> (Vec<Step>, Entry) {
-        let steps: Vec<_> = (0..=random.below(4)).map(|_| self.step(random)).collect();
+    fn invoke(&mut self, random: &mut Rng) -> (Vec<Step>, Entry) {
+        let steps: Vec<_> = (0..=random.usize(..4)).map(|_| self.step(random)).collect();
         let invocation = entry("invoke", steps.iter().map(|step| step_to_edn(*step, &[])));
         (steps, invocation)
     }
 
-    fn execute(&mut self, steps: Vec<Step>, random: &mut Random) -> Entry {
-        let is_stale = self.has_stale_reads && steps.len() == 1 && random.below(STALE_INTERVAL) == 0;
+    fn execute(&mut self, steps: Vec<Step>, random: &mut Rng) -> Entry {
+        let is_stale = self.has_stale_reads && steps.len() == 1 && random.usize(..STALE_INTERVAL) == 0;
         let missed = if is_stale { MISSED_ELEMENTS } else { 0 };
         let results = steps.into_iter().map(|(key, element)| {
             let list = &mut self.elements[key];

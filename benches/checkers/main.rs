@@ -18,7 +18,6 @@ mod models;
 #[expect(dead_code, reason = "this benchmark builds no node")]
 #[path = "../programs.rs"]
 mod programs;
-mod random;
 mod register;
 mod sets;
 

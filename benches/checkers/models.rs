@@ -1,7 +1,8 @@
 //! A correct lock, queue and bank. Some operations time out after they have taken effect.
 
+use fastrand::Rng;
+
 use crate::clients::{Database, Entry};
-use crate::random::Random;
 
 /// The percentage of operations that time out.
 pub(crate) const TIMEOUT_PERCENT: usize = 5;
@@ -10,8 +11,8 @@ fn entry(kind: &'static str, f: &'static str, value: &str) -> Entry {
     Entry { kind, f, value: value.to_owned() }
 }
 
-fn outcome(random: &mut Random) -> &'static str {
-    if random.chance(TIMEOUT_PERCENT) { "info" } else { "ok" }
+fn outcome(random: &mut Rng) -> &'static str {
+    if random.usize(..100) < TIMEOUT_PERCENT { "info" } else { "ok" }
 }
 
 /// One lock, which any client may release.
@@ -24,12 +25,12 @@ impl Database for Lock {
     /// The operation's function.
     type Request = &'static str;
 
-    fn invoke(&mut self, random: &mut Random) -> (&'static str, Entry) {
-        let f = ["acquire", "release"][random.below(2)];
+    fn invoke(&mut self, random: &mut Rng) -> (&'static str, Entry) {
+        let f = ["acquire", "release"][random.usize(..2)];
         (f, entry("invoke", f, "nil"))
     }
 
-    fn execute(&mut self, f: &'static str, random: &mut Random) -> Entry {
+    fn execute(&mut self, f: &'static str, random: &mut Rng) -> Entry {
         let is_legal = self.is_held == (f == "release");
         self.is_held ^= is_legal;
         entry(if is_legal { outcome(random) } else { "fail" }, f, "nil")
@@ -53,14 +54,14 @@ impl Database for Queue {
     /// The operation's function, and the message of an enqueue.
     type Request = (&'static str, u32);
 
-    fn invoke(&mut self, random: &mut Random) -> (Self::Request, Entry) {
+    fn invoke(&mut self, random: &mut Rng) -> (Self::Request, Entry) {
         self.left -= 1;
-        let f = if self.left == 0 { "drain" } else { ["enqueue", "enqueue", "dequeue"][random.below(3)] };
+        let f = if self.left == 0 { "drain" } else { ["enqueue", "enqueue", "dequeue"][random.usize(..3)] };
         let value = if f == "enqueue" { self.left.to_string() } else { "nil".to_owned() };
         ((f, self.left), entry("invoke", f, &value))
     }
 
-    fn execute(&mut self, (f, message): Self::Request, random: &mut Random) -> Entry {
+    fn execute(&mut self, (f, message): Self::Request, random: &mut Rng) -> Entry {
         match f {
             "enqueue" => {
                 self.messages.push(message);
@@ -83,12 +84,12 @@ impl Database for Bank {
     /// The source and the destination of a transfer, or `None` for a read.
     type Request = Option<[usize; 2]>;
 
-    fn invoke(&mut self, random: &mut Random) -> (Self::Request, Entry) {
-        let accounts = random.chance(50).then(|| [(); 2].map(|()| random.below(self.0.len())));
+    fn invoke(&mut self, random: &mut Rng) -> (Self::Request, Entry) {
+        let accounts = random.bool().then(|| [(); 2].map(|()| random.usize(..self.0.len())));
         (accounts, accounts.map_or_else(|| entry("invoke", "read", "nil"), |accounts| transfer("invoke", accounts)))
     }
 
-    fn execute(&mut self, accounts: Self::Request, random: &mut Random) -> Entry {
+    fn execute(&mut self, accounts: Self::Request, random: &mut Rng) -> Entry {
         let Some([from, to]) = accounts else { return entry(outcome(random), "read", &format!("{:?}", self.0)) };
         if self.0[from] == 0 {
             return transfer("fail", [from, to]);

@@ -1,7 +1,8 @@
 //! A linearizable register with reads, writes and compare-and-set operations, some of which time out.
 
+use fastrand::Rng;
+
 use crate::clients::{Database, Entry};
-use crate::random::Random;
 
 /// The number of distinct values. With few values, many orders of the operations look alike.
 const VALUES: usize = 5;
@@ -50,25 +51,25 @@ impl Register {
 impl Database for Register {
     type Request = Request;
 
-    fn invoke(&mut self, random: &mut Random) -> (Request, Entry) {
+    fn invoke(&mut self, random: &mut Rng) -> (Request, Entry) {
         self.invoked += 1;
-        let (from, to) = (random.below(VALUES), random.below(VALUES));
+        let (from, to) = (random.usize(..VALUES), random.usize(..VALUES));
         let request = if self.stale_after.is_some_and(|[write, _]| self.invoked == write) {
             Request::Write(STALE)
         } else {
-            [Request::Read, Request::Write(to), Request::Cas(from, to)][random.below(3)]
+            [Request::Read, Request::Write(to), Request::Cas(from, to)][random.usize(..3)]
         };
         (request, request.entry("invoke", None))
     }
 
-    fn execute(&mut self, request: Request, random: &mut Random) -> Entry {
-        let times_out = !matches!(request, Request::Write(STALE)) && random.chance(self.timeout_percent);
+    fn execute(&mut self, request: Request, random: &mut Rng) -> Entry {
+        let times_out = !matches!(request, Request::Write(STALE)) && random.usize(..100) < self.timeout_percent;
         let (is_legal, next) = match request {
             Request::Read => (true, self.value),
             Request::Write(value) => (true, Some(value)),
             Request::Cas(from, to) => (self.value == Some(from), Some(to)),
         };
-        if is_legal && (!times_out || random.chance(50)) {
+        if is_legal && (!times_out || random.bool()) {
             self.value = next;
         }
         if times_out {

@@ -1,7 +1,8 @@
 //! A database of many small sets, each under its own key. Only other tools write such histories.
 
+use fastrand::Rng;
+
 use crate::clients::{Database, Entry};
-use crate::random::Random;
 
 /// The number of operations on each key. Adds and reads alternate.
 const OPERATIONS_PER_KEY: usize = 20;
@@ -36,14 +37,14 @@ impl Database for Sets {
     /// The operation's sequence number, which determines its key, its function and its element.
     type Request = usize;
 
-    fn invoke(&mut self, _: &mut Random) -> (usize, Entry) {
+    fn invoke(&mut self, _: &mut Rng) -> (usize, Entry) {
         let sequence = self.invoked;
         self.invoked += 1;
         self.elements.resize(sequence / OPERATIONS_PER_KEY + 1, Vec::new());
         (sequence, entry("invoke", sequence, "nil"))
     }
 
-    fn execute(&mut self, sequence: usize, _: &mut Random) -> Entry {
+    fn execute(&mut self, sequence: usize, _: &mut Rng) -> Entry {
         let set = &mut self.elements[sequence / OPERATIONS_PER_KEY];
         if self.loses_elements && sequence % (LOSS_INTERVAL * OPERATIONS_PER_KEY) == OPERATIONS_PER_KEY / 2 {
             set.clear();

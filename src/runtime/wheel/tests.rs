@@ -2,6 +2,7 @@
 
 use super::{MAX_RESCAN, Wheel};
 use crate::time::{Duration, Time};
+use fastrand::Rng;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,42 +43,25 @@ impl CheckedWheel {
     }
 }
 
-/// The `SplitMix64` generator (Steele, Lea and Flood 2014), used for schedules that are too long for proptest to
-/// shrink.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-
-    /// Returns a number of at most `bits` bits. Every bit length is equally likely.
-    fn with_random_bit_length(&mut self, bits: u64) -> u64 {
-        let size = self.below(bits + 1);
-        if size == 0 { 0 } else { self.next() >> (64 - size) }
-    }
+/// Returns a duration whose nanoseconds have at most `max_bits` bits. Every bit length is equally likely.
+fn random_duration(random: &mut Rng, max_bits: u64) -> Duration {
+    let bits = random.u64(..=max_bits);
+    if bits == 0 { Duration::ZERO } else { Duration::from_nanos(random.u64(..) >> (64 - bits)) }
 }
 
 /// Runs `ops` random operations. Timer delays have up to `delay_bits` bits and clock jumps up to `jump_bits`. One in
 /// `past_one_in` deadlines is in the past.
 fn long_schedule(seed: u64, ops: u32, delay_bits: u64, jump_bits: u64, past_one_in: u64) {
-    let mut random = Random(seed);
+    let mut random = Rng::with_seed(seed);
     let mut checked = CheckedWheel::default();
     for _ in 0..ops {
-        if random.below(2) == 0 {
-            let delay = Duration::from_nanos(random.with_random_bit_length(delay_bits));
-            let at = if random.below(past_one_in) == 0 { checked.now - delay } else { checked.now + delay };
+        if random.bool() {
+            let delay = random_duration(&mut random, delay_bits);
+            let at = if random.u64(..past_one_in) == 0 { checked.now - delay } else { checked.now + delay };
             checked.arm(at);
         } else {
-            let jump = Duration::from_nanos(random.with_random_bit_length(jump_bits));
-            let limit = usize::try_from(random.below(4)).expect("a small number");
+            let jump = random_duration(&mut random, jump_bits);
+            let limit = random.usize(..4);
             checked.pop(checked.now + jump, limit);
         }
     }
@@ -189,20 +173,20 @@ fn an_incorrect_length_fails_an_assertion() {
 proptest! {
     #[test]
     fn canceling_entries_keeps_the_order_of_the_others(seed: u64, bits in 1..40_u64) {
-        let mut random = Random(seed);
+        let mut random = Rng::with_seed(seed);
         let mut wheel = Wheel::new();
         let mut model = BTreeMap::new();
         let mut now = Time::ZERO;
 
         for number in 0..5_000 {
-            let span = Duration::from_nanos(random.with_random_bit_length(bits));
-            match random.below(6) {
+            let span = random_duration(&mut random, bits);
+            match random.u64(..6) {
                 choice @ 0..3 => {
                     let at = if choice == 0 { now - span } else { now + span };
                     model.insert((at, number), wheel.arm_with_key(at, number));
                 }
                 3 | 4 => {
-                    let position = usize::try_from(random.below(20)).expect("a small number");
+                    let position = random.usize(..20);
                     if let Some((&entry, &key)) = model.iter().nth(position) {
                         wheel.cancel(key);
                         model.remove(&entry);
