@@ -24,45 +24,72 @@ pub(crate) trait Database {
     fn execute(&mut self, request: Self::Request, random: &mut Rng) -> Entry;
 }
 
-enum Client<R> {
+/// The time between two entries of a history.
+const ENTRY_INTERVAL_NS: u64 = 1_000_000;
+
+struct Client<R> {
+    /// The number under which the history knows this client.
+    process: usize,
+    phase: Phase<R>,
+}
+
+/// The progress of a client's current operation.
+enum Phase<R> {
     Idle,
     Invoked(R),
     Executed(Entry),
 }
 
+#[derive(Default)]
+struct HistoryWriter {
+    text: String,
+    next_index: u64,
+}
+
+impl HistoryWriter {
+    fn record(&mut self, process: usize, entry: &Entry) {
+        let Entry { kind, f, value } = entry;
+        let index = self.next_index;
+        let time = index * ENTRY_INTERVAL_NS;
+        writeln!(
+            self.text,
+            "{{:index {index}, :time {time}, :type :{kind}, :process {process}, :f :{f}, :value {value}}}"
+        )
+        .expect("writing to a String cannot fail");
+        self.next_index += 1;
+    }
+}
+
 /// Returns the text of a `history.edn`. In each step, the database executes the operation of a random client, or that
 /// client receives its reply and invokes its next operation at once. All clients are therefore busy at all times.
-pub(crate) fn history(mut database: impl Database, operations: u32, clients: usize) -> String {
+pub(crate) fn history(mut database: impl Database, operations: u32, client_count: usize) -> String {
     let mut random = Rng::with_seed(1);
-    let mut threads: Vec<_> = (0..clients).map(|process| (process, Client::Idle)).collect();
-    let (mut text, mut index, mut invoked, mut completed) = (String::new(), 0_u64, 0, 0);
-    let mut record = |process: usize, Entry { kind, f, value }: &Entry| {
-        let time = index * 1_000_000;
-        writeln!(text, "{{:index {index}, :time {time}, :type :{kind}, :process {process}, :f :{f}, :value {value}}}")
-            .expect("writing to a String cannot fail");
-        index += 1;
-    };
+    let mut clients: Vec<_> = (0..client_count).map(|process| Client { process, phase: Phase::Idle }).collect();
+    let mut history = HistoryWriter::default();
+    let mut invoked = 0;
+    let mut completed = 0;
+
     while completed < operations {
-        let (process, client) = &mut threads[random.usize(..clients)];
-        match std::mem::replace(client, Client::Idle) {
-            Client::Idle => {}
-            Client::Invoked(request) => {
-                *client = Client::Executed(database.execute(request, &mut random));
-                continue;
-            }
-            Client::Executed(completion) => {
-                record(*process, &completion);
+        let client = &mut clients[random.usize(..client_count)];
+        match std::mem::replace(&mut client.phase, Phase::Idle) {
+            Phase::Idle => {}
+            Phase::Invoked(request) => client.phase = Phase::Executed(database.execute(request, &mut random)),
+            Phase::Executed(completion) => {
+                history.record(client.process, &completion);
                 completed += 1;
                 // As in Jepsen, a client continues as a new process after a timeout.
-                *process += if completion.kind == "info" { clients } else { 0 };
+                if completion.kind == "info" {
+                    client.process += client_count;
+                }
             }
         }
-        if invoked < operations {
+
+        if matches!(client.phase, Phase::Idle) && invoked < operations {
             let (request, invocation) = database.invoke(&mut random);
-            record(*process, &invocation);
+            history.record(client.process, &invocation);
             invoked += 1;
-            *client = Client::Invoked(request);
+            client.phase = Phase::Invoked(request);
         }
     }
-    text
+    history.text
 }

@@ -16,67 +16,95 @@ const STALE_INTERVAL: usize = 100;
 /// The number of elements that a stale list lacks.
 const MISSED_ELEMENTS: usize = 3;
 
-/// A key, and the element to append to it or `None` for a read.
-type Step = (usize, Option<usize>);
+/// The maximum number of steps in a transaction.
+const MAX_STEPS: usize = 4;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Step {
+    Read { key: usize },
+    Append { key: usize, element: usize },
+}
+
+impl Step {
+    /// Formats the step. `seen` is the result of a read.
+    fn to_edn(self, seen: &[usize]) -> String {
+        match self {
+            Self::Append { key, element } => format!("[:append {key} {element}]"),
+            Self::Read { key } if seen.is_empty() => format!("[:r {key} nil]"),
+            Self::Read { key } => format!("[:r {key} {seen:?}]").replace(',', ""),
+        }
+    }
+}
+
+/// A key that new transactions may use.
+struct ActiveKey {
+    key: usize,
+    /// The number of appends that were invoked on the key.
+    appends: usize,
+}
 
 pub(crate) struct Lists {
     /// The elements of each key.
     elements: Vec<Vec<usize>>,
-    /// The keys in use, each with the number of appends that were invoked on it.
-    active: [(usize, usize); ACTIVE_KEYS],
+    active: [ActiveKey; ACTIVE_KEYS],
     has_stale_reads: bool,
 }
 
 impl Lists {
     pub(crate) fn new(has_stale_reads: bool) -> Self {
-        Self { elements: vec![Vec::new(); ACTIVE_KEYS], active: std::array::from_fn(|key| (key, 0)), has_stale_reads }
+        let active = std::array::from_fn(|key| ActiveKey { key, appends: 0 });
+        Self { elements: vec![Vec::new(); ACTIVE_KEYS], active, has_stale_reads }
     }
 
-    fn step(&mut self, random: &mut Rng) -> Step {
+    /// Draws a read or an append on an active key. Replaces the key after its last append.
+    fn draw_step(&mut self, random: &mut Rng) -> Step {
         let active = &mut self.active[random.usize(..ACTIVE_KEYS)];
         if random.bool() {
-            return (active.0, None);
+            return Step::Read { key: active.key };
         }
-        active.1 += 1;
-        let (key, element) = *active;
-        if element == MAX_APPENDS {
-            *active = (self.elements.len(), 0);
+
+        active.appends += 1;
+        let append = Step::Append { key: active.key, element: active.appends };
+        if active.appends == MAX_APPENDS {
+            *active = ActiveKey { key: self.elements.len(), appends: 0 };
             self.elements.push(Vec::new());
         }
-        (key, Some(element))
+        append
     }
 }
 
-/// Formats a step. `seen` is the result of a read.
-fn step_to_edn((key, element): Step, seen: &[usize]) -> String {
-    match element {
-        Some(element) => format!("[:append {key} {element}]"),
-        None if seen.is_empty() => format!("[:r {key} nil]"),
-        None => format!("[:r {key} {seen:?}]").replace(',', ""),
-    }
-}
-
-fn entry(kind: &'static str, steps: impl Iterator<Item = String>) -> Entry {
-    Entry { kind, f: "txn", value: format!("[{}]", steps.collect::<Vec<_>>().join(" ")) }
+fn entry(kind: &'static str, steps: &[String]) -> Entry {
+    Entry { kind, f: "txn", value: format!("[{}]", steps.join(" ")) }
 }
 
 impl Database for Lists {
     type Request = Vec<Step>;
 
     fn invoke(&mut self, random: &mut Rng) -> (Vec<Step>, Entry) {
-        let steps: Vec<_> = (0..=random.usize(..4)).map(|_| self.step(random)).collect();
-        let invocation = entry("invoke", steps.iter().map(|step| step_to_edn(*step, &[])));
-        (steps, invocation)
+        let length = random.usize(1..=MAX_STEPS);
+        let steps: Vec<_> = (0..length).map(|_| self.draw_step(random)).collect();
+        let texts: Vec<_> = steps.iter().map(|step| step.to_edn(&[])).collect();
+        (steps, entry("invoke", &texts))
     }
 
     fn execute(&mut self, steps: Vec<Step>, random: &mut Rng) -> Entry {
         let is_stale = self.has_stale_reads && steps.len() == 1 && random.usize(..STALE_INTERVAL) == 0;
         let missed = if is_stale { MISSED_ELEMENTS } else { 0 };
-        let results = steps.into_iter().map(|(key, element)| {
-            let list = &mut self.elements[key];
-            list.extend(element);
-            step_to_edn((key, element), &list[..list.len().saturating_sub(missed)])
-        });
-        entry("ok", results)
+
+        let mut results = Vec::new();
+        for step in steps {
+            match step {
+                Step::Append { key, element } => {
+                    self.elements[key].push(element);
+                    results.push(step.to_edn(&[]));
+                }
+                Step::Read { key } => {
+                    let list = &self.elements[key];
+                    let visible = list.len().saturating_sub(missed);
+                    results.push(step.to_edn(&list[..visible]));
+                }
+            }
+        }
+        entry("ok", &results)
     }
 }

@@ -127,13 +127,47 @@ impl Case {
             Data::Sets => clients::history(Sets::new(self.is_stale), operations, self.clients),
             Data::Lock => clients::history(Lock::default(), operations, self.clients),
             Data::Queue => clients::history(Queue::new(operations), operations, self.clients),
-            Data::Bank => clients::history(Bank([10; 8]), operations, self.clients),
+            Data::Bank => clients::history(Bank::default(), operations, self.clients),
         };
+
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("checkers");
         let name = self.name().replace([',', '%'], "").replace(' ', "-");
         let path = folder.join(format!("{name}-{operations}.edn"));
-        fs::create_dir_all(&folder).and_then(|()| fs::write(&path, text)).expect("the target folder is writable");
+        fs::create_dir_all(&folder).expect("the target folder is writable");
+        fs::write(&path, text).expect("the target folder is writable");
         path
+    }
+
+    /// Returns the command that checks a history of this case.
+    fn check_command(&self, gloomers: &Path, history: &Path) -> Command {
+        let mut command = Command::new(gloomers);
+        command.args(["check", "-w", self.workload()]).arg(history);
+        command
+    }
+
+    /// Measures the check of the short and the long history, and returns the row of the table.
+    fn measure(&self, gloomers: &Path) -> String {
+        let short_history = self.write_history(self.operations);
+        let long_history = self.write_history(FACTOR * self.operations);
+        if self.is_stale {
+            self.assert_counterexample(self.check_command(gloomers, &short_history));
+            self.assert_counterexample(self.check_command(gloomers, &long_history));
+        }
+
+        let (verdict, exit_status) = if self.is_stale { ("invalid", 1) } else { ("valid", 0) };
+        let checks = [&short_history, &long_history].map(|history| self.check_command(gloomers, history));
+        let [short_ms, long_ms] = commands::cpu_ms(checks, exit_status);
+        let long_kib = peak_kib(self.check_command(gloomers, &long_history));
+
+        let long_operations = f64::from(FACTOR * self.operations);
+        let ratio = long_ms / short_ms;
+        let ops_per_s = 1000.0 * long_operations / long_ms;
+        let kib_per_op = f64::from(long_kib) / long_operations;
+        format!(
+            "| {} | {verdict} | {} | {short_ms:.1} | {long_ms:.0} | {ratio:.1} | {ops_per_s:.0} | {kib_per_op:.2} |",
+            self.name(),
+            self.operations
+        )
     }
 
     /// Asserts that the report on an invalid history shows the stale read.
@@ -154,14 +188,21 @@ impl Case {
 #[expect(clippy::disallowed_methods, reason = "the benchmark waits for another process")]
 fn peak_kib(mut command: Command) -> u32 {
     let mut child = command.stdout(Stdio::null()).spawn().expect("gloomers starts");
-    let (path, mut peak) = (format!("/proc/{}/status", child.id()), 0);
+    let mut peak = 0;
     while child.try_wait().expect("the process is our child").is_none() {
-        let status = fs::read_to_string(&path).unwrap_or_default();
-        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
-        peak = kib.unwrap_or(peak);
+        if let Some(kib) = read_peak_kib(child.id()) {
+            peak = kib;
+        }
         thread::sleep(POLL_INTERVAL);
     }
     peak
+}
+
+/// Returns the peak resident memory of a process so far, or `None` if the process has exited.
+fn read_peak_kib(pid: u32) -> Option<u32> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let size_and_unit = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+    size_and_unit.split_whitespace().next()?.parse().ok()
 }
 
 fn main() {
@@ -169,27 +210,6 @@ fn main() {
     println!("| history | verdict | n | n, ms | 10 n, ms | ratio | 10 n, operations/s | 10 n, peak KiB/operation |");
     println!("|---|---|--:|--:|--:|--:|--:|--:|");
     for case in CASES.iter().filter(|case| commands::is_selected(&case.name())) {
-        let files = [1, FACTOR].map(|factor| case.write_history(factor * case.operations));
-        let check = |file: &PathBuf| {
-            let mut command = Command::new(&gloomers);
-            command.args(["check", "-w", case.workload()]).arg(file);
-            command
-        };
-        if case.is_stale {
-            for file in &files {
-                case.assert_counterexample(check(file));
-            }
-        }
-        let [short_ms, long_ms] = commands::cpu_ms(files.each_ref().map(check), i32::from(case.is_stale));
-        let operations = f64::from(FACTOR * case.operations);
-        println!(
-            "| {} | {} | {} | {short_ms:.1} | {long_ms:.0} | {:.1} | {:.0} | {:.2} |",
-            case.name(),
-            if case.is_stale { "invalid" } else { "valid" },
-            case.operations,
-            long_ms / short_ms,
-            1000.0 * operations / long_ms,
-            f64::from(peak_kib(check(&files[1]))) / operations,
-        );
+        println!("{}", case.measure(&gloomers));
     }
 }

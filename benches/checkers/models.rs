@@ -11,6 +11,7 @@ fn entry(kind: &'static str, f: &'static str, value: &str) -> Entry {
     Entry { kind, f, value: value.to_owned() }
 }
 
+/// Draws the type of the completion of an operation that has taken effect.
 fn outcome(random: &mut Rng) -> &'static str {
     if random.usize(..100) < TIMEOUT_PERCENT { "info" } else { "ok" }
 }
@@ -26,14 +27,17 @@ impl Database for Lock {
     type Request = &'static str;
 
     fn invoke(&mut self, random: &mut Rng) -> (&'static str, Entry) {
-        let f = ["acquire", "release"][random.usize(..2)];
+        let f = if random.bool() { "acquire" } else { "release" };
         (f, entry("invoke", f, "nil"))
     }
 
     fn execute(&mut self, f: &'static str, random: &mut Rng) -> Entry {
-        let is_legal = self.is_held == (f == "release");
-        self.is_held ^= is_legal;
-        entry(if is_legal { outcome(random) } else { "fail" }, f, "nil")
+        let is_legal = if f == "acquire" { !self.is_held } else { self.is_held };
+        if !is_legal {
+            return entry("fail", f, "nil");
+        }
+        self.is_held = !self.is_held;
+        entry(outcome(random), f, "nil")
     }
 }
 
@@ -50,52 +54,90 @@ impl Queue {
     }
 }
 
-impl Database for Queue {
-    /// The operation's function, and the message of an enqueue.
-    type Request = (&'static str, u32);
+pub(crate) enum QueueRequest {
+    Enqueue(u32),
+    Dequeue,
+    Drain,
+}
 
-    fn invoke(&mut self, random: &mut Rng) -> (Self::Request, Entry) {
+impl Database for Queue {
+    type Request = QueueRequest;
+
+    /// Draws two enqueues for each dequeue. The number of remaining operations serves as a unique message.
+    fn invoke(&mut self, random: &mut Rng) -> (QueueRequest, Entry) {
         self.left -= 1;
-        let f = if self.left == 0 { "drain" } else { ["enqueue", "enqueue", "dequeue"][random.usize(..3)] };
-        let value = if f == "enqueue" { self.left.to_string() } else { "nil".to_owned() };
-        ((f, self.left), entry("invoke", f, &value))
+        if self.left == 0 {
+            (QueueRequest::Drain, entry("invoke", "drain", "nil"))
+        } else if random.usize(..3) < 2 {
+            (QueueRequest::Enqueue(self.left), entry("invoke", "enqueue", &self.left.to_string()))
+        } else {
+            (QueueRequest::Dequeue, entry("invoke", "dequeue", "nil"))
+        }
     }
 
-    fn execute(&mut self, (f, message): Self::Request, random: &mut Rng) -> Entry {
-        match f {
-            "enqueue" => {
+    fn execute(&mut self, request: QueueRequest, random: &mut Rng) -> Entry {
+        match request {
+            QueueRequest::Enqueue(message) => {
                 self.messages.push(message);
-                entry(outcome(random), f, &message.to_string())
+                entry(outcome(random), "enqueue", &message.to_string())
             }
-            "dequeue" => entry(outcome(random), f, &self.messages.pop().map_or("nil".to_owned(), |it| it.to_string())),
-            _ => entry("ok", f, &format!("{:?}", std::mem::take(&mut self.messages))),
+            QueueRequest::Dequeue => match self.messages.pop() {
+                Some(message) => entry(outcome(random), "dequeue", &message.to_string()),
+                None => entry(outcome(random), "dequeue", "nil"),
+            },
+            QueueRequest::Drain => {
+                let drained = std::mem::take(&mut self.messages);
+                entry("ok", "drain", &format!("{drained:?}"))
+            }
         }
     }
 }
 
-/// The balances of a bank's accounts.
-pub(crate) struct Bank(pub(crate) [u32; 8]);
+const ACCOUNTS: usize = 8;
+const INITIAL_BALANCE: u32 = 10;
 
-fn transfer(kind: &'static str, [from, to]: [usize; 2]) -> Entry {
+/// A bank that refuses to overdraw an account.
+pub(crate) struct Bank {
+    balances: [u32; ACCOUNTS],
+}
+
+impl Default for Bank {
+    fn default() -> Self {
+        Self { balances: [INITIAL_BALANCE; ACCOUNTS] }
+    }
+}
+
+pub(crate) enum BankRequest {
+    Read,
+    Transfer { from: usize, to: usize },
+}
+
+fn transfer_entry(kind: &'static str, from: usize, to: usize) -> Entry {
     entry(kind, "transfer", &format!("{{:from {from}, :to {to}, :amount 1}}"))
 }
 
 impl Database for Bank {
-    /// The source and the destination of a transfer, or `None` for a read.
-    type Request = Option<[usize; 2]>;
+    type Request = BankRequest;
 
-    fn invoke(&mut self, random: &mut Rng) -> (Self::Request, Entry) {
-        let accounts = random.bool().then(|| [(); 2].map(|()| random.usize(..self.0.len())));
-        (accounts, accounts.map_or_else(|| entry("invoke", "read", "nil"), |accounts| transfer("invoke", accounts)))
+    fn invoke(&mut self, random: &mut Rng) -> (BankRequest, Entry) {
+        if random.bool() {
+            let from = random.usize(..ACCOUNTS);
+            let to = random.usize(..ACCOUNTS);
+            (BankRequest::Transfer { from, to }, transfer_entry("invoke", from, to))
+        } else {
+            (BankRequest::Read, entry("invoke", "read", "nil"))
+        }
     }
 
-    fn execute(&mut self, accounts: Self::Request, random: &mut Rng) -> Entry {
-        let Some([from, to]) = accounts else { return entry(outcome(random), "read", &format!("{:?}", self.0)) };
-        if self.0[from] == 0 {
-            return transfer("fail", [from, to]);
+    fn execute(&mut self, request: BankRequest, random: &mut Rng) -> Entry {
+        match request {
+            BankRequest::Read => entry(outcome(random), "read", &format!("{:?}", self.balances)),
+            BankRequest::Transfer { from, to } if self.balances[from] == 0 => transfer_entry("fail", from, to),
+            BankRequest::Transfer { from, to } => {
+                self.balances[from] -= 1;
+                self.balances[to] += 1;
+                transfer_entry(outcome(random), from, to)
+            }
         }
-        self.0[from] -= 1;
-        self.0[to] += 1;
-        transfer(outcome(random), [from, to])
     }
 }

@@ -18,6 +18,7 @@ pub(crate) enum Request {
 }
 
 impl Request {
+    /// Returns a history entry for this request. `read` is the result of a read.
     fn entry(self, kind: &'static str, read: Option<usize>) -> Entry {
         let (f, value) = match self {
             Self::Read => ("read", read.map_or("nil".to_owned(), |value| value.to_string())),
@@ -32,19 +33,21 @@ pub(crate) struct Register {
     value: Option<usize>,
     invoked: u32,
     timeout_percent: usize,
-    /// The number of invocations after which [`STALE`] is written and read, while that read is still to come.
-    stale_after: Option<[u32; 2]>,
+    /// The number of the invocation that writes [`STALE`].
+    stale_write_at: Option<u32>,
+    /// The number of invocations after which a read returns [`STALE`]. `None` once that has happened.
+    stale_read_after: Option<u32>,
 }
 
 impl Register {
     /// Creates a register on which `timeout_percent` of the operations time out. Half of those take effect.
     pub(crate) const fn new(timeout_percent: usize) -> Self {
-        Self { value: None, invoked: 0, timeout_percent, stale_after: None }
+        Self { value: None, invoked: 0, timeout_percent, stale_write_at: None, stale_read_after: None }
     }
 
     /// Makes one read after four fifths of the operations return a value that was written after a tenth of them.
     pub(crate) const fn with_stale_read(self, operations: u32) -> Self {
-        Self { stale_after: Some([operations / 10, operations / 5 * 4]), ..self }
+        Self { stale_write_at: Some(operations / 10), stale_read_after: Some(operations / 5 * 4), ..self }
     }
 }
 
@@ -53,29 +56,43 @@ impl Database for Register {
 
     fn invoke(&mut self, random: &mut Rng) -> (Request, Entry) {
         self.invoked += 1;
-        let (from, to) = (random.usize(..VALUES), random.usize(..VALUES));
-        let request = if self.stale_after.is_some_and(|[write, _]| self.invoked == write) {
+        let from = random.usize(..VALUES);
+        let to = random.usize(..VALUES);
+        let request = if self.stale_write_at == Some(self.invoked) {
             Request::Write(STALE)
         } else {
-            [Request::Read, Request::Write(to), Request::Cas(from, to)][random.usize(..3)]
+            let choices = [Request::Read, Request::Write(to), Request::Cas(from, to)];
+            choices[random.usize(..choices.len())]
         };
         (request, request.entry("invoke", None))
     }
 
     fn execute(&mut self, request: Request, random: &mut Rng) -> Entry {
-        let times_out = !matches!(request, Request::Write(STALE)) && random.usize(..100) < self.timeout_percent;
-        let (is_legal, next) = match request {
+        let (is_legal, next_value) = match request {
             Request::Read => (true, self.value),
             Request::Write(value) => (true, Some(value)),
             Request::Cas(from, to) => (self.value == Some(from), Some(to)),
         };
-        if is_legal && (!times_out || random.bool()) {
-            self.value = next;
-        }
-        if times_out {
+
+        // A write that timed out may take effect at any later time, which would make the stale read legal.
+        let may_time_out = !matches!(request, Request::Write(STALE));
+        if may_time_out && random.usize(..100) < self.timeout_percent {
+            let takes_effect = is_legal && random.bool();
+            if takes_effect {
+                self.value = next_value;
+            }
             return request.entry("info", None);
         }
-        let is_stale = self.stale_after.take_if(|[_, read]| matches!(request, Request::Read) && self.invoked > *read);
-        request.entry(if is_legal { "ok" } else { "fail" }, is_stale.map(|_| STALE).or(self.value))
+        if !is_legal {
+            return request.entry("fail", None);
+        }
+
+        let is_stale_read_due = self.stale_read_after.is_some_and(|count| self.invoked > count);
+        if is_stale_read_due && matches!(request, Request::Read) {
+            self.stale_read_after = None;
+            return request.entry("ok", Some(STALE));
+        }
+        self.value = next_value;
+        request.entry("ok", self.value)
     }
 }

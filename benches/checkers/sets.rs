@@ -23,10 +23,14 @@ impl Sets {
     }
 }
 
+const fn is_add(sequence: usize) -> bool {
+    sequence.is_multiple_of(2)
+}
+
 /// Returns the entry for the operation with this sequence number. `seen` is the result of a read.
 fn entry(kind: &'static str, sequence: usize, seen: &str) -> Entry {
     let key = sequence / OPERATIONS_PER_KEY;
-    if sequence.is_multiple_of(2) {
+    if is_add(sequence) {
         Entry { kind, f: "add", value: format!("[{key} {sequence}]") }
     } else {
         Entry { kind, f: "read", value: format!("[{key} {seen}]") }
@@ -45,11 +49,17 @@ impl Database for Sets {
     }
 
     fn execute(&mut self, sequence: usize, _: &mut Rng) -> Entry {
-        let set = &mut self.elements[sequence / OPERATIONS_PER_KEY];
-        if self.loses_elements && sequence % (LOSS_INTERVAL * OPERATIONS_PER_KEY) == OPERATIONS_PER_KEY / 2 {
+        let key = sequence / OPERATIONS_PER_KEY;
+        let set = &mut self.elements[key];
+
+        let is_faulty_set = self.loses_elements && key.is_multiple_of(LOSS_INTERVAL);
+        let is_halfway = sequence % OPERATIONS_PER_KEY == OPERATIONS_PER_KEY / 2;
+        if is_faulty_set && is_halfway {
             set.clear();
         }
-        set.extend(sequence.is_multiple_of(2).then_some(sequence));
+        if is_add(sequence) {
+            set.push(sequence);
+        }
         entry("ok", sequence, &format!("{set:?}"))
     }
 }
