@@ -77,8 +77,8 @@ fn replay(run: &Run, me: &str) {
 #[expect(clippy::disallowed_methods, reason = "writes block until the node reads, so they need their own thread")]
 fn drive_node(program: &str, lines: &[&str], mut on_message: impl FnMut(&SentMessage) -> bool) {
     let mut child = protocol::spawn(program);
-    let (mut stdin, stdout) =
-        (child.stdin.take().expect("the stream is piped"), child.stdout.take().expect("the stream is piped"));
+    let mut stdin = child.stdin.take().expect("the stream is piped");
+    let stdout = child.stdout.take().expect("the stream is piped");
     let (input, texts) = mpsc::channel::<String>();
     let writer = thread::spawn(move || {
         for text in texts {
@@ -86,25 +86,34 @@ fn drive_node(program: &str, lines: &[&str], mut on_message: impl FnMut(&SentMes
         }
     });
     input.send(lines.join("\n") + "\n").expect("the writer thread is running");
+
+    // Dropping the sender ends the writer, which closes the node's stdin.
     let mut input = Some(input);
     let mut services = Services::new(ChaCha8Rng::seed_from_u64(7));
     for line in BufReader::new(stdout).lines() {
         let sent = message(&line.expect("valid UTF-8")).expect("Maelstrom accepts the message");
-        if let (Some(input), Some(service)) = (&input, Services::NAMES.iter().position(|name| **name == *sent.dest)) {
-            let body = serde_json::to_string(&sent.body).expect("valid JSON");
-            let response =
-                services.handle(service, &sent.src, &body, Time::ZERO).expect("the service supports the request");
-            let (src, dest) = (sent.dest.as_str(), sent.src.as_str());
-            let line = format!("{{\"id\":1,\"src\":\"{src}\",\"dest\":\"{dest}\",\"body\":{response}}}\n");
-            input.send(line).expect("the writer thread is running");
+        if let Some(input) = &input
+            && let Some(response) = service_response(&mut services, &sent)
+        {
+            input.send(response).expect("the writer thread is running");
         }
         if !on_message(&sent) {
             input = None;
         }
     }
+
     drop(input);
     writer.join().expect("the writer thread does not panic");
     assert!(child.wait().expect("wait for the child process").success());
+}
+
+/// Returns the line with which a service answers `request`, or `None` if the message is not for a service.
+fn service_response(services: &mut Services, request: &SentMessage) -> Option<String> {
+    let SentMessage { src: node, dest: service, body } = request;
+    let index = Services::NAMES.iter().position(|name| name == service)?;
+    let body = serde_json::to_string(body).expect("valid JSON");
+    let response = services.handle(index, node, &body, Time::ZERO).expect("the service supports the request");
+    Some(format!("{{\"id\":1,\"src\":\"{service}\",\"dest\":\"{node}\",\"body\":{response}}}\n"))
 }
 
 #[test]

@@ -61,13 +61,25 @@ impl Load {
 
     fn run_naive_hub(&self) -> Outcome {
         let mut reader = self.reader.clone();
-        let arrive = |&(at, node): &(Time, usize)| (at, if node == 0 { at } else { reader.read(node, at) + LATENCY });
-        let mut waiting: Vec<_> = self.operations.iter().map(arrive).collect();
-        let mut messages = self.operations.iter().filter(|(_, node)| *node != 0).count();
-        let (mut now, mut max_staleness) = (Time::ZERO, Duration::ZERO);
+        let mut messages = 0;
+        // When each operation happens, and when it reaches the hub, which is node 0.
+        let mut waiting = Vec::new();
+        for &(appended, node) in &self.operations {
+            if node == 0 {
+                waiting.push((appended, appended));
+            } else {
+                waiting.push((appended, reader.read(node, appended) + LATENCY));
+                messages += 1;
+            }
+        }
+
+        // In each period, the hub sends the operations that have arrived to all other nodes.
+        let mut now = Time::ZERO;
+        let mut max_staleness = Duration::ZERO;
         while !waiting.is_empty() {
             now = now + NAIVE_PERIOD;
-            if let Some((oldest, _)) = waiting.extract_if(.., |(_, arrival)| *arrival <= now).min() {
+            let batch = waiting.extract_if(.., |(_, arrival)| *arrival <= now);
+            if let Some((oldest, _)) = batch.min() {
                 let last_read = (1..NODES).map(|_| reader.read(0, now)).max().unwrap_or(now);
                 max_staleness = max_staleness.max((last_read + LATENCY).since(oldest));
                 messages += NODES - 1;

@@ -132,16 +132,17 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     pub(crate) fn advance(&mut self, duration: Duration) {
         let end = self.now + duration;
         loop {
-            let due =
-                self.processes.iter().enumerate().filter_map(|(node, process)| Some((process.due()?, node))).min();
+            let timer = self.next_timer();
             let arrival = self.network.first_key_value().map(|((at, _), _)| *at);
-            let next = due.map(|(at, _)| at).into_iter().chain(arrival).min().filter(|next| *next <= end);
-            let Some(next) = next else { break };
+            let earliest = [arrival, timer.map(|(at, _)| at)].into_iter().flatten().min();
+            let Some(next) = earliest.filter(|at| *at <= end) else { break };
             self.now = self.now.max(next);
+
+            // A message goes before a timer that is due at the same time.
             if arrival == Some(next) {
                 let (_, (node, line)) = self.network.pop_first().expect("a message is in transit");
                 self.deliver(node, &line);
-            } else if let Some((_, node)) = due {
+            } else if let Some((_, node)) = timer {
                 let process = &mut self.processes[node];
                 process.node.now = Time::ZERO + self.now.since(process.started);
                 process.node.engine.on_deadline(process.node.now);
@@ -149,6 +150,11 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
             }
         }
         self.now = end;
+    }
+
+    /// Returns the time and the node of the earliest timer.
+    fn next_timer(&self) -> Option<(Time, usize)> {
+        self.processes.iter().enumerate().filter_map(|(node, process)| Some((process.due()?, node))).min()
     }
 
     /// Passes lines to a node.
@@ -166,26 +172,35 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
         }
         let output = std::mem::take(self.processes[node].node.output());
         for line in output.split_inclusive(|byte| *byte == b'\n') {
-            let message: Value = serde_json::from_slice(line).expect("nodes print JSON");
-            let dest = message["dest"].as_str().expect("a message has a dest");
-            self.sequence += 1;
-            let arrival = (self.now + self.rng.up_to(self.latency), self.sequence);
-            if dest == "lin-kv" {
-                let response = swap(&mut self.lin_kv, node, &message["body"]);
-                self.network.insert((arrival.0 + self.lin_kv_delay, arrival.1), (node, response.into_bytes()));
-                continue;
-            }
-            let Some(to) = dest.strip_prefix('n').and_then(|index| index.parse().ok()) else {
-                self.replies.push(message["body"].clone());
-                continue;
-            };
-            self.messages += 1;
-            if self.drop_next.as_mut().is_some_and(|drop_next| drop_next(&message["body"])) {
-                self.drop_next = None;
-                self.dropped.push(message);
-            } else if !self.blocked.contains(&(node, to)) {
-                self.network.insert(arrival, (to, line.to_vec()));
-            }
+            self.route(node, line);
+        }
+    }
+
+    /// Passes a line from `node` to lin-kv, to the clients or to another node. Only a message to a node can be lost.
+    fn route(&mut self, node: usize, line: &[u8]) {
+        let message: Value = serde_json::from_slice(line).expect("nodes print JSON");
+        let dest = message["dest"].as_str().expect("a message has a dest");
+        self.sequence += 1;
+        let arrival = self.now + self.rng.up_to(self.latency);
+
+        if dest == "lin-kv" {
+            let response = swap(&mut self.lin_kv, node, &message["body"]);
+            self.network.insert((arrival + self.lin_kv_delay, self.sequence), (node, response.into_bytes()));
+            return;
+        }
+        let Some(to) = dest.strip_prefix('n').and_then(|index| index.parse().ok()) else {
+            self.replies.push(message["body"].clone());
+            return;
+        };
+
+        self.messages += 1;
+        if let Some(should_drop) = &mut self.drop_next
+            && should_drop(&message["body"])
+        {
+            self.drop_next = None;
+            self.dropped.push(message);
+        } else if !self.blocked.contains(&(node, to)) {
+            self.network.insert((arrival, self.sequence), (to, line.to_vec()));
         }
     }
 

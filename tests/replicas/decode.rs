@@ -99,40 +99,68 @@ fn to_u32(number: i64) -> u32 {
 pub(crate) fn read(text: &[u8]) -> Output {
     let Envelope { src, dest, body } =
         serde_json::from_slice(text).unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(text)));
-    let node = |id: &str| id.strip_prefix('n').and_then(|index| index.parse().ok());
-    let Some(to) = node(dest) else {
+    let Some(to) = node_index(dest) else {
         return Output::ToClient { kind: body.kind.into() };
     };
     assert_eq!(body.kind, "gossip", "replicas only gossip");
+
     let meta = Meta::parse(body.meta);
     let incarnation = body.at - meta.age;
-    let entry = |list: &[i64]| {
-        assert!(list.len() >= 3, "expected a node, an incarnation and a sequence number: {list:?}");
-        (
-            (to_u32(list[0]), incarnation.checked_add_signed(list[1]).expect("the incarnation is in range")),
-            to_u32(list[2]),
-        )
-    };
-    let held = |list: &Vec<i64>| {
-        let (origin, next) = entry(list);
-        let above = list[3..].chunks_exact(2).map(|range| to_u32(range[0])..to_u32(range[1]));
-        std::iter::once(1..next).chain(above).map(|range| (origin, range)).collect::<Vec<_>>()
-    };
-    let operations: Vec<i64> = serde_json::from_str(body.ops.unwrap_or("[]")).expect("a list of integers");
-    let labeled: u64 = meta.labels.iter().map(|label| label.count).sum();
-    assert_eq!(labeled, operations.len() as u64, "every operation has one label");
-    let mut operations = operations.into_iter();
-    let run = |label: &Label| {
-        let (origin, first) = entry(&[label.node.cast_signed(), label.incarnation, label.first.cast_signed()]);
-        assert!(label.count > 0, "an empty run: {label:?}");
-        Run { origin, first, operations: (0..label.count).filter_map(|_| operations.next()).collect() }
+    let follows = match body.follows {
+        None if meta.next.is_some() => node_index(src),
+        stated => stated,
     };
     Output::ToReplica(GossipMessage {
         to,
         incarnation,
-        follows: body.follows.or_else(|| meta.next.and_then(|_| node(src))),
+        follows,
         hub: body.hub.map(|(hub, ..)| hub),
-        have: body.have.map(|have| have.iter().flat_map(held).collect()),
-        runs: meta.labels.iter().map(run).collect(),
+        have: body.have.map(|digest| read_digest(&digest, incarnation)),
+        runs: read_runs(&meta.labels, body.ops.unwrap_or("[]"), incarnation),
     })
+}
+
+fn node_index(id: &str) -> Option<usize> {
+    id.strip_prefix('n')?.parse().ok()
+}
+
+/// Decodes an origin, whose incarnation is written as an offset from the sender's.
+fn read_origin(node: i64, offset: i64, sender_incarnation: u64) -> Origin {
+    (to_u32(node), sender_incarnation.checked_add_signed(offset).expect("the incarnation is in range"))
+}
+
+/// Returns the ranges of sequence numbers that the sender holds.
+fn read_digest(digest: &[Vec<i64>], sender_incarnation: u64) -> Vec<(Origin, Range<u32>)> {
+    let mut held = Vec::new();
+    for entry in digest {
+        let [node, offset, first_missing, later_ranges @ ..] = entry.as_slice() else {
+            panic!("expected a node, an incarnation and a sequence number: {entry:?}")
+        };
+        let origin = read_origin(*node, *offset, sender_incarnation);
+        held.push((origin, 1..to_u32(*first_missing)));
+        for bounds in later_ranges.chunks_exact(2) {
+            held.push((origin, to_u32(bounds[0])..to_u32(bounds[1])));
+        }
+    }
+    held
+}
+
+/// Splits a JSON list of operations into one run for each label.
+fn read_runs(labels: &[Label], json: &str, sender_incarnation: u64) -> Vec<Run> {
+    let operations: Vec<i64> = serde_json::from_str(json).expect("a list of integers");
+    let labeled: u64 = labels.iter().map(|label| label.count).sum();
+    assert_eq!(labeled, operations.len() as u64, "every operation has one label");
+
+    let mut remaining = operations.into_iter();
+    let mut runs = Vec::new();
+    for label in labels {
+        assert!(label.count > 0, "an empty run: {label:?}");
+        let count = usize::try_from(label.count).expect("the count is at most the list's length");
+        runs.push(Run {
+            origin: read_origin(label.node.cast_signed(), label.incarnation, sender_incarnation),
+            first: to_u32(label.first.cast_signed()),
+            operations: remaining.by_ref().take(count).collect(),
+        });
+    }
+    runs
 }

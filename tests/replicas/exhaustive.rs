@@ -3,6 +3,7 @@
 //! checks that no node sends or stores anything incorrect, and all nodes must converge soon after the faults end.
 
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
@@ -42,10 +43,21 @@ impl Scope {
     /// Runs the cluster with the given faults, each paired with the index of the message that triggers it. Returns the
     /// number of messages sent during the fault phase.
     fn run(self, faults: &[(usize, Fault)]) -> usize {
+        let mut cluster = self.cluster_with(faults);
+        let ran = catch_unwind(AssertUnwindSafe(|| self.assert_converges(&mut cluster)));
+        ran.unwrap_or_else(|panic| {
+            eprintln!("with {self:?} and {faults:?}");
+            resume_unwind(panic)
+        })
+    }
+
+    /// Creates a cluster in which each fault is triggered by its message.
+    fn cluster_with(self, faults: &[(usize, Fault)]) -> Cluster {
         let calm = Network::constant(LATENCY);
         let network =
             if self.duplicates { Network { max_latency: LATENCY * 5, duplication: 100, ..calm } } else { calm };
         let mut cluster = Cluster::new(self.nodes, network, self.settings, Rng::new(7));
+
         for (number, fault) in faults {
             let at_message = cluster.faults.entry(*number).or_default();
             match fault {
@@ -60,45 +72,55 @@ impl Scope {
                 }
             }
         }
-        let ran = catch_unwind(AssertUnwindSafe(|| {
-            for (node, after) in [1, self.nodes - 1].into_iter().zip(APPENDED) {
-                cluster.schedule(after, Action::Append(node));
-            }
-            cluster.advance(self.fault_duration);
-            let messages = cluster.oracle.messages;
-            cluster.schedule(Duration::ZERO, Action::Heal);
-            cluster.advance(Duration::from_millis(1));
-            let converged =
-                cluster.advance_until(REPAIR_TIME, |cluster| cluster.oracle.have_converged(cluster.running()));
-            assert!(
-                converged,
-                "after {REPAIR_TIME:?} the nodes are missing {:?}",
-                [0, 1].map(|node| cluster.oracle.missing(node))
-            );
-            cluster.assert_quiet();
-            messages
-        }));
-        ran.unwrap_or_else(|panic| {
-            eprintln!("with {self:?} and {faults:?}");
-            resume_unwind(panic)
-        })
+        cluster
+    }
+
+    /// Appends operations, heals the network after the fault phase, and asserts that the nodes converge and fall
+    /// silent. Returns the number of messages sent during the fault phase.
+    fn assert_converges(self, cluster: &mut Cluster) -> usize {
+        for (node, after) in [1, self.nodes - 1].into_iter().zip(APPENDED) {
+            cluster.schedule(after, Action::Append(node));
+        }
+        cluster.advance(self.fault_duration);
+        let messages = cluster.oracle.messages;
+
+        cluster.schedule(Duration::ZERO, Action::Heal);
+        cluster.advance(Duration::from_millis(1));
+        let converged = cluster.advance_until(REPAIR_TIME, |cluster| cluster.oracle.have_converged(cluster.running()));
+        assert!(
+            converged,
+            "after {REPAIR_TIME:?} the nodes are missing {:?}",
+            [0, 1].map(|node| cluster.oracle.missing(node))
+        );
+        cluster.assert_quiet();
+        messages
     }
 
     /// Runs the cluster with `faults`, and then recursively with every possible additional fault.
     fn try_all(self, faults: &[(usize, Fault)]) {
         let messages = self.run(faults);
-        let pairs =
-            (0..self.nodes).flat_map(|one| (one + 1..self.nodes).map(move |other| Fault::Partition(one, other)));
-        let kinds: Vec<_> =
-            std::iter::once(Fault::Loss).chain(pairs).chain((0..self.nodes).map(Fault::Restart)).collect();
-        let is_new = |fault: &Fault| {
-            faults.iter().all(|(_, before)| std::mem::discriminant(before) != std::mem::discriminant(fault))
-        };
-        let last = faults.last().copied();
-        let all = (1..=messages).flat_map(|number| kinds.iter().map(move |fault| (number, *fault)));
-        for fault in all.filter(|next| last < Some(*next) && is_new(&next.1)) {
-            self.try_all(&[faults, &[fault]].concat());
+
+        // A run has at most one fault of each kind.
+        let mut candidates = self.possible_faults();
+        candidates.retain(|fault| faults.iter().all(|(_, used)| discriminant(used) != discriminant(fault)));
+        for number in 1..=messages {
+            for &fault in &candidates {
+                // Adding faults in ascending order tries each combination once.
+                let next = (number, fault);
+                if faults.last().is_none_or(|last| *last < next) {
+                    self.try_all(&[faults, &[next]].concat());
+                }
+            }
         }
+    }
+
+    fn possible_faults(self) -> Vec<Fault> {
+        let mut faults = vec![Fault::Loss];
+        for one in 0..self.nodes {
+            faults.extend((one + 1..self.nodes).map(|other| Fault::Partition(one, other)));
+        }
+        faults.extend((0..self.nodes).map(Fault::Restart));
+        faults
     }
 }
 

@@ -91,25 +91,37 @@ pub(crate) fn cluster(seed: u64, plan: FaultPlan, duration: Duration) -> Cluster
     let network = network(&mut rng, plan.noise);
     let settings = settings(&mut rng, plan.mode, &network);
     let mut cluster = Cluster::new(nodes, network, settings, Rng::new(rng.below(u64::MAX)));
-    for _ in 0..5 + rng.below(60) {
+
+    let operations = 5 + rng.below(60);
+    for _ in 0..operations {
         cluster.schedule(rng.up_to(duration), Action::Append(rng.index(nodes)));
     }
-    let mut count = |happens: bool| if happens { 1 + rng.below(4) } else { 0 };
-    let (partitions, kills, pauses) = (count(plan.partitions), count(plan.kills), count(plan.pauses));
+
+    let partitions = fault_count(&mut rng, plan.partitions);
+    let kills = fault_count(&mut rng, plan.kills);
+    let pauses = fault_count(&mut rng, plan.pauses);
     for _ in 0..partitions {
         let links = if rng.percent(25) { BTreeSet::new() } else { partition(&mut rng, nodes) };
         cluster.schedule(rng.up_to(duration), Action::Partition(links));
     }
     for _ in 0..kills {
-        let (node, at) = (rng.index(nodes), rng.up_to(duration));
+        let node = rng.index(nodes);
+        let at = rng.up_to(duration);
         cluster.schedule(at, Action::Kill(node));
         cluster.schedule(at + Duration::from_millis(1) + rng.up_to(MAX_DOWNTIME), Action::Start(node));
     }
     for _ in 0..pauses {
-        let (node, at) = (rng.index(nodes), rng.up_to(duration));
+        let node = rng.index(nodes);
+        let at = rng.up_to(duration);
         cluster.schedule(at, Action::Pause(node));
         cluster.schedule(at + rng.up_to(MAX_PAUSE), Action::Resume(node));
     }
+
     cluster.schedule(duration, Action::Heal);
     cluster
+}
+
+/// Draws how often a fault happens.
+fn fault_count(rng: &mut Rng, is_planned: bool) -> u64 {
+    if is_planned { 1 + rng.below(4) } else { 0 }
 }

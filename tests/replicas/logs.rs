@@ -21,21 +21,24 @@ struct Consumer {
 
 impl Consumer {
     fn poll(&mut self, cluster: &mut NodeCluster<Kafka>) {
-        let next = |key| self.read.get(key).and_then(|read| read.last()).map_or(0, |(offset, _)| offset + 1);
-        let offsets: Value = KEYS.iter().map(|key| ((*key).to_owned(), json!(next(key)))).collect();
+        let offsets: Value = KEYS.iter().map(|key| ((*key).to_owned(), json!(self.next_offset(key)))).collect();
         let reply = cluster.request(self.node, json!({"type": "poll", "offsets": offsets}));
         assert_eq!(reply["type"], "poll_ok");
+
         for key in KEYS {
             let read = self.read.entry(key).or_default();
             for pair in reply["msgs"][key].as_array().into_iter().flatten() {
-                let pair = (
-                    pair[0].as_u64().expect("an offset is an integer"),
-                    pair[1].as_u64().expect("a message is an integer"),
-                );
-                assert!(read.last().is_none_or(|last| last.0 < pair.0), "{pair:?} after {:?}", read.last());
-                read.push(pair);
+                let offset = pair[0].as_u64().expect("an offset is an integer");
+                let message = pair[1].as_u64().expect("a message is an integer");
+                assert!(read.last().is_none_or(|(previous, _)| *previous < offset), "{pair} after {:?}", read.last());
+                read.push((offset, message));
             }
         }
+    }
+
+    /// Returns the offset after the last message that this consumer has read from `key`.
+    fn next_offset(&self, key: &str) -> u64 {
+        self.read.get(key).and_then(|read| read.last()).map_or(0, |(offset, _)| offset + 1)
     }
 }
 
@@ -49,45 +52,52 @@ enum Fault {
     LargeMessages,
 }
 
+/// Sends and polls at random under `fault`, and asserts that each consumer reads every message once and in order.
 fn check_logs(seed: u64, fault: Fault) {
     let mut rng = Rng::new(seed);
     let nodes = rng.one_of(&[1, 2, 2, 3, 5]);
     let latency = Duration::from_millis(rng.one_of(&[0, 1, 20, 100]));
     let mut cluster = NodeCluster::<Kafka>::of(nodes, latency, Rng::new(!seed));
     let mut consumers: Vec<_> = (0..nodes).map(|node| Consumer { node, read: BTreeMap::new() }).collect();
+
     let mut sent: BTreeMap<&str, BTreeSet<(u64, u64)>> = BTreeMap::new();
     for message in 0..150 {
         cluster.advance(rng.up_to(Duration::from_millis(60)));
-        match fault {
-            Fault::Partitions if rng.percent(4) => cluster.partition(&mut rng),
-            Fault::Losses if rng.percent(20) => cluster.drop_next(|_| true),
-            Fault::LargeMessages if rng.percent(20) => {
-                cluster.request(rng.index(nodes), json!({"type": "send", "key": "large", "msg": "x".repeat(300_000)}));
-            }
-            Fault::None | Fault::Partitions | Fault::Losses | Fault::LargeMessages => {}
-        }
+        maybe_inject(fault, &mut cluster, nodes, &mut rng);
+
         let node = rng.index(nodes);
         if rng.percent(60) {
             let key = rng.one_of(&KEYS);
             let reply = cluster.request(node, json!({"type": "send", "key": key, "msg": message}));
             let offset = reply["offset"].as_u64().expect("an offset is an integer");
-            assert!(
-                sent.entry(key).or_default().insert((offset, message)),
-                "offset {offset} of {key} was assigned twice"
-            );
+            let is_new = sent.entry(key).or_default().insert((offset, message));
+            assert!(is_new, "offset {offset} of {key} was assigned twice");
         } else {
             consumers[node].poll(&mut cluster);
         }
     }
+
     cluster.blocked.clear();
     cluster.advance(Duration::from_secs(12));
     for consumer in &mut consumers {
         consumer.poll(&mut cluster);
         for key in KEYS {
-            let all: Vec<_> = sent.get(key).into_iter().flatten().copied().collect();
+            let expected: Vec<_> = sent.get(key).into_iter().flatten().copied().collect();
             let read = consumer.read.get(key).cloned().unwrap_or_default();
-            assert_eq!(read, all, "n{} must read all messages in {key} once and in order", consumer.node);
+            assert_eq!(read, expected, "n{} must read all messages in {key} once and in order", consumer.node);
         }
+    }
+}
+
+/// Injects `fault` with a probability that depends on its kind.
+fn maybe_inject(fault: Fault, cluster: &mut NodeCluster<Kafka>, nodes: usize, rng: &mut Rng) {
+    match fault {
+        Fault::Partitions if rng.percent(4) => cluster.partition(rng),
+        Fault::Losses if rng.percent(20) => cluster.drop_next(|_| true),
+        Fault::LargeMessages if rng.percent(20) => {
+            cluster.request(rng.index(nodes), json!({"type": "send", "key": "large", "msg": "x".repeat(300_000)}));
+        }
+        Fault::None | Fault::Partitions | Fault::Losses | Fault::LargeMessages => {}
     }
 }
 

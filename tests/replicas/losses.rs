@@ -79,6 +79,7 @@ fn heal(seed: u64, should_drop: impl FnMut(&Value) -> bool + 'static) -> NodeClu
     let latency = Duration::from_millis(rng.one_of(&[1, 10, 100]));
     let settings = Settings { max_staleness: Some(Duration::ZERO) };
     let mut cluster = NodeCluster::<Broadcast>::starting(nodes, latency, settings, Rng::new(!seed));
+
     let alone = rng.index(nodes);
     let others = (0..nodes).filter(|node| *node != alone);
     cluster.blocked = others.flat_map(|node| [(node, alone), (alone, node)]).collect();
@@ -86,10 +87,18 @@ fn heal(seed: u64, should_drop: impl FnMut(&Value) -> bool + 'static) -> NodeClu
         cluster.request(node, json!({"type": "broadcast", "message": node}));
     }
     cluster.advance(REPAIR_TIME + rng.up_to(Duration::from_secs(2)));
+
     cluster.blocked.clear();
     cluster.drop_next(should_drop);
     cluster.advance(REPAIR_TIME);
     cluster.drop_next(|_| false);
+
+    assert_broadcasts_take_one_hop(&mut cluster, nodes, latency);
+    cluster
+}
+
+/// Broadcasts a new value at each node, and asserts that all nodes have it after `latency`.
+fn assert_broadcasts_take_one_hop(cluster: &mut NodeCluster<Broadcast>, nodes: usize, latency: Duration) {
     for origin in 0..nodes {
         cluster.request(origin, json!({"type": "broadcast", "message": 100 + origin}));
         cluster.advance(latency);
@@ -100,7 +109,6 @@ fn heal(seed: u64, should_drop: impl FnMut(&Value) -> bool + 'static) -> NodeClu
             assert!(has_it, "n{node} is missing the value from n{origin}: {values:?}, dropped: {:?}", cluster.dropped);
         }
     }
-    cluster
 }
 
 #[test]

@@ -42,28 +42,35 @@ const NODES: usize = 4;
 
 /// Runs a cluster with zero latency until all operations have been appended and acknowledged, and returns its nodes.
 fn replicas(operations: i64, max_staleness: Option<Duration>) -> Vec<BareNode<RecordingNode<EmptyView>>> {
+    // A step takes one millisecond. Some of the idle steps precede the operations, and the rest follow them.
+    const IDLE_STEPS: i64 = 20_000;
+    const FIRST_APPEND: i64 = 1000;
+
     let mut nodes: Vec<_> = (0..NODES).map(|_| BareNode::with_options(Settings { max_staleness })).collect();
     let mut now = Time::from_millis(1);
     for node in &mut nodes {
         node.now = now;
     }
-    let mut packet: Vec<(usize, Vec<u8>)> = (0..NODES).map(|node| (node, init(node, NODES).into_bytes())).collect();
-    for step in 0..operations + 20_000 {
-        if (1000..1000 + operations).contains(&step) {
+
+    let mut in_transit: Vec<(usize, Vec<u8>)> = (0..NODES).map(|node| (node, init(node, NODES).into_bytes())).collect();
+    for step in 0..operations + IDLE_STEPS {
+        if (FIRST_APPEND..FIRST_APPEND + operations).contains(&step) {
             let node = usize::try_from(step).expect("the step is not negative") % NODES;
-            packet.push((node, append(node, step).into_bytes()));
+            in_transit.push((node, append(node, step).into_bytes()));
         }
-        while let Some((to, line)) = packet.pop() {
+
+        while let Some((to, line)) = in_transit.pop() {
             nodes[to].feed(&line);
         }
         for node in &mut nodes {
             node.engine.on_deadline(now);
             for line in std::mem::take(node.output()).split_inclusive(|byte| *byte == b'\n') {
                 if let Output::ToReplica(message) = decode::read(&line[..line.len() - 1]) {
-                    packet.push((message.to, line.to_vec()));
+                    in_transit.push((message.to, line.to_vec()));
                 }
             }
         }
+
         now = now + Duration::from_millis(1);
         for node in &mut nodes {
             node.now = now;

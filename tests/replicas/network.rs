@@ -208,16 +208,18 @@ impl Cluster {
             if condition(self) {
                 return true;
             }
-            let event = self.events.first_key_value().map(|((at, _), _)| *at);
-            let due = |(node, process): (usize, &Option<Process>)| Some((process.as_ref()?.due()?, node));
-            let timer = self.processes.iter().enumerate().filter_map(due).min();
-            let next = [event, timer.map(|(at, _)| at)].into_iter().flatten().min();
+
+            let event_time = self.events.first_key_value().map(|((at, _), _)| *at);
+            let timer = self.next_timer();
+            let next = [event_time, timer.map(|(at, _)| at)].into_iter().flatten().min();
             let Some(next) = next.filter(|next| *next <= end) else {
                 self.now = end;
                 return condition(self);
             };
             self.now = self.now.max(next);
-            if event == Some(next) {
+
+            // An event goes before a timer that is due at the same time.
+            if event_time == Some(next) {
                 let (_, event) = self.events.pop_first().expect("an event is scheduled");
                 self.on_event(event);
             } else if let Some((_, node)) = timer {
@@ -227,6 +229,11 @@ impl Cluster {
                 self.collect(node);
             }
         }
+    }
+
+    /// Returns the time and the node of the earliest timer.
+    fn next_timer(&self) -> Option<(Time, usize)> {
+        self.processes.iter().enumerate().filter_map(|(node, process)| Some((process.as_ref()?.due()?, node))).min()
     }
 
     /// Asserts that a converged, idle cluster soon sends only a few messages.

@@ -66,7 +66,10 @@ impl Placement {
         let start = if self.has_disks { NodeCluster::with_disks } else { NodeCluster::starting };
         let mut cluster = start(self.nodes, LATENCY, self.settings, Rng::new(7));
         let Some((late, acknowledged)) = self.intercept(&mut cluster) else { return false };
-        let (sender, receiver) = (node_index(&late["src"]), node_index(&late["dest"]));
+        let sender = node_index(&late["src"]);
+        let receiver = node_index(&late["dest"]);
+
+        // After this restart, the intercepted message is from an old incarnation.
         cluster.restart(sender);
         cluster.advance(REPAIR_TIME);
         for message in 1..=6 {

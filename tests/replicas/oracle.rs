@@ -97,12 +97,12 @@ impl Oracle {
         let sender = &self.replicas[from];
         assert_eq!(Some(message.incarnation), sender.incarnation, "n{from} sent the wrong incarnation");
         if let Some(held) = message.held() {
-            assert!(
-                held.eq(sender.held.iter().copied())
-                    || message.held().is_some_and(|held| { held.collect::<BTreeSet<_>>() == sender.held }),
-                "n{from} sent an incorrect digest"
-            );
+            // The first comparison saves building a set if the digest is sorted.
+            let is_correct = held.eq(sender.held.iter().copied())
+                || message.held().is_some_and(|held| held.collect::<BTreeSet<_>>() == sender.held);
+            assert!(is_correct, "n{from} sent an incorrect digest");
         }
+
         let known = &sender.others[message.to].held;
         for (id, operation) in message.operations_with_ids() {
             assert!(!known.contains(&id), "n{from} sent {id:?} to n{}, which is known to hold it", message.to);
@@ -112,11 +112,20 @@ impl Oracle {
         if let Some((hub, parent)) = message.hub.zip(message.follows) {
             self.routes.on_route(hub, (from, message.incarnation), (parent, sender.others[parent].incarnation));
         }
+
         self.carried += message.carried();
         self.messages += 1;
-        let (all, there) = (&sender.held, &self.replicas[message.to].held);
-        let is_whole = all.len() >= 10 && message.carried() >= all.len();
-        self.redundant += usize::from(is_whole && all.intersection(there).count() * 2 >= all.len());
+        if self.is_redundant(from, message) {
+            self.redundant += 1;
+        }
+    }
+
+    /// Returns whether a message resends the sender's whole log, although the receiver holds at least half of it.
+    fn is_redundant(&self, from: usize, message: &GossipMessage) -> bool {
+        const MIN_LOG_LENGTH: usize = 10;
+        let log = &self.replicas[from].held;
+        let is_whole_log = log.len() >= MIN_LOG_LENGTH && message.carried() >= log.len();
+        is_whole_log && log.intersection(&self.replicas[message.to].held).count() * 2 >= log.len()
     }
 
     /// Records the delivery of a message to a running node.

@@ -36,28 +36,33 @@ fn run(max_staleness: Duration, seed: u64) -> (f64, Duration) {
     let network = Network::constant(LATENCY);
     let settings = Settings { max_staleness: Some(max_staleness) };
     let mut cluster = Cluster::new(NODES, network, settings, Rng::new(!seed));
+    cluster.advance(SETTLE);
+
     let mut in_transit: BTreeMap<OpId, Time> = BTreeMap::new();
     let mut longest = Duration::ZERO;
-    cluster.advance(SETTLE);
     let mut uncounted = 0;
     for count in 0..WARM_UP + BROADCASTS {
         if count == WARM_UP {
             uncounted = cluster.oracle.messages;
         }
         cluster.advance(rng.up_to(Duration::from_millis(40)));
-        in_transit.insert(cluster.append(rng.index(NODES)), cluster.now);
-        in_transit.retain(|id, appended| {
-            let is_everywhere = (0..NODES).all(|node| cluster.holds(node, *id));
-            if !is_everywhere {
-                longest = longest.max(cluster.now.since(*appended));
-            }
-            !is_everywhere
-        });
+        let id = cluster.append(rng.index(NODES));
+        in_transit.insert(id, cluster.now);
+
+        in_transit.retain(|id, _| !has_reached_all(&cluster, *id));
+        for appended in in_transit.values() {
+            longest = longest.max(cluster.now.since(*appended));
+        }
     }
+
     let messages = f64::from(u32::try_from(cluster.oracle.messages - uncounted).expect("the count fits in u32"));
     cluster.advance(max_staleness);
-    assert!(in_transit.keys().all(|id| (0..NODES).all(|node| cluster.holds(node, *id))), "seed {seed}");
+    assert!(in_transit.keys().all(|id| has_reached_all(&cluster, *id)), "seed {seed}");
     (messages / f64::from(BROADCASTS) / OPERATIONS_PER_BROADCAST, longest)
+}
+
+fn has_reached_all(cluster: &Cluster, id: OpId) -> bool {
+    (0..NODES).all(|node| cluster.holds(node, id))
 }
 
 #[test]

@@ -126,10 +126,12 @@ impl Sources {
     fn add(&mut self, module: &str, file: &Path, folder: &Path) {
         let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         self.0.insert(module.to_owned(), Module::of(&text));
+
         for path in folder.read_dir().into_iter().flatten().map(|entry| entry.expect("readable").path()) {
             let name = path.file_stem().and_then(|name| name.to_str()).expect("UTF-8");
             let is_test = self.0[module].test_modules.iter().any(|test| test == name);
-            if path.extension().is_some_and(|extension| extension == "rs") && path != file && !is_test {
+            let is_rust = path.extension().is_some_and(|extension| extension == "rs");
+            if is_rust && path != file && !is_test {
                 self.add(&format!("{module}/{name}"), &path, &path.with_extension(""));
             }
         }
@@ -160,17 +162,23 @@ impl Sources {
 
     /// Returns the imports among the modules in a folder and their [`PARENT`].
     fn graph(&self, folder: &str) -> Graph<'_> {
+        /// Returns the member of `folder` that contains `module`, or `None` if the module is elsewhere.
         fn member<'a>(folder: &str, module: &'a str) -> Option<&'a str> {
             let rest = module.strip_prefix(folder)?;
             if rest.is_empty() { Some(PARENT) } else { Some(first_segment(rest.strip_prefix('/')?)) }
         }
+
         let mut graph = Graph::new();
         for (name, module) in &self.0 {
             let Some(from) = member(folder, name) else { continue };
-            let imports =
-                module.paths.iter().filter_map(|path| Some((member(folder, self.resolve(name, path))?, path)));
-            let imports = imports.filter(|(to, _)| *to != from).map(|(to, path)| (to, path.clone()));
-            graph.entry(from).or_default().extend(imports);
+            let imports = graph.entry(from).or_default();
+            for path in &module.paths {
+                if let Some(to) = member(folder, self.resolve(name, path))
+                    && to != from
+                {
+                    imports.insert(to, path.clone());
+                }
+            }
         }
         graph
     }

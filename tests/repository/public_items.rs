@@ -69,11 +69,13 @@ fn exports(item: &Item) -> Vec<(String, String)> {
 /// Returns the source of a declaration in one line, without its attributes, its comments and its body.
 fn declaration(syntax: impl ToTokens) -> String {
     let mut tokens = syntax.into_token_stream().into_iter().peekable();
+    // An attribute is a `#` and a group in brackets.
     while tokens.next_if(|token| token.to_string() == "#").is_some() {
         tokens.next();
     }
     let header =
         tokens.take_while(|token| !matches!(token, TokenTree::Group(it) if it.delimiter() == Delimiter::Brace));
+
     let span = header.map(|token| token.span()).reduce(|start, end| start.join(end).expect("one file"));
     let source = span.and_then(|span| span.source_text()).expect("the syntax was parsed from text");
     let lines: Vec<_> = source.lines().map(str::trim).filter(|line| !line.starts_with("//")).collect();
@@ -85,7 +87,10 @@ fn signature(syntax: impl ToTokens) -> String {
     let declaration = declaration(syntax);
     let text = declaration.trim_start_matches("pub ");
     let has_value = ["const ", "static ", "type "].iter().any(|kind| text.starts_with(kind)) && !text.contains("fn ");
-    text.split_once(" =").filter(|_| has_value).map_or(text, |(before, _)| before).to_owned()
+    match text.split_once(" =") {
+        Some((before_value, _)) if has_value => before_value.to_owned(),
+        _ => text.to_owned(),
+    }
 }
 
 fn shape<'a>(relation: &str, names: impl Iterator<Item = &'a syn::Ident>) -> String {
@@ -141,7 +146,23 @@ fn impl_entries(item: &Item, name: &str) -> Vec<String> {
         return Vec::new();
     }
     let members = block.items.iter().filter(|member| declaration(member).starts_with("pub "));
-    members.map(signature).chain(block.trait_.is_some().then(|| signature(block))).collect()
+    let mut entries: Vec<_> = members.map(signature).collect();
+    if block.trait_.is_some() {
+        entries.push(signature(block));
+    }
+    entries
+}
+
+/// Returns the entries of all `impl` blocks of the type `name` in a module and its submodules.
+fn all_impl_entries(name: &str, module_file: &Path) -> Vec<String> {
+    let mut entries = Vec::new();
+    for file in files(module_file) {
+        let text = read(&file);
+        if text.contains(name) {
+            entries.extend(items(&text).iter().flat_map(|item| impl_entries(item, name)));
+        }
+    }
+    entries
 }
 
 /// The crate's public API, one item per line.
@@ -182,8 +203,7 @@ impl Interface {
             _ => {
                 let mut entries = entries(item);
                 if matches!(item, Item::Struct(_) | Item::Enum(_)) {
-                    let texts = files(file).into_iter().map(|file| read(&file)).filter(|text| text.contains(&name));
-                    entries.extend(texts.flat_map(|text| items(&text)).flat_map(|item| impl_entries(&item, &name)));
+                    entries.extend(all_impl_entries(&name, file));
                 }
                 self.lines.extend(entries.iter().map(|entry| format!("{path}: {entry}")));
             }
@@ -220,7 +240,7 @@ fn module(path: &str, file: &Path) -> PathBuf {
     let (first, rest) = path.split_once("::").unwrap_or((path, ""));
     let sources = Path::new(ROOT).join("src");
     let is_crate = |folder: &&Path| folder.join("lib.rs").exists();
-    let (base, names) = match first {
+    let (mut module, names) = match first {
         _ if first.starts_with("gossip_gloomers_") => (sources.join(&first["gossip_gloomers_".len()..]), rest),
         "crate" => (file.ancestors().skip(1).find(is_crate).expect("a crate").to_owned(), rest),
         "super" => (file.with_file_name(""), rest),
@@ -228,7 +248,8 @@ fn module(path: &str, file: &Path) -> PathBuf {
         _ if file.ends_with("lib.rs") => (file.with_file_name(""), path),
         _ => (file.with_extension(""), path),
     };
-    let module = names.split("::").filter(|name| !name.is_empty()).fold(base, |base, name| base.join(name));
+
+    module.extend(names.split("::").filter(|name| !name.is_empty()));
     if names.is_empty() { module.join("lib.rs") } else { module.with_extension("rs") }
 }
 
@@ -244,16 +265,27 @@ fn find(path: &str, file: &Path) -> Option<(Item, PathBuf)> {
 
 /// Splits a signature into the text before its parameters or tuple fields, those entries, and the text after them.
 fn split_parenthesized(signature: &str) -> Option<(&str, Vec<&str>, &str)> {
-    let (mut depth, mut open, mut start, mut entries) = (0, None, 0, Vec::new());
+    let mut depth = 0;
+    let mut opening_parenthesis = None;
+    let mut entry_start = 0;
+    let mut entries = Vec::new();
+
     for (at, character) in signature.char_indices() {
-        match (character, open) {
-            ('(', None) if depth == 0 => (depth, open, start) = (1, Some(at), at + 1),
-            (',' | ')', Some(open)) if depth == 1 => {
-                entries.extend(Some(signature[start..at].trim()).filter(|entry| !entry.is_empty()));
-                if character == ')' {
-                    return Some((&signature[..open], entries, &signature[at + 1..]));
+        match (character, opening_parenthesis) {
+            ('(', None) if depth == 0 => {
+                depth = 1;
+                opening_parenthesis = Some(at);
+                entry_start = at + 1;
+            }
+            (',' | ')', Some(opening)) if depth == 1 => {
+                let entry = signature[entry_start..at].trim();
+                if !entry.is_empty() {
+                    entries.push(entry);
                 }
-                start = at + 1;
+                if character == ')' {
+                    return Some((&signature[..opening], entries, &signature[at + 1..]));
+                }
+                entry_start = at + 1;
             }
             ('(' | '[' | '<', _) => depth += 1,
             (')' | ']' | '>', _) if !signature[..=at].ends_with("->") => depth -= 1,
@@ -266,8 +298,10 @@ fn split_parenthesized(signature: &str) -> Option<(&str, Vec<&str>, &str)> {
 /// Removes the private fields of a tuple struct. If the struct also has public fields, each private field becomes `_`,
 /// because users depend on the positions of the public ones.
 fn without_private_fields(signature: &str) -> String {
-    let Some((before, fields, after)) = split_parenthesized(signature).filter(|_| signature.starts_with("struct "))
-    else {
+    if !signature.starts_with("struct ") {
+        return signature.to_owned();
+    }
+    let Some((before, fields, after)) = split_parenthesized(signature) else {
         return signature.to_owned();
     };
     let fields: Vec<_> = fields.into_iter().map(|field| if field.starts_with("pub ") { field } else { "_" }).collect();
@@ -295,23 +329,32 @@ fn normalize(line: &str) -> String {
 
 /// Returns the lines of the list `released` that do not hold for the list `present`.
 fn broken_promises<'a>(released: &'a str, present: &str) -> Vec<&'a str> {
-    fn required(line: &str) -> Option<(&str, BTreeSet<&str>)> {
-        let (path, names) = line.split_once(REQUIRES)?;
-        Some((path, names.trim_matches(['{', '}']).split_terminator(", ").collect()))
-    }
-    let traits: BTreeMap<_, _> = present.lines().filter_map(required).collect();
-    // A program that omits the options of an async node gets their default.
-    let defaults = [("<O = ()>", ""), (", O = ()", ""), ("'_, O>", "'_, ()>"), (", O: Options + 'static", "")];
-    let defaults = defaults.into_iter().chain([(", O>", ">"), ("<O>", "")]);
-    let with_defaults = |line: &str| defaults.clone().fold(line.to_owned(), |line, (old, new)| line.replace(old, new));
+    let traits: BTreeMap<_, _> = present.lines().filter_map(required_members).collect();
     let defaulted: Vec<_> =
-        present.lines().filter(|line| line.starts_with("tasks::Async")).map(with_defaults).collect();
+        present.lines().filter(|line| line.starts_with("tasks::Async")).map(with_default_options).collect();
     let lines: BTreeSet<_> = present.lines().chain(defaulted.iter().map(String::as_str)).map(normalize).collect();
-    let holds = |line: &str| match required(line) {
+
+    let holds = |line: &str| match required_members(line) {
         Some((path, before)) => traits.get(path).is_some_and(|now| now.is_subset(&before)),
         None => lines.contains(&normalize(line)),
     };
     released.lines().filter(|line| !holds(line)).collect()
+}
+
+/// Parses the shape of a trait into its path and its required members. Returns `None` for any other line.
+fn required_members(line: &str) -> Option<(&str, BTreeSet<&str>)> {
+    let (path, names) = line.split_once(REQUIRES)?;
+    Some((path, names.trim_matches(['{', '}']).split_terminator(", ").collect()))
+}
+
+/// Rewrites an entry as a program sees it that omits the options `O` of an async node, and so gets their default.
+fn with_default_options(line: &str) -> String {
+    line.replace("<O = ()>", "")
+        .replace(", O = ()", "")
+        .replace("'_, O>", "'_, ()>")
+        .replace(", O: Options + 'static", "")
+        .replace(", O>", ">")
+        .replace("<O>", "")
 }
 
 #[test]

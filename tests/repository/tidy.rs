@@ -244,16 +244,18 @@ fn any_failed_command_fails_the_build_step_of_the_reusable_workflow() {
 /// Returns the protocol sections that `text` cites. Recognizes `protocol §8.3`, `protocol §1.3 to §1.5` and `protocol
 /// §2.4, §10`, even when a citation spans several comment lines.
 fn cited(text: &str) -> Vec<String> {
-    let flat = text.split(['\n', ' ', '/', '!', '`', '(', ')']).filter(|word| !word.is_empty()).collect::<Vec<_>>();
+    let words = text.split(['\n', ' ', '/', '!', '`', '(', ')']).filter(|word| !word.is_empty());
+
     let mut sections = Vec::new();
-    let mut continues = false;
-    for word in flat {
-        if let (true, Some(section)) = (continues, word.strip_prefix('§')) {
-            let is_digit = |character: char| character.is_ascii_digit() || character == '.';
-            let section = section.split(|character| !is_digit(character)).next().unwrap_or_default();
-            sections.push(section.trim_matches('.').to_owned());
-        } else {
-            continues = word.eq_ignore_ascii_case("protocol") || continues && matches!(word, "and" | "to" | "or");
+    let mut is_in_citation = false;
+    for word in words {
+        if word.eq_ignore_ascii_case("protocol") {
+            is_in_citation = true;
+        } else if is_in_citation && let Some(rest) = word.strip_prefix('§') {
+            let number: String = rest.chars().take_while(|it| it.is_ascii_digit() || *it == '.').collect();
+            sections.push(number.trim_matches('.').to_owned());
+        } else if !matches!(word, "and" | "to" | "or") {
+            is_in_citation = false;
         }
     }
     sections

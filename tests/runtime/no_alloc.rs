@@ -337,22 +337,29 @@ impl<N: Node<Options: Default>> Replicas<N> {
 
     /// Advances the clock, and then delivers messages until none are left.
     fn advance(&mut self, duration: Duration) {
-        self.nodes.iter_mut().for_each(|node| node.jump_to(node.now + duration));
+        for node in &mut self.nodes {
+            node.jump_to(node.now + duration);
+        }
         while self.nodes.iter_mut().any(|node| !node.output().is_empty()) {
             for from in 0..self.nodes.len() {
-                self.lines.clear();
-                self.lines.append(self.nodes[from].output());
-                for line in self.lines.split_inclusive(|byte| *byte == b'\n') {
-                    let line = std::str::from_utf8(line).expect("JSON is UTF-8");
-                    let dest = line.split(r#""dest":"n"#).nth(1).and_then(|rest| rest.split('"').next()?.parse().ok());
-                    if let Some(dest) = dest.filter(|dest: &usize| *dest != from) {
-                        self.messages += 1;
-                        let node = &mut self.nodes[dest];
-                        node.feed(line.as_bytes());
-                        // Fire due timers, as the event loop does at the end of each iteration.
-                        node.jump_to(node.now);
-                    }
-                }
+                self.deliver_output(from);
+            }
+        }
+    }
+
+    /// Delivers the messages that one node has written to the other nodes.
+    fn deliver_output(&mut self, from: usize) {
+        self.lines.clear();
+        self.lines.append(self.nodes[from].output());
+        for line in self.lines.split_inclusive(|byte| *byte == b'\n') {
+            let line = std::str::from_utf8(line).expect("JSON is UTF-8");
+            let dest = line.split(r#""dest":"n"#).nth(1).and_then(|rest| rest.split('"').next()?.parse().ok());
+            if let Some(dest) = dest.filter(|dest: &usize| *dest != from) {
+                self.messages += 1;
+                let node = &mut self.nodes[dest];
+                node.feed(line.as_bytes());
+                // Fire due timers, as the event loop does at the end of each iteration.
+                node.jump_to(node.now);
             }
         }
     }

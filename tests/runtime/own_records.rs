@@ -101,6 +101,7 @@ fn a_node_snapshot_does_not_replace_the_raft_state() {
     assert_survives_restarts(WITH_SNAPSHOTS);
 }
 
+/// Starts a counter four times on one disk, and asserts that each start recovers the count and the node's own records.
 fn assert_survives_restarts(seed: u64) {
     let folder = tempfile::tempdir().expect("create a folder");
     let mut total = 0;
@@ -108,6 +109,7 @@ fn assert_survives_restarts(seed: u64) {
         let (mut storage, stored) = Storage::open(folder.path()).expect("open the storage");
         let config = EngineConfig { incarnation: EPOCH + start as u64, seed, options: Settings::default() };
         let mut node = BareNode::of(Engine::<Counter>::durable(config, stored));
+
         let mut lines = vec![init("c0", "n0", &["n0"])];
         lines.extend((0..adds).map(|_| line("c1", "n0", r#"{"type":"add","msg_id":2}"#)));
         for line in lines {
@@ -117,6 +119,7 @@ fn assert_survives_restarts(seed: u64) {
                 storage.commit(node.engine.unsaved().expect("the engine is durable")).expect("commit the batch");
             });
         }
+
         let replies = String::from_utf8_lossy(node.output()).matches("add_ok").count();
         let Counter(found, count) = node.engine.node().expect("the node is initialized");
         total += adds as u64;

@@ -62,26 +62,41 @@ fn read_number(text: &mut std::str::Bytes<'_>) -> u64 {
     }
 }
 
+/// Reads a label. Its first number is twice the node, plus one if a count follows.
+fn read_label(text: &mut std::str::Bytes<'_>) -> Label {
+    let head = read_number(text);
+    let count = if head % 2 == 1 { read_number(text) } else { 1 };
+    let incarnation = signed(read_number(text));
+    let first = read_number(text);
+    Label { node: head / 2, incarnation, first, count }
+}
+
 impl Meta<'_> {
     pub fn parse(text: &str) -> Self {
         let mut text = text.bytes();
         let mut next = || read_number(&mut text);
         let flags = next();
-        let has = |bit: u32| flags >> bit & 1 == 1;
-        let mut meta = Self {
-            age: next(),
-            ack: has(0).then(|| Ack { incarnation: signed(next()), age: next(), hold: next(), have: next() }),
-            log: has(1).then(|| [next(), next()]),
-            stable: has(2).then(|| [next(), next()]),
-            next: has(3).then(|| [next(), next()]),
-            waited: has(4).then(next),
-            labels: Cow::default(),
-        };
+        let [has_ack, has_log, has_stable, has_next, has_waited] = std::array::from_fn(|bit| (flags >> bit) & 1 == 1);
+
+        let mut meta = Self { age: next(), ..Self::default() };
+        if has_ack {
+            meta.ack = Some(Ack { incarnation: signed(next()), age: next(), hold: next(), have: next() });
+        }
+        if has_log {
+            meta.log = Some([next(), next()]);
+        }
+        if has_stable {
+            meta.stable = Some([next(), next()]);
+        }
+        if has_next {
+            meta.next = Some([next(), next()]);
+        }
+        if has_waited {
+            meta.waited = Some(next());
+        }
+
         while text.len() > 0 {
-            let mut next = || read_number(&mut text);
-            let head = next();
-            let count = if head % 2 == 1 { next() } else { 1 };
-            meta.labels.to_mut().push(Label { node: head / 2, count, incarnation: signed(next()), first: next() });
+            meta.labels.to_mut().push(read_label(&mut text));
         }
         meta
     }

@@ -67,13 +67,13 @@ impl<'a, T: Deserialize<'a>> Deserialize<'a> for Object<T> {
 pub fn message(line: &str) -> Result<SentMessage, String> {
     let Object(mut envelope) = serde_json::from_str::<Object<&RawValue>>(line).map_err(|error| error.to_string())?;
     let mut take = |key: &str| envelope.remove(key).ok_or_else(|| format!("no {key}"));
-    let id =
-        |value: &RawValue| serde_json::from_str::<String>(value.get()).map_err(|error| format!("invalid ID: {error}"));
-    let (src, dest) = (id(take("src")?)?, id(take("dest")?)?);
+    let src = parse_id(take("src")?)?;
+    let dest = parse_id(take("dest")?)?;
     let Object(body) = serde_json::from_str(take("body")?.get()).map_err(|error| format!("body: {error}"))?;
     if let Some(key) = envelope.keys().next() {
         return Err(format!("{key:?} is not allowed in an envelope"));
     }
+
     for key in ["msg_id", "in_reply_to"] {
         if body.get(key).is_some_and(|number: &Value| number.as_i64().is_none()) {
             return Err(format!("{key} is not an integer"));
@@ -83,6 +83,10 @@ pub fn message(line: &str) -> Result<SentMessage, String> {
         return Err("the body has no type".into());
     }
     Ok(SentMessage { src, dest, body })
+}
+
+fn parse_id(value: &RawValue) -> Result<String, String> {
+    serde_json::from_str(value.get()).map_err(|error| format!("invalid ID: {error}"))
 }
 
 /// Parses the output of a node.
@@ -134,32 +138,38 @@ pub fn assert_addressed(sent: &[SentMessage]) {
 
 /// Returns whether `reply` is a valid reply to `request`: it has the right type and fields, and no other fields.
 pub fn is_valid_reply(request: &Value, reply: &SentMessage) -> bool {
-    let field = |key: &str| reply.body.get(key);
-    let is_list = |key: &str| field(key).is_some_and(Value::is_array);
-    let is_object = |key: &str| field(key).is_some_and(Value::is_object);
-    // `read` returns `messages` in the broadcast workload, and `value` in the others.
-    let read: &[&str] = if field("value").is_some() { &["value"] } else { &["messages"] };
-    let (keys, fits): (&[&str], bool) = match request["type"].as_str().unwrap_or_default() {
-        "init" => (&[], reply.kind() == "init_ok"),
-        "echo" => (&["echo"], reply.kind() == "echo_ok" && field("echo") == Some(&request["echo"])),
-        "generate" => (&["id"], reply.kind() == "generate_ok" && field("id").is_some_and(Value::is_string)),
-        "topology" => (&[], reply.kind() == "topology_ok"),
-        "broadcast" => (&[], reply.kind() == "broadcast_ok"),
-        "add" => (&[], reply.kind() == "add_ok"),
-        "read" if reply.code() == Some(20) => (&["code", "text"], true),
-        "read" => (read, reply.kind() == "read_ok" && (read == ["value"] || is_list("messages"))),
-        "write" => (&[], reply.kind() == "write_ok"),
-        "cas" if [Some(20), Some(22)].contains(&reply.code()) => (&["code", "text"], true),
-        "cas" => (&[], reply.kind() == "cas_ok"),
-        "send" => (&["offset"], reply.kind() == "send_ok" && reply.integer("offset").is_some()),
-        "poll" => (&["msgs"], reply.kind() == "poll_ok" && is_object("msgs")),
-        "commit_offsets" => (&[], reply.kind() == "commit_offsets_ok"),
-        "list_committed_offsets" => (&["offsets"], reply.kind() == "list_committed_offsets_ok" && is_object("offsets")),
-        "txn" => (&["txn"], reply.kind() == "txn_ok" && is_list("txn")),
-        _ => (&["code", "text"], reply.code() == Some(10)),
+    let Some(payload) = payload_keys(request, reply) else { return false };
+    let is_known = |key: &str| payload.contains(&key) || ["type", "in_reply_to", "msg_id"].contains(&key);
+    reply.body.keys().all(|key| is_known(key)) && reply.integer("in_reply_to") == request["msg_id"].as_i64()
+}
+
+/// Returns the keys that `reply` may have besides its header, or `None` if its type or a value does not fit `request`.
+fn payload_keys(request: &Value, reply: &SentMessage) -> Option<&'static [&'static str]> {
+    const NOT_SUPPORTED: i64 = 10;
+    const KEY_MISSING: i64 = 20;
+    const PRECONDITION_FAILED: i64 = 22;
+    const ERROR_KEYS: &[&str] = &["code", "text"];
+
+    let kind = request["type"].as_str().unwrap_or_default();
+    let has = |key: &str, has_type: fn(&Value) -> bool| reply.body.get(key).is_some_and(has_type);
+    let (keys, values_fit): (&[&str], bool) = match (kind, reply.code()) {
+        ("read" | "cas", Some(KEY_MISSING)) | ("cas", Some(PRECONDITION_FAILED)) => return Some(ERROR_KEYS),
+        ("init" | "topology" | "broadcast" | "add" | "write" | "cas" | "commit_offsets", _) => (&[], true),
+        ("echo", _) => (&["echo"], reply.body.get("echo") == Some(&request["echo"])),
+        ("generate", _) => (&["id"], has("id", Value::is_string)),
+        // `read` returns `messages` in the broadcast workload, and `value` in the others.
+        ("read", _) if reply.body.contains_key("value") => (&["value"], true),
+        ("read", _) => (&["messages"], has("messages", Value::is_array)),
+        ("send", _) => (&["offset"], reply.integer("offset").is_some()),
+        ("poll", _) => (&["msgs"], has("msgs", Value::is_object)),
+        ("list_committed_offsets", _) => (&["offsets"], has("offsets", Value::is_object)),
+        ("txn", _) => (&["txn"], has("txn", Value::is_array)),
+        (_, Some(NOT_SUPPORTED)) => return Some(ERROR_KEYS),
+        _ => return None,
     };
-    let is_known = |key: &String| keys.contains(&key.as_str()) || ["type", "in_reply_to", "msg_id"].contains(&&**key);
-    fits && reply.body.keys().all(is_known) && reply.integer("in_reply_to") == request["msg_id"].as_i64()
+
+    let type_fits = reply.kind().strip_suffix("_ok") == Some(kind);
+    if type_fits && values_fit { Some(keys) } else { None }
 }
 
 /// Starts a node binary with piped stdin and stdout.

@@ -32,7 +32,7 @@ fn count_messages(output: &str) -> usize {
 /// Runs `gloomers` in an empty folder and asserts that it creates no files.
 fn without_files(line: &str) -> Outcome {
     let folder = Folder::new();
-    let output = folder.run(&line);
+    let output = folder.run(line);
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 0, "{line}: no files should be created");
     output
 }
@@ -141,7 +141,7 @@ fn checking_a_stored_history_gives_the_original_verdict_unless_no_operation_succ
 fn explain_shows_the_slowest_value_of_a_valid_broadcast_run() {
     let folder = Folder::new();
     let line = "test -w broadcast --virtual-time --seed 1 --node-count 5 --time-limit 3 --rate 20 --latency 100";
-    let Outcome { status, text, .. } = folder.run(&line);
+    let Outcome { status, text, .. } = folder.run(line);
     assert_eq!(status, 0, "{text}");
     let explained = folder.run("explain --json").text;
     let cost = &serde_json::from_str::<serde_json::Value>(&explained).expect("JSON")[0];
@@ -198,7 +198,7 @@ fn a_large_invalid_file_gets_a_short_refusal() {
         (corpus, r#"echo 1 {"options": {}, "plan": ""}"#.to_owned(), "has no steps"),
     ] {
         std::fs::write(folder.path().join("file"), file).expect("the folder is writable");
-        let Outcome { status, text, .. } = folder.run(&line);
+        let Outcome { status, text, .. } = folder.run(line);
         assert!(status == 254 && mentions(&text, reason) && text.len() < 2_000, "{reason}: {text}");
     }
 }

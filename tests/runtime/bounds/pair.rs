@@ -129,25 +129,28 @@ impl<N: Node<Options: Default>> Pair<N> {
 
     /// Executes a request to lin-kv and returns the response.
     fn serve(&mut self, line: &[u8]) -> Sent {
+        const KEY_MISSING: &[u8] = br#""type":"error","code":20"#;
+        const PRECONDITION_FAILED: &[u8] = br#""type":"error","code":22"#;
+
         let table = &mut self.lin_kv;
         read(line, |message| {
             let get = |name| message.body.get(name).map(text);
             let key = get("key").expect("the request has a key");
             let before = table.get(&key);
+
             let response = match message.kind {
                 "read" => match before {
                     Some(value) => [br#""type":"read_ok","value":"#, value.as_slice()].concat(),
-                    None => br#""type":"error","code":20"#.to_vec(),
+                    None => KEY_MISSING.to_vec(),
                 },
-                "cas" if before.is_some() && before != get("from").as_ref() => br#""type":"error","code":22"#.to_vec(),
-                "cas" if before.is_none() && get("create_if_not_exists").is_none() => {
-                    br#""type":"error","code":20"#.to_vec()
-                }
+                "cas" if before.is_some() && before != get("from").as_ref() => PRECONDITION_FAILED.to_vec(),
+                "cas" if before.is_none() && get("create_if_not_exists").is_none() => KEY_MISSING.to_vec(),
                 kind => {
                     table.insert(key, get(if kind == "cas" { "to" } else { "value" }).expect("the body has a value"));
                     format!(r#""type":"{kind}_ok""#).into_bytes()
                 }
             };
+
             let head = format!(r#"{{"src":"lin-kv","dest":"{}","body":{{"#, message.src);
             let tail = format!(r#","in_reply_to":{}}}}}"#, message.msg_id.expect("a call has a msg_id"));
             (message.src.to_owned(), [head.as_bytes(), response.as_slice(), tail.as_bytes()].concat())

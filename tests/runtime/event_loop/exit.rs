@@ -154,13 +154,21 @@ fn input(requests: &[&str]) -> String {
 fn run<N: Node<Options = ()>>(input: &str, is_durable: bool) -> Outcome {
     let config = EngineConfig { incarnation: 1, seed: 1, options: () };
     let mut node = if is_durable { Engine::<N>::durable(config, Stored::default()) } else { Engine::new(config) };
-    let [mut from, mut to] = [(); 2].map(|()| tempfile::tempfile().expect("create a file"));
-    from.write_all(input.as_bytes()).and_then(|()| from.rewind()).expect("write the input");
+    let mut stdin = tempfile::tempfile().expect("create a file");
+    let mut stdout = tempfile::tempfile().expect("create a file");
+    stdin.write_all(input.as_bytes()).expect("write the input");
+    stdin.rewind().expect("rewind the input");
+
     let _ = listener::replace(Some(|_, text| LOG.with_borrow_mut(|log| writeln!(log, "{text}").expect("a String"))));
-    let served = catch_unwind(AssertUnwindSafe(|| event_loop::serve(from.as_fd(), to.as_fd(), &mut node)));
-    let has_panicked = served.map(|served| served.expect("the event loop succeeds")).is_err();
+    let served = catch_unwind(AssertUnwindSafe(|| event_loop::serve(stdin.as_fd(), stdout.as_fd(), &mut node)));
+    let has_panicked = served.is_err();
+    if let Ok(result) = served {
+        result.expect("the event loop succeeds");
+    }
+
     let mut output = Vec::new();
-    to.rewind().and_then(|()| to.read_to_end(&mut output)).expect("read the output");
+    stdout.rewind().expect("rewind the output");
+    stdout.read_to_end(&mut output).expect("read the output");
     let sent = protocol::messages(&output);
     let others = sent.iter().filter(|message| message.integer("in_reply_to").is_none());
     Outcome {

@@ -71,45 +71,49 @@ fn meta() -> impl Strategy<Value = Meta<'static>> {
 
 /// Generates gossip messages with arbitrary field values.
 pub(crate) fn gossip() -> impl Strategy<Value = String> {
-    let numbers = || prop::collection::vec(number(), 0..8).prop_map(|items| format!("[{}]", items.join(",")));
-    let entry = || {
-        (0..4_u8, number(), prop::collection::vec(number(), 0..6))
-            .prop_map(|(node, first, numbers)| format!("[{node},0,{}]", [vec![first], numbers].concat().join(",")))
-    };
-    let entries = || {
-        prop::collection::vec(prop_oneof![3 => entry(), 1 => numbers(), 1 => json()], 0..4)
-            .prop_map(|entries| format!("[{}]", entries.join(",")))
-    };
     let hub = (number(), number(), number()).prop_map(|(hub, beat, hops)| format!("[{hub},{beat},{hops}]"));
-    let field = |name: &'static str, value: BoxedStrategy<String>| {
-        let present = value.prop_map(move |value| format!(",\"{name}\":{value}"));
-        prop_oneof![4 => present, 1 => Just(String::new())]
-    };
+    let quoted_numbers = numbers().prop_map(|list| Value::from(list).to_string());
     // Usually use the same sender incarnation, so that the receiver does not ignore the message as stale.
     let header = prop_oneof![
         6 => meta().prop_map(|meta| format!(r#","at":{},"meta":"{meta}""#, 1_763_838_000_000_500 + meta.age)),
         1 => (number(), meta()).prop_map(|(at, meta)| format!(r#","at":{at},"meta":"{meta}""#)),
         1 => (number(), json()).prop_map(|(at, meta)| format!(r#","at":{at},"meta":{meta}"#)),
     ];
-    (
+
+    let parts = (
         header,
-        field("follows", number().boxed()),
-        field("round_trip", number().boxed()),
-        field("hub", prop_oneof![4 => hub, 1 => json()].boxed()),
-        field("have", prop_oneof![4 => entries(), 1 => json()].boxed()),
-        field(
-            "ops",
-            prop_oneof![2 => numbers(), 2 => numbers().prop_map(|list| Value::from(list).to_string()), 1 => json()]
-                .boxed(),
-        ),
-        field("stable", prop_oneof![4 => entries(), 1 => json()].boxed()),
+        optional_field("follows", number().boxed()),
+        optional_field("round_trip", number().boxed()),
+        optional_field("hub", prop_oneof![4 => hub, 1 => json()].boxed()),
+        optional_field("have", prop_oneof![4 => entries(), 1 => json()].boxed()),
+        optional_field("ops", prop_oneof![2 => numbers(), 2 => quoted_numbers, 1 => json()].boxed()),
+        optional_field("stable", prop_oneof![4 => entries(), 1 => json()].boxed()),
         prop::sample::subsequence(vec!["answer", "partial", "direct"], 0..=3),
-    )
-        .prop_map(|(header, follows, round_trip, hub, have, ops, stable, flags)| {
-            let flags: Vec<_> = flags.iter().map(|flag| format!(",\"{flag}\":true")).collect();
-            let flags = flags.concat();
-            format!("{{\"type\":\"gossip\"{header}{follows}{round_trip}{hub}{have}{ops}{stable}{flags}}}")
-        })
+    );
+    parts.prop_map(|(header, follows, round_trip, hub, have, ops, stable, flags)| {
+        let flags: Vec<_> = flags.iter().map(|flag| format!(",\"{flag}\":true")).collect();
+        let flags = flags.concat();
+        format!("{{\"type\":\"gossip\"{header}{follows}{round_trip}{hub}{have}{ops}{stable}{flags}}}")
+    })
+}
+
+/// Generates a JSON list of numbers.
+fn numbers() -> impl Strategy<Value = String> {
+    prop::collection::vec(number(), 0..8).prop_map(|items| format!("[{}]", items.join(",")))
+}
+
+/// Generates the list of a digest. Most of its entries start with a plausible node and incarnation.
+fn entries() -> impl Strategy<Value = String> {
+    let entry = (0..4_u8, number(), prop::collection::vec(number(), 0..6))
+        .prop_map(|(node, first, rest)| format!("[{node},0,{}]", [vec![first], rest].concat().join(",")));
+    prop::collection::vec(prop_oneof![3 => entry, 1 => numbers(), 1 => json()], 0..4)
+        .prop_map(|entries| format!("[{}]", entries.join(",")))
+}
+
+/// Generates a field with its leading comma, or sometimes nothing.
+fn optional_field(name: &'static str, value: BoxedStrategy<String>) -> impl Strategy<Value = String> {
+    let present = value.prop_map(move |value| format!(",\"{name}\":{value}"));
+    prop_oneof![4 => present, 1 => Just(String::new())]
 }
 
 /// Generates bodies with known keys and arbitrary values.

@@ -52,25 +52,50 @@ fn any(rng: &mut Rng) -> Value {
 
 /// Edits one place in the value.
 pub(super) fn mutate(value: &mut Value, rng: &mut Rng) {
+    if rng.percent(10) {
+        *value = any(rng);
+        return;
+    }
     match value {
-        _ if rng.percent(10) => *value = any(rng),
-        Value::Array(items) if !items.is_empty() && rng.percent(80) => {
-            let at = rng.index(items.len());
-            if rng.percent(85) { mutate(&mut items[at], rng) } else { drop(items.remove(at)) }
-        }
-        Value::Array(items) => items.push(items.last().cloned().unwrap_or_else(|| any(rng))),
-        Value::Object(entries) if !entries.is_empty() && rng.percent(85) => {
-            let key = entries.keys().nth(rng.index(entries.len())).cloned().expect("the index is in range");
-            if rng.percent(70) {
-                mutate(&mut entries[&key], rng);
-            } else if let Some(moved) = entries.remove(&key).filter(|_| rng.percent(70)) {
-                entries.insert(rng.one_of(WORDS).to_owned(), moved);
-            }
-        }
-        Value::Object(entries) => drop(entries.insert(rng.one_of(WORDS).to_owned(), any(rng))),
+        Value::Array(items) => mutate_array(items, rng),
+        Value::Object(entries) => mutate_object(entries, rng),
         Value::Number(number) if number.is_f64() => *value = float(rng),
         Value::Number(_) => *value = integer(rng),
         Value::String(text) => rng.one_of(WORDS).clone_into(text),
         Value::Bool(_) | Value::Null => *value = any(rng),
+    }
+}
+
+/// Mutates, removes or appends one item.
+fn mutate_array(items: &mut Vec<Value>, rng: &mut Rng) {
+    if items.is_empty() || !rng.percent(80) {
+        let item = items.last().cloned().unwrap_or_else(|| any(rng));
+        items.push(item);
+        return;
+    }
+
+    let index = rng.index(items.len());
+    if rng.percent(85) {
+        mutate(&mut items[index], rng);
+    } else {
+        items.remove(index);
+    }
+}
+
+/// Mutates, renames, removes or inserts one entry.
+fn mutate_object(entries: &mut serde_json::Map<String, Value>, rng: &mut Rng) {
+    if entries.is_empty() || !rng.percent(85) {
+        entries.insert(rng.one_of(WORDS).to_owned(), any(rng));
+        return;
+    }
+
+    let key = entries.keys().nth(rng.index(entries.len())).cloned().expect("the index is in range");
+    if rng.percent(70) {
+        mutate(&mut entries[&key], rng);
+        return;
+    }
+    let removed = entries.remove(&key).expect("the key exists");
+    if rng.percent(70) {
+        entries.insert(rng.one_of(WORDS).to_owned(), removed);
     }
 }

@@ -134,17 +134,22 @@ fn random_steps(rng: &mut ChaCha8Rng, depth: u32) -> Vec<Step> {
 /// Runs a schedule on a node that already has `waiting` tasks. Returns the node's messages, and the numbers of refused
 /// requests and of late responses.
 fn run_schedule(seed: u64, waiting: usize) -> (Vec<SentMessage>, u64, u64) {
-    let (mut rng, mut host) = (ChaCha8Rng::seed_from_u64(seed), Host::<Async<Random>>::started());
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let mut host = Host::<Async<Random>>::started();
     // The requests come from a peer, because a late reply to a client is withheld.
     let request = |id, steps| line("n2", "n0", &json!({"type": "run", "msg_id": id, "steps": steps}).to_string());
+
+    // The waiting tasks are background tasks up to their limit, and sleeping handlers beyond it.
     let spawned = waiting.min(BACKGROUND_LIMIT - 1);
     let handlers = waiting - spawned;
     let mut sent = host.deliver(&request(0, vec![Step::Fill(spawned)]));
     sent.extend(host.deliver(&request(0, vec![Step::LongSleep]).repeat(handlers)));
     let mut expected = BTreeMap::from([(0, 1 + handlers)]);
+
+    // Each step answers or fails a recent call, lets time pass, or sends a new request.
     for id in 1..1000 {
         let call = sent.iter().rev().filter(|message| message.kind() == "read").nth(rng.random_range(0..6)).cloned();
-        sent.extend(match (rng.random_range(0..10), call) {
+        let output = match (rng.random_range(0..10), call) {
             (0..4, Some(call)) => host.respond(&call, json!({"type": "read_ok", "value": call.body["key"]})),
             (4, Some(call)) => host.respond(&call, failure([0, 11, 22][rng.random_range(0..3)])),
             (5..7, _) => host.advance(rng.random_range(Duration::ZERO..TIMEOUT)),
@@ -155,21 +160,28 @@ fn run_schedule(seed: u64, waiting: usize) -> (Vec<SentMessage>, u64, u64) {
                 expected.insert(id, 1);
                 sent
             }
-        });
+        };
+        sent.extend(output);
         assert!(ALIVE.get() <= HANDLER_LIMIT, "seed {seed}");
     }
+
     sent.extend(host.advance(400 * SECOND));
-    let mut replies = BTreeMap::new();
-    sent.iter()
-        .filter_map(|message| message.integer("in_reply_to"))
-        .for_each(|id| *replies.entry(id).or_insert(0) += 1);
-    assert_eq!(replies, expected, "seed {seed}: every request gets exactly one reply");
+    assert_eq!(count_replies(&sent), expected, "seed {seed}: every request gets exactly one reply");
     assert!(host.is_idle() && ALIVE.get() == 0, "seed {seed}: {:?}", host.node());
     assert_eq!(host.engine.next_deadline(), None, "seed {seed}");
     // This makes the outbox assert that it has no call or retransmission without a deadline.
     let now = host.now;
     host.engine.on_deadline(now);
     (sent, host.engine.counters().rejected, host.engine.counters().late_responses)
+}
+
+/// Counts the replies to each request, by the request's ID.
+fn count_replies(sent: &[SentMessage]) -> BTreeMap<i64, usize> {
+    let mut replies = BTreeMap::new();
+    for id in sent.iter().filter_map(|message| message.integer("in_reply_to")) {
+        *replies.entry(id).or_insert(0) += 1;
+    }
+    replies
 }
 
 #[test]

@@ -121,28 +121,33 @@ fn verify_cause(line: &str) -> Option<&'static str> {
     let cause = serde_json::from_str::<Value>(&json).expect(&json)["gloomers"]["cause"].take();
     let Some(command) = cause["command"].as_str() else { return Some(NO_CAUSE) };
     let command = command.strip_prefix("gloomers ").expect("a command");
-    let scenario = std::fs::read_to_string(folder.path().join("store/latest/cause.toml")).expect("a scenario");
+    let scenario = folder.stored("cause.toml");
     let command = command.replace("--experiments 400", "") + " --experiments 0";
     assert_eq!(folder.run_quoted(&format!("{command} --quiet")).status, status, "{line}: {cause}");
     if cause["smallest"] != true {
         return Some("sufficient; search stopped early");
     }
-    let (minimal, path) =
-        (finding(&folder, &command), command.split(' ').skip_while(|word| *word != "--scenario").nth(1));
-    let without = |need: &Value| {
-        let steps = need["steps"].as_array().expect("steps");
-        let is_omitted = |table: &str| {
-            let has = |step: &Value, key| table.contains(step[key].as_str().expect("a string"));
-            steps.iter().any(|step| has(step, "at") && has(step, "do"))
-        };
-        scenario.split("[[step]]").filter(|table| !is_omitted(table)).collect::<Vec<_>>().join("[[step]]")
-    };
+
+    // A minimal cause gives another finding without any one of its needs.
+    let minimal = finding(&folder, &command);
+    let path = command.split(' ').skip_while(|word| *word != "--scenario").nth(1);
     for need in cause["needs"].as_array().expect("a list") {
-        std::fs::write(folder.path().join("some.toml"), without(need)).expect("the file is writable");
+        std::fs::write(folder.path().join("some.toml"), without_need(&scenario, need)).expect("the file is writable");
         let command = command.replace(path.expect("the command has a plan"), "some.toml");
         assert_ne!(finding(&folder, &command), minimal, "{line}: without {need}: {cause}");
     }
     Some("minimal")
+}
+
+/// Returns a scenario without the steps of one of a cause's needs.
+fn without_need(scenario: &str, need: &Value) -> String {
+    let mut tables: Vec<_> = scenario.split("[[step]]").collect();
+    for step in need["steps"].as_array().expect("steps") {
+        let time = step["at"].as_str().expect("a string");
+        let action = step["do"].as_str().expect("a string");
+        tables.retain(|table| !(table.contains(time) && table.contains(action)));
+    }
+    tables.join("[[step]]")
 }
 
 const NO_CAUSE: &str = "no cause reported";

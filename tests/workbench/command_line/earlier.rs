@@ -223,7 +223,7 @@ fn a_swarm_runs_the_seeds_in_corpora_from_earlier_releases() {
     for release in ["dc6be48", "26c0c50"] {
         fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
             .expect("the folder is writable");
-        let Outcome { status, text, .. } = folder.run(&line);
+        let Outcome { status, text, .. } = folder.run(line);
         assert_eq!(status, 1, "{release}: {text}");
         let seeds = failed_seeds(&folder.path().join("all.json"));
         assert!(seeds.contains(&1) && seeds.contains(&3), "{release}: {text}");

@@ -258,6 +258,6 @@ fn a_kafka_message_becomes_visible_on_all_nodes_without_further_operations() {
     std::fs::write(folder.path().join("steps.toml"), steps.concat()).expect("a file");
     let line = "test -w kafka --virtual-time --seed 80314 --node-count 3 --rate 0.001 --time-limit 70 --latency 100 \
                 --latency-dist uniform --quiet --scenario steps.toml -- --max-staleness 220ms";
-    let text = folder.run(&line).text;
+    let text = folder.run(line).text;
     assert_eq!(text.matches(r#""msgs":{"k":[[1,1]]}"#).count(), 2, "{text}");
 }

@@ -38,13 +38,9 @@ impl Schema {
                 return Some(violation);
             }
         }
-        let kinds = schema["type"].as_array().map_or(std::slice::from_ref(&schema["type"]), Vec::as_slice);
-        if !schema["type"].is_null() && !kinds.iter().any(|kind| has_type(value, kind.as_str().expect("a type name"))) {
-            return Some(format!("{path} is not of type {}: {value}", schema["type"]));
-        }
-        let is_outside_enum = schema["enum"].as_array().is_some_and(|allowed| !allowed.contains(value));
-        if is_outside_enum || schema.get("const").is_some_and(|only| only != value) {
-            return Some(format!("{path} must not be {value}"));
+
+        if let Some(violation) = Self::type_or_value_violation(schema, value, path) {
+            return Some(violation);
         }
         if let Some(variants) = schema["anyOf"].as_array() {
             let violations = variants.iter().map(|variant| self.violation(variant, value, path));
@@ -52,9 +48,29 @@ impl Schema {
                 return Some(format!("{path} matches no variant: {}", violations.join("; ")));
             }
         }
+        self.member_violation(schema, value, path)
+    }
+
+    /// Checks the keywords `type`, `enum` and `const`.
+    fn type_or_value_violation(schema: &Value, value: &Value, path: &str) -> Option<String> {
+        let kinds = schema["type"].as_array().map_or(std::slice::from_ref(&schema["type"]), Vec::as_slice);
+        if !schema["type"].is_null() && !kinds.iter().any(|kind| has_type(value, kind.as_str().expect("a type name"))) {
+            return Some(format!("{path} is not of type {}: {value}", schema["type"]));
+        }
+
+        let is_outside_enum = schema["enum"].as_array().is_some_and(|allowed| !allowed.contains(value));
+        if is_outside_enum || schema.get("const").is_some_and(|only| only != value) {
+            return Some(format!("{path} must not be {value}"));
+        }
+        None
+    }
+
+    /// Checks the items of an array, or the entries of an object.
+    fn member_violation(&self, schema: &Value, value: &Value, path: &str) -> Option<String> {
         if let Some(items) = value.as_array() {
             return items.iter().find_map(|item| self.violation(&schema["items"], item, &format!("{path}[]")));
         }
+
         let entries = value.as_object()?;
         let mut required = schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
         if let Some(missing) = required.find(|key| !entries.contains_key(*key)) {

@@ -147,7 +147,7 @@ fn a_flood_is_recognized_before_it_reaches_the_limit_on_messages() {
     let folder = folder();
     script(&folder.path().join("node"), r#"while :; do echo '{"src":"n0","dest":"n0","body":{}}'; done"#);
     let line = "test -w echo --node-count 1 --virtual-time --jitter none --seed 1 --quiet --bin ./node";
-    let Outcome { status, text, .. } = folder.run(&line);
+    let Outcome { status, text, .. } = folder.run(line);
     assert!(status == 255 && mentions(&text, "they sent each other at least"), "{text}");
 }
 

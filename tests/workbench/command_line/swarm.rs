@@ -229,7 +229,7 @@ fn a_corpus_entry_whose_step_has_no_effect_is_named_and_does_not_pass() {
         let junit = fs::read_to_string(folder.path().join("junit.xml")).expect("a report");
         assert!(junit.contains(r#"name="corpus seed 77"><error"#), "{junit}");
         let command = entry.lines().find_map(|line| line.trim_start().strip_prefix("gloomers ")).expect(&text);
-        assert_eq!(folder.run(&command).status, 2);
+        assert_eq!(folder.run(command).status, 2);
     }
 }
 

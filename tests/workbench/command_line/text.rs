@@ -72,7 +72,13 @@ impl Fixture {
         // The hostile text must appear somewhere other than in the node's path, or the test proves nothing.
         let has_text = text.lines().skip(1).any(|line| !line.contains("node.py") && line.contains("FORGED"));
         assert!(![0, 254].contains(&status) && has_text, "{workload}, {place}: {status}\n{text}");
+
         self.assert_reports_are_inert();
+        self.assert_stored_run_is_inert(workload);
+    }
+
+    /// Asserts that nothing was injected into the files of the latest run, or into the commands that read them.
+    fn assert_stored_run_is_inert(&self, workload: &str) {
         for line in ["explain", "explain --op 0", "explain --node n0", "explain --value 0"] {
             self.run(line, &[]);
         }
@@ -80,6 +86,7 @@ impl Fixture {
         self.run(&format!("check store/current -w {workload} --verbose --strict"), &[]);
         let json = self.run(&format!("check store/current -w {workload} --json"), &[]).stdout;
         serde_json::from_str::<serde_json::Value>(&json).expect("JSON");
+
         let current = self.folder.path().join("store/current");
         if let Ok(cause) = fs::read_to_string(current.join("cause.toml")) {
             assert_no_forged_line(&cause, "cause.toml");

@@ -13,22 +13,26 @@ const ACTIONS: [(&str, &str); 5] = [
 
 /// Returns the numbers that follow a noun, as in `message 4` or `messages 4, 5 and 6`, but not the 6 of `and 6 more`.
 fn numbers(text: &str, noun: &str) -> Vec<u64> {
-    let after = |rest: &str| {
-        let mut found = Vec::new();
-        for word in rest.strip_prefix('s').unwrap_or(rest).split_terminator(' ').skip_while(|word| word.is_empty()) {
-            match word.trim_end_matches([',', ';', '.', ':', ')']).parse::<u64>() {
-                Ok(number) => found.push(number),
-                Err(_) if word == "more" => found.truncate(found.len().saturating_sub(1)),
-                Err(_) if word == "and" && !found.is_empty() => {}
-                Err(_) => break,
-            }
-            if word.contains([';', '.', ':', ')']) {
-                break;
-            }
+    text.to_lowercase().split(noun).skip(1).flat_map(leading_numbers).collect()
+}
+
+/// Returns the numbers of the list that starts the text after a noun.
+fn leading_numbers(after_noun: &str) -> Vec<u64> {
+    let list = after_noun.strip_prefix('s').unwrap_or(after_noun).trim_start_matches(' ');
+
+    let mut found = Vec::new();
+    for word in list.split_terminator(' ') {
+        match word.trim_end_matches([',', ';', '.', ':', ')']).parse::<u64>() {
+            Ok(number) => found.push(number),
+            Err(_) if word == "more" => found.truncate(found.len().saturating_sub(1)),
+            Err(_) if word == "and" && !found.is_empty() => {}
+            Err(_) => break,
         }
-        found
-    };
-    text.to_lowercase().split(noun).skip(1).flat_map(after).collect()
+        if word.contains([';', '.', ':', ')']) {
+            break;
+        }
+    }
+    found
 }
 
 /// Returns the finding at the end of a report, after its details if they have their own paragraph.
@@ -45,6 +49,7 @@ pub(crate) fn checked_marks(report: &str) -> Vec<&str> {
     let finding = collapse_whitespace(&finding(report));
     // A hint about the full test cites the events of that test.
     let finding = finding.split("(in the full test)").next().expect("a text").to_owned();
+
     let marked: Vec<_> = trace.lines().take_while(|row| !row.is_empty()).filter(|row| row.starts_with('>')).collect();
     for noun in ["message", "operation"] {
         let shown: Vec<_> = marked.iter().flat_map(|row| numbers(row, noun)).collect();
@@ -52,7 +57,16 @@ pub(crate) fn checked_marks(report: &str) -> Vec<&str> {
             assert!(shown.contains(&number), "{noun} {number} is not marked:\n{report}");
         }
     }
-    for step in plan.lines().filter(|_| !trace.contains("The plan's steps selected")) {
+
+    if !trace.contains("The plan's steps selected") {
+        assert_steps_are_marked(plan, &marked, report);
+    }
+    marked
+}
+
+/// Asserts that each message on which a step of the plan acts has a marked row.
+fn assert_steps_are_marked(plan: &str, marked: &[&str], report: &str) {
+    for step in plan.lines() {
         if let [_, "s", action, src, ">", dest, ..] = step.split_whitespace().collect::<Vec<_>>()[..]
             && let Some((_, word)) = ACTIONS.iter().find(|(name, _)| *name == action)
         {
@@ -60,7 +74,6 @@ pub(crate) fn checked_marks(report: &str) -> Vec<&str> {
             assert!(is_marked, "the message of `{step}` is not marked:\n{report}");
         }
     }
-    marked
 }
 
 #[test]

@@ -75,15 +75,18 @@ impl Program {
 
     /// Asserts that the report's first site, in every format, is the faulty line, and that no other place is blamed.
     fn assert_finds(&self, bug: &str) {
-        let (printed, place, (line, source)) = (self.test(bug), self.place(bug), self.line(bug));
-        let junit = fs::read_to_string(self.folder.path().join("junit.xml")).expect("a report");
+        let printed = self.test(bug);
+        let place = self.place(bug);
+        let junit = self.folder.read("junit.xml");
         for report in [&printed, &self.folder.run("explain").stdout, &junit] {
             assert!(mentions(report, &format!("at {place}")), "{bug} is at {place}:\n{report}");
         }
+
         let explanations: Value = serde_json::from_str(&self.folder.run("explain --json").stdout).expect("JSON");
         let steps = explanations[0]["steps"].as_array().expect("steps");
         let sites = std::iter::once(&explanations[0]).chain(steps).filter_map(|it| it["sites"].as_array()).flatten();
         let places: Vec<_> = sites.map(|site| &site["places"][0]).collect();
+        let (line, source) = self.line(bug);
         let is_faulty = |place: &&Value| place["line"] == line && place["source"] == source;
         assert!(!places.is_empty() && places.iter().all(is_faulty), "{bug}: {places:#?}\n{printed}");
     }
@@ -216,7 +219,7 @@ fn an_instant_that_the_run_does_not_have_is_rejected_with_the_reason() {
         let printed = program.folder.run(&format!("debug {instant}")).stdout;
         assert!(mentions(&printed, reason), "{printed}");
     }
-    program.folder.run("test -w echo --time-limit 1 --virtual-time").stdout;
+    program.folder.run("test -w echo --time-limit 1 --virtual-time");
     assert!(mentions(&program.folder.run("debug --at 0s").stdout, "it cannot be replayed"));
 }
 

@@ -202,12 +202,16 @@ impl Checkout {
 
     fn assert_bug_is_found(&self, edit: &str) {
         for (status, text, kinds) in self.fresh_runs(edit) {
-            let is_same = kinds.map_or_else(|| mentions(&text, self.bug.finding), |kinds| kinds.contains(&self.kind));
+            let is_same = match kinds {
+                Some(kinds) => kinds.contains(&self.kind),
+                None => mentions(&text, self.bug.finding),
+            };
             let mut hints = text.lines().filter_map(|line| line.trim().strip_prefix("hint:")?.split(':').next());
             assert!(hints.all(|hint| self.bug.hints.contains(&hint.trim())), "{text}");
             // `test` exits with 255 after a crash.
             assert!(matches!(status, 1 | 255) && is_same && !text.contains("Everything looks good"), "{text}");
         }
+
         let Outcome { status, text, .. } = self.regress(edit);
         let is_same = status == 1 && mentions(&text, self.bug.finding);
         let is_explained = status == 2 && printed(&text, "undecided ").contains(": seed ");
@@ -241,7 +245,9 @@ fn assert_row(name: &str, is_sample: bool) {
         checkout.assert_fix_passes("");
         return;
     }
-    for edit in [""].iter().chain(bug.edits).chain(COMMON_EDITS.iter().filter(|edit| !bug.edits.contains(edit))) {
+
+    let other_edits = COMMON_EDITS.iter().filter(|edit| !bug.edits.contains(edit));
+    for edit in [""].iter().chain(bug.edits).chain(other_edits) {
         checkout.assert_bug_is_found(edit);
         checkout.assert_fix_passes(edit);
     }

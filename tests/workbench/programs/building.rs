@@ -16,34 +16,44 @@ pub(super) fn program(name: &str) -> Option<(Folder, PathBuf)> {
     if !can_trace() {
         return None;
     }
-    let (source, subject) = (Path::new(SOURCES).join(name), format!("{name} in virtual time"));
-    let has = |tool| tools::has(&subject, tool);
-    let build = |tool, line: &str| has(tool).then(|| build(tool, line, &[name]));
-    let launcher = |command: &str| {
-        format!("cat >node <<'END'\n#!/bin/sh\n{CD_TO_SCRIPT_FOLDER} && exec {command}\nEND\nchmod +x node")
+    let source = Path::new(SOURCES).join(name);
+    let (_, extension) = name.rsplit_once('.').expect("has an extension");
+    let needed_tools: &[&str] = match extension {
+        "py" => &["python3"],
+        "rb" => &["ruby"],
+        "js" => &["node"],
+        "go" => &["go"],
+        "java" => &["javac"],
+        "ts" => &[ESBUILD, "node"],
+        _ => &[],
     };
-    let executable = match name.rsplit_once('.').expect("has an extension").1 {
-        "py" => has("python3").then_some(source),
-        "rb" => has("ruby").then_some(source),
-        "js" => has("node").then_some(source),
-        "c" => compile_c(name, ""),
-        "go" => build("go", GO_BUILD),
+    if !needed_tools.iter().all(|tool| tools::has(&format!("{name} in virtual time"), tool)) {
+        return None;
+    }
+
+    let executable = match extension {
+        "py" | "rb" | "js" => source,
+        "c" => compile_c(name, "")?,
+        "go" => build("go", GO_BUILD, &[name]),
         "java" => {
             let class = source.file_stem().expect("the file is named after its class").display();
-            build(
-                "javac",
-                &format!("javac -J-XX:TieredStopAtLevel=1 -d . \"$1\" && {}", launcher(&format!("java {class}"))),
-            )
+            let compile = r#"javac -J-XX:TieredStopAtLevel=1 -d . "$1""#;
+            build("javac", &format!("{compile} && {}", launcher(&format!("java {class}"))), &[name])
         }
         "ts" => {
             let compile = r#""$TOOL" --format=esm --log-level=error "$1" >node.mjs"#;
-            build(ESBUILD, &format!("{compile} && {}", launcher("node node.mjs"))).filter(|_| has("node"))
+            build(ESBUILD, &format!("{compile} && {}", launcher("node node.mjs")), &[name])
         }
         // The only Rust program that is built this way is an example of this crate.
-        "rs" => Some(built::example("first_node")),
+        "rs" => built::example("first_node"),
         other => panic!("no language for .{other}"),
     };
-    Some((Folder::new(), executable?))
+    Some((Folder::new(), executable))
+}
+
+/// Returns a shell command that writes the script `node`, which runs `command` in the script's folder.
+fn launcher(command: &str) -> String {
+    format!("cat >node <<'END'\n#!/bin/sh\n{CD_TO_SCRIPT_FOLDER} && exec {command}\nEND\nchmod +x node")
 }
 
 /// The shell command that builds a Go program, for [`build`].

@@ -65,13 +65,16 @@ fn assert_story(end: (&str, &str), mode: &str, status: i32, rows: &[&str]) {
     steps.push(end);
     steps.push(("22s", "wait"));
     let plan = plan_file(&steps);
+
     let test = "test -w lin-kv --quiet --virtual-time --seed 1 --node-count 2 --concurrency 2n --experiments 0";
     let test = format!("{test} --scenario '{}' {NODE} 1 {mode}", plan.path().display());
     let report = assert_ends(&folder(), &test, status, "story: ");
+
     let mut story = report.split("\n\n").find(|it| it.starts_with("story: ")).expect(&report);
     assert!(story.lines().count() <= 21 && report.lines().count() <= 60, "{report}");
     for row in rows {
-        story = story.split_once(row).unwrap_or_else(|| panic!("`{row}` is missing: {report}")).1;
+        let Some((_, after_row)) = story.split_once(row) else { panic!("`{row}` is missing: {report}") };
+        story = after_row;
     }
 }
 

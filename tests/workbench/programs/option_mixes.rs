@@ -133,12 +133,14 @@ impl Mix {
         if !run.join("history.edn").exists() {
             return false;
         }
+
         self.run("gloomers check store/latest", &[0, 1, 2]);
         self.run("gloomers explain store/latest", &[0]);
         self.run("gloomers trace store/latest", &[0]);
         for quoted in report.split('`').filter(|part| part.starts_with("gloomers ") && part.contains("store/")) {
             self.run(&quoted.replace('\n', " "), &[0]);
         }
+
         for command in report.lines().map(str::trim).filter(|line| is_command(line)) {
             if status != 1 {
                 self.run(command, &[0, 1, 2, 255]);
@@ -157,19 +159,25 @@ impl Mix {
         let first = self.start(&shard(1)).status;
         let second = self.run(&format!("gloomers {} {}", shard(2), self.options()), &[0, 1, 2]).status;
         let has_failed = first == 1 || second == 1;
+
         let report = self.run("gloomers swarm merge 1.json 2.json", if has_failed { &[1] } else { &[0, 2] }).text;
         for paragraph in report.split("\n\n") {
-            let kind = paragraph.lines().find_map(|line| line.strip_prefix("  kind ")?.trim().split(',').next());
-            for command in paragraph.lines().map(str::trim).filter(|line| is_command(line)) {
-                match kind {
-                    Some(kind) if command.starts_with("gloomers test") => self.reproduce(command, &[kind.to_owned()]),
-                    Some(_) => drop(self.run(command, &[1])),
-                    None if paragraph.contains("valid tests with") => drop(self.run(command, &[0])),
-                    None => drop(self.run(command, &[2])),
-                }
-            }
+            self.follow_paragraph(paragraph);
         }
         has_failed
+    }
+
+    /// Runs the commands in one paragraph of a swarm's report. Each must have the result that the paragraph describes.
+    fn follow_paragraph(&self, paragraph: &str) {
+        let kind = paragraph.lines().find_map(|line| line.strip_prefix("  kind ")?.trim().split(',').next());
+        for command in paragraph.lines().map(str::trim).filter(|line| is_command(line)) {
+            match kind {
+                Some(kind) if command.starts_with("gloomers test") => self.reproduce(command, &[kind.to_owned()]),
+                Some(_) => drop(self.run(command, &[1])),
+                None if paragraph.contains("valid tests with") => drop(self.run(command, &[0])),
+                None => drop(self.run(command, &[2])),
+            }
+        }
     }
 }
 
@@ -193,18 +201,17 @@ fn kinds_of(run: &Path, is_strict: bool) -> Vec<String> {
     let Ok(text) = std::fs::read_to_string(run.join("results.json")) else { return vec!["start".to_owned()] };
     let results: Value = serde_json::from_str(&text).expect("the results are JSON");
     let signature = &results["gloomers"]["signature"];
+
     let mut kinds = Vec::new();
     for (check, report) in results.as_object().expect("the results are an object") {
         if report["valid"] == false && signature["check"] != **check {
             kinds.push(check.clone());
         }
     }
+
     let mut findings = vec![signature];
     for finding in results["gloomers"]["strict-findings"].as_array().into_iter().flatten() {
-        let check = finding["check"].as_str().and_then(Check::named).expect("the name of a check");
-        let row = finding["anomalies"][0].as_str().and_then(AnomalyRow::named);
-        let is_certain = check == Check::Gloomers && row.is_some_and(AnomalyRow::misses_challenge);
-        if is_strict || !check.is_strict() || check.is_caveat() || is_certain {
+        if counts_as_failure(finding, is_strict) {
             findings.push(finding);
         }
     }
@@ -214,6 +221,14 @@ fn kinds_of(run: &Path, is_strict: bool) -> Vec<String> {
         }
     }
     kinds
+}
+
+/// Returns whether one of the strict findings of a run counts among its kinds of failure.
+fn counts_as_failure(finding: &Value, is_strict: bool) -> bool {
+    let check = finding["check"].as_str().and_then(Check::named).expect("the name of a check");
+    let row = finding["anomalies"][0].as_str().and_then(AnomalyRow::named);
+    let is_certain = check == Check::Gloomers && row.is_some_and(AnomalyRow::misses_challenge);
+    is_strict || !check.is_strict() || check.is_caveat() || is_certain
 }
 
 /// Follows `count` mixes, every third of them a swarm. The nightly run starts at another seed each time.

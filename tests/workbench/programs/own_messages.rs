@@ -13,21 +13,30 @@ fn assert_finding(bug: &str, options: &str, steps: &[&str], present: &[&str], ab
     if !can_trace_python("the messages that a report cites") {
         return;
     }
+
     let folder = Folder::new();
-    let step = |(step, tenths)| format!("[[step]]\nat = '{}ms'\ndo = '{step}'\n", tenths * 100);
-    let plan: String = steps.iter().zip(1..).map(step).collect();
-    fs::write(folder.path().join("plan.toml"), format!("[plan]\n{plan}")).expect("the folder is writable");
+    fs::write(folder.path().join("plan.toml"), plan(steps)).expect("the folder is writable");
     let scenario = if steps.is_empty() { "" } else { "--scenario plan.toml" };
     let test = format!("gloomers test --virtual-time --strict --seed 1 --experiments 0 --jitter none {scenario}");
     let Outcome { status, text: printed, .. } =
         run(folder.path(), &format!("{test} {options} --bin \"$SOURCES/own_messages.py\" -- {bug}"));
     let explained = run(folder.path(), "gloomers explain store/latest").text;
+
     let last = crate::explain::citations::finding(&printed);
     let paragraphs = [&*last, explained.split("\n\n").nth(1).expect("a report has paragraphs")];
     let marked = printed.lines().filter(|line| line.starts_with('>'));
     let finding = &marked.chain(paragraphs).collect::<Vec<_>>().join("\n");
     assert!(status == 1 && present.iter().all(|words| mentions(finding, words)), "{printed}{explained}");
     assert!(!absent.iter().any(|words| mentions(finding, words)), "{printed}");
+}
+
+/// Returns a plan that takes one step every 100 ms.
+fn plan(steps: &[&str]) -> String {
+    let mut tables = vec!["[plan]\n".to_owned()];
+    for (number, step) in (1..).zip(steps) {
+        tables.push(format!("[[step]]\nat = '{}ms'\ndo = '{step}'\n", number * 100));
+    }
+    tables.concat()
 }
 
 fn write(node: &str, key: u8, value: u8) -> String {

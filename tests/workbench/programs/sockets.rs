@@ -46,16 +46,25 @@ fn assert_sequences_match(seeds: Range<usize>) {
         let arguments = [first.to_string(), BATCH.to_string()];
         let run = run(&program, 1, EXACT_ECHO, &[arguments[0].as_ref(), arguments[1].as_ref(), &echo]);
         assert!(run.status == 0 && run.is_deterministic(), "sequences from {first}: {}", run.stdout);
-        let (real, simulated) = (on_linux(&program, first, BATCH), sequences(&run.log));
+
+        let real = on_linux(&program, first, BATCH);
+        let simulated = sequences(&run.log);
         assert_eq!((real.len(), simulated.len()), (BATCH, BATCH));
         for (seed, (real, simulated)) in (first..).zip(real.iter().zip(&simulated)) {
-            if real != simulated && (0..RERUNS).all(|_| on_linux(&program, seed, 1)[0] != *simulated) {
-                let (real, simulated) = real.lines().zip(simulated.lines()).find(|(a, b)| a != b).unwrap_or_default();
-                differences.push(format!("sequence {seed}\n  Linux:        {real}\n  virtual time: {simulated}"));
-            }
+            differences.extend(lasting_difference(&program, seed, real, simulated));
         }
     }
     assert!(differences.is_empty(), "{} sequences differ:\n{}", differences.len(), differences.join("\n"));
+}
+
+/// Describes the first line in which a sequence differs from Linux. Returns `None` if `real` or a rerun on Linux
+/// agrees with `simulated`.
+fn lasting_difference(program: &Path, seed: usize, real: &str, simulated: &str) -> Option<String> {
+    if real == simulated || (0..RERUNS).any(|_| on_linux(program, seed, 1)[0] == simulated) {
+        return None;
+    }
+    let (real_line, simulated_line) = real.lines().zip(simulated.lines()).find(|(a, b)| a != b).unwrap_or_default();
+    Some(format!("sequence {seed}\n  Linux:        {real_line}\n  virtual time: {simulated_line}"))
 }
 
 #[test]

@@ -30,7 +30,10 @@ fn etcd(seed: u64, options: &str, arguments: &[&Path]) -> Option<Run> {
 /// the test is rerun for three minutes.
 fn assert_valid(node: &Path, seed: u64, options: &str) {
     let after = |seconds: u32| run(node, seed, &format!("{options} {FAULTS} --time-limit {seconds}"), &[]);
-    let run = Some(after(60)).filter(|run| !failed_only_for_lack_of_cas(&run.results)).unwrap_or_else(|| after(180));
+    let mut run = after(60);
+    if failed_only_for_lack_of_cas(&run.results) {
+        run = after(180);
+    }
     assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
 }
 

@@ -47,8 +47,7 @@ fn assert_limits_with_jitter(seeds: &[u64]) {
                 outcome.assert_nothing_lost();
                 assert!(outcome.stable(1.0) < max_ms && outcome.per_op <= worst_cost, "{}", outcome.replay());
             }
-            let cost = mean(outcomes.iter().map(|outcome| outcome.per_op));
-            assert!(cost <= mean_cost, "{cost} messages per operation on average: {}", outcomes[0].replay());
+            assert_mean_cost(&outcomes, mean_cost);
         }
     }
 }
@@ -69,10 +68,15 @@ fn assert_limits_when_overloaded(default_seeds: u64) {
             let is_missed = |outcome: &&Outcome| outcome.stable(0.5) >= median_ms || outcome.stable(1.0) >= max_ms;
             let missed: Vec<_> = outcomes.iter().filter(is_missed).map(Outcome::replay).collect();
             assert!(missed.len() <= outcomes.len() / 100, "{missed:?}");
-            let cost = mean(outcomes.iter().map(|outcome| outcome.per_op));
-            assert!(cost <= mean_cost, "{cost} messages per operation on average: {}", outcomes[0].replay());
+            assert_mean_cost(&outcomes, mean_cost);
         }
     }
+}
+
+/// Asserts a limit on the messages per operation, averaged over the runs.
+fn assert_mean_cost(outcomes: &[Outcome], limit: f64) {
+    let cost = mean(outcomes.iter().map(|outcome| outcome.per_op));
+    assert!(cost <= limit, "{cost} messages per operation on average: {}", outcomes[0].replay());
 }
 
 #[test]

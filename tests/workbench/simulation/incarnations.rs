@@ -30,12 +30,13 @@ fn values(outcome: &Outcome, key: &str) -> BTreeSet<i64> {
 /// other acknowledged or observed values as lost. Returns the number of lost values.
 fn assert_only_orphaned_values_lost(outcome: &Outcome, recording: &RecordingCluster) -> usize {
     let reads = reads(outcome);
-    let last = (0..outcome.nodes)
-        .map(|node| reads.iter().rev().find(|read| read.node == node).expect("every node has a final read"));
-    let last: Vec<&Read> = last.collect();
-    let end = last.iter().map(|read| time(read.invoked)).max().expect("there are nodes");
+    let final_reads: Vec<&Read> = (0..outcome.nodes)
+        .map(|node| reads.iter().rfind(|read| read.node == node).expect("every node has a final read"))
+        .collect();
+    let end = final_reads.iter().map(|read| time(read.invoked)).max().expect("there are nodes");
     let survivors = recording.survivors(end);
-    for read in last {
+
+    for read in final_reads {
         if let Some(value) = survivors.symmetric_difference(&read.seen).next() {
             panic!(
                 "seen by n{}: {}; {}\n{}",
@@ -46,6 +47,7 @@ fn assert_only_orphaned_values_lost(outcome: &Outcome, recording: &RecordingClus
             );
         }
     }
+
     let mut known: BTreeSet<i64> = reads.iter().flat_map(|read| read.seen.iter().copied()).collect();
     known.extend(acknowledged(outcome).iter().map(|(value, ..)| *value));
     let gone: BTreeSet<i64> = known.difference(&survivors).copied().collect();

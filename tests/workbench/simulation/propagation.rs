@@ -26,16 +26,17 @@ fn index(id: &Value) -> usize {
 fn network_states(outcome: &Outcome) -> Vec<NetworkState> {
     let mut states = vec![NetworkState { from: 0, to: i64::MAX, drops_from: BTreeMap::new() }];
     for op in outcome.history().ops().iter().filter(|op| op.process == Process::Nemesis) {
-        let drops_from = match op.value.items().map(Iterator::collect::<Vec<_>>) {
-            Some(isolated) => isolated[1]
-                .entries()
-                .unwrap_or_default()
-                .iter()
-                .map(|(node, from)| (index(node), from.items().into_iter().flatten().map(|id| index(&id)).collect()))
-                .collect(),
-            None if op.value.as_keyword() == Some("network-healed") => BTreeMap::new(),
-            None => continue,
-        };
+        let mut drops_from = BTreeMap::new();
+        if let Some(mut items) = op.value.items() {
+            // The value of a partition is `[:isolated {node senders}]`.
+            let isolated = items.nth(1).expect("a partition lists its nodes");
+            for (node, senders) in isolated.entries().unwrap_or_default() {
+                drops_from.insert(index(node), senders.items().into_iter().flatten().map(|id| index(&id)).collect());
+            }
+        } else if op.value.as_keyword() != Some("network-healed") {
+            continue;
+        }
+
         states.last_mut().expect("there is a first state").to = op.time;
         states.push(NetworkState { from: op.time, to: i64::MAX, drops_from });
     }
@@ -74,11 +75,16 @@ fn assert_propagation(outcome: &Outcome, hop_ms: i64, heal_ms: i64) {
             if *acknowledged_at > state.to {
                 continue;
             }
-            let own =
-                values.iter().filter(|(_, other, acknowledged_at)| other == origin && *acknowledged_at >= state.from);
-            let first_sent =
-                own.map(|(_, _, acknowledged_at)| *acknowledged_at).min().filter(|_| *acknowledged_at >= state.from);
-            let detected = first_sent.unwrap_or(state.from) + REELECTION_MS * MS;
+
+            // For a value that is new in this state, detection starts with the first new value of its origin.
+            let detection_start = if *acknowledged_at >= state.from {
+                let times_at_origin = values.iter().filter(|(_, node, _)| node == origin).map(|(_, _, time)| *time);
+                times_at_origin.filter(|time| *time >= state.from).min().expect("this value is among them")
+            } else {
+                state.from
+            };
+            let detected = detection_start + REELECTION_MS * MS;
+
             for read in &reads {
                 let due = match hops[*origin].get(&read.node) {
                     Some(_) if state.drops_from.is_empty() => acknowledged_at.max(&state.from) + heal_ms * MS,

@@ -11,23 +11,39 @@ use super::{BAD_ARGUMENTS, mentions, run};
 /// A value of `_` omits `:value`. If a completion has no invocation, one is inserted with the same fields, except for
 /// the result of a read.
 fn check(ops: &[&str], arguments: &str) -> Outcome {
-    let (mut lines, mut open) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut open = Vec::new();
     for op in ops {
         let [process, kind, f, rest] = op.splitn(4, ' ').collect::<Vec<_>>()[..] else { panic!("{op}") };
-        let line = |kind: &str, rest: &str| {
-            let fields = rest.strip_prefix('_').map_or_else(|| format!(":value {rest}"), str::to_owned);
-            format!("{{:process {process} :type :{kind} :f :{f} {fields}}}")
-        };
         if kind == "invoke" {
             open.push(process);
-        } else if open.extract_if(.., |other| *other == process).count() == 0 {
-            let is_bare_read = f == "read" && !rest.starts_with('[');
-            let fields = rest.split_once(" :").map_or("_".to_owned(), |(_, fields)| format!("_ :{fields}"));
-            lines.push(line("invoke", if is_bare_read { &fields } else { rest }));
+        } else if open.contains(&process) {
+            open.retain(|other| *other != process);
+        } else {
+            lines.push(edn_entry(process, "invoke", f, &without_result(f, rest)));
         }
-        lines.push(line(kind, rest));
+        lines.push(edn_entry(process, kind, f, rest));
     }
     run(&lines.iter().map(String::as_str).collect::<Vec<_>>(), &format!("HISTORY -w {arguments}"))
+}
+
+/// Expands one entry of the shorthand. `rest` is the value and any other fields.
+fn edn_entry(process: &str, kind: &str, f: &str, rest: &str) -> String {
+    match rest.strip_prefix('_') {
+        Some(fields) => format!("{{:process {process} :type :{kind} :f :{f} {fields}}}"),
+        None => format!("{{:process {process} :type :{kind} :f :{f} :value {rest}}}"),
+    }
+}
+
+/// Returns the value and the other fields of a completion, but with `_` for the result of a read without a key.
+fn without_result(f: &str, rest: &str) -> String {
+    if f != "read" || rest.starts_with('[') {
+        return rest.to_owned();
+    }
+    match rest.split_once(" :") {
+        Some((_, fields)) => format!("_ :{fields}"),
+        None => "_".to_owned(),
+    }
 }
 
 #[track_caller]
