@@ -55,10 +55,10 @@ use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, getsockname, listen, socket_with};
 
-use connection::{Connection, End, SERVER, WINDOW};
+use connection::{Connection, SERVER, WINDOW, opposite};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use holds::HeldPackets;
-use paths::Paths;
+use paths::{NodeLink, Paths};
 use ports::Ports;
 use socket::SocketState;
 use stream::{Delivery, Segment, StreamEvent};
@@ -66,7 +66,9 @@ use stream::{Delivery, Segment, StreamEvent};
 pub(crate) use address::{Family, of_node as address_of_node};
 pub(crate) use mailbox::{Control, Datagram};
 pub(crate) use options::{LOW_WATER_MARK, MAX_OPTION_BYTES, RECEIVE_TIMEOUT, SEND_TIMEOUT, is_left_to_kernel};
-pub(crate) use socket::{ConnectionId, Cookie, EntryState, Socket, SocketEntry, SocketId, SocketLocation, Underlying};
+pub(crate) use socket::{
+    ConnectionId, Cookie, EntryState, Protocol, Socket, SocketEntry, SocketId, SocketLocation, Underlying,
+};
 
 /// Returns a new random delay on each call.
 pub type DelaySampler = Box<dyn FnMut() -> Duration>;
@@ -146,8 +148,12 @@ const MAX_TRANSFERS: usize = 200_000;
 /// The maximum number of events fetched by one `epoll_wait`.
 const MAX_EPOLL_EVENTS: usize = 256;
 
-/// The time and the sequence number of an event.
-type EventKey = (Time, u64);
+/// The position of an event in the queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct EventKey {
+    at: Time,
+    sequence: u64,
+}
 
 /// A scheduled network event.
 #[derive(Debug)]
@@ -162,10 +168,10 @@ enum Event {
     Arrival(ConnectionId, usize, Segment),
     /// The given side retransmits its unacknowledged segments.
     Retry(ConnectionId, usize),
-    /// A datagram from the first node arrives at the second.
-    Datagram([usize; 2], Datagram),
-    /// The second node learns from the first that no socket accepted its datagram.
-    Refusal([usize; 2], Datagram),
+    /// A datagram reaches the end of a link.
+    Datagram(NodeLink, Datagram),
+    /// The node at the end of the link learns that no socket accepted its datagram.
+    Refusal(NodeLink, Datagram),
     /// The given side's connection fails, because its peer reset it or retransmission timed out.
     Reset(ConnectionId, usize, Errno),
     /// The given side's keepalive timer expires, unless it has been restarted.
@@ -180,7 +186,7 @@ pub(crate) struct ExchangeEffects {
     /// The handshakes that have ended, as the client's socket, the connection and the outcome.
     pub(crate) completed_connects: Vec<(SocketId, ConnectionId, Result<(), Errno>)>,
     /// Whether any data moved or any event was processed.
-    pub(crate) any: bool,
+    pub(crate) has_progressed: bool,
 }
 
 /// Returns a duplicate of a program's socket, or `None` if the program has closed it.
@@ -196,8 +202,8 @@ pub(crate) struct Network {
     last_socket: SocketId,
     /// The sockets in accept queues, and the addresses of their peers.
     unaccepted: BTreeMap<SocketId, SocketAddr>,
-    /// The ports of TCP and of UDP.
-    ports: [Ports; 2],
+    tcp_ports: Ports,
+    udp_ports: Ports,
     /// Whether traffic to a loopback address may go to another node.
     forwards_loopback: bool,
     /// The UDP sockets that have an endpoint.
@@ -231,7 +237,7 @@ impl Network {
     /// Creates a network for the named nodes.
     pub(crate) fn new(names: &[String], rng: &mut ChaCha8Rng) -> io::Result<Self> {
         let listener = local_socket(SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
-        let listener_name = name(&listener)?;
+        let listener_name = autobind(&listener)?;
         listen(&listener, 1)?;
         Ok(Self {
             paths: Paths::new(names.len()),
@@ -240,7 +246,8 @@ impl Network {
             by_cookie: HashMap::new(),
             last_socket: 0,
             unaccepted: BTreeMap::new(),
-            ports: [Ports::new(rng), Ports::new(rng)],
+            tcp_ports: Ports::new(rng),
+            udp_ports: Ports::new(rng),
             forwards_loopback: true,
             mailboxes: BTreeSet::new(),
             prune_at: datagrams::PRUNE_THRESHOLD,
@@ -277,12 +284,13 @@ impl Network {
 
     /// Returns the time of the next event.
     pub(crate) fn next(&self) -> Option<Time> {
-        self.events.first_key_value().map(|((at, _), _)| *at).into_iter().chain(self.first_released()).min()
+        let scheduled = self.events.first_key_value().map(|(key, _)| key.at);
+        [scheduled, self.first_released()].into_iter().flatten().min()
     }
 
     fn schedule(&mut self, at: Time, event: Event) {
         self.last_event += 1;
-        self.events.insert((at, self.last_event), event);
+        self.events.insert(EventKey { at, sequence: self.last_event }, event);
     }
 
     /// Adds a socket.
@@ -294,11 +302,19 @@ impl Network {
 
     /// Records where a program holds a socket.
     pub(crate) fn place(&mut self, id: SocketId, location: SocketLocation) {
-        let former = self.socket_mut(id).location.replace(location).map(|former| former.cookie);
-        if former != Some(location.cookie) {
-            former.map(|cookie| self.by_cookie.remove(&cookie));
-            self.by_cookie.insert(location.cookie, id);
+        let former = self.socket_mut(id).location.replace(location);
+        if let Some(former) = former {
+            if former.cookie == location.cookie {
+                return;
+            }
+            self.by_cookie.remove(&former.cookie);
         }
+        self.by_cookie.insert(location.cookie, id);
+    }
+
+    /// Returns the sockets of a node, in order of creation.
+    fn sockets_of(&self, node: usize) -> Vec<SocketId> {
+        self.sockets.iter().filter(|(_, socket)| socket.node == node).map(|(id, _)| *id).collect()
     }
 
     /// Returns the simulated socket whose underlying Unix socket has this cookie.
@@ -328,7 +344,9 @@ impl Network {
     /// Removes a socket that has been closed, unless it has been removed already.
     fn remove(&mut self, id: SocketId) {
         let Some(socket) = self.sockets.get(&id) else { return };
-        socket.location.map(|location| self.by_cookie.remove(&location.cookie));
+        if let Some(location) = socket.location {
+            self.by_cookie.remove(&location.cookie);
+        }
         self.release_port(id);
         self.mailboxes.remove(&id);
         self.unaccepted.remove(&id);
@@ -338,8 +356,7 @@ impl Network {
     /// Removes the sockets of a node whose processes have been killed. Connected sockets lose only their ports, because
     /// the next exchange has to close their connections.
     pub(crate) fn forget(&mut self, node: usize) {
-        let own: Vec<_> = self.sockets.iter().filter(|(_, socket)| socket.node == node).map(|(id, _)| *id).collect();
-        for id in own {
+        for id in self.sockets_of(node) {
             if matches!(self.sockets[&id].state, SocketState::Established(..)) {
                 self.release_port(id);
             } else {
@@ -374,63 +391,91 @@ impl Network {
 
     /// Processes the events that are due, and returns whether there were any.
     fn process_due_events(&mut self, now: Time, find: FindSocket<'_>) -> bool {
-        let mut any = false;
-        while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= now) {
-            any = true;
+        let mut was_any_due = false;
+        while let Some(entry) = self.events.first_entry()
+            && entry.key().at <= now
+        {
+            was_any_due = true;
             let (key, event) = entry.remove_entry();
-            let Some(event) = self.unless_held(key, event) else { continue };
-            match event {
-                Event::SendSyn(connection, retries) => self.send_syn(connection, retries, now),
-                Event::SynArrives(connection, retries) => self.on_syn(connection, retries, now),
-                Event::SynReply(connection, reply) => self.on_syn_reply(connection, reply, now, find),
-                Event::Arrival(connection, side, segment) => {
-                    let Some(found) = self.connections.get_mut(&connection) else { continue };
-                    if found.sides[side].end == Some(End::Vanished) {
-                        self.on_unacknowledged(connection, 1 - side, now);
-                    } else {
-                        found.sides[side].arrived.push_back(segment);
-                        self.deliver(connection, side, now, find);
-                    }
-                }
-                Event::Datagram(nodes, datagram) => self.on_datagram(nodes, Datagram { at: now, ..datagram }, find),
-                Event::Refusal([_, node], datagram) => self.on_refusal(node, datagram, find),
-                Event::Retry(connection, side) => self.transmit(connection, side, None, now),
-                Event::Reset(connection, side, error) => self.reset(connection, side, error, find),
-                Event::Probe(connection, side) => self.probe(connection, side, now),
+            match self.held_link_of(&event) {
+                Some(link) => self.hold(link, key, event),
+                None => self.process(event, now, find),
             }
         }
-        self.effects.any |= any;
-        any
+        self.effects.has_progressed |= was_any_due;
+        was_any_due
+    }
+
+    fn process(&mut self, event: Event, now: Time, find: FindSocket<'_>) {
+        match event {
+            Event::SendSyn(connection, retries) => self.send_syn(connection, retries, now),
+            Event::SynArrives(connection, retries) => self.on_syn(connection, retries, now),
+            Event::SynReply(connection, reply) => self.on_syn_reply(connection, reply, now, find),
+            Event::Arrival(connection, side, segment) => self.on_arrival(connection, side, segment, now, find),
+            Event::Datagram(link, datagram) => self.on_datagram(link, Datagram { at: now, ..datagram }, find),
+            Event::Refusal(link, datagram) => self.on_refusal(link.to, datagram, find),
+            Event::Retry(connection, side) => self.transmit(connection, side, None, now),
+            Event::Reset(connection, side, error) => self.reset(connection, side, error, find),
+            Event::Probe(connection, side) => self.probe(connection, side, now),
+        }
+    }
+
+    /// Handles a segment that reaches the side `to`. A side that has lost power does not acknowledge the segment.
+    fn on_arrival(&mut self, id: ConnectionId, to: usize, segment: Segment, now: Time, find: FindSocket<'_>) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let receiver = &mut connection.sides[to];
+        if receiver.has_vanished() {
+            self.on_unacknowledged(id, opposite(to), now);
+        } else {
+            receiver.arrived.push_back(segment);
+            self.deliver(id, to, now, find);
+        }
     }
 
     /// Sends the data that programs have written, and notices the sockets that they have closed.
     fn collect(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<()> {
-        let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
         loop {
-            let mut ready = Vec::with_capacity(MAX_EPOLL_EVENTS);
-            rustix::io::retry_on_intr(|| epoll::wait(&self.epoll, spare_capacity(&mut ready), Some(&at_once)))?;
-            let (is_all, before) = (ready.len() < MAX_EPOLL_EVENTS, self.last_event);
-            let mut ready: Vec<_> = ready.into_iter().map(|event| event.data.u64()).collect();
-            ready.sort_unstable();
-            for id in ready {
-                match self.sockets.get(&id).map(|socket| socket.is_datagram) {
-                    Some(true) => self.forward_datagrams(id, now),
-                    Some(false) => self.on_endpoint(id, now, find),
-                    None => {}
+            let last_event_before = self.last_event;
+            let ready = self.ready_sockets()?;
+            for &id in &ready {
+                let Some(socket) = self.sockets.get(&id) else { continue };
+                match socket.protocol() {
+                    Protocol::Udp => self.forward_datagrams(id, now),
+                    Protocol::Tcp => self.on_endpoint(id, now, find),
                 }
             }
             for (connection, side) in std::mem::take(&mut self.unsent) {
                 self.flush(connection, side, now);
             }
+
             // Sockets with a full window stay readable, so stop once a pass makes no progress.
-            if is_all || self.last_event == before {
+            let has_progressed = self.last_event != last_event_before;
+            let is_last_batch = ready.len() < MAX_EPOLL_EVENTS;
+            if is_last_batch || !has_progressed {
                 return Ok(());
             }
         }
     }
 
-    /// Records a transfer between two different nodes.
-    fn record_transfer(&mut self, [from, to]: [usize; 2], port: u16, bytes: usize, sent: Time, arrives: Option<Time>) {
+    /// Returns up to [`MAX_EPOLL_EVENTS`] sockets whose endpoint has an event, in order of creation.
+    fn ready_sockets(&self) -> io::Result<Vec<SocketId>> {
+        let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
+        let mut events = Vec::with_capacity(MAX_EPOLL_EVENTS);
+        rustix::io::retry_on_intr(|| epoll::wait(&self.epoll, spare_capacity(&mut events), Some(&at_once)))?;
+        let mut ready: Vec<_> = events.into_iter().map(|event| event.data.u64()).collect();
+        ready.sort_unstable();
+        Ok(ready)
+    }
+
+    /// Records a transfer of data between two different nodes. `arrives` is `None` if the data was lost.
+    fn record_transfer(
+        &mut self,
+        NodeLink { from, to }: NodeLink,
+        port: u16,
+        bytes: usize,
+        sent: Time,
+        arrives: Option<Time>,
+    ) {
         if from == to || bytes == 0 || self.transfers.len() >= MAX_TRANSFERS {
             return;
         }
@@ -449,40 +494,45 @@ impl Network {
 
     /// Sends `segment` from one side of a connection to the other. If it is `None`, retransmits the unacknowledged
     /// segments.
-    fn transmit(&mut self, connection: ConnectionId, from: usize, segment: Option<Segment>, now: Time) {
-        let Some(found) = self.connections.get_mut(&connection) else { return };
-        let (here, there) = (found.sides[from].node, found.sides[1 - from].node);
-        let (has_peer, mut refused_at) = (found.sides[1 - from].end != Some(End::Vanished), None);
-        // Data that waits for a retransmission is no packet of its own.
-        let is_new_data = matches!(segment, Some(Segment::Bytes(_))) && !found.sides[from].stream.is_retransmitting();
-        let fault = if is_new_data { self.paths.on_data(here, there, false) } else { PacketFault::default() };
-        let mut cross = || match self.paths.cross_with(fault, here, there, now) {
-            Delivery::Arrives { after, .. } if !has_peer => {
+    fn transmit(&mut self, id: ConnectionId, from: usize, segment: Option<Segment>, now: Time) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let link = connection.link_from(from);
+        let port = connection.sides[SERVER].address.port();
+        let has_peer_vanished = connection.sides[opposite(from)].has_vanished();
+        let sender = &mut connection.sides[from];
+        let socket = sender.socket.and_then(|socket| self.sockets.get(&socket));
+        sender.stream.user_timeout = socket.and_then(|socket| socket.options.user_timeout());
+
+        // Data that waits for a retransmission is no packet of its own, and so gets no fault.
+        let is_new_data = matches!(segment, Some(Segment::Bytes(_))) && !sender.stream.is_retransmitting();
+        let fault = if is_new_data { self.paths.on_data(link, Protocol::Tcp) } else { PacketFault::default() };
+
+        // A peer that has lost the connection in a power failure answers with a reset instead of an acknowledgment.
+        let mut refused_at = None;
+        let mut send_packet = || match self.paths.cross_with(fault, link, now) {
+            Delivery::Arrives { after, .. } if has_peer_vanished => {
                 refused_at = Some(now + after);
                 Delivery::Arrives { after, is_acknowledged: false }
             }
             delivery @ (Delivery::Arrives { .. } | Delivery::Lost) => delivery,
         };
-        let socket = found.sides[from].socket.and_then(|socket| self.sockets.get(&socket));
-        let stream = &mut found.sides[from].stream;
-        stream.user_timeout = socket.and_then(|socket| socket.options.user_timeout());
-        let steps = match segment {
-            Some(segment) => stream.send(segment, now, &mut cross),
-            None => stream.retry(now, &mut cross),
+        let events = match segment {
+            Some(segment) => sender.stream.send(segment, now, &mut send_packet),
+            None => sender.stream.retry(now, &mut send_packet),
         };
-        let port = found.sides[SERVER].address.port();
         if let Some(at) = refused_at {
-            self.refuse(connection, 1 - from, at, now);
+            self.refuse(id, opposite(from), at, now);
         }
-        for step in steps {
-            match step {
+
+        for event in events {
+            match event {
                 StreamEvent::Arrives(at, segment) => {
-                    self.record_transfer([here, there], port, segment.length(), now, Some(at));
-                    self.schedule(at, Event::Arrival(connection, 1 - from, segment));
+                    self.record_transfer(link, port, segment.length(), now, Some(at));
+                    self.schedule(at, Event::Arrival(id, opposite(from), segment));
                 }
-                StreamEvent::Lost(bytes) => self.record_transfer([here, there], port, bytes, now, None),
-                StreamEvent::Retry(at) => self.schedule(at, Event::Retry(connection, from)),
-                StreamEvent::GiveUp => self.schedule(now, Event::Reset(connection, from, Errno::TIMEDOUT)),
+                StreamEvent::Lost(bytes) => self.record_transfer(link, port, bytes, now, None),
+                StreamEvent::Retry(at) => self.schedule(at, Event::Retry(id, from)),
+                StreamEvent::GiveUp => self.schedule(now, Event::Reset(id, from, Errno::TIMEDOUT)),
             }
         }
     }
@@ -494,7 +544,7 @@ fn local_socket(kind: SocketType, flags: SocketFlags) -> rustix::io::Result<Owne
 }
 
 /// Binds a Unix socket to a name chosen by the kernel, and returns that name.
-fn name(socket: &OwnedFd) -> rustix::io::Result<SocketAddrUnix> {
+fn autobind(socket: &OwnedFd) -> rustix::io::Result<SocketAddrUnix> {
     bind(socket, &SocketAddrUnix::new_unnamed())?;
     SocketAddrUnix::try_from(getsockname(socket)?)
 }

@@ -1,15 +1,18 @@
 //! The addresses of the simulated network, and their `sockaddr` encoding.
 
+use std::mem::offset_of;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use rustix::io::Errno;
 
-/// The size of `sockaddr_in6`, the largest supported address.
-const MAX_ADDRESS_BYTES: usize = 28;
-/// The size of `sockaddr_in`.
-const V4_LENGTH: usize = 16;
+const V4_BYTES: usize = size_of::<libc::sockaddr_in>();
+const V6_BYTES: usize = size_of::<libc::sockaddr_in6>();
 /// The size of the older `sockaddr_in6` without a scope ID, which is still accepted.
-const V6_LENGTH: usize = 24;
+const MIN_V6_BYTES: usize = offset_of!(libc::sockaddr_in6, sin6_scope_id);
+/// The port has the same offset in `sockaddr_in6`.
+const PORT_OFFSET: usize = offset_of!(libc::sockaddr_in, sin_port);
+const V4_IP_OFFSET: usize = offset_of!(libc::sockaddr_in, sin_addr);
+const V6_IP_OFFSET: usize = offset_of!(libc::sockaddr_in6, sin6_addr);
 
 /// The IP version of a socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,40 +55,47 @@ impl Family {
         match (self, address.ip()) {
             (Self::V4, IpAddr::V4(ip)) => bytes.extend(ip.octets()),
             // An IPv4 socket cannot represent an IPv6 address.
-            (Self::V4, IpAddr::V6(_)) => bytes.extend([0; 4]),
+            (Self::V4, IpAddr::V6(_)) => bytes.extend(Ipv4Addr::UNSPECIFIED.octets()),
             (Self::V6, ip) => {
-                bytes.extend([0; 4]);
+                bytes.resize(V6_IP_OFFSET, 0);
                 bytes.extend(as_v6(ip).octets());
             }
         }
-        bytes.resize(if self == Self::V4 { V4_LENGTH } else { MAX_ADDRESS_BYTES }, 0);
+        bytes.resize(if self == Self::V4 { V4_BYTES } else { V6_BYTES }, 0);
         bytes
     }
 
     /// Decodes a `sockaddr` that a program passed for a socket of this family. IPv4-mapped addresses become IPv4.
     pub(crate) fn decode(self, bytes: &[u8]) -> Result<SocketAddr, Errno> {
-        if bytes.len() < if self == Self::V4 { V4_LENGTH } else { V6_LENGTH } {
+        let min_length = if self == Self::V4 { V4_BYTES } else { MIN_V6_BYTES };
+        if bytes.len() < min_length {
             return Err(Errno::INVAL);
         }
         if Self::number_in(bytes) != Some(self.number()) {
             return Err(Errno::AFNOSUPPORT);
         }
         let ip = match self {
-            Self::V4 => IpAddr::from([bytes[4], bytes[5], bytes[6], bytes[7]]),
-            Self::V6 => IpAddr::from(<[u8; 16]>::try_from(&bytes[8..24]).expect("16 bytes")).to_canonical(),
+            Self::V4 => IpAddr::V4(u32::from_be_bytes(field(bytes, V4_IP_OFFSET)).into()),
+            Self::V6 => Ipv6Addr::from(u128::from_be_bytes(field(bytes, V6_IP_OFFSET))).to_canonical(),
         };
-        Ok(SocketAddr::new(ip, u16::from_be_bytes([bytes[2], bytes[3]])))
+        Ok(SocketAddr::new(ip, u16::from_be_bytes(field(bytes, PORT_OFFSET))))
     }
 
     /// Like [`Family::decode`], for the peer of a UDP socket. An IPv6 socket then also accepts a `sockaddr_in`.
     pub(crate) fn decode_for_udp(self, bytes: &[u8]) -> Result<SocketAddr, Errno> {
-        if Self::number_in(bytes) == Some(libc::AF_INET) { Self::V4 } else { self }.decode(bytes)
+        let family = if Self::number_in(bytes) == Some(libc::AF_INET) { Self::V4 } else { self };
+        family.decode(bytes)
     }
 
     /// Returns the `AF_*` constant at the start of a `sockaddr`.
     pub(crate) fn number_in(bytes: &[u8]) -> Option<i32> {
         bytes.first_chunk().map(|number| u16::from_ne_bytes(*number).into())
     }
+}
+
+/// Returns the field at `offset` in a `sockaddr`.
+fn field<const N: usize>(sockaddr: &[u8], offset: usize) -> [u8; N] {
+    *sockaddr[offset..].first_chunk().expect("the caller has checked the length")
 }
 
 /// Returns an address as an IPv6 socket sees it.

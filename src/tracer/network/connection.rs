@@ -13,6 +13,7 @@ use rustix::net::sockopt::set_socket_send_buffer_size;
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 
 use super::options::{MAX_BUFFER_BYTES, RECEIVE_BUFFER, SEND_BUFFER};
+use super::paths::NodeLink;
 use super::socket::{ConnectionId, Socket, SocketId, SocketState, Underlying};
 use super::stream::{Delivery, Segment, Stream};
 use super::{Event, FindSocket, Network};
@@ -25,13 +26,27 @@ pub(super) const SERVER: usize = 1;
 pub(super) const WINDOW: usize = 1 << 20;
 /// The maximum size of a segment in bytes.
 const MAX_SEGMENT: usize = 64 << 10;
+/// The size of each read that discards the data in an endpoint.
+const DISCARD_BYTES: usize = 64;
 /// The flags of every send by the tracer.
-const QUIETLY: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
+const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
 /// A connection that is established or in its handshake.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) sides: [Side; 2],
+}
+
+impl Connection {
+    /// Returns the link over which one side sends.
+    pub(super) const fn link_from(&self, side: usize) -> NodeLink {
+        NodeLink { from: self.sides[side].node, to: self.sides[opposite(side)].node }
+    }
+}
+
+/// Returns [`SERVER`] for [`CLIENT`], and the other way around.
+pub(super) const fn opposite(side: usize) -> usize {
+    1 - side
 }
 
 /// One side of a connection.
@@ -52,8 +67,22 @@ pub(super) struct Side {
     pub(super) in_flight: usize,
     /// Segments that have arrived but have not been written to the program's socket.
     pub(super) arrived: VecDeque<Segment>,
-    /// The time at which the keepalive timer expires, and the number of probes sent so far.
-    pub(super) next_probe: Option<(Time, u32)>,
+    pub(super) next_probe: Option<ProbeTimer>,
+}
+
+/// A running keepalive timer.
+#[derive(Debug)]
+pub(super) struct ProbeTimer {
+    pub(super) at: Time,
+    /// The number of probes sent so far.
+    pub(super) sent: u32,
+}
+
+/// The state in which a program has closed its Unix socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CloseKind {
+    Clean,
+    WithUnreadData,
 }
 
 /// How a side of a connection has ended.
@@ -82,6 +111,10 @@ impl Side {
             next_probe: None,
         }
     }
+
+    pub(super) fn has_vanished(&self) -> bool {
+        self.end == Some(End::Vanished)
+    }
 }
 
 /// Returns the poll events that are ready among `wanted`, errors and hang-ups.
@@ -91,13 +124,20 @@ fn ready(socket: &OwnedFd, wanted: PollFlags) -> PollFlags {
     entries[0].revents()
 }
 
+/// Reads from a Unix socket without blocking. Returns the number of bytes, which is 0 after an error.
+fn receive_available(socket: &OwnedFd, buffer: &mut [u8], flags: RecvFlags) -> usize {
+    recv(socket, buffer, RecvFlags::DONTWAIT | flags).map_or(0, |(length, _)| length)
+}
+
 impl Socket {
     /// Sizes the buffers of the tracer's endpoint and of the underlying Unix socket by the socket's options.
-    pub(super) fn size_buffers(&self, socket: Option<&OwnedFd>) {
-        for (end, option) in [(self.endpoint.as_ref(), RECEIVE_BUFFER), (socket, SEND_BUFFER)] {
+    pub(super) fn size_buffers(&self, unix_socket: Option<&OwnedFd>) {
+        // What the program receives counts against the endpoint's send buffer.
+        for (end, option) in [(self.endpoint.as_ref(), RECEIVE_BUFFER), (unix_socket, SEND_BUFFER)] {
+            let Some(end) = end else { continue };
             // The stored size is doubled already, and the kernel doubles the requested one.
             let size = self.options.number(option).map_or(MAX_BUFFER_BYTES as usize, |size| size / 2);
-            end.map(|end| set_socket_send_buffer_size(end, size));
+            set_socket_send_buffer_size(end, size).ok();
         }
     }
 
@@ -107,35 +147,66 @@ impl Socket {
 
     /// Closes the tracer's endpoint, so that the underlying Unix socket reports `POLLHUP`. It also reports `POLLERR` if
     /// the endpoint has unread data, which is arranged if and only if the socket has an error.
-    pub(super) fn hang_up(&mut self, socket: Option<&OwnedFd>) {
+    pub(super) fn hang_up(&mut self, unix_socket: Option<&OwnedFd>) {
         let Some(endpoint) = self.endpoint.take() else { return };
         self.underlying = Underlying::Spent;
         if self.error.is_none() {
-            while let Ok((1.., _)) = recv(&endpoint, &mut [0; 64], RecvFlags::DONTWAIT) {}
-        } else if let Some(socket) = socket {
-            send(socket, &[0], QUIETLY).ok();
+            while let Ok((1.., _)) = recv(&endpoint, &mut [0; DISCARD_BYTES], RecvFlags::DONTWAIT) {}
+        } else if let Some(unix_socket) = unix_socket {
+            send(unix_socket, &[0], SEND_FLAGS).ok();
         }
     }
 
     /// Returns what a read does when there is no more data: it ends, fails, or waits with `EAGAIN`. A read that
     /// `has_data` leaves the pending error for the next call.
-    pub(crate) fn end_of_data(&mut self, socket: &OwnedFd, has_data: bool) -> Result<(), Errno> {
+    pub(crate) fn end_of_data(&mut self, unix_socket: &OwnedFd, has_data: bool) -> Result<(), Errno> {
         let is_connected = matches!(self.state, SocketState::Connecting(_) | SocketState::Established(..));
         if self.is_listening() {
-            Err(Errno::NOTCONN)
-        } else if self.has_seen_eof || has_data && !is_connected {
-            Ok(())
-        } else if let Some(error) = self.take_error(socket) {
-            Err(error)
-        } else if self.is_read_shut {
-            Ok(())
-        } else {
-            Err(if is_connected { Errno::AGAIN } else { Errno::NOTCONN })
+            return Err(Errno::NOTCONN);
         }
+        // A FIN, and data that arrived before the connection ended, take precedence over an error.
+        let has_final_data = has_data && !is_connected;
+        if self.has_seen_eof || has_final_data {
+            return Ok(());
+        }
+        if let Some(error) = self.take_error(unix_socket) {
+            return Err(error);
+        }
+
+        if self.is_read_shut {
+            Ok(())
+        } else if is_connected {
+            Err(Errno::AGAIN)
+        } else {
+            Err(Errno::NOTCONN)
+        }
+    }
+
+    /// Returns how the program has closed a socket that is shut down for writing, after an event on its `endpoint`.
+    /// Returns `None` if the socket is to be treated as open.
+    fn detect_close_after_shutdown(&self, endpoint: &OwnedFd, find: FindSocket<'_>) -> Option<CloseKind> {
+        // Closing a Unix socket with unread data gives its peer an error.
+        if ready(endpoint, PollFlags::empty()).contains(PollFlags::ERR) {
+            return Some(CloseKind::WithUnreadData);
+        }
+        // While the socket is open for reading, only closing it hangs up the endpoint.
+        if !self.is_read_shut {
+            return Some(CloseKind::Clean);
+        }
+
+        // A socket that is shut down in both directions hangs up whether or not it is closed. The search for it is
+        // slow, and needed only if closing it resets the connection.
+        let close_resets = self.options.resets_on_close() || !self.late_data.is_empty();
+        if close_resets && self.location.as_ref().and_then(find).is_none() { Some(CloseKind::Clean) } else { None }
     }
 }
 
 impl Network {
+    /// Returns one side of a connection, unless the connection has been removed.
+    pub(super) fn side(&self, id: ConnectionId, side: usize) -> Option<&Side> {
+        self.connections.get(&id).map(|connection| &connection.sides[side])
+    }
+
     pub(super) fn side_mut(&mut self, id: ConnectionId, side: usize) -> &mut Side {
         &mut self.connections.get_mut(&id).expect("the connection exists").sides[side]
     }
@@ -147,71 +218,88 @@ impl Network {
     }
 
     /// Returns the first `limit` bytes that a program can read, without removing them.
-    pub(crate) fn peek(&mut self, id: SocketId, socket: &OwnedFd, limit: usize) -> &[u8] {
-        let state = &self.sockets[&id];
+    pub(crate) fn peek(&mut self, id: SocketId, unix_socket: &OwnedFd, limit: usize) -> &[u8] {
+        let socket = &self.sockets[&id];
         let limit = limit.min(self.chunk.len());
-        let has_data = match state.state {
+        let may_have_data = match socket.state {
             SocketState::Established(..) => true,
             // Reading an empty Unix socket would clear its error.
-            SocketState::Closed => ioctl_fionread(socket).is_ok_and(|bytes| bytes > 0),
+            SocketState::Closed => ioctl_fionread(unix_socket).is_ok_and(|bytes| bytes > 0),
             SocketState::Idle
             | SocketState::Listening { .. }
             | SocketState::Connecting(_)
             | SocketState::Associated(_) => false,
         };
-        let peeked = has_data.then(|| recv(socket, &mut self.chunk[..limit], RecvFlags::DONTWAIT | RecvFlags::PEEK));
-        let first = peeked.and_then(Result::ok).map_or(0, |(length, _)| length);
-        let late = state.late_data.len().min(limit - first);
-        self.chunk[first..first + late].iter_mut().zip(&state.late_data).for_each(|(to, from)| *to = *from);
-        &self.chunk[..first + late]
+        let buffer = &mut self.chunk[..limit];
+        let peeked = if may_have_data { receive_available(unix_socket, buffer, RecvFlags::PEEK) } else { 0 };
+
+        // The data that arrived after `shutdown` follows the data in the Unix socket.
+        for (slot, byte) in buffer[peeked..].iter_mut().zip(&socket.late_data) {
+            *slot = *byte;
+        }
+        let length = limit.min(peeked + socket.late_data.len());
+        &buffer[..length]
     }
 
     /// Removes `count` bytes that [`Network::peek`] has returned.
-    pub(crate) fn consume(&mut self, id: SocketId, socket: &OwnedFd, count: usize) {
-        let state = self.sockets.get_mut(&id).expect("the socket is registered");
-        let is_all_late = !state.late_data.is_empty() && ioctl_fionread(socket) == Ok(0);
-        let taken = (!is_all_late).then(|| recv(socket, &mut self.chunk[..count], RecvFlags::DONTWAIT));
-        let first = taken.and_then(Result::ok).map_or(0, |(length, _)| length);
-        state.late_data.drain(..state.late_data.len().min(count - first));
+    pub(crate) fn consume(&mut self, id: SocketId, unix_socket: &OwnedFd, count: usize) {
+        let socket = self.sockets.get_mut(&id).expect("the socket is registered");
+        // The data in the Unix socket comes first. Reading an empty Unix socket would clear its error.
+        let is_all_late = !socket.late_data.is_empty() && ioctl_fionread(unix_socket) == Ok(0);
+        let buffer = &mut self.chunk[..count];
+        let received = if is_all_late { 0 } else { receive_available(unix_socket, buffer, RecvFlags::empty()) };
+        let late_count = socket.late_data.len().min(count - received);
+        socket.late_data.drain(..late_count);
     }
 
     /// Returns how many bytes a program may pass to [`Network::send`], which is 0 if its buffer is full. A write that
     /// `has_sent` some data leaves the pending error for the next call.
-    pub(crate) fn room(&mut self, id: SocketId, socket: &OwnedFd, has_sent: bool) -> Result<usize, Errno> {
-        let state = self.socket_mut(id);
-        match state.state {
+    pub(crate) fn room(&mut self, id: SocketId, unix_socket: &OwnedFd, has_sent: bool) -> Result<usize, Errno> {
+        let socket = self.socket_mut(id);
+        match socket.state {
             SocketState::Connecting(_) => Err(Errno::AGAIN),
-            SocketState::Established(connection, side) if !state.is_write_shut => {
-                let window = state.window();
+            SocketState::Established(connection, side) if !socket.is_write_shut => {
+                let window = socket.window();
+                // Earlier data that waits in the Unix socket goes first.
                 self.pull(id, window);
                 let open = window.saturating_sub(self.connections[&connection].sides[side].in_flight);
-                Ok(if open == 0 && ready(socket, PollFlags::OUT).contains(PollFlags::OUT) { MAX_SEGMENT } else { open })
+                if open > 0 {
+                    return Ok(open);
+                }
+
+                // While the window is full, the Unix socket buffers the data.
+                let is_writable = ready(unix_socket, PollFlags::OUT).contains(PollFlags::OUT);
+                Ok(if is_writable { MAX_SEGMENT } else { 0 })
             }
             SocketState::Idle
             | SocketState::Listening { .. }
             | SocketState::Established(..)
             | SocketState::Associated(_)
-            | SocketState::Closed => Err(if has_sent { None } else { state.take_error(socket) }.unwrap_or(Errno::PIPE)),
+            | SocketState::Closed => {
+                let pending_error = if has_sent { None } else { socket.take_error(unix_socket) };
+                Err(pending_error.unwrap_or(Errno::PIPE))
+            }
         }
     }
 
     /// Sends data for which there is [room](Network::room), and returns how many bytes were accepted.
-    pub(crate) fn send(&mut self, id: SocketId, socket: &OwnedFd, bytes: &[u8]) -> Result<usize, Errno> {
-        let state = &self.sockets[&id];
-        let SocketState::Established(connection, side) = state.state else { unreachable!("the socket has room") };
-        if self.connections[&connection].sides[side].in_flight >= state.window() {
-            return send(socket, bytes, QUIETLY);
+    pub(crate) fn send(&mut self, id: SocketId, unix_socket: &OwnedFd, bytes: &[u8]) -> Result<usize, Errno> {
+        let socket = &self.sockets[&id];
+        let SocketState::Established(connection, side) = socket.state else { unreachable!("the socket has room") };
+        if self.connections[&connection].sides[side].in_flight >= socket.window() {
+            // The data waits in the Unix socket until the window opens.
+            return send(unix_socket, bytes, SEND_FLAGS);
         }
         self.unsent.insert((connection, side));
-        let side = self.side_mut(connection, side);
-        side.in_flight += bytes.len();
-        side.unsent.extend_from_slice(bytes);
+        let sender = self.side_mut(connection, side);
+        sender.in_flight += bytes.len();
+        sender.unsent.extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
     /// Takes the data that waits in a program's Unix socket, until `window` bytes are in flight. If the program has
     /// closed the socket, returns whether it left data unread.
-    fn pull(&mut self, id: SocketId, window: usize) -> Option<bool> {
+    fn pull(&mut self, id: SocketId, window: usize) -> Option<CloseKind> {
         let Socket { state: SocketState::Established(connection, index), endpoint: Some(endpoint), .. } =
             &self.sockets[&id]
         else {
@@ -221,8 +309,9 @@ impl Network {
         while side.in_flight < window {
             match recv(endpoint, &mut self.chunk[..MAX_SEGMENT], RecvFlags::DONTWAIT) {
                 Err(Errno::AGAIN | Errno::INTR) => break,
-                Err(_) => return Some(true),
-                Ok((0, _)) => return Some(false),
+                // Closing a Unix socket with unread data gives its peer an error.
+                Err(_) => return Some(CloseKind::WithUnreadData),
+                Ok((0, _)) => return Some(CloseKind::Clean),
                 Ok((taken, _)) => {
                     side.in_flight += taken;
                     side.unsent.extend_from_slice(&self.chunk[..taken]);
@@ -239,41 +328,38 @@ impl Network {
     pub(super) fn flush(&mut self, id: ConnectionId, from: usize, now: Time) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         for bytes in std::mem::take(&mut connection.sides[from].unsent).chunks(MAX_SEGMENT) {
-            self.effects.any = true;
+            self.effects.has_progressed = true;
             self.transmit(id, from, Some(Segment::Bytes(bytes.to_vec())), now);
         }
     }
 
     /// Handles an event on the endpoint of a TCP socket: the program has written data or has closed the socket.
     pub(super) fn on_endpoint(&mut self, id: SocketId, now: Time, find: FindSocket<'_>) {
-        let state = &self.sockets[&id];
-        let Some(endpoint) = &state.endpoint else { return };
-        let closed = if matches!(state.state, SocketState::Closed) {
+        let socket = &self.sockets[&id];
+        let Some(endpoint) = &socket.endpoint else { return };
+        let close_kind = if matches!(socket.state, SocketState::Closed) {
             // The socket was reset in an accept queue, and now the listener has been closed.
-            Some(true)
-        } else if !state.is_write_shut {
-            self.pull(id, state.window())
-        } else if ready(endpoint, PollFlags::empty()).contains(PollFlags::ERR) {
-            Some(true)
+            Some(CloseKind::WithUnreadData)
+        } else if socket.is_write_shut {
+            socket.detect_close_after_shutdown(endpoint, find)
         } else {
-            // A socket that is shut down in both directions hangs up whether or not it is closed. The search for it is
-            // slow, and needed only if closing it resets the connection.
-            let resets = state.options.resets_on_close() || !state.late_data.is_empty();
-            (!state.is_read_shut || resets && state.location.as_ref().and_then(find).is_none()).then_some(false)
+            self.pull(id, socket.window())
         };
-        if let Some(has_unread_data) = closed {
-            self.on_closed(id, has_unread_data, now);
+        if let Some(close_kind) = close_kind {
+            self.on_closed(id, close_kind, now);
         }
     }
 
-    /// Removes a socket that its program has closed, and tells the peer.
-    pub(super) fn on_closed(&mut self, id: SocketId, has_unread_data: bool, now: Time) {
-        let state = &self.sockets[&id];
-        if let SocketState::Established(connection, side) = state.state {
-            let has_sent_fin = state.is_write_shut;
+    /// Removes a socket that its program has closed, and sends a FIN. It sends a reset instead if received data is
+    /// lost, or if `SO_LINGER` asks for one.
+    pub(super) fn on_closed(&mut self, id: SocketId, close_kind: CloseKind, now: Time) {
+        let socket = &self.sockets[&id];
+        if let SocketState::Established(connection, side) = socket.state {
+            let has_sent_fin = socket.is_write_shut;
             let waiting = &self.connections[&connection].sides[side].arrived;
-            let loses_data = has_unread_data || !state.late_data.is_empty() || !waiting.is_empty();
-            if loses_data || state.options.resets_on_close() {
+            let loses_data =
+                close_kind == CloseKind::WithUnreadData || !socket.late_data.is_empty() || !waiting.is_empty();
+            if loses_data || socket.options.resets_on_close() {
                 self.abort(connection, side, now);
             } else {
                 if !has_sent_fin {
@@ -283,91 +369,111 @@ impl Network {
                 self.end(connection, side, End::Finished);
             }
         }
-        self.effects.any = true;
+        self.effects.has_progressed = true;
         self.remove(id);
     }
 
-    /// Sends a FIN after the data that a program has written.
-    pub(super) fn finish_writing(&mut self, id: SocketId, socket: &OwnedFd, now: Time) {
+    /// Sends a FIN after all data that a program has written. If the peer's FIN has arrived, the connection ends.
+    pub(super) fn finish_writing(&mut self, id: SocketId, unix_socket: &OwnedFd, now: Time) {
         let SocketState::Established(connection, side) = self.sockets[&id].state else { return };
         self.pull(id, usize::MAX);
         self.flush(connection, side, now);
         self.transmit(connection, side, Some(Segment::Fin), now);
-        let state = &self.sockets[&id];
-        if state.has_seen_eof {
+        let socket = &self.sockets[&id];
+        if socket.has_seen_eof {
             self.end(connection, side, End::Finished);
-            return self.close(id, None, Some(socket));
+            self.close(id, None, Some(unix_socket));
+            return;
         }
+
         // This byte stays unread, because `hang_up` cannot write one once the Unix socket is shut down.
-        send(socket, &[0], QUIETLY).ok();
-        if let Some(endpoint) = &state.endpoint {
+        send(unix_socket, &[0], SEND_FLAGS).ok();
+        if let Some(endpoint) = &socket.endpoint {
+            // The endpoint stays readable from now on, so watch only for hang-ups and errors.
             epoll::modify(&self.epoll, endpoint, epoll::EventData::new_u64(id), epoll::EventFlags::ET).ok();
         }
     }
 
-    /// Hands the segments that have arrived to a program's socket, until its buffer is full.
+    /// Hands the segments that have arrived to a program's socket, until its buffer is full. A segment that the side
+    /// cannot accept resets the connection.
     pub(super) fn deliver(&mut self, id: ConnectionId, to: usize, now: Time, find: FindSocket<'_>) {
         self.stuck.remove(&(id, to));
-        while let Some(side) = self.connections.get_mut(&id).map(|found| &mut found.sides[to])
-            && let Some(mut segment) = side.arrived.pop_front()
+        while let Some(connection) = self.connections.get_mut(&id)
+            && let Some(mut segment) = connection.sides[to].arrived.pop_front()
         {
-            let (node, socket, end) = (side.node, side.socket, side.end);
-            let delivered = match (&mut segment, socket) {
-                (Segment::Established, None) if end.is_none() => self.enqueue_for_accept(id, now),
-                (Segment::Fin, None) if end == Some(End::Finished) => Ok(()),
-                (Segment::Established, _) | (_, None) => Err(Errno::CONNRESET),
-                (Segment::Fin, Some(socket)) => {
-                    self.on_fin(socket, id, to);
-                    Ok(())
-                }
-                (Segment::Bytes(bytes), Some(socket)) => self.on_data(socket, bytes).and_then(|taken| {
-                    self.side_mut(id, 1 - to).in_flight -= taken;
-                    bytes.drain(..taken);
-                    if bytes.is_empty() { Ok(()) } else { Err(Errno::AGAIN) }
-                }),
-            };
-            if delivered == Err(Errno::AGAIN) {
+            let node = connection.sides[to].node;
+            let outcome = self.deliver_segment(id, to, &mut segment, now);
+            if outcome == Err(Errno::AGAIN) {
                 self.side_mut(id, to).arrived.push_front(segment);
                 self.stuck.insert((id, to));
                 return;
             }
+
             self.effects.nodes.insert(node);
-            self.effects.any = true;
-            if delivered.is_err() {
+            self.effects.has_progressed = true;
+            if outcome.is_err() {
                 self.send_reset(id, to, now);
-                return self.reset(id, to, Errno::CONNRESET, find);
+                self.reset(id, to, Errno::CONNRESET, find);
+                return;
             }
+        }
+    }
+
+    /// Hands one segment to a side. Fails with `EAGAIN` if the socket is full, and then leaves the rest in `segment`.
+    fn deliver_segment(&mut self, id: ConnectionId, to: usize, segment: &mut Segment, now: Time) -> Result<(), Errno> {
+        let Side { socket, end, .. } = self.connections[&id].sides[to];
+        match (segment, socket) {
+            (Segment::Bytes(bytes), Some(socket)) => {
+                let taken = self.on_data(socket, bytes)?;
+                self.side_mut(id, opposite(to)).in_flight -= taken;
+                bytes.drain(..taken);
+                if bytes.is_empty() { Ok(()) } else { Err(Errno::AGAIN) }
+            }
+            (Segment::Fin, Some(socket)) => {
+                self.on_fin(socket, id, to);
+                Ok(())
+            }
+            // A side without a socket expects only the end of the handshake, or the answer to its own FIN.
+            (Segment::Established, None) if end.is_none() => self.enqueue_for_accept(id, now),
+            (Segment::Fin, None) if end == Some(End::Finished) => Ok(()),
+            (Segment::Established, _) | (_, None) => Err(Errno::CONNRESET),
         }
     }
 
     /// Hands data to a program's socket, and returns how many bytes it took.
     fn on_data(&mut self, id: SocketId, bytes: &[u8]) -> Result<usize, Errno> {
-        let state = self.sockets.get_mut(&id).expect("the side has a socket");
-        let endpoint = state.endpoint.as_ref().expect("a connected socket has an endpoint");
-        let taken = if !state.is_read_shut {
-            send(endpoint, bytes, QUIETLY)?
-        } else if state.is_write_shut {
+        let socket = self.sockets.get_mut(&id).expect("the side has a socket");
+        let endpoint = socket.endpoint.as_ref().expect("a connected socket has an endpoint");
+        if socket.is_read_shut && socket.is_write_shut {
             return Err(Errno::CONNRESET);
-        } else if state.late_data.len() >= WINDOW {
-            return Err(Errno::AGAIN);
-        } else {
-            state.late_data.extend(bytes);
+        }
+
+        let taken = if socket.is_read_shut {
+            // TCP still accepts data after `SHUT_RD`, but the Unix socket does not, so the tracer keeps the data.
+            if socket.late_data.len() >= WINDOW {
+                return Err(Errno::AGAIN);
+            }
+            socket.late_data.extend(bytes);
             // Repeating the shutdown is a new event for an edge-triggered `epoll`.
             shutdown(endpoint, Shutdown::Write).ok();
             bytes.len()
+        } else {
+            send(endpoint, bytes, SEND_FLAGS)?
         };
-        self.effects.nodes.insert(state.node);
-        self.effects.any = true;
+        self.effects.nodes.insert(socket.node);
+        self.effects.has_progressed = true;
         Ok(taken)
     }
 
+    /// Handles the peer's FIN. The program reads EOF, and the connection ends if this side has sent its FIN too.
     fn on_fin(&mut self, id: SocketId, connection: ConnectionId, side: usize) {
-        let state = self.socket_mut(id);
-        (state.has_seen_eof, state.is_read_shut) = (true, true);
-        if state.is_write_shut {
+        let socket = self.socket_mut(id);
+        socket.has_seen_eof = true;
+        socket.is_read_shut = true;
+        if socket.is_write_shut {
             self.end(connection, side, End::Finished);
             self.close(id, None, None);
-        } else if let Some(endpoint) = &state.endpoint {
+        } else if let Some(endpoint) = &socket.endpoint {
             shutdown(endpoint, Shutdown::Write).ok();
         }
     }
@@ -375,7 +481,9 @@ impl Network {
     /// Ends one side of a connection, and removes the connection once both sides have ended.
     pub(super) fn end(&mut self, id: ConnectionId, side: usize, end: End) {
         let side = self.side_mut(id, side);
-        (side.socket, side.end) = (None, Some(end));
+        side.socket = None;
+        side.end = Some(end);
+        // Only an orderly close still delivers the remaining data.
         if end != End::Finished {
             side.stream.abandon();
             side.unsent.clear();
@@ -387,13 +495,16 @@ impl Network {
     }
 
     /// Tells a program that its socket's connection has ended, with or without an error.
-    pub(super) fn close(&mut self, id: SocketId, error: Option<Errno>, socket: Option<&OwnedFd>) {
+    pub(super) fn close(&mut self, id: SocketId, error: Option<Errno>, unix_socket: Option<&OwnedFd>) {
         self.release_ephemeral_port(id);
-        let state = self.socket_mut(id);
-        (state.state, state.error, state.is_read_shut, state.is_write_shut) = (SocketState::Closed, error, true, true);
+        let socket = self.socket_mut(id);
+        socket.state = SocketState::Closed;
+        socket.error = error;
+        socket.is_read_shut = true;
+        socket.is_write_shut = true;
         // A socket in an accept queue hangs up when it is accepted.
-        if state.location.is_some() {
-            state.hang_up(socket);
+        if socket.location.is_some() {
+            socket.hang_up(unix_socket);
         }
     }
 
@@ -405,24 +516,25 @@ impl Network {
     }
 
     fn send_reset(&mut self, id: ConnectionId, from: usize, now: Time) {
-        let sides = &self.connections[&id].sides;
+        let connection = &self.connections[&id];
         // A reset must not overtake earlier segments.
-        let last_arrival = sides[from].stream.last_arrival();
-        if let Delivery::Arrives { after, .. } = self.paths.cross(sides[from].node, sides[1 - from].node, now) {
-            self.schedule(last_arrival.max(now + after), Event::Reset(id, 1 - from, Errno::CONNRESET));
+        let last_arrival = connection.sides[from].stream.last_arrival();
+        if let Delivery::Arrives { after, .. } = self.paths.cross(connection.link_from(from), now) {
+            self.schedule(last_arrival.max(now + after), Event::Reset(id, opposite(from), Errno::CONNRESET));
         }
     }
 
     /// Ends one side of a connection because a reset has arrived or retransmission has timed out.
     pub(super) fn reset(&mut self, connection: ConnectionId, side: usize, error: Errno, find: FindSocket<'_>) {
-        let Some(&Side { node, socket, .. }) = self.connections.get(&connection).map(|found| &found.sides[side]) else {
-            return;
-        };
+        let Some(&Side { node, socket, .. }) = self.side(connection, side) else { return };
         self.effects.nodes.insert(node);
         self.end(connection, side, End::Aborted);
+
         let Some(id) = socket else { return };
-        let state = &self.sockets[&id];
-        let error = if state.has_seen_eof && error == Errno::CONNRESET { Errno::PIPE } else { error };
-        self.close(id, Some(error), state.location.as_ref().and_then(find).as_ref());
+        let socket = &self.sockets[&id];
+        // Linux reports a reset that follows the peer's FIN as `EPIPE`.
+        let error = if socket.has_seen_eof && error == Errno::CONNRESET { Errno::PIPE } else { error };
+        let unix_socket = socket.location.as_ref().and_then(find);
+        self.close(id, Some(error), unix_socket.as_ref());
     }
 }

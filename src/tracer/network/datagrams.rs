@@ -11,11 +11,12 @@ use rustix::net::{
     RecvFlags, SendFlags, Shutdown, SocketFlags, SocketType, connect, connect_unspec, recv, send, shutdown,
 };
 
-use super::mailbox::Datagram;
+use super::mailbox::{Datagram, MailboxQueue};
 use super::options::{MAX_BUFFER_BYTES, OptionName};
-use super::socket::{Socket, SocketId, SocketState};
+use super::paths::NodeLink;
+use super::socket::{Protocol, Socket, SocketId, SocketState};
 use super::stream::Delivery;
-use super::{Event, FindSocket, Network, local_socket, name};
+use super::{Event, FindSocket, Network, autobind, local_socket};
 use gossip_gloomers_runtime::time::Time;
 
 /// The endpoints of closed sockets are first pruned when the number of endpoints reaches this value. Each endpoint
@@ -25,71 +26,100 @@ pub(super) const PRUNE_THRESHOLD: usize = 64;
 const MAX_V4_PAYLOAD: usize = 65_507;
 const MAX_V6_PAYLOAD: usize = 65_527;
 /// The options that make a socket queue the refusals of its IPv4 and IPv6 datagrams.
-pub(super) const QUEUE_REFUSALS: [OptionName; 2] =
-    [(libc::IPPROTO_IP, libc::IP_RECVERR), (libc::IPPROTO_IPV6, libc::IPV6_RECVERR)];
+pub(super) const QUEUE_V4_REFUSALS: OptionName = (libc::IPPROTO_IP, libc::IP_RECVERR);
+pub(super) const QUEUE_V6_REFUSALS: OptionName = (libc::IPPROTO_IPV6, libc::IPV6_RECVERR);
 
 impl Socket {
     /// Makes the underlying Unix socket report `POLLERR`. Linux gives a Unix datagram socket an error when its peer
     /// disconnects with unread data.
-    fn show_error(&self, socket: &OwnedFd) {
+    fn show_error(&self, unix_socket: &OwnedFd) {
         if let (Some(endpoint), Some(name)) = (&self.endpoint, &self.name) {
             // An earlier error would make the send fail.
-            socket_error(socket).ok();
-            send(socket, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
+            socket_error(unix_socket).ok();
+            send(unix_socket, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
             connect_unspec(endpoint).and_then(|()| connect(endpoint, name)).ok();
         }
     }
 
     /// Removes one token from the underlying Unix socket.
-    fn remove_token(&self, socket: &OwnedFd) {
-        let receive = || recv(socket, &mut [0; 0], RecvFlags::DONTWAIT);
+    fn remove_token(&self, unix_socket: &OwnedFd) {
+        let receive = || recv(unix_socket, &mut [0; 0], RecvFlags::DONTWAIT);
         // A pending error takes precedence over the token, and reporting it clears it.
         if receive() == Err(Errno::CONNRESET) {
             receive().ok();
-            self.show_error(socket);
+            self.show_error(unix_socket);
+        }
+    }
+
+    /// Queues a datagram unless the mailbox is full. Each datagram is a new event for an edge-triggered `epoll`, so it
+    /// replaces the token that keeps the Unix socket readable.
+    fn queue_datagram(&mut self, datagram: Datagram, find: FindSocket<'_>) {
+        let had_token = self.mailbox.next().is_some();
+        let is_queued = self.mailbox.push(datagram, MailboxQueue::Received, &self.options);
+        if !is_queued {
+            return;
+        }
+
+        if self.is_read_shut {
+            // The socket takes no more tokens, but repeating the shutdown is an event too.
+            if let Some(unix_socket) = self.location.as_ref().and_then(find) {
+                shutdown(&unix_socket, Shutdown::Read).ok();
+            }
+            return;
+        }
+
+        if had_token {
+            let Some(unix_socket) = self.location.as_ref().and_then(find) else { return };
+            self.remove_token(&unix_socket);
+        }
+        if let Some(endpoint) = &self.endpoint {
+            send(endpoint, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
         }
     }
 
     /// Returns the next datagram, and removes it unless `peeks` is set.
-    pub(crate) fn receive_datagram(&mut self, socket: &OwnedFd, peeks: bool) -> Result<Datagram, Errno> {
-        if let Some(error) = self.take_error(socket) {
+    pub(crate) fn receive_datagram(&mut self, unix_socket: &OwnedFd, peeks: bool) -> Result<Datagram, Errno> {
+        if let Some(error) = self.take_error(unix_socket) {
             return Err(error);
         }
-        let datagram = if peeks { self.mailbox.next().cloned() } else { self.mailbox.pop(false) };
+        let datagram = if peeks { self.mailbox.next().cloned() } else { self.mailbox.pop(MailboxQueue::Received) };
         // A socket that is shut down for reading stays readable.
         if datagram.is_some() && self.mailbox.next().is_none() && !self.is_read_shut {
-            self.remove_token(socket);
+            self.remove_token(unix_socket);
         }
         datagram.ok_or(Errno::AGAIN)
     }
 
     /// Removes and returns the next refused datagram (`MSG_ERRQUEUE`).
-    pub(crate) fn receive_refusal(&mut self, socket: &OwnedFd) -> Result<Datagram, Errno> {
-        let datagram = self.mailbox.pop(true).ok_or(Errno::AGAIN)?;
-        self.error = self.mailbox.has_refusals().then_some(Errno::CONNREFUSED);
-        if self.error.is_none() {
-            socket_error(socket).ok();
+    pub(crate) fn receive_refusal(&mut self, unix_socket: &OwnedFd) -> Result<Datagram, Errno> {
+        let datagram = self.mailbox.pop(MailboxQueue::Refused).ok_or(Errno::AGAIN)?;
+        if self.mailbox.has_refusals() {
+            self.error = Some(Errno::CONNREFUSED);
+        } else {
+            self.error = None;
+            // Reading the error clears `POLLERR`.
+            socket_error(unix_socket).ok();
         }
         Ok(datagram)
     }
 
     /// Empties the queue of refused datagrams.
-    pub(super) fn discard_refusals(&mut self, socket: &OwnedFd) {
-        while self.mailbox.pop(true).is_some() {}
+    pub(super) fn discard_refusals(&mut self, unix_socket: &OwnedFd) {
+        while self.mailbox.pop(MailboxQueue::Refused).is_some() {}
         if self.error.is_none() {
-            socket_error(socket).ok();
+            socket_error(unix_socket).ok();
         }
     }
 }
 
 impl Network {
     /// Prepares a UDP socket to receive: gives it a port and an endpoint unless it has them.
-    pub(crate) fn open_mailbox(&mut self, id: SocketId, socket: &OwnedFd) -> Result<(), Errno> {
+    pub(crate) fn open_mailbox(&mut self, id: SocketId, unix_socket: &OwnedFd) -> Result<(), Errno> {
         if self.sockets[&id].endpoint.is_none() {
             self.prune_endpoints();
-            self.socket_mut(id).ensure_named(socket)?;
+            self.socket_mut(id).ensure_named(unix_socket)?;
             let endpoint = local_socket(SocketType::DGRAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
-            connect(socket, &name(&endpoint)?)?;
+            connect(unix_socket, &autobind(&endpoint)?)?;
             connect(&endpoint, self.sockets[&id].name.as_ref().expect("the socket was named above"))?;
             epoll::add(&self.epoll, &endpoint, epoll::EventData::new_u64(id), epoll::EventFlags::IN)?;
             self.socket_mut(id).endpoint = Some(endpoint);
@@ -97,7 +127,7 @@ impl Network {
         }
         self.ensure_port(id).map_err(|_| Errno::AGAIN)?;
         let Socket { node, local, .. } = self.sockets[&id];
-        self.ports(true).on_listen(node, local.port());
+        self.ports(Protocol::Udp).on_listen(node, local.port());
         Ok(())
     }
 
@@ -117,109 +147,113 @@ impl Network {
     pub(crate) fn associate(&mut self, id: SocketId, to: Option<SocketAddr>) -> Result<(), Errno> {
         let Some(to) = to else {
             self.release_ephemeral_port(id);
-            let state = self.socket_mut(id);
-            (state.state, state.local) = (SocketState::Idle, state.requested);
+            let socket = self.socket_mut(id);
+            socket.state = SocketState::Idle;
+            socket.local = socket.requested;
             return Ok(());
         };
         let route = self.route(id, to)?;
-        let state = self.socket_mut(id);
-        state.state = SocketState::Associated(route.to);
-        state.local.set_ip(route.source);
+        let socket = self.socket_mut(id);
+        socket.state = SocketState::Associated(route.to);
+        socket.local.set_ip(route.source);
         Ok(())
     }
 
     /// Sends a datagram to `to`, or to the connected peer. The socket's [mailbox](Network::open_mailbox) must be open.
+    /// `unix_socket` is `None` if the call was not trapped, and so cannot report a pending error.
     pub(crate) fn send_datagram(
         &mut self,
         id: SocketId,
-        socket: Option<&OwnedFd>,
+        unix_socket: Option<&OwnedFd>,
         to: Option<SocketAddr>,
         bytes: Vec<u8>,
         now: Time,
     ) -> Result<(), Errno> {
         let to = to.or(self.peer(id)).ok_or(Errno::DESTADDRREQ)?;
         let route = self.route(id, to)?;
-        if bytes.len() > if route.to.is_ipv4() { MAX_V4_PAYLOAD } else { MAX_V6_PAYLOAD } {
+        let max_payload = if route.to.is_ipv4() { MAX_V4_PAYLOAD } else { MAX_V6_PAYLOAD };
+        if bytes.len() > max_payload {
             return Err(Errno::MSGSIZE);
         }
-        let state = self.socket_mut(id);
-        if let Some(error) = socket.and_then(|socket| state.take_error(socket)) {
+        let socket = self.socket_mut(id);
+        if let Some(unix_socket) = unix_socket
+            && let Some(error) = socket.take_error(unix_socket)
+        {
             return Err(error);
         }
-        if state.is_write_shut {
+        if socket.is_write_shut {
             return Err(Errno::PIPE);
         }
+
         // On Linux, each datagram that leaves is a new `EPOLLOUT` event. So is setting the size of the buffer.
-        socket.map(|socket| set_socket_send_buffer_size(socket, MAX_BUFFER_BYTES as usize));
-        let (nodes, from) = ([state.node, route.node], SocketAddr::new(route.source, state.local.port()));
-        let fault = self.paths.on_data(nodes[0], nodes[1], true);
-        let arrival = match self.paths.cross_with(fault, nodes[0], nodes[1], now) {
-            Delivery::Arrives { after, .. } => Some(now + after),
-            Delivery::Lost => None,
-        };
-        self.record_transfer(nodes, to.port(), bytes.len(), now, arrival);
-        if let Some(at) = arrival.zip(fault.repeated_after).map(|(at, after)| at + after) {
-            self.record_transfer(nodes, to.port(), bytes.len(), now, Some(at));
-            self.schedule(at, Event::Datagram(nodes, Datagram { from, to: route.to, bytes: bytes.clone(), at }));
+        if let Some(unix_socket) = unix_socket {
+            set_socket_send_buffer_size(unix_socket, MAX_BUFFER_BYTES as usize).ok();
         }
-        if let Some(at) = arrival {
-            self.schedule(at, Event::Datagram(nodes, Datagram { from, to: route.to, bytes, at }));
-        }
+        let link = NodeLink { from: socket.node, to: route.node };
+        let from = SocketAddr::new(route.source, socket.local.port());
+        self.transmit_datagram(link, from, route.to, bytes, now);
         Ok(())
+    }
+
+    /// Records a datagram's transfer and schedules its arrival. The link may drop or duplicate the datagram.
+    fn transmit_datagram(&mut self, link: NodeLink, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>, now: Time) {
+        let fault = self.paths.on_data(link, Protocol::Udp);
+        let Delivery::Arrives { after, .. } = self.paths.cross_with(fault, link, now) else {
+            self.record_transfer(link, to.port(), bytes.len(), now, None);
+            return;
+        };
+
+        let datagram = Datagram { from, to, bytes, at: now + after };
+        self.record_transfer(link, to.port(), datagram.bytes.len(), now, Some(datagram.at));
+        if let Some(delay) = fault.repeated_after {
+            let copy = Datagram { at: datagram.at + delay, ..datagram.clone() };
+            self.record_transfer(link, to.port(), copy.bytes.len(), now, Some(copy.at));
+            self.schedule(copy.at, Event::Datagram(link, copy));
+        }
+        self.schedule(datagram.at, Event::Datagram(link, datagram));
     }
 
     /// Sends the datagrams that a program has written to its Unix socket with a call that is not trapped.
     pub(super) fn forward_datagrams(&mut self, id: SocketId, now: Time) {
-        while let Some(endpoint) = self.sockets.get(&id).and_then(|state| state.endpoint.as_ref())
+        while let Some(endpoint) = self.sockets.get(&id).and_then(|socket| socket.endpoint.as_ref())
             && let Ok((length, _)) = recv(endpoint, &mut self.chunk[..], RecvFlags::DONTWAIT)
         {
-            self.effects.any = true;
+            self.effects.has_progressed = true;
             self.send_datagram(id, None, None, self.chunk[..length].to_vec(), now).ok();
         }
     }
 
     /// Queues a datagram that has arrived, or refuses it if no socket accepts it.
-    pub(super) fn on_datagram(&mut self, [from, to]: [usize; 2], datagram: Datagram, find: FindSocket<'_>) {
-        let Some(id) = self.receiver(true, to, [datagram.from, datagram.to]) else {
-            if let Delivery::Arrives { after, .. } = self.paths.cross(to, from, datagram.at) {
-                self.schedule(datagram.at + after, Event::Refusal([to, from], datagram));
-            }
-            return;
-        };
-        self.effects.nodes.insert(to);
-        let state = self.socket_mut(id);
-        let had_token = state.mailbox.next().is_some();
-        if !state.mailbox.push(datagram, false, &state.options) {
+    pub(super) fn on_datagram(&mut self, link: NodeLink, datagram: Datagram, find: FindSocket<'_>) {
+        if let Some(id) = self.receiver(Protocol::Udp, link.to, datagram.from, datagram.to) {
+            self.effects.nodes.insert(link.to);
+            self.socket_mut(id).queue_datagram(datagram, find);
             return;
         }
-        // Each datagram needs a new token, because it is a new event for an edge-triggered `epoll`.
-        if had_token || state.is_read_shut {
-            let Some(socket) = state.location.as_ref().and_then(find) else { return };
-            if state.is_read_shut {
-                // The socket takes no more tokens, but repeating the shutdown is an event too.
-                shutdown(&socket, Shutdown::Read).ok();
-                return;
-            }
-            state.remove_token(&socket);
-        }
-        if let Some(endpoint) = &state.endpoint {
-            send(endpoint, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
+
+        let way_back = NodeLink { from: link.to, to: link.from };
+        if let Delivery::Arrives { after, .. } = self.paths.cross(way_back, datagram.at) {
+            self.schedule(datagram.at + after, Event::Refusal(way_back, datagram));
         }
     }
 
     /// Reports to the sender of a datagram that no socket accepted it (ICMP "port unreachable").
     pub(super) fn on_refusal(&mut self, node: usize, datagram: Datagram, find: FindSocket<'_>) {
-        let Some(id) = self.receiver(true, node, [datagram.to, datagram.from]) else { return };
+        // The refusal goes to the socket that would get a reply.
+        let Some(id) = self.receiver(Protocol::Udp, node, datagram.to, datagram.from) else { return };
         self.effects.nodes.insert(node);
-        let state = self.socket_mut(id);
-        if state.options.is_on(QUEUE_REFUSALS[usize::from(datagram.to.is_ipv6())]) {
-            state.mailbox.push(datagram, true, &state.options);
-        } else if state.is_idle() {
+        let socket = self.socket_mut(id);
+
+        let queue_refusals = if datagram.to.is_ipv4() { QUEUE_V4_REFUSALS } else { QUEUE_V6_REFUSALS };
+        if socket.options.is_on(queue_refusals) {
+            socket.mailbox.push(datagram, MailboxQueue::Refused, &socket.options);
+        } else if socket.is_idle() {
+            // Without that option, only a connected socket learns of a refusal.
             return;
         }
-        state.error = Some(Errno::CONNREFUSED);
-        if let Some(socket) = state.location.as_ref().and_then(find) {
-            state.show_error(&socket);
+        socket.error = Some(Errno::CONNREFUSED);
+        if let Some(unix_socket) = socket.location.as_ref().and_then(find) {
+            socket.show_error(&unix_socket);
         }
     }
 }

@@ -10,8 +10,8 @@ use rustix::net::{
     RecvFlags, SendFlags, Shutdown, SocketFlags, SocketType, accept_with, connect, listen, recv, send, shutdown,
 };
 
-use super::connection::{CLIENT, Connection, SERVER, Side};
-use super::socket::{ConnectionId, Socket, SocketId, SocketLocation, SocketState, Underlying};
+use super::connection::{CLIENT, CloseKind, Connection, SERVER, Side};
+use super::socket::{ConnectionId, Protocol, Socket, SocketId, SocketLocation, SocketState, Underlying};
 use super::stream::{Delivery, Segment};
 use super::{Event, FindSocket, Network, local_socket};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -26,22 +26,23 @@ const MAX_BACKLOG: usize = 4_096;
 const FILLER_BYTES: usize = 1_024;
 
 impl Network {
-    /// Implements `listen`.
-    pub(crate) fn listen(&mut self, id: SocketId, socket: &OwnedFd, backlog: i32) -> Result<(), Errno> {
-        let state = self.socket_mut(id);
-        if state.is_datagram {
+    /// Implements `listen`. A socket that listens already keeps its queue, and only gets the new backlog.
+    pub(crate) fn listen(&mut self, id: SocketId, unix_socket: &OwnedFd, backlog: i32) -> Result<(), Errno> {
+        let socket = self.socket_mut(id);
+        if socket.is_datagram {
             return Err(Errno::OPNOTSUPP);
         }
-        let queue = match &mut state.state {
+        let queue = match &mut socket.state {
             SocketState::Listening { queue, .. } => std::mem::take(queue),
             SocketState::Idle => {
-                state.ensure_named(socket)?;
+                socket.ensure_named(unix_socket)?;
                 self.ensure_port(id)?;
                 let Socket { node, local, .. } = self.sockets[&id];
+                // Sockets with `SO_REUSEADDR` can bind to the same port, but only one of them can listen.
                 if self.is_port_taken(id, local.port()) {
                     return Err(Errno::ADDRINUSE);
                 }
-                self.ports(false).on_listen(node, local.port());
+                self.ports(Protocol::Tcp).on_listen(node, local.port());
                 VecDeque::new()
             }
             SocketState::Connecting(_)
@@ -49,9 +50,11 @@ impl Network {
             | SocketState::Associated(_)
             | SocketState::Closed => return Err(Errno::INVAL),
         };
+
+        // A negative backlog stands for the maximum.
         let limit = usize::try_from(backlog).map_or(MAX_BACKLOG, |backlog| backlog.min(MAX_BACKLOG));
         self.socket_mut(id).state = SocketState::Listening { queue, backlog: limit };
-        listen(socket, backlog)
+        listen(unix_socket, backlog)
     }
 
     /// Implements `connect` for TCP. Returns the connection that a blocking call must wait for, or `None` if the call
@@ -59,47 +62,71 @@ impl Network {
     pub(crate) fn connect(
         &mut self,
         id: SocketId,
-        socket: &OwnedFd,
+        unix_socket: &OwnedFd,
         to: Result<SocketAddr, Errno>,
         blocks: bool,
         now: Time,
     ) -> Result<Option<ConnectionId>, Errno> {
-        let state = self.socket_mut(id);
-        match state.state {
-            SocketState::Idle => {}
-            SocketState::Connecting(connection) if blocks => return Ok(Some(connection)),
-            SocketState::Connecting(_) => return Err(Errno::ALREADY),
-            SocketState::Established(..) if state.is_connect_unreported => {
-                state.is_connect_unreported = false;
-                return Ok(None);
+        let socket = self.socket_mut(id);
+        match socket.state {
+            SocketState::Idle => {
+                let connection = self.start_handshake(id, unix_socket, to?, blocks, now)?;
+                if blocks { Ok(Some(connection)) } else { Err(Errno::INPROGRESS) }
             }
-            SocketState::Closed if state.is_disconnecting => return Err(Errno::INVAL),
-            SocketState::Closed if state.is_connect_unreported => {
-                let error = state.take_error(socket).unwrap_or(Errno::CONNABORTED);
-                self.disconnect(id, socket, now);
-                return Err(error);
+            SocketState::Connecting(connection) if blocks => Ok(Some(connection)),
+            SocketState::Connecting(_) => Err(Errno::ALREADY),
+            // Linux refuses to connect again if `shutdown` was called after an attempt had failed.
+            SocketState::Closed if socket.is_disconnecting => Err(Errno::INVAL),
+
+            // The first call after a handshake in the background reports its outcome.
+            SocketState::Established(..) if socket.is_connect_unreported => {
+                socket.is_connect_unreported = false;
+                Ok(None)
             }
+            SocketState::Closed if socket.is_connect_unreported => {
+                let error = socket.take_error(unix_socket).unwrap_or(Errno::CONNABORTED);
+                self.disconnect(id, unix_socket, now);
+                Err(error)
+            }
+
             SocketState::Listening { .. }
             | SocketState::Established(..)
             | SocketState::Associated(_)
-            | SocketState::Closed => return Err(Errno::ISCONN),
+            | SocketState::Closed => Err(Errno::ISCONN),
         }
-        let route = self.route(id, to?)?;
-        let filler = if blocks { 0 } else { self.attach(id, socket, true)? };
+    }
+
+    /// Creates a connection for an idle socket, and sends the first SYN.
+    fn start_handshake(
+        &mut self,
+        id: SocketId,
+        unix_socket: &OwnedFd,
+        to: SocketAddr,
+        blocks: bool,
+        now: Time,
+    ) -> Result<ConnectionId, Errno> {
+        let route = self.route(id, to)?;
+        // A program that does not block polls the socket, which must not be writable before the handshake ends.
+        let filler = if blocks { 0 } else { self.attach_unwritable(id, unix_socket)? };
         self.ensure_port(id).map_err(|_| Errno::ADDRNOTAVAIL)?;
+
         self.last_connection += 1;
         let connection = self.last_connection;
-        let state = self.socket_mut(id);
-        state.local.set_ip(route.source);
-        (state.state, state.error, state.is_connect_unreported) = (SocketState::Connecting(connection), None, true);
-        let client = Side { socket: Some(id), filler, ..Side::new(state.node, state.local) };
-        self.connections.insert(connection, Connection { sides: [client, Side::new(route.node, route.to)] });
+        let socket = self.socket_mut(id);
+        socket.local.set_ip(route.source);
+        socket.state = SocketState::Connecting(connection);
+        socket.error = None;
+        socket.is_connect_unreported = true;
+
+        let client = Side { socket: Some(id), filler, ..Side::new(socket.node, socket.local) };
+        let server = Side::new(route.node, route.to);
+        self.connections.insert(connection, Connection { sides: [client, server] });
         self.send_syn(connection, 0, now);
-        if blocks { Ok(Some(connection)) } else { Err(Errno::INPROGRESS) }
+        Ok(connection)
     }
 
     /// Returns a TCP socket to the idle state, and resets its connections.
-    pub(crate) fn disconnect(&mut self, id: SocketId, socket: &OwnedFd, now: Time) {
+    pub(crate) fn disconnect(&mut self, id: SocketId, unix_socket: &OwnedFd, now: Time) {
         let former = std::mem::replace(&mut self.socket_mut(id).state, SocketState::Idle);
         if !matches!(former, SocketState::Idle | SocketState::Closed) {
             self.release_ephemeral_port(id);
@@ -108,10 +135,11 @@ impl Network {
             SocketState::Idle | SocketState::Associated(_) | SocketState::Closed => {}
             SocketState::Listening { queue, .. } => {
                 // Shutting down wakes the threads that wait for the socket, and keeps `accept` from blocking.
-                shutdown(socket, Shutdown::Both).ok();
-                while accept_with(socket, SocketFlags::CLOEXEC).is_ok() {}
+                shutdown(unix_socket, Shutdown::Both).ok();
+                // Reset the connections that wait to be accepted, as a close with unread data does.
+                while accept_with(unix_socket, SocketFlags::CLOEXEC).is_ok() {}
                 for waiting in queue {
-                    self.on_closed(waiting, true, now);
+                    self.on_closed(waiting, CloseKind::WithUnreadData, now);
                 }
                 self.socket_mut(id).underlying = Underlying::Spent;
             }
@@ -125,36 +153,43 @@ impl Network {
                 self.socket_mut(id).error = Some(Errno::CONNRESET);
             }
         }
-        self.socket_mut(id).hang_up(Some(socket));
+
+        // The hang-up comes after the error, which it shows as `POLLERR`.
+        self.socket_mut(id).hang_up(Some(unix_socket));
         self.make_idle(id);
     }
 
     /// Forgets everything about a socket's former connection except its error and its port.
     fn make_idle(&mut self, id: SocketId) {
-        let state = self.socket_mut(id);
-        state.state = SocketState::Idle;
-        state.local.set_ip(state.requested.ip());
-        (state.is_read_shut, state.is_write_shut) = (false, false);
-        (state.has_seen_eof, state.is_connect_unreported) = (false, false);
-        state.is_disconnecting = false;
-        state.late_data.clear();
+        let socket = self.socket_mut(id);
+        socket.state = SocketState::Idle;
+        socket.local.set_ip(socket.requested.ip());
+        socket.is_read_shut = false;
+        socket.is_write_shut = false;
+        socket.has_seen_eof = false;
+        socket.is_connect_unreported = false;
+        socket.is_disconnecting = false;
+        socket.late_data.clear();
     }
 
-    /// Connects a client's socket to a new tracer endpoint. If `block_writes` is set, fills the socket's buffer so that
-    /// it is not writable yet. Returns the number of filler bytes.
-    fn attach(&mut self, id: SocketId, socket: &OwnedFd, block_writes: bool) -> Result<usize, Errno> {
+    /// Connects a client's socket to a new tracer endpoint.
+    fn attach(&mut self, id: SocketId, unix_socket: &OwnedFd) -> Result<(), Errno> {
         // Discard any connection left over from an `accept` that ran out of file descriptors.
         while accept_with(&self.listener, SocketFlags::CLOEXEC).is_ok() {}
-        connect(socket, &self.listener_name)?;
+        connect(unix_socket, &self.listener_name)?;
         let endpoint = accept_with(&self.listener, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
         self.socket_mut(id).endpoint = Some(endpoint);
+        Ok(())
+    }
+
+    /// Like [`Network::attach`], but also fills the socket's buffer. Returns the number of filler bytes.
+    fn attach_unwritable(&mut self, id: SocketId, unix_socket: &OwnedFd) -> Result<usize, Errno> {
+        self.attach(id, unix_socket)?;
+        // A minimal buffer takes the fewest writes to fill.
+        set_socket_send_buffer_size(unix_socket, 0)?;
         let mut filler = 0;
-        if block_writes {
-            // A minimal buffer takes the fewest writes to fill.
-            set_socket_send_buffer_size(socket, 0)?;
-            while let Ok(sent) = send(socket, &[0; FILLER_BYTES], SendFlags::DONTWAIT) {
-                filler += sent;
-            }
+        while let Ok(sent) = send(unix_socket, &[0; FILLER_BYTES], SendFlags::DONTWAIT) {
+            filler += sent;
         }
         Ok(filler)
     }
@@ -162,10 +197,10 @@ impl Network {
     /// Continues a handshake in the background after a blocking `connect` has returned early, so that the program can
     /// poll for the result.
     pub(crate) fn connect_in_background(&mut self, connection: ConnectionId, find: FindSocket<'_>) {
-        if let Some(id) = self.connections.get(&connection).and_then(|found| found.sides[CLIENT].socket)
+        if let Some(id) = self.side(connection, CLIENT).and_then(|client| client.socket)
             && let Some(Socket { endpoint: None, location: Some(location), .. }) = self.sockets.get(&id)
-            && let Some(socket) = find(location)
-            && let Ok(filler) = self.attach(id, &socket, true)
+            && let Some(unix_socket) = find(location)
+            && let Ok(filler) = self.attach_unwritable(id, &unix_socket)
         {
             self.side_mut(connection, CLIENT).filler = filler;
         }
@@ -179,13 +214,13 @@ impl Network {
     /// Sends a handshake packet. If the packet is dropped, the client retries after a timeout.
     fn send_handshake(&mut self, id: ConnectionId, from: usize, retries: u32, now: Time, event: Event) {
         let Some(connection) = self.connections.get(&id) else { return };
-        let (here, there) = (connection.sides[from].node, connection.sides[1 - from].node);
-        match self.paths.cross(here, there, now) {
+        match self.paths.cross(connection.link_from(from), now) {
             Delivery::Arrives { after, .. } => self.schedule(now + after, event),
             Delivery::Lost => self.retry_syn(id, retries, now),
         }
     }
 
+    /// Schedules the next SYN with exponential backoff, or the failure of `connect` after the last one.
     fn retry_syn(&mut self, id: ConnectionId, retries: u32, now: Time) {
         let next = if retries < MAX_SYN_RETRIES {
             Event::SendSyn(id, retries + 1)
@@ -198,14 +233,16 @@ impl Network {
     /// Returns the socket that listens for a connection.
     fn listener_for(&mut self, id: ConnectionId) -> Option<SocketId> {
         let Connection { sides: [client, server] } = self.connections.get(&id)?;
-        self.receiver(false, server.node, [client.address, server.address])
+        self.receiver(Protocol::Tcp, server.node, client.address, server.address)
     }
 
     /// Handles the arrival of a SYN at the server.
     pub(super) fn on_syn(&mut self, id: ConnectionId, retries: u32, now: Time) {
         let reply = match self.listener_for(id).map(|listener| &self.sockets[&listener].state) {
             Some(SocketState::Listening { queue, backlog }) if queue.len() > *backlog => {
-                return self.retry_syn(id, retries, now);
+                // A listener whose queue is full ignores the SYN.
+                self.retry_syn(id, retries, now);
+                return;
             }
             Some(_) => Ok(()),
             None => Err(Errno::CONNREFUSED),
@@ -221,29 +258,46 @@ impl Network {
         now: Time,
         find: FindSocket<'_>,
     ) {
-        let Some(&Side { socket: Some(id), filler, node, .. }) =
-            self.connections.get(&connection).map(|found| &found.sides[CLIENT])
-        else {
-            return;
-        };
-        let Some(socket) = self.sockets.get(&id).and_then(|state| state.location.as_ref()).and_then(find) else {
+        let Some(&Side { socket: Some(id), node, .. }) = self.side(connection, CLIENT) else { return };
+        let location = self.sockets.get(&id).and_then(|socket| socket.location.as_ref());
+        let Some(unix_socket) = location.and_then(find) else {
             // The program has closed the socket in the meantime.
             self.connections.remove(&connection);
-            return self.remove(id);
+            self.remove(id);
+            return;
         };
-        let waits = self.sockets[&id].endpoint.is_none();
-        let reply = if waits { reply.and_then(|()| self.attach(id, &socket, false).map(drop)) } else { reply };
+
+        // A blocking `connect` gets its endpoint only on success, so that its socket stays usable after a failure.
+        let is_blocking = self.sockets[&id].endpoint.is_none();
+        let outcome = if is_blocking && reply.is_ok() { self.attach(id, &unix_socket) } else { reply };
         self.effects.nodes.insert(node);
-        self.effects.completed_connects.push((id, connection, reply));
-        if let Err(error) = reply {
-            self.connections.remove(&connection);
-            self.release_ephemeral_port(id);
-            return if waits { self.make_idle(id) } else { self.close(id, Some(error), Some(&socket)) };
+        self.effects.completed_connects.push((id, connection, outcome));
+
+        match outcome {
+            Ok(()) => self.establish_client(id, &unix_socket, connection, now),
+            Err(error) => {
+                self.connections.remove(&connection);
+                self.release_ephemeral_port(id);
+                if is_blocking {
+                    self.make_idle(id);
+                } else {
+                    self.close(id, Some(error), Some(&unix_socket));
+                }
+            }
         }
-        let state = self.sockets.get_mut(&id).expect("the socket was found above");
-        state.state = SocketState::Established(connection, CLIENT);
-        state.size_buffers(Some(&socket));
-        if let Some(endpoint) = state.endpoint.as_ref().filter(|_| filler > 0) {
+    }
+
+    /// Makes a client's socket ready for data, and sends the last packet of the handshake.
+    fn establish_client(&mut self, id: SocketId, unix_socket: &OwnedFd, connection: ConnectionId, now: Time) {
+        let socket = self.sockets.get_mut(&id).expect("the client has a socket");
+        socket.state = SocketState::Established(connection, CLIENT);
+        socket.size_buffers(Some(unix_socket));
+
+        // Removing the filler makes the socket writable.
+        let filler = self.connections[&connection].sides[CLIENT].filler;
+        if filler > 0
+            && let Some(endpoint) = &socket.endpoint
+        {
             recv(endpoint, &mut self.chunk[..filler], RecvFlags::DONTWAIT).ok();
         }
         self.watch(id).ok();
@@ -252,8 +306,8 @@ impl Network {
 
     /// Records that a blocking `connect` has returned the outcome of a socket's handshake.
     pub(crate) fn on_connect_reported(&mut self, id: SocketId) {
-        if let Some(state) = self.sockets.get_mut(&id) {
-            state.is_connect_unreported = false;
+        if let Some(socket) = self.sockets.get_mut(&id) {
+            socket.is_connect_unreported = false;
         }
     }
 
@@ -261,8 +315,10 @@ impl Network {
     pub(super) fn enqueue_for_accept(&mut self, connection: ConnectionId, now: Time) -> Result<(), Errno> {
         let listener = self.listener_for(connection).ok_or(Errno::CONNREFUSED)?;
         let Socket { node, family, ref options, ref name, requested, .. } = self.sockets[&listener];
+        // Connecting makes the Unix listener readable, and gives the program a socket to accept.
         let endpoint = local_socket(SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
         connect(&endpoint, name.as_ref().expect("`listen` named the socket"))?;
+
         let local = self.connections[&connection].sides[SERVER].address;
         let id = self.insert(Socket {
             endpoint: Some(endpoint),
@@ -270,12 +326,13 @@ impl Network {
             requested: SocketAddr::new(requested.ip(), 0),
             options: options.clone(),
             state: SocketState::Established(connection, SERVER),
-            ..Socket::new(node, family, false)
+            ..Socket::new(node, family, Protocol::Tcp)
         });
         self.hold_port(id, local.port());
         self.sockets[&id].size_buffers(None);
         self.side_mut(connection, SERVER).socket = Some(id);
         self.start_keepalive(connection, SERVER, now);
+
         self.unaccepted.insert(id, self.connections[&connection].sides[CLIENT].address);
         if let SocketState::Listening { queue, .. } = &mut self.socket_mut(listener).state {
             queue.push_back(id);
@@ -284,17 +341,22 @@ impl Network {
     }
 
     /// Registers the socket that a program has accepted from `listener`. Returns the peer's encoded address.
-    pub(crate) fn accept(&mut self, listener: SocketId, socket: &OwnedFd, location: SocketLocation) -> Option<Vec<u8>> {
+    pub(crate) fn accept(
+        &mut self,
+        listener: SocketId,
+        unix_socket: &OwnedFd,
+        location: SocketLocation,
+    ) -> Option<Vec<u8>> {
         let SocketState::Listening { queue, .. } = &mut self.sockets.get_mut(&listener)?.state else { return None };
         let id = queue.pop_front()?;
         let peer = self.unaccepted.remove(&id)?;
         self.place(id, location);
-        let state = self.socket_mut(id);
-        state.size_buffers(Some(socket));
+        let socket = self.socket_mut(id);
+        socket.size_buffers(Some(unix_socket));
         // The connection may have been reset before it was accepted.
-        if matches!(state.state, SocketState::Closed) {
-            state.hang_up(Some(socket));
+        if matches!(socket.state, SocketState::Closed) {
+            socket.hang_up(Some(unix_socket));
         }
-        Some(state.family.encode(peer))
+        Some(socket.family.encode(peer))
     }
 }

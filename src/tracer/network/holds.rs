@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use gossip_gloomers_runtime::time::Time;
 use rustix::io::Errno;
 
-use super::connection::{CLIENT, SERVER};
+use super::connection::{CLIENT, SERVER, opposite};
+use super::paths::NodeLink;
 use super::{Event, EventKey, Network, TransferOutcome};
 
 /// The arrival time that a transfer has while it is held.
@@ -23,13 +24,13 @@ pub(super) struct HeldPacket {
 }
 
 /// The held packets of each link, in order of arrival.
-pub(super) type HeldPackets = BTreeMap<[usize; 2], Vec<HeldPacket>>;
+pub(super) type HeldPackets = BTreeMap<NodeLink, Vec<HeldPacket>>;
 
 impl Network {
-    /// Returns the sender and the receiver of the packet whose arrival an event stands for.
-    fn link_of(&self, event: &Event) -> Option<[usize; 2]> {
-        let (connection, side) = match *event {
-            Event::Datagram(nodes, _) | Event::Refusal(nodes, _) => return Some(nodes),
+    /// Returns the link of the packet whose arrival an event stands for.
+    fn link_of(&self, event: &Event) -> Option<NodeLink> {
+        let (connection, receiver) = match *event {
+            Event::Datagram(link, _) | Event::Refusal(link, _) => return Some(link),
             // These are timers of one node.
             Event::SynReply(_, Err(Errno::TIMEDOUT))
             | Event::Reset(_, _, Errno::TIMEDOUT)
@@ -40,15 +41,16 @@ impl Network {
             Event::SynReply(connection, _) => (connection, CLIENT),
             Event::Arrival(connection, side, _) | Event::Reset(connection, side, _) => (connection, side),
         };
-        let sides = &self.connections.get(&connection)?.sides;
-        Some([sides[1 - side].node, sides[side].node])
+        Some(self.connections.get(&connection)?.link_from(opposite(receiver)))
     }
 
-    /// Keeps an event that is due if it is an arrival over a held link. Otherwise returns the event.
-    pub(super) fn unless_held(&mut self, key: EventKey, event: Event) -> Option<Event> {
-        let Some(link) = self.link_of(&event).filter(|[from, to]| self.paths.links.is_held(*from, *to)) else {
-            return Some(event);
-        };
+    /// Returns the link over which an event arrives, if that link is held.
+    pub(super) fn held_link_of(&self, event: &Event) -> Option<NodeLink> {
+        self.link_of(event).filter(|link| self.paths.links.is_held(link.from, link.to))
+    }
+
+    /// Keeps a packet until its link is released. Until then, its recorded transfer never arrives.
+    pub(super) fn hold(&mut self, link: NodeLink, key: EventKey, event: Event) {
         self.paths.links.on_held();
         let bytes = match &event {
             Event::Arrival(_, _, segment) => segment.length(),
@@ -61,25 +63,35 @@ impl Network {
             | Event::Reset(..)
             | Event::Probe(..) => 0,
         };
-        let (wanted, is_recorded) = ((link, bytes, TransferOutcome::Arrives(key.0)), bytes > 0);
-        let find = || self.transfers.iter().rposition(|it| ([it.from, it.to], it.bytes, it.fate) == wanted);
-        let transfer = is_recorded.then(find).flatten();
+
+        let transfer = self.find_transfer(link, bytes, key.at);
         if let Some(index) = transfer {
             self.transfers[index].fate = TransferOutcome::Arrives(NEVER);
         }
         self.held.entry(link).or_default().push(HeldPacket { key, arrival: event, transfer });
-        None
+    }
+
+    /// Returns the index of the latest recorded transfer with this link, size and time of arrival.
+    fn find_transfer(&self, link: NodeLink, bytes: usize, arrival: Time) -> Option<usize> {
+        // Packets without data are not recorded.
+        if bytes == 0 {
+            return None;
+        }
+        let fate = TransferOutcome::Arrives(arrival);
+        self.transfers
+            .iter()
+            .rposition(|it| it.from == link.from && it.to == link.to && it.bytes == bytes && it.fate == fate)
     }
 
     /// Returns when the first packet of a released link arrived at the end of that link.
     pub(super) fn first_released(&self) -> Option<Time> {
-        let released = self.held.iter().filter(|([from, to], _)| !self.paths.links.is_held(*from, *to));
-        released.filter_map(|(_, packets)| Some(packets.first()?.key.0)).min()
+        let released = self.held.iter().filter(|(link, _)| !self.paths.links.is_held(link.from, link.to));
+        released.filter_map(|(_, packets)| Some(packets.first()?.key.at)).min()
     }
 
     /// Makes the packets of the released links due, ahead of all packets that arrive later.
     pub(super) fn release(&mut self, now: Time) {
-        let released = self.held.iter_mut().filter(|([from, to], _)| !self.paths.links.is_held(*from, *to));
+        let released = self.held.iter_mut().filter(|(link, _)| !self.paths.links.is_held(link.from, link.to));
         for HeldPacket { key, arrival, transfer } in released.flat_map(|(_, packets)| packets.drain(..)) {
             if let Some(transfer) = transfer.and_then(|index| self.transfers.get_mut(index)) {
                 transfer.fate = TransferOutcome::Arrives(now);

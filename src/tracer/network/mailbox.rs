@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
-use libc::{IPPROTO_IP, IPPROTO_IPV6};
+use libc::{IPPROTO_IP, IPPROTO_IPV6, SOL_SOCKET};
 
 use super::address::{Family, as_v6};
 use super::options::{DEFAULT_TTL, Options, RECEIVE_BUFFER, TIMESTAMP, TIMESTAMP_NS};
@@ -17,6 +17,12 @@ const OVERHEAD: usize = 832;
 /// The interface indices of the loopback and of the link to other nodes.
 const LOOPBACK_INDEX: i32 = 1;
 const LINK_INDEX: i32 = 2;
+/// The type and the code of the message "port unreachable" in ICMP (`linux/icmp.h`).
+const ICMP_DEST_UNREACH: u8 = 3;
+const ICMP_PORT_UNREACH: u8 = 3;
+/// The same for IPv6 (`linux/icmpv6.h`).
+const ICMPV6_DEST_UNREACH: u8 = 1;
+const ICMPV6_PORT_UNREACH: u8 = 4;
 
 /// A datagram in flight or in a queue.
 #[derive(Debug, Clone)]
@@ -40,24 +46,35 @@ pub(super) struct Mailbox {
     bytes: usize,
 }
 
+/// One of the queues of a [`Mailbox`].
+#[derive(Debug, Clone, Copy)]
+pub(super) enum MailboxQueue {
+    Received,
+    Refused,
+}
+
 impl Mailbox {
-    fn queue(&mut self, is_refused: bool) -> &mut VecDeque<Datagram> {
-        if is_refused { &mut self.refused } else { &mut self.received }
+    fn queue(&mut self, queue: MailboxQueue) -> &mut VecDeque<Datagram> {
+        match queue {
+            MailboxQueue::Received => &mut self.received,
+            MailboxQueue::Refused => &mut self.refused,
+        }
     }
 
     /// Queues a datagram, or drops it if the socket's buffer is full. Returns whether it was queued.
-    pub(super) fn push(&mut self, datagram: Datagram, is_refused: bool, options: &Options) -> bool {
+    pub(super) fn push(&mut self, datagram: Datagram, queue: MailboxQueue, options: &Options) -> bool {
         let size = datagram.bytes.len() + OVERHEAD;
+        // An empty mailbox takes a datagram of any size.
         let fits = self.bytes == 0 || self.bytes + size <= options.number(RECEIVE_BUFFER).unwrap_or(DEFAULT_CAPACITY);
         if fits {
             self.bytes += size;
-            self.queue(is_refused).push_back(datagram);
+            self.queue(queue).push_back(datagram);
         }
         fits
     }
 
-    pub(super) fn pop(&mut self, is_refused: bool) -> Option<Datagram> {
-        let datagram = self.queue(is_refused).pop_front()?;
+    pub(super) fn pop(&mut self, queue: MailboxQueue) -> Option<Datagram> {
+        let datagram = self.queue(queue).pop_front()?;
         self.bytes -= datagram.bytes.len() + OVERHEAD;
         Some(datagram)
     }
@@ -76,25 +93,37 @@ impl Datagram {
     /// Returns the control messages that a socket with these options gets with the datagram. `wall_time` is the time of
     /// its arrival since the Unix epoch.
     pub(crate) fn controls(&self, options: &Options, wall_time: Duration) -> Vec<Control> {
-        let timestamp = |fraction: u32| [wall_time.as_secs(), fraction.into()].map(u64::to_ne_bytes).concat();
-        let index = if self.to.ip().is_loopback() { LOOPBACK_INDEX } else { LINK_INDEX }.to_ne_bytes();
         let mut controls = Vec::new();
-        let mut add = |(level, name), kind, data: &dyn Fn() -> Vec<u8>| {
-            if options.is_on((level, name)) {
-                controls.push((level, kind, data()));
+        // A `timeval` and a `timespec` differ only in the unit of their second field.
+        let timestamp = |fraction: u32| [wall_time.as_secs(), fraction.into()].map(u64::to_ne_bytes).concat();
+        if options.is_on(TIMESTAMP) {
+            controls.push((SOL_SOCKET, libc::SCM_TIMESTAMP, timestamp(wall_time.subsec_micros())));
+        }
+        if options.is_on(TIMESTAMP_NS) {
+            controls.push((SOL_SOCKET, libc::SCM_TIMESTAMPNS, timestamp(wall_time.subsec_nanos())));
+        }
+
+        let destination = self.to.ip();
+        let interface = if destination.is_loopback() { LOOPBACK_INDEX } else { LINK_INDEX };
+        if options.is_on((IPPROTO_IPV6, libc::IPV6_RECVPKTINFO)) {
+            let in6_pktinfo = [&as_v6(destination).octets()[..], &interface.to_ne_bytes()].concat();
+            controls.push((IPPROTO_IPV6, libc::IPV6_PKTINFO, in6_pktinfo));
+        }
+
+        if let IpAddr::V4(ip) = destination {
+            if options.is_on((IPPROTO_IP, libc::IP_PKTINFO)) {
+                // The local address (`ipi_spec_dst`) equals the address in the header (`ipi_addr`).
+                let info = [interface.to_ne_bytes(), ip.octets(), ip.octets()].concat();
+                controls.push((IPPROTO_IP, libc::IP_PKTINFO, info));
             }
-        };
-        add(TIMESTAMP, libc::SCM_TIMESTAMP, &|| timestamp(wall_time.subsec_micros()));
-        add(TIMESTAMP_NS, libc::SCM_TIMESTAMPNS, &|| timestamp(wall_time.subsec_nanos()));
-        let destination = as_v6(self.to.ip()).octets();
-        add((IPPROTO_IPV6, libc::IPV6_RECVPKTINFO), libc::IPV6_PKTINFO, &|| [&destination[..], &index].concat());
-        let hops = || DEFAULT_TTL.to_ne_bytes().to_vec();
-        if let IpAddr::V4(ip) = self.to.ip() {
-            add((IPPROTO_IP, libc::IP_PKTINFO), libc::IP_PKTINFO, &|| [index, ip.octets(), ip.octets()].concat());
-            add((IPPROTO_IP, libc::IP_RECVTTL), libc::IP_TTL, &hops);
-            add((IPPROTO_IP, libc::IP_RECVTOS), libc::IP_TOS, &|| vec![0]);
-        } else {
-            add((IPPROTO_IPV6, libc::IPV6_RECVHOPLIMIT), libc::IPV6_HOPLIMIT, &hops);
+            if options.is_on((IPPROTO_IP, libc::IP_RECVTTL)) {
+                controls.push((IPPROTO_IP, libc::IP_TTL, DEFAULT_TTL.to_ne_bytes().to_vec()));
+            }
+            if options.is_on((IPPROTO_IP, libc::IP_RECVTOS)) {
+                controls.push((IPPROTO_IP, libc::IP_TOS, vec![0]));
+            }
+        } else if options.is_on((IPPROTO_IPV6, libc::IPV6_RECVHOPLIMIT)) {
+            controls.push((IPPROTO_IPV6, libc::IPV6_HOPLIMIT, DEFAULT_TTL.to_ne_bytes().to_vec()));
         }
         controls
     }
@@ -102,9 +131,13 @@ impl Datagram {
     /// Returns the control message that reports the datagram's refusal: a `sock_extended_err` for the ICMP message
     /// "port unreachable", followed by the address of the host that sent it.
     pub(crate) fn refusal(&self, family: Family) -> Control {
-        let origin_type_and_code =
-            if self.to.is_ipv4() { [libc::SO_EE_ORIGIN_ICMP, 3, 3, 0] } else { [libc::SO_EE_ORIGIN_ICMP6, 1, 4, 0] };
-        let mut data = [libc::ECONNREFUSED.to_ne_bytes(), origin_type_and_code, [0; 4], [0; 4]].concat();
+        let origin_type_and_code = if self.to.is_ipv4() {
+            [libc::SO_EE_ORIGIN_ICMP, ICMP_DEST_UNREACH, ICMP_PORT_UNREACH]
+        } else {
+            [libc::SO_EE_ORIGIN_ICMP6, ICMPV6_DEST_UNREACH, ICMPV6_PORT_UNREACH]
+        };
+        let mut data = [&libc::ECONNREFUSED.to_ne_bytes()[..], &origin_type_and_code].concat();
+        data.resize(size_of::<libc::sock_extended_err>(), 0);
         data.extend(family.encode(SocketAddr::new(self.to.ip(), 0)));
         match family {
             Family::V4 => (IPPROTO_IP, libc::IP_RECVERR, data),
@@ -122,8 +155,10 @@ mod tests {
         let address = "127.0.0.1:1".parse().expect("the address is valid");
         let datagram = Datagram { from: address, to: address, bytes: vec![0; 1024 - OVERHEAD], at: Time::ZERO };
         let (mut mailbox, options) = (Mailbox::default(), Options::default());
-        let queued = (0..2000).filter(|_| mailbox.push(datagram.clone(), false, &options)).count();
+        let queued = (0..2000).filter(|_| mailbox.push(datagram.clone(), MailboxQueue::Received, &options)).count();
         assert_eq!(queued, DEFAULT_CAPACITY / 1024);
-        assert!(mailbox.pop(false).is_some() && mailbox.push(datagram, false, &options));
+        assert!(
+            mailbox.pop(MailboxQueue::Received).is_some() && mailbox.push(datagram, MailboxQueue::Received, &options)
+        );
     }
 }

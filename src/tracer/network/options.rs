@@ -2,6 +2,8 @@
 //! that the machine's settings do not affect a run.
 
 use std::collections::BTreeMap;
+use std::mem::offset_of;
+use std::ops::{Range, RangeInclusive};
 
 use libc::{IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, SOL_SOCKET};
 use rustix::io::Errno;
@@ -37,6 +39,21 @@ const LAST_TCP_OPTION: i32 = 46;
 const LAST_IP_OPTION: i32 = 52;
 const LAST_IPV6_OPTION: i32 = 78;
 
+/// The smallest buffer sizes (`SOCK_MIN_SNDBUF` and `SOCK_MIN_RCVBUF`).
+const MIN_SEND_BUFFER: i32 = 4_608;
+const MIN_RECEIVE_BUFFER: i32 = 2_304;
+/// The default buffer sizes of a TCP socket (`tcp_wmem` and `tcp_rmem`).
+const TCP_SEND_BUFFER: i32 = 16_384;
+const TCP_RECEIVE_BUFFER: i32 = 131_072;
+/// The bits of the type of service in an IP header, and those of them that notify of congestion (`INET_ECN_MASK`).
+const TOS_MASK: i32 = 0xff;
+const ECN_MASK: i32 = 0b11;
+/// The value that selects the default of a [`Rule::Byte`].
+const USE_DEFAULT: i32 = -1;
+/// The bytes of the time in a `struct linger`.
+const LINGER_SECONDS: Range<usize> = offset_of!(libc::linger, l_linger)..size_of::<libc::linger>();
+const MICROS_PER_SECOND: i64 = 1_000_000;
+
 /// The values that an option accepts.
 #[derive(Debug, Clone, Copy)]
 enum Rule {
@@ -71,12 +88,13 @@ enum Rule {
     Unchecked,
 }
 
-/// Returns the rule of an option, or `None` if the tracer does not store the option.
+/// Returns the rule of an option, or `None` if the tracer does not store the option. The limits and defaults are
+/// those of Linux; see `socket(7)`, `tcp(7)`, `ip(7)` and `ipv6(7)`.
 fn rule(option: OptionName, is_datagram: bool) -> Option<Rule> {
     const OFF: Rule = Rule::Flag { default: false };
     const ON: Rule = Rule::Flag { default: true };
-    let range = |min, max, default| Rule::Range { min, max, default };
-    let buffer = |min, tcp| Rule::Buffer { min, default: if is_datagram { MAX_BUFFER_BYTES } else { tcp } };
+    let buffer =
+        |min, tcp_default| Rule::Buffer { min, default: if is_datagram { MAX_BUFFER_BYTES } else { tcp_default } };
     Some(match option {
         REUSE_ADDRESS
         | REUSE_PORT
@@ -90,19 +108,19 @@ fn rule(option: OptionName, is_datagram: bool) -> Option<Rule> {
         (IPPROTO_TCP, libc::TCP_QUICKACK)
         | (IPPROTO_IP, libc::IP_MULTICAST_LOOP)
         | (IPPROTO_IPV6, libc::IPV6_MULTICAST_LOOP) => ON,
-        SEND_BUFFER => buffer(4_608, 16_384),
-        RECEIVE_BUFFER => buffer(2_304, 131_072),
+        SEND_BUFFER => buffer(MIN_SEND_BUFFER, TCP_SEND_BUFFER),
+        RECEIVE_BUFFER => buffer(MIN_RECEIVE_BUFFER, TCP_RECEIVE_BUFFER),
         LOW_WATER_MARK => Rule::LowWaterMark,
         SEND_TIMEOUT | RECEIVE_TIMEOUT => Rule::Timeout,
         LINGER => Rule::Linger,
-        (SOL_SOCKET, libc::SO_PRIORITY) => range(i32::MIN, i32::MAX, 0),
-        (IPPROTO_TCP, libc::TCP_KEEPIDLE) => range(1, 32_767, 7_200),
-        (IPPROTO_TCP, libc::TCP_KEEPINTVL) => range(1, 32_767, 75),
-        (IPPROTO_TCP, libc::TCP_KEEPCNT) => range(1, 127, 9),
-        (IPPROTO_TCP, libc::TCP_SYNCNT) => range(1, 127, 6),
-        (IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => range(0, i32::MAX, 0),
-        (IPPROTO_TCP, libc::TCP_MAXSEG) => range(0, 32_767, 536),
-        (IPPROTO_TCP, libc::TCP_LINGER2) => range(i32::MIN, i32::MAX, 60),
+        (SOL_SOCKET, libc::SO_PRIORITY) => Rule::Range { min: i32::MIN, max: i32::MAX, default: 0 },
+        (IPPROTO_TCP, libc::TCP_KEEPIDLE) => Rule::Range { min: 1, max: 32_767, default: 7_200 },
+        (IPPROTO_TCP, libc::TCP_KEEPINTVL) => Rule::Range { min: 1, max: 32_767, default: 75 },
+        (IPPROTO_TCP, libc::TCP_KEEPCNT) => Rule::Range { min: 1, max: 127, default: 9 },
+        (IPPROTO_TCP, libc::TCP_SYNCNT) => Rule::Range { min: 1, max: 127, default: 6 },
+        (IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => Rule::Range { min: 0, max: i32::MAX, default: 0 },
+        (IPPROTO_TCP, libc::TCP_MAXSEG) => Rule::Range { min: 0, max: 32_767, default: 536 },
+        (IPPROTO_TCP, libc::TCP_LINGER2) => Rule::Range { min: i32::MIN, max: i32::MAX, default: 60 },
         (IPPROTO_TCP, libc::TCP_CONGESTION) => Rule::Algorithm,
         (IPPROTO_IP, libc::IP_TOS) => Rule::ServiceType,
         (IPPROTO_IP, libc::IP_TTL) => Rule::Byte { min: 1, default: DEFAULT_TTL },
@@ -110,7 +128,9 @@ fn rule(option: OptionName, is_datagram: bool) -> Option<Rule> {
         (IPPROTO_IP, libc::IP_MULTICAST_TTL) | (IPPROTO_IPV6, libc::IPV6_MULTICAST_HOPS) => {
             Rule::Byte { min: 0, default: 1 }
         }
-        (IPPROTO_IP, libc::IP_MTU_DISCOVER) | (IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER) => range(0, 5, 1),
+        (IPPROTO_IP, libc::IP_MTU_DISCOVER) | (IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER) => {
+            Rule::Range { min: 0, max: 5, default: 1 }
+        }
         // A program would rely on kernel TLS if this option appeared to work.
         (IPPROTO_TCP, libc::TCP_ULP) => return None,
         (IPPROTO_TCP, 1..=LAST_TCP_OPTION)
@@ -122,7 +142,7 @@ fn rule(option: OptionName, is_datagram: bool) -> Option<Rule> {
 
 /// Returns whether an option is left to the underlying Unix socket.
 pub(crate) fn is_left_to_kernel(option: OptionName) -> bool {
-    option.0 == SOL_SOCKET && rule(option, false).is_none()
+    matches!(option, (SOL_SOCKET, _)) && rule(option, false).is_none()
 }
 
 /// Returns whether a socket has the protocol to which an option level belongs.
@@ -136,7 +156,46 @@ pub(super) const fn has_level(level: i32, family: Family, is_datagram: bool) -> 
     }
 }
 
-/// Decodes a `timeval`.
+/// Decodes the `int` at the start of an option's value.
+fn decode_integer(level: i32, value: &[u8]) -> Result<i32, Errno> {
+    match value.first_chunk() {
+        Some(bytes) => Ok(i32::from_ne_bytes(*bytes)),
+        // The options of IPv4 may be given as a single byte.
+        None if level == IPPROTO_IP => Ok(value.first().copied().unwrap_or(0).into()),
+        None => Err(Errno::INVAL),
+    }
+}
+
+fn encode_integer(integer: i32) -> Vec<u8> {
+    integer.to_ne_bytes().to_vec()
+}
+
+fn encode_within(integer: i32, allowed: RangeInclusive<i32>) -> Result<Vec<u8>, Errno> {
+    if allowed.contains(&integer) { Ok(encode_integer(integer)) } else { Err(Errno::INVAL) }
+}
+
+const fn max_if_negative(size: i32) -> i32 {
+    if size < 0 { i32::MAX } else { size }
+}
+
+/// Returns the `timeval` at the start of an option's value, if it is valid.
+fn checked_timeout(value: &[u8]) -> Result<Vec<u8>, Errno> {
+    let (seconds, micros) = timeval(value).ok_or(Errno::INVAL)?;
+    if !(0..MICROS_PER_SECOND).contains(&micros) {
+        return Err(Errno::DOM);
+    }
+    Ok([seconds.to_ne_bytes(), micros.to_ne_bytes()].concat())
+}
+
+/// Returns the `struct linger` that replaces `former`. Turning the option off keeps the former time.
+fn updated_linger(former: &[u8], requested: &[u8]) -> Result<Vec<u8>, Errno> {
+    let requested_seconds = requested.get(LINGER_SECONDS).ok_or(Errno::INVAL)?;
+    let is_on = decode_integer(SOL_SOCKET, requested)? != 0;
+    let seconds = if is_on { requested_seconds } else { &former[LINGER_SECONDS] };
+    Ok([&i32::from(is_on).to_ne_bytes()[..], seconds].concat())
+}
+
+/// Decodes a `timeval` into seconds and microseconds.
 fn timeval(value: &[u8]) -> Option<(i64, i64)> {
     let (seconds, rest) = value.split_first_chunk()?;
     Some((i64::from_ne_bytes(*seconds), i64::from_ne_bytes(*rest.first_chunk()?)))
@@ -171,45 +230,34 @@ impl Options {
             Rule::Linger => return Ok(vec![0; size_of::<libc::linger>()]),
             Rule::Algorithm => return Ok(algorithm(b"cubic")),
         };
-        Ok(default.to_ne_bytes().to_vec())
+        Ok(encode_integer(default))
     }
 
     /// Checks and stores an option's value.
     pub(super) fn set(&mut self, option: OptionName, is_datagram: bool, value: &[u8]) -> Result<(), Errno> {
-        let number = match value.first_chunk() {
-            Some(bytes) => Ok(i32::from_ne_bytes(*bytes)),
-            // The options of IPv4 may be given as a single byte.
-            None if option.0 == IPPROTO_IP => Ok(value.first().copied().unwrap_or(0).into()),
-            None => Err(Errno::INVAL),
+        let (level, name) = option;
+        let integer = decode_integer(level, value);
+        let Some(rule) = rule(option, is_datagram) else {
+            // TCP reads an integer before it looks at the name, except for `TCP_ULP`, whose value is a string.
+            let is_too_short = level == IPPROTO_TCP && name != libc::TCP_ULP && integer.is_err();
+            return Err(if is_too_short { Errno::INVAL } else { Errno::NOPROTOOPT });
         };
-        let within = |min, max| number.ok().filter(|number| (min..=max).contains(number)).ok_or(Errno::INVAL);
-        let encode = |number: i32| number.to_ne_bytes().to_vec();
-        let unknown = if option.0 == IPPROTO_TCP && option.1 != libc::TCP_ULP && number.is_err() {
-            Errno::INVAL
-        } else {
-            Errno::NOPROTOOPT
-        };
-        let stored = match rule(option, is_datagram).ok_or(unknown)? {
-            Rule::Flag { .. } => encode((number? != 0).into()),
-            Rule::Range { min, max, .. } => encode(within(min, max)?),
-            Rule::Byte { default, .. } if number == Ok(-1) => encode(default),
-            Rule::Byte { min, .. } => encode(within(min, 255)?),
+
+        let stored = match rule {
+            Rule::Flag { .. } => encode_integer(i32::from(integer? != 0)),
+            Rule::Range { min, max, .. } => encode_within(integer?, min..=max)?,
+            Rule::Byte { default, .. } if integer == Ok(USE_DEFAULT) => encode_integer(default),
+            Rule::Byte { min, .. } => encode_within(integer?, min..=u8::MAX.into())?,
             Rule::Buffer { min, .. } => {
-                let size = number.map(|size| if size < 0 { i32::MAX } else { size })?;
-                encode((2 * size.min(MAX_BUFFER_BYTES)).max(min))
+                // Linux doubles the size, to leave room for its bookkeeping.
+                let doubled = 2 * max_if_negative(integer?).min(MAX_BUFFER_BYTES);
+                encode_integer(doubled.max(min))
             }
-            Rule::LowWaterMark => encode(if number? < 0 { i32::MAX } else { number?.max(1) }),
-            Rule::ServiceType => encode(number? & if is_datagram { 0xff } else { 0xfc }),
-            Rule::Timeout => match timeval(value).ok_or(Errno::INVAL)? {
-                (seconds, micros @ 0..1_000_000) => [seconds.to_ne_bytes(), micros.to_ne_bytes()].concat(),
-                _ => return Err(Errno::DOM),
-            },
-            Rule::Linger => {
-                let seconds = value.get(4..8).ok_or(Errno::INVAL)?;
-                // Turning the option off keeps the former time.
-                let former = self.get(option, is_datagram)?;
-                [&encode((number? != 0).into())[..], if number? == 0 { &former[4..] } else { seconds }].concat()
-            }
+            Rule::LowWaterMark => encode_integer(max_if_negative(integer?).max(1)),
+            Rule::ServiceType if is_datagram => encode_integer(integer? & TOS_MASK),
+            Rule::ServiceType => encode_integer(integer? & TOS_MASK & !ECN_MASK),
+            Rule::Timeout => checked_timeout(value)?,
+            Rule::Linger => updated_linger(&self.get(option, is_datagram)?, value)?,
             Rule::Algorithm => algorithm(value),
             Rule::Unchecked => value.to_vec(),
         };
@@ -229,11 +277,20 @@ impl Options {
 
     /// Returns the value of a timeout option, or `None` if calls wait indefinitely.
     pub(crate) fn timeout(&self, option: OptionName) -> Option<Duration> {
-        let (seconds, micros) = timeval(self.0.get(&option)?).filter(|value| *value != (0, 0))?;
+        let (seconds, micros) = timeval(self.0.get(&option)?)?;
+        if seconds == 0 && micros == 0 {
+            return None;
+        }
         // A negative timeout makes calls fail at once, and one of more than a century never expires.
         let Ok(seconds) = u64::try_from(seconds) else { return Some(Duration::ZERO) };
         let seconds = u32::try_from(seconds).ok()?;
         Some(Duration::from_secs(seconds.into()) + Duration::from_micros(micros.unsigned_abs()))
+    }
+
+    /// Returns the value or the default of an integer option of TCP.
+    fn tcp_integer(&self, name: i32) -> Option<u32> {
+        let value = self.get((IPPROTO_TCP, name), false).ok()?;
+        Some(u32::from_ne_bytes(*value.first_chunk()?))
     }
 
     /// Returns the keepalive settings of a TCP socket, if `SO_KEEPALIVE` is on.
@@ -241,16 +298,16 @@ impl Options {
         if !self.is_on((SOL_SOCKET, libc::SO_KEEPALIVE)) {
             return None;
         }
-        let value = |name| Some(u32::from_ne_bytes(*self.get((IPPROTO_TCP, name), false).ok()?.first_chunk()?));
-        let seconds = |name| value(name).map(|seconds| Duration::from_secs(seconds.into()));
-        let (idle, interval) = (seconds(libc::TCP_KEEPIDLE)?, seconds(libc::TCP_KEEPINTVL)?);
+        let idle = Duration::from_secs(self.tcp_integer(libc::TCP_KEEPIDLE)?.into());
+        let interval = Duration::from_secs(self.tcp_integer(libc::TCP_KEEPINTVL)?.into());
+
         // As in Linux, `TCP_USER_TIMEOUT` overrides `TCP_KEEPCNT`.
         let probes = match self.user_timeout() {
             Some(timeout) => {
                 let probes = timeout.saturating_sub(idle).as_millis().div_ceil(interval.as_millis());
                 u32::try_from(probes.max(1)).expect("the timeout is an `int` of milliseconds")
             }
-            None => value(libc::TCP_KEEPCNT)?,
+            None => self.tcp_integer(libc::TCP_KEEPCNT)?,
         };
         Some(Keepalive { idle, interval, probes })
     }
@@ -263,7 +320,7 @@ impl Options {
 
     /// Returns whether closing the socket resets its connection, because `SO_LINGER` is on with a time of zero.
     pub(super) fn resets_on_close(&self) -> bool {
-        self.is_on(LINGER) && self.0[&LINGER][4..] == [0; 4]
+        self.is_on(LINGER) && self.0[&LINGER][LINGER_SECONDS] == 0_i32.to_ne_bytes()
     }
 }
 

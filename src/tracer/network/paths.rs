@@ -1,8 +1,15 @@
 //! Computes a packet's delay: the time in the network stacks, plus the link's latency if it goes to another node.
 
 use super::stream::Delivery;
-use super::{DelaySampler, Links, PacketFault};
+use super::{DelaySampler, Links, PacketFault, Protocol};
 use gossip_gloomers_runtime::time::{Duration, Time};
+
+/// The way from one node to another. If both are the same, it is that node's loopback.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct NodeLink {
+    pub(super) from: usize,
+    pub(super) to: usize,
+}
 
 /// Links with no latency and no loss.
 struct Direct;
@@ -40,34 +47,37 @@ impl Paths {
     }
 
     /// Reports a packet with new data to its link, and returns the packet's fault.
-    pub(super) fn on_data(&mut self, from: usize, to: usize, is_datagram: bool) -> PacketFault {
-        if from == to { PacketFault::default() } else { self.links.on_data(from, to, is_datagram) }
+    pub(super) fn on_data(&mut self, NodeLink { from, to }: NodeLink, protocol: Protocol) -> PacketFault {
+        if from == to { PacketFault::default() } else { self.links.on_data(from, to, protocol == Protocol::Udp) }
     }
 
-    /// Decides whether and when a packet sent at `now` arrives. If `from` equals `to`, it uses the loopback.
-    pub(super) fn cross(&mut self, from: usize, to: usize, now: Time) -> Delivery {
-        self.cross_with(PacketFault::default(), from, to, now)
+    /// Decides whether and when a packet sent at `now` arrives.
+    pub(super) fn cross(&mut self, link: NodeLink, now: Time) -> Delivery {
+        self.cross_with(PacketFault::default(), link, now)
     }
 
     /// Like [`Paths::cross`], for a packet with a fault.
-    pub(super) fn cross_with(&mut self, fault: PacketFault, from: usize, to: usize, now: Time) -> Delivery {
+    pub(super) fn cross_with(&mut self, fault: PacketFault, NodeLink { from, to }: NodeLink, now: Time) -> Delivery {
         if !self.has_power[from] || !self.has_power[to] {
             return Delivery::Lost;
         }
+
+        // A packet never overtakes an earlier one in the same stack.
         let departure = self.last_departures[from].max(now + (self.stack_delay)());
         self.last_departures[from] = departure;
         let in_stack = departure.since(now);
         if from == to {
             return Delivery::Arrives { after: in_stack, is_acknowledged: true };
         }
-        match self.links.latency(from, to).filter(|_| !fault.is_dropped) {
-            Some(latency) => {
-                let parts = [fault.latency.unwrap_or(latency), fault.postponed_by, self.links.lag(from, to)];
-                let after = parts.into_iter().fold(in_stack, Duration::saturating_add);
-                Delivery::Arrives { after, is_acknowledged: !self.links.is_partitioned(to, from) }
-            }
-            None => Delivery::Lost,
+
+        let Some(link_latency) = self.links.latency(from, to) else { return Delivery::Lost };
+        if fault.is_dropped {
+            return Delivery::Lost;
         }
+        let latency = fault.latency.unwrap_or(link_latency);
+        let lag = self.links.lag(from, to);
+        let after = in_stack.saturating_add(latency).saturating_add(fault.postponed_by).saturating_add(lag);
+        Delivery::Arrives { after, is_acknowledged: !self.links.is_partitioned(to, from) }
     }
 }
 
@@ -82,7 +92,7 @@ mod tests {
         paths.stack_delay = Box::new(move || delays.next().expect("the test sends three packets"));
         for (node, sent, after) in [(0, 0, 30), (0, 5, 25), (1, 5, 10)] {
             let expected = Delivery::Arrives { after: Duration::from_nanos(after), is_acknowledged: true };
-            assert_eq!(paths.cross(node, node, Time::from_nanos(sent)), expected);
+            assert_eq!(paths.cross(NodeLink { from: node, to: node }, Time::from_nanos(sent)), expected);
         }
     }
 }

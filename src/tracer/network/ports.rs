@@ -8,7 +8,7 @@ use rand::RngExt as _;
 use rustix::io::Errno;
 
 use super::options::{REUSE_ADDRESS, REUSE_PORT};
-use super::socket::{Socket, SocketId, SocketState};
+use super::socket::{Protocol, Socket, SocketId, SocketState};
 use super::{Family, Network, address};
 
 /// The range of ephemeral ports (`ip_local_port_range`).
@@ -24,7 +24,7 @@ pub(super) struct Ports {
     /// through the loopback have different addresses.
     next: u16,
     /// Every node and port on which a socket has ever listened.
-    own: BTreeSet<(usize, u16)>,
+    ever_listened: BTreeSet<(usize, u16)>,
     /// The number of times that a port has been taken.
     bindings: u64,
 }
@@ -33,31 +33,66 @@ impl Ports {
     /// Creates an empty table whose first ephemeral port is random.
     pub(super) fn new(rng: &mut ChaCha8Rng) -> Self {
         let next = rng.random_range(FIRST_EPHEMERAL..=LAST_EPHEMERAL);
-        Self { held: BTreeSet::new(), next, own: BTreeSet::new(), bindings: 0 }
+        Self { held: BTreeSet::new(), next, ever_listened: BTreeSet::new(), bindings: 0 }
     }
 
     /// Records that a node listens on a port.
     pub(super) fn on_listen(&mut self, node: usize, port: u16) {
-        self.own.insert((node, port));
+        self.ever_listened.insert((node, port));
     }
 }
 
 /// Returns whether traffic to `ip` reaches a socket.
 fn covers(socket: &Socket, ip: IpAddr) -> bool {
-    match (socket.local.ip(), ip) {
-        (IpAddr::V6(own), IpAddr::V4(_)) => own.is_unspecified() && !socket.is_v6_only(),
-        (own, other) => own == other || own.is_unspecified() && own.is_ipv4() == other.is_ipv4(),
+    let bound = socket.local.ip();
+    if !bound.is_unspecified() {
+        return bound == ip;
+    }
+    match bound {
+        IpAddr::V4(_) => ip.is_ipv4(),
+        IpAddr::V6(_) => ip.is_ipv6() || !socket.is_v6_only(),
     }
 }
 
 /// Returns whether `socket` may not take a port that `other` holds.
 fn conflicts(socket: &Socket, other: &Socket) -> bool {
-    let both = |option| socket.options.is_on(option) && other.options.is_on(option);
+    let both_set = |option| socket.options.is_on(option) && other.options.is_on(option);
     // The IPv4 wildcard also overlaps an IPv6 socket that got a specific address by connecting.
-    let is_dual = socket.local.ip() == Ipv4Addr::UNSPECIFIED && !other.is_v6_only();
-    let overlaps = is_dual || covers(socket, other.local.ip()) || covers(other, socket.local.ip());
-    let shares = both(REUSE_PORT) || both(REUSE_ADDRESS) && !other.is_listening();
-    socket.node == other.node && overlaps && !shares
+    let overlaps_dual_stack = socket.local.ip() == Ipv4Addr::UNSPECIFIED && !other.is_v6_only();
+    let overlaps = overlaps_dual_stack || covers(socket, other.local.ip()) || covers(other, socket.local.ip());
+    let may_share = both_set(REUSE_PORT) || (both_set(REUSE_ADDRESS) && !other.is_listening());
+    socket.node == other.node && overlaps && !may_share
+}
+
+/// Ranks the sockets that could get a packet. A bound address counts most, then a connected peer, and then IPv4.
+fn specificity(socket: &Socket) -> impl Ord + use<> {
+    (!socket.local.ip().is_unspecified(), socket.udp_peer().is_some(), socket.family == Family::V4)
+}
+
+/// Returns the address that a socket bound to `bound` reaches when it sends to `destination`. The wildcard stands for
+/// the socket's own machine.
+fn resolve_wildcard(destination: IpAddr, bound: IpAddr) -> IpAddr {
+    if !destination.is_unspecified() {
+        return destination;
+    }
+    match (destination, bound) {
+        (IpAddr::V4(_), IpAddr::V4(_)) if !bound.is_unspecified() => bound,
+        (IpAddr::V6(_), IpAddr::V6(_)) => Ipv6Addr::LOCALHOST.into(),
+        _ => Ipv4Addr::LOCALHOST.into(),
+    }
+}
+
+/// Returns the source address of the packets that a node's socket, which is bound to `bound`, sends to `destination`.
+fn source_address(node: usize, bound: IpAddr, destination: IpAddr) -> IpAddr {
+    if !bound.is_unspecified() && bound.is_ipv4() == destination.is_ipv4() {
+        return bound;
+    }
+    match destination {
+        IpAddr::V4(ip) if ip.is_loopback() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V4(_) => address::of_node(node),
+        // The loopback is the only IPv6 address.
+        IpAddr::V6(_) => destination,
+    }
 }
 
 /// The way from a socket to a destination.
@@ -69,14 +104,22 @@ pub(super) struct Route {
 }
 
 impl Network {
-    pub(super) fn ports(&mut self, is_datagram: bool) -> &mut Ports {
-        &mut self.ports[usize::from(is_datagram)]
+    pub(super) fn ports(&mut self, protocol: Protocol) -> &mut Ports {
+        match protocol {
+            Protocol::Tcp => &mut self.tcp_ports,
+            Protocol::Udp => &mut self.udp_ports,
+        }
     }
 
     /// Returns the open sockets that hold a port and satisfy `is_wanted`. Closed sockets are removed on the way.
-    fn holders(&mut self, is_datagram: bool, port: u16, is_wanted: impl Fn(&Self, &Socket) -> bool) -> Vec<SocketId> {
-        let held = self.ports[usize::from(is_datagram)].held.range((port, 0)..=(port, SocketId::MAX));
+    fn holders(&mut self, protocol: Protocol, port: u16, is_wanted: impl Fn(&Self, &Socket) -> bool) -> Vec<SocketId> {
+        let ports = match protocol {
+            Protocol::Tcp => &self.tcp_ports,
+            Protocol::Udp => &self.udp_ports,
+        };
+        let held = ports.held.range((port, 0)..=(port, SocketId::MAX));
         let wanted = held.map(|(_, id)| *id).filter(|id| is_wanted(self, &self.sockets[id]));
+
         // A connection outlives its socket until the tracer has sent the remaining data.
         let is_connected = |socket: &Socket| matches!(socket.state, SocketState::Established(..));
         let (open, closed): (Vec<_>, Vec<_>) =
@@ -88,13 +131,16 @@ impl Network {
     }
 
     /// Allocates an ephemeral port that is unused on all nodes, if there is one.
-    fn free_port(&mut self, is_datagram: bool) -> Option<u16> {
-        (FIRST_EPHEMERAL..=LAST_EPHEMERAL).find_map(|_| {
-            let ports = self.ports(is_datagram);
+    fn free_port(&mut self, protocol: Protocol) -> Option<u16> {
+        for _ in FIRST_EPHEMERAL..=LAST_EPHEMERAL {
+            let ports = self.ports(protocol);
             let port = ports.next;
             ports.next = if port == LAST_EPHEMERAL { FIRST_EPHEMERAL } else { port + 1 };
-            self.holders(is_datagram, port, |_, _| true).is_empty().then_some(port)
-        })
+            if self.holders(protocol, port, |_, _| true).is_empty() {
+                return Some(port);
+            }
+        }
+        None
     }
 
     /// Returns whether another socket keeps this one from using `port`.
@@ -103,12 +149,12 @@ impl Network {
             let socket = &network.sockets[&id];
             !std::ptr::eq(socket, other) && conflicts(socket, other)
         };
-        !self.holders(self.sockets[&id].is_datagram, port, is_rival).is_empty()
+        !self.holders(self.sockets[&id].protocol(), port, is_rival).is_empty()
     }
 
     /// Makes a socket hold `port`, whether or not it is taken.
     pub(super) fn hold_port(&mut self, id: SocketId, port: u16) {
-        let ports = self.ports(self.sockets[&id].is_datagram);
+        let ports = self.ports(self.sockets[&id].protocol());
         ports.held.insert((port, id));
         ports.bindings += 1;
         let binding = Some(ports.bindings);
@@ -119,8 +165,11 @@ impl Network {
 
     /// Gives a socket an ephemeral port unless it holds a port.
     pub(super) fn ensure_port(&mut self, id: SocketId) -> Result<(), Errno> {
-        let Socket { binding: None, is_datagram, .. } = self.sockets[&id] else { return Ok(()) };
-        let port = self.free_port(is_datagram).ok_or(Errno::ADDRINUSE)?;
+        let socket = &self.sockets[&id];
+        if socket.binding.is_some() {
+            return Ok(());
+        }
+        let port = self.free_port(socket.protocol()).ok_or(Errno::ADDRINUSE)?;
         self.hold_port(id, port);
         Ok(())
     }
@@ -129,8 +178,9 @@ impl Network {
     pub(super) fn release_port(&mut self, id: SocketId) {
         let socket = self.socket_mut(id);
         socket.binding = None;
-        let (is_datagram, port) = (socket.is_datagram, socket.local.port());
-        self.ports(is_datagram).held.remove(&(port, id));
+        let protocol = socket.protocol();
+        let port = socket.local.port();
+        self.ports(protocol).held.remove(&(port, id));
     }
 
     /// Frees a socket's port unless the program chose it.
@@ -141,26 +191,34 @@ impl Network {
     }
 
     /// Returns the open sockets of a node that listen at `to`. A UDP socket listens as soon as it is bound.
-    fn listeners(&mut self, is_datagram: bool, node: usize, to: SocketAddr) -> Vec<SocketId> {
-        self.holders(is_datagram, to.port(), |_, socket| {
-            socket.node == node && (is_datagram || socket.is_listening()) && covers(socket, to.ip())
+    fn listeners(&mut self, protocol: Protocol, node: usize, to: SocketAddr) -> Vec<SocketId> {
+        self.holders(protocol, to.port(), |_, socket| {
+            let listens = protocol == Protocol::Udp || socket.is_listening();
+            socket.node == node && listens && covers(socket, to.ip())
         })
     }
 
     /// Returns the socket that gets a SYN or a datagram. As in Linux, the most specific socket wins, and then the one
     /// that was bound last. Sockets with `SO_REUSEPORT` share the senders among themselves.
-    pub(super) fn receiver(&mut self, is_datagram: bool, node: usize, [from, to]: [SocketAddr; 2]) -> Option<SocketId> {
-        let mut found = self.listeners(is_datagram, node, to);
-        let peer =
-            |id: &SocketId| if let SocketState::Associated(to) = self.sockets[id].state { Some(to) } else { None };
-        let rank = |id: &SocketId| {
-            let Socket { local, family, .. } = self.sockets[id];
-            (!local.ip().is_unspecified(), peer(id).is_some(), family == Family::V4)
-        };
-        found.retain(|id| peer(id).is_none_or(|peer| peer == from));
-        let best = *found.iter().max_by_key(|id| (rank(id), self.sockets[id].binding))?;
-        found.retain(|id| rank(id) == rank(&best) && self.sockets[id].options.is_on(REUSE_PORT));
-        Some(if found.contains(&best) { found[usize::from(from.port()) % found.len()] } else { best })
+    pub(super) fn receiver(
+        &mut self,
+        protocol: Protocol,
+        node: usize,
+        from: SocketAddr,
+        to: SocketAddr,
+    ) -> Option<SocketId> {
+        let mut candidates = self.listeners(protocol, node, to);
+        let sockets = &self.sockets;
+        candidates.retain(|id| sockets[id].udp_peer().is_none_or(|peer| peer == from));
+        let best = *candidates.iter().max_by_key(|id| (specificity(&sockets[id]), sockets[id].binding))?;
+        if !sockets[&best].options.is_on(REUSE_PORT) {
+            return Some(best);
+        }
+
+        // The source port chooses among the equally specific sockets that share the port, which include `best`.
+        let best_specificity = specificity(&sockets[&best]);
+        candidates.retain(|id| specificity(&sockets[id]) == best_specificity && sockets[id].options.is_on(REUSE_PORT));
+        Some(candidates[usize::from(from.port()) % candidates.len()])
     }
 
     /// Returns whether an address belongs to a node of the run.
@@ -171,33 +229,27 @@ impl Network {
     /// Finds the way from a socket to a destination.
     pub(super) fn route(&mut self, id: SocketId, to: SocketAddr) -> Result<Route, Errno> {
         let socket = &self.sockets[&id];
-        let (from, own, is_datagram) = (socket.node, socket.local.ip(), socket.is_datagram);
-        let ip = match to.ip() {
-            ip if !ip.is_unspecified() => ip,
-            IpAddr::V4(_) if own.is_ipv4() && !own.is_unspecified() => own,
-            IpAddr::V6(_) if own.is_ipv6() => Ipv6Addr::LOCALHOST.into(),
-            IpAddr::V4(_) | IpAddr::V6(_) => Ipv4Addr::LOCALHOST.into(),
-        };
+        let from = socket.node;
+        let bound = socket.local.ip();
+        let ip = resolve_wildcard(to.ip(), bound);
         if ip.is_ipv4() && socket.is_v6_only() {
             return Err(Errno::NETUNREACH);
         }
-        if ip.is_ipv6() && own.is_ipv4() {
+        if ip.is_ipv6() && bound.is_ipv4() {
             return Err(Errno::AFNOSUPPORT);
         }
+
         let to = SocketAddr::new(ip, to.port());
         let node = if ip.is_loopback() {
-            self.loopback_node(is_datagram, from, to)
+            self.loopback_node(socket.protocol(), from, to)
         } else {
             address::node_at(ip, self.nodes).ok_or(Errno::NETUNREACH)?
         };
-        let source = match ip {
-            _ if own.is_loopback() && !ip.is_loopback() && node != from => return Err(Errno::INVAL),
-            _ if !own.is_unspecified() && own.is_ipv4() == ip.is_ipv4() => own,
-            IpAddr::V4(ip) if ip.is_loopback() => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V4(_) => address::of_node(from),
-            IpAddr::V6(_) => ip,
-        };
-        Ok(Route { node, source, to })
+        // A socket that is bound to the loopback cannot reach another node's address.
+        if bound.is_loopback() && !ip.is_loopback() && node != from {
+            return Err(Errno::INVAL);
+        }
+        Ok(Route { node, source: source_address(from, bound, ip), to })
     }
 
     /// Keeps all further traffic to a loopback address on the sender's node.
@@ -210,12 +262,11 @@ impl Network {
     /// Unless the loopbacks are isolated, the traffic goes to another node if the sender has never listened on the
     /// destination port and exactly one other node listens on it. This lets programs configured for a single machine
     /// find each other by port.
-    fn loopback_node(&mut self, is_datagram: bool, from: usize, to: SocketAddr) -> usize {
-        if !self.forwards_loopback || self.ports(is_datagram).own.contains(&(from, to.port())) {
+    fn loopback_node(&mut self, protocol: Protocol, from: usize, to: SocketAddr) -> usize {
+        if !self.forwards_loopback || self.ports(protocol).ever_listened.contains(&(from, to.port())) {
             return from;
         }
-        let others: Vec<_> =
-            (0..self.nodes).filter(|node| !self.listeners(is_datagram, *node, to).is_empty()).collect();
+        let others: Vec<_> = (0..self.nodes).filter(|node| !self.listeners(protocol, *node, to).is_empty()).collect();
         if let [only] = others[..] { only } else { from }
     }
 }
@@ -241,7 +292,7 @@ mod tests {
     /// Creates a socket that listens at an address of a node, and returns its port.
     fn listen(network: &mut Network, node: usize, at: &str) -> Result<(u16, OwnedFd), Errno> {
         let socket = local_socket(SocketType::STREAM, SocketFlags::CLOEXEC)?;
-        let id = network.insert(Socket::new(node, Family::V4, false));
+        let id = network.insert(Socket::new(node, Family::V4, Protocol::Tcp));
         network.bind(id, &socket, address(at))?;
         network.listen(id, &socket, 1)?;
         Ok((network.socket(id).local.port(), socket))
@@ -249,7 +300,7 @@ mod tests {
 
     /// Returns the node and the address that a new socket of the first node reaches.
     fn route(network: &mut Network, to: &str) -> Option<(usize, SocketAddr)> {
-        let id = network.insert(Socket::new(0, Family::V6, false));
+        let id = network.insert(Socket::new(0, Family::V6, Protocol::Tcp));
         network.route(id, address(to)).ok().map(|route| (route.node, route.to))
     }
 
@@ -293,10 +344,10 @@ mod tests {
     fn ephemeral_ports_are_distinct_and_reused_after_close() {
         let network = &mut network(2);
         let port = |network: &mut Network, node| listen(network, node, "127.0.0.1:0").map(|(port, _)| port);
-        network.ports(false).next = FIRST_EPHEMERAL;
+        network.ports(Protocol::Tcp).next = FIRST_EPHEMERAL;
         let (first, _kept) = listen(network, 0, "127.0.0.1:0").expect("a port is free");
         assert_eq!(port(network, 1), Ok(first + 1), "another node gets a different port");
-        network.ports(false).next = LAST_EPHEMERAL;
+        network.ports(Protocol::Tcp).next = LAST_EPHEMERAL;
         assert_eq!(port(network, 0), Ok(LAST_EPHEMERAL));
         assert_eq!(port(network, 0), Ok(first + 1), "the first is still open");
     }

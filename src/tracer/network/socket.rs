@@ -11,7 +11,7 @@ use rustix::net::{SocketAddrUnix, SocketFlags, SocketType, bind};
 use super::address::Family;
 use super::mailbox::Mailbox;
 use super::options::{Options, V6_ONLY};
-use super::{local_socket, name};
+use super::{autobind, local_socket};
 
 /// Identifies a connection. IDs are assigned in order, starting at 1.
 pub(crate) type ConnectionId = u64;
@@ -28,6 +28,13 @@ pub(crate) struct SocketLocation {
     pub(crate) process: usize,
     pub(crate) fd: i32,
     pub(crate) cookie: Cookie,
+}
+
+/// The transport protocol of a socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Tcp,
+    Udp,
 }
 
 /// An IP socket, as its program sees it.
@@ -98,12 +105,12 @@ pub(crate) enum Underlying {
 }
 
 impl Socket {
-    pub(crate) fn new(node: usize, family: Family, is_datagram: bool) -> Self {
+    pub(crate) fn new(node: usize, family: Family, protocol: Protocol) -> Self {
         let anywhere = SocketAddr::new(family.unspecified(), 0);
         Self {
             node,
             family,
-            is_datagram,
+            is_datagram: protocol == Protocol::Udp,
             location: None,
             name: None,
             endpoint: None,
@@ -122,6 +129,15 @@ impl Socket {
             late_data: VecDeque::new(),
             mailbox: Mailbox::default(),
         }
+    }
+
+    pub(crate) const fn protocol(&self) -> Protocol {
+        if self.is_datagram { Protocol::Udp } else { Protocol::Tcp }
+    }
+
+    /// Returns the peer of a connected UDP socket.
+    pub(super) const fn udp_peer(&self) -> Option<SocketAddr> {
+        if let SocketState::Associated(peer) = self.state { Some(peer) } else { None }
     }
 
     pub(crate) const fn is_idle(&self) -> bool {
@@ -145,20 +161,20 @@ impl Socket {
         self.options.is_on(V6_ONLY)
     }
 
-    /// Returns and clears the pending error, like `SO_ERROR`. `socket` is the underlying Unix socket, which reports
+    /// Returns and clears the pending error, like `SO_ERROR`. The underlying Unix socket reports
     /// `POLLERR` for as long as it has an error of its own.
-    pub(crate) fn take_error(&mut self, socket: &OwnedFd) -> Option<Errno> {
+    pub(crate) fn take_error(&mut self, unix_socket: &OwnedFd) -> Option<Errno> {
         let error = self.error.take()?;
         if !self.mailbox.has_refusals() {
-            socket_error(socket).ok();
+            socket_error(unix_socket).ok();
         }
         Some(error)
     }
 
     /// Gives the underlying Unix socket a name if it has none.
-    pub(super) fn ensure_named(&mut self, socket: &OwnedFd) -> Result<(), Errno> {
+    pub(super) fn ensure_named(&mut self, unix_socket: &OwnedFd) -> Result<(), Errno> {
         if self.name.is_none() {
-            self.name = Some(name(socket)?);
+            self.name = Some(autobind(unix_socket)?);
         }
         Ok(())
     }
@@ -166,9 +182,9 @@ impl Socket {
     /// Returns whether the program still has the socket open, by testing whether its name is in use. A socket without a
     /// name belongs to a connection, whose endpoint reports when it is closed.
     pub(super) fn is_open(&self) -> bool {
+        let Some(name) = &self.name else { return true };
         let kind = if self.is_datagram { SocketType::DGRAM } else { SocketType::STREAM };
-        let take = |name| local_socket(kind, SocketFlags::CLOEXEC).and_then(|probe| bind(probe, name));
-        self.name.as_ref().is_none_or(|name| take(name).is_err())
+        local_socket(kind, SocketFlags::CLOEXEC).and_then(|probe| bind(probe, name)).is_err()
     }
 }
 

@@ -7,15 +7,18 @@ use libc::{IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, SOL_SOCKET};
 use rustix::io::{Errno, ioctl_fionread};
 use rustix::net::{Shutdown, shutdown};
 
-use super::connection::SERVER;
-use super::datagrams::QUEUE_REFUSALS;
+use super::connection::{SERVER, opposite};
+use super::datagrams::{QUEUE_V4_REFUSALS, QUEUE_V6_REFUSALS};
 use super::options::{OptionName, RECEIVE_BUFFER, SEND_BUFFER, V6_ONLY, has_level};
 use super::socket::{EntryState, Socket, SocketEntry, SocketId, SocketLocation, SocketState, Underlying};
 use super::{Family, Network, address};
 use gossip_gloomers_runtime::time::Time;
 
-/// The size of the original `struct tcp_info`, whose first byte is the state.
+/// The size of the original `struct tcp_info`, and the offset of its `tcpi_state`.
 const TCP_INFO_BYTES: usize = 104;
+const TCP_INFO_STATE: usize = 0;
+/// The PID, UID and GID in the `struct ucred` of a socket without peer credentials.
+const NO_CREDENTIALS: [i32; 3] = [0, -1, -1];
 /// The states of TCP, as Linux numbers them.
 const ESTABLISHED: u8 = 1;
 const SYN_SENT: u8 = 2;
@@ -28,78 +31,108 @@ const MTU: i32 = 65_535;
 
 impl Network {
     /// Implements `bind`.
-    pub(crate) fn bind(&mut self, id: SocketId, socket: &OwnedFd, address: SocketAddr) -> Result<(), Errno> {
-        let state = self.socket_mut(id);
+    pub(crate) fn bind(&mut self, id: SocketId, unix_socket: &OwnedFd, address: SocketAddr) -> Result<(), Errno> {
+        let socket = self.socket_mut(id);
         let ip = address.ip();
-        let is_foreign = !ip.is_unspecified() && !ip.is_loopback() && ip != address::of_node(state.node);
-        if is_foreign && !state.options.is_on((IPPROTO_IP, libc::IP_FREEBIND)) {
+        let is_foreign = !ip.is_unspecified() && !ip.is_loopback() && ip != address::of_node(socket.node);
+        if is_foreign && !socket.options.is_on((IPPROTO_IP, libc::IP_FREEBIND)) {
             return Err(Errno::ADDRNOTAVAIL);
         }
-        if state.binding.is_some() || ip.is_ipv4() && state.is_v6_only() {
+        let is_wrong_version = ip.is_ipv4() && socket.is_v6_only();
+        if socket.binding.is_some() || is_wrong_version {
             return Err(Errno::INVAL);
         }
-        state.ensure_named(socket)?;
-        state.local.set_ip(ip);
-        if address.port() == 0 {
-            self.ensure_port(id)?;
-        } else if self.is_port_taken(id, address.port()) {
-            let state = self.socket_mut(id);
-            state.local.set_ip(state.family.unspecified());
-            return Err(Errno::ADDRINUSE);
-        } else {
-            self.hold_port(id, address.port());
-        }
-        let state = self.socket_mut(id);
-        state.requested = address;
+
+        socket.ensure_named(unix_socket)?;
+        self.take_address(id, address)?;
+
+        let socket = self.socket_mut(id);
+        socket.requested = address;
+        // As on Linux, a specific IPv6 address turns `IPV6_V6ONLY` on.
         if ip.is_ipv6() && !ip.is_unspecified() {
-            state.options.set(V6_ONLY, state.is_datagram, &1_i32.to_ne_bytes())?;
+            socket.options.set(V6_ONLY, socket.is_datagram, &1_i32.to_ne_bytes())?;
         }
-        if state.is_datagram { self.open_mailbox(id, socket) } else { Ok(()) }
+        if socket.is_datagram { self.open_mailbox(id, unix_socket) } else { Ok(()) }
+    }
+
+    /// Gives a socket its local address. Port 0 asks for an ephemeral port.
+    fn take_address(&mut self, id: SocketId, address: SocketAddr) -> Result<(), Errno> {
+        // The IP address is set first, because it decides which sockets compete for the port.
+        self.socket_mut(id).local.set_ip(address.ip());
+        if address.port() == 0 {
+            return self.ensure_port(id);
+        }
+        if self.is_port_taken(id, address.port()) {
+            let socket = self.socket_mut(id);
+            socket.local.set_ip(socket.family.unspecified());
+            return Err(Errno::ADDRINUSE);
+        }
+        self.hold_port(id, address.port());
+        Ok(())
     }
 
     /// Implements `shutdown`.
-    pub(crate) fn shutdown(&mut self, id: SocketId, socket: &OwnedFd, how: i32, now: Time) -> Result<(), Errno> {
-        let (reads, writes) = match how {
-            libc::SHUT_RD => (true, false),
-            libc::SHUT_WR => (false, true),
-            libc::SHUT_RDWR => (true, true),
+    pub(crate) fn shutdown(&mut self, id: SocketId, unix_socket: &OwnedFd, how: i32, now: Time) -> Result<(), Errno> {
+        let how = match how {
+            libc::SHUT_RD => Shutdown::Read,
+            libc::SHUT_WR => Shutdown::Write,
+            libc::SHUT_RDWR => Shutdown::Both,
             _ => return Err(Errno::INVAL),
         };
-        let state = self.socket_mut(id);
-        let result = match state.state {
-            SocketState::Listening { .. } if !reads => return Ok(()),
+
+        let socket = self.socket_mut(id);
+        match socket.state {
+            SocketState::Listening { .. } if how == Shutdown::Write => Ok(()),
             SocketState::Listening { .. } | SocketState::Connecting(_) => {
-                self.disconnect(id, socket, now);
-                return Ok(());
+                self.disconnect(id, unix_socket, now);
+                Ok(())
             }
-            SocketState::Established(..) | SocketState::Associated(_) => Ok(()),
-            // Linux shuts an unconnected UDP socket down in spite of the error, which wakes a blocked receiver.
-            SocketState::Idle if state.is_datagram => Err(Errno::NOTCONN),
-            SocketState::Idle => return Err(Errno::NOTCONN),
-            SocketState::Closed => {
-                state.is_disconnecting |= state.is_connect_unreported;
+            SocketState::Established(..) | SocketState::Associated(_) => {
+                self.shut_directions(id, unix_socket, how, now)
+            }
+            SocketState::Idle => {
+                // Linux shuts an unconnected UDP socket down in spite of the error, which wakes a blocked receiver.
+                if socket.is_datagram {
+                    self.shut_directions(id, unix_socket, how, now)?;
+                }
                 Err(Errno::NOTCONN)
             }
-        };
-        state.is_connect_unreported = false;
-        state.is_read_shut |= reads;
-        if writes && !std::mem::replace(&mut state.is_write_shut, true) {
-            self.finish_writing(id, socket, now);
+            SocketState::Closed => {
+                // If no `connect` has reported the outcome of the handshake, Linux now refuses to connect again.
+                socket.is_disconnecting |= socket.is_connect_unreported;
+                self.shut_directions(id, unix_socket, how, now)?;
+                Err(Errno::NOTCONN)
+            }
         }
-        let how = match (self.sockets[&id].is_read_shut, self.sockets[&id].is_write_shut) {
-            (true, true) => Shutdown::Both,
-            (true, false) => Shutdown::Read,
+    }
+
+    /// Marks a socket as shut down, sends a FIN if one is due, and makes the Unix socket match. A later `connect` no
+    /// longer reports the outcome of the handshake.
+    fn shut_directions(&mut self, id: SocketId, unix_socket: &OwnedFd, how: Shutdown, now: Time) -> Result<(), Errno> {
+        let socket = self.socket_mut(id);
+        socket.is_connect_unreported = false;
+        socket.is_read_shut |= matches!(how, Shutdown::Read | Shutdown::Both);
+        if matches!(how, Shutdown::Write | Shutdown::Both) && !socket.is_write_shut {
+            socket.is_write_shut = true;
+            self.finish_writing(id, unix_socket, now);
+        }
+
+        let socket = &self.sockets[&id];
+        match (socket.is_read_shut, socket.is_write_shut) {
+            (true, true) => shutdown(unix_socket, Shutdown::Both),
+            (true, false) => shutdown(unix_socket, Shutdown::Read),
             // The Unix socket must stay able to send, because that is how it gets an error for `POLLERR`.
-            (false, _) if self.sockets[&id].is_datagram => return result,
-            (false, _) => Shutdown::Write,
-        };
-        shutdown(socket, how).and(result)
+            (false, _) if socket.is_datagram => Ok(()),
+            (false, _) => shutdown(unix_socket, Shutdown::Write),
+        }
     }
 
     /// Returns the address of a socket's peer, if it is connected.
     pub(crate) fn peer(&self, id: SocketId) -> Option<SocketAddr> {
         match self.sockets[&id].state {
-            SocketState::Established(connection, side) => Some(self.connections[&connection].sides[1 - side].address),
+            SocketState::Established(connection, side) => {
+                Some(self.connections[&connection].sides[opposite(side)].address)
+            }
             SocketState::Associated(peer) => Some(peer),
             SocketState::Idle | SocketState::Listening { .. } | SocketState::Connecting(_) | SocketState::Closed => {
                 None
@@ -115,13 +148,15 @@ impl Network {
     }
 
     /// Returns the number of bytes that the next read can return (`FIONREAD`).
-    pub(crate) fn unread_bytes(&self, id: SocketId, socket: &OwnedFd) -> Result<usize, Errno> {
-        let state = &self.sockets[&id];
-        match state.state {
-            _ if state.is_datagram => Ok(state.mailbox.next().map_or(0, |datagram| datagram.bytes.len())),
+    pub(crate) fn unread_bytes(&self, id: SocketId, unix_socket: &OwnedFd) -> Result<usize, Errno> {
+        let socket = &self.sockets[&id];
+        if socket.is_datagram {
+            return Ok(socket.mailbox.next().map_or(0, |datagram| datagram.bytes.len()));
+        }
+        match socket.state {
             SocketState::Listening { .. } => Err(Errno::INVAL),
             SocketState::Established(..) | SocketState::Closed => {
-                Ok(usize::try_from(ioctl_fionread(socket)?).expect("buffers are small") + state.late_data.len())
+                Ok(usize::try_from(ioctl_fionread(unix_socket)?).expect("buffers are small") + socket.late_data.len())
             }
             SocketState::Idle | SocketState::Connecting(_) | SocketState::Associated(_) => Ok(0),
         }
@@ -129,43 +164,46 @@ impl Network {
 
     /// Returns the number of bytes that a socket has sent and its peer has not received (`SIOCOUTQ`).
     pub(crate) fn undelivered_bytes(&self, id: SocketId) -> Result<usize, Errno> {
-        let state = &self.sockets[&id];
-        if let SocketState::Established(connection, side) = state.state {
+        let socket = &self.sockets[&id];
+        if let SocketState::Established(connection, side) = socket.state {
             return Ok(self.connections[&connection].sides[side].in_flight);
         }
-        if state.is_listening() { Err(Errno::INVAL) } else { Ok(0) }
+        if socket.is_listening() { Err(Errno::INVAL) } else { Ok(0) }
     }
 
     /// Implements `getsockopt`. Returns `None` if the underlying Unix socket has the answer.
     pub(crate) fn option(
         &mut self,
         id: SocketId,
-        socket: &OwnedFd,
+        unix_socket: &OwnedFd,
         option: OptionName,
     ) -> Result<Option<Vec<u8>>, Errno> {
         let is_connected = self.peer(id).is_some();
-        let state = self.socket_mut(id);
+        let socket = self.socket_mut(id);
         let number = match option {
-            (level, _) if !has_level(level, state.family, state.is_datagram) => {
-                return Err(if state.family == Family::V4 { Errno::OPNOTSUPP } else { Errno::NOPROTOOPT });
+            (level, _) if !has_level(level, socket.family, socket.is_datagram) => {
+                return Err(if socket.family == Family::V4 { Errno::OPNOTSUPP } else { Errno::NOPROTOOPT });
             }
-            (SOL_SOCKET, libc::SO_ERROR) => state.take_error(socket).map_or(0, Errno::raw_os_error),
-            (SOL_SOCKET, libc::SO_DOMAIN) => state.family.number(),
-            (SOL_SOCKET, libc::SO_PROTOCOL) if state.is_datagram => libc::IPPROTO_UDP,
+            (SOL_SOCKET, libc::SO_ERROR) => socket.take_error(unix_socket).map_or(0, Errno::raw_os_error),
+            (SOL_SOCKET, libc::SO_DOMAIN) => socket.family.number(),
+            (SOL_SOCKET, libc::SO_PROTOCOL) if socket.is_datagram => libc::IPPROTO_UDP,
             (SOL_SOCKET, libc::SO_PROTOCOL) => IPPROTO_TCP,
-            (SOL_SOCKET, libc::SO_ACCEPTCONN) => state.is_listening().into(),
+            (SOL_SOCKET, libc::SO_ACCEPTCONN) => socket.is_listening().into(),
             // An IP socket has no peer credentials, whereas the Unix socket would report the tracer's.
-            (SOL_SOCKET, libc::SO_PEERCRED) => return Ok(Some([0, -1, -1].map(i32::to_ne_bytes).concat())),
+            (SOL_SOCKET, libc::SO_PEERCRED) => return Ok(Some(NO_CREDENTIALS.map(i32::to_ne_bytes).concat())),
             (IPPROTO_IP, libc::IP_MTU) | (IPPROTO_IPV6, libc::IPV6_MTU) => {
-                is_connected.then_some(MTU).ok_or(Errno::NOTCONN)?
+                if !is_connected {
+                    return Err(Errno::NOTCONN);
+                }
+                MTU
             }
             (IPPROTO_TCP, libc::TCP_INFO) => {
                 let mut info = vec![0; TCP_INFO_BYTES];
-                info[0] = state.tcp_state();
+                info[TCP_INFO_STATE] = socket.tcp_state();
                 return Ok(Some(info));
             }
             _ if super::options::is_left_to_kernel(option) => return Ok(None),
-            _ => return state.options.get(option, state.is_datagram).map(Some),
+            _ => return socket.options.get(option, socket.is_datagram).map(Some),
         };
         Ok(Some(number.to_ne_bytes().to_vec()))
     }
@@ -174,28 +212,32 @@ impl Network {
     pub(crate) fn set_option(
         &mut self,
         id: SocketId,
-        socket: &OwnedFd,
+        unix_socket: &OwnedFd,
         option: OptionName,
         value: &[u8],
         now: Time,
     ) -> Result<(), Errno> {
-        let state = self.socket_mut(id);
-        if !has_level(option.0, state.family, state.is_datagram) {
+        let socket = self.socket_mut(id);
+        let (level, _) = option;
+        if !has_level(level, socket.family, socket.is_datagram) {
             return Err(Errno::NOPROTOOPT);
         }
-        if option == V6_ONLY && state.binding.is_some() {
+        if option == V6_ONLY && socket.binding.is_some() {
             return Err(Errno::INVAL);
         }
-        let keepalive = state.options.keepalive();
-        state.options.set(option, state.is_datagram, value)?;
-        if matches!(option, SEND_BUFFER | RECEIVE_BUFFER) && matches!(state.state, SocketState::Established(..)) {
-            state.size_buffers(Some(socket));
+
+        let former_keepalive = socket.options.keepalive();
+        socket.options.set(option, socket.is_datagram, value)?;
+
+        // Some options take effect at once.
+        if matches!(option, SEND_BUFFER | RECEIVE_BUFFER) && matches!(socket.state, SocketState::Established(..)) {
+            socket.size_buffers(Some(unix_socket));
         }
-        if QUEUE_REFUSALS.contains(&option) && !state.options.is_on(option) {
-            state.discard_refusals(socket);
+        if matches!(option, QUEUE_V4_REFUSALS | QUEUE_V6_REFUSALS) && !socket.options.is_on(option) {
+            socket.discard_refusals(unix_socket);
         }
-        if let SocketState::Established(connection, side) = state.state
-            && state.options.keepalive() != keepalive
+        if let SocketState::Established(connection, side) = socket.state
+            && socket.options.keepalive() != former_keepalive
         {
             self.start_keepalive(connection, side, now);
         }
@@ -204,11 +246,12 @@ impl Network {
 
     /// Moves a socket onto the new Unix socket that has replaced its spent one. `spare` is the file descriptor under
     /// which the new socket was opened.
-    pub(crate) fn renew(&mut self, id: SocketId, socket: &OwnedFd, location: SocketLocation, spare: i32) {
+    pub(crate) fn renew(&mut self, id: SocketId, unix_socket: &OwnedFd, location: SocketLocation, spare: i32) {
         self.place(id, location);
-        let state = self.socket_mut(id);
-        (state.name, state.underlying) = (None, Underlying::Replaced(spare));
-        state.ensure_named(socket).ok();
+        let socket = self.socket_mut(id);
+        socket.name = None;
+        socket.underlying = Underlying::Replaced(spare);
+        socket.ensure_named(unix_socket).ok();
     }
 
     /// Describes a socket whose underlying Unix socket has the inode number `inode`.
@@ -216,11 +259,14 @@ impl Network {
         let Socket { is_datagram, family, local, binding, ref state, .. } = self.sockets[&id];
         let (state, peer) = match state {
             SocketState::Listening { .. } => (EntryState::Listening, None),
-            SocketState::Connecting(id) => (EntryState::Connecting, Some(self.connections[id].sides[SERVER].address)),
+            SocketState::Connecting(connection) => {
+                (EntryState::Connecting, Some(self.connections[connection].sides[SERVER].address))
+            }
             SocketState::Established(..) | SocketState::Associated(_) => (EntryState::Established, self.peer(id)),
             SocketState::Idle | SocketState::Closed => (EntryState::Closed, None),
         };
-        let local = SocketAddr::new(local.ip(), binding.map_or(0, |_| local.port()));
+        let port = if binding.is_some() { local.port() } else { 0 };
+        let local = SocketAddr::new(local.ip(), port);
         SocketEntry { is_datagram, family, local, peer, state, inode }
     }
 }

@@ -88,11 +88,13 @@ impl Stream {
     /// Takes back the acknowledgment of the latest segment. Returns when to [retry](Stream::retry), unless a
     /// retransmission is pending already.
     pub(super) fn lose_acknowledgment(&mut self, now: Time) -> Option<Time> {
-        self.retries.is_none().then(|| {
-            self.unacknowledged.push_front(None);
-            (self.retries, self.first_attempt) = (Some(0), now);
-            now + MIN_RTO
-        })
+        if self.is_retransmitting() {
+            return None;
+        }
+        self.unacknowledged.push_front(None);
+        self.retries = Some(0);
+        self.first_attempt = now;
+        Some(now + MIN_RTO)
     }
 
     /// Returns whether a retransmission is pending.
@@ -110,45 +112,57 @@ impl Stream {
         self.last_arrival
     }
 
+    /// Sends the queued segments in order, until one of them is not acknowledged.
     fn transmit(&mut self, now: Time, cross: &mut dyn FnMut() -> Delivery) -> Vec<StreamEvent> {
-        let mut steps = Vec::new();
-        while let Some(segment) = self.unacknowledged.front_mut() {
-            if self.retries.is_none() {
+        let mut events = Vec::new();
+        while !self.unacknowledged.is_empty() {
+            if !self.is_retransmitting() {
                 self.first_attempt = now;
             }
             let deadline = self.user_timeout.map(|timeout| self.first_attempt + timeout);
             if deadline.is_some_and(|deadline| deadline <= now) {
-                steps.push(StreamEvent::GiveUp);
-                return steps;
+                events.push(StreamEvent::GiveUp);
+                break;
             }
-            let is_delivered = match cross() {
-                Delivery::Lost => {
-                    steps.push(StreamEvent::Lost(segment.as_ref().map_or(0, Segment::length)));
-                    false
-                }
-                Delivery::Arrives { after, is_acknowledged } => {
-                    if let Some(segment) = segment.take() {
-                        self.last_arrival = self.last_arrival.max(now + after);
-                        steps.push(StreamEvent::Arrives(self.last_arrival, segment));
-                    }
-                    is_acknowledged
-                }
-            };
-            if !is_delivered {
-                let retries = self.retries.map_or(0, |retries| retries + 1);
-                self.retries = Some(retries);
-                let next = now + (MIN_RTO * (1 << retries.min(MAX_RETRIES))).min(MAX_RTO);
-                steps.push(match deadline {
-                    Some(deadline) => StreamEvent::Retry(next.min(deadline)),
-                    None if retries > MAX_RETRIES => StreamEvent::GiveUp,
-                    None => StreamEvent::Retry(next),
-                });
-                return steps;
+
+            let delivery = cross();
+            if let Some(event) = self.record_attempt(delivery, now) {
+                events.push(event);
+            }
+            if !matches!(delivery, Delivery::Arrives { is_acknowledged: true, .. }) {
+                events.push(self.back_off(now, deadline));
+                break;
             }
             self.retries = None;
             self.unacknowledged.pop_front();
         }
-        steps
+        events
+    }
+
+    /// Records an attempt to send the first segment. Returns its loss or its arrival, or `None` for a repeated arrival.
+    fn record_attempt(&mut self, delivery: Delivery, now: Time) -> Option<StreamEvent> {
+        let undelivered = self.unacknowledged.front_mut().expect("a segment was sent");
+        match delivery {
+            Delivery::Lost => Some(StreamEvent::Lost(undelivered.as_ref().map_or(0, Segment::length))),
+            Delivery::Arrives { after, .. } => {
+                let segment = undelivered.take()?;
+                self.last_arrival = self.last_arrival.max(now + after);
+                Some(StreamEvent::Arrives(self.last_arrival, segment))
+            }
+        }
+    }
+
+    /// Counts a failed attempt, and decides whether and when to retry. A `deadline` replaces the limit on retries.
+    fn back_off(&mut self, now: Time, deadline: Option<Time>) -> StreamEvent {
+        let retries = self.retries.map_or(0, |retries| retries + 1);
+        self.retries = Some(retries);
+        let timeout = MIN_RTO * 2_u32.pow(retries.min(MAX_RETRIES));
+        let retry_at = now + timeout.min(MAX_RTO);
+        match deadline {
+            Some(deadline) => StreamEvent::Retry(retry_at.min(deadline)),
+            None if retries > MAX_RETRIES => StreamEvent::GiveUp,
+            None => StreamEvent::Retry(retry_at),
+        }
     }
 }
 
@@ -219,42 +233,42 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn segments_arrive_once_and_in_order_despite_loss(
-                fates in prop::collection::vec(0..3_u8, 0..12), latencies in prop::collection::vec(0..50_u64, 1..20),
-            ) {
-                let (mut fates, mut next) = (fates.into_iter(), 0);
-                let mut cross = || {
-                    next += 1;
-                    let after = Duration::from_millis(latencies[next % latencies.len()]);
-                    match fates.next() {
-                        Some(0) => Delivery::Lost,
-                        fate => Delivery::Arrives { after, is_acknowledged: fate != Some(1) },
-                    }
-                };
-                let (mut stream, mut arrived, mut retry) = (Stream::default(), Vec::new(), None);
-                let mut take = |steps: Vec<StreamEvent>, retry: &mut Option<Time>| {
-                    for step in steps {
-                        match step {
-                            StreamEvent::Arrives(at, segment) => arrived.push((at, segment)),
-                            StreamEvent::Retry(at) => *retry = Some(at),
-                            StreamEvent::Lost(_) => {}
-    StreamEvent::GiveUp => panic!("too few segments are dropped for the connection to fail"),
-                        }
-                    }
-                };
-                let segments: Vec<_> = (0..10).map(|number: u8| Segment::Bytes(vec![number])).collect();
-                for (ms, segment) in (0..).step_by(150).zip(&segments) {
-                    while let Some(at) = retry.take_if(|due| *due <= at(ms)) {
-                        take(stream.retry(at, &mut cross), &mut retry);
-                    }
-                    take(stream.send(segment.clone(), at(ms), &mut cross), &mut retry);
+        #[test]
+        fn segments_arrive_once_and_in_order_despite_loss(
+            fates in prop::collection::vec(0..3_u8, 0..12), latencies in prop::collection::vec(0..50_u64, 1..20),
+        ) {
+            let (mut fates, mut next) = (fates.into_iter(), 0);
+            let mut cross = || {
+                next += 1;
+                let after = Duration::from_millis(latencies[next % latencies.len()]);
+                match fates.next() {
+                    Some(0) => Delivery::Lost,
+                    fate => Delivery::Arrives { after, is_acknowledged: fate != Some(1) },
                 }
-                while let Some(at) = retry.take() {
+            };
+            let (mut stream, mut arrived, mut retry) = (Stream::default(), Vec::new(), None);
+            let mut take = |steps: Vec<StreamEvent>, retry: &mut Option<Time>| {
+                for step in steps {
+                    match step {
+                        StreamEvent::Arrives(at, segment) => arrived.push((at, segment)),
+                        StreamEvent::Retry(at) => *retry = Some(at),
+                        StreamEvent::Lost(_) => {}
+                        StreamEvent::GiveUp => panic!("too few segments are dropped for the connection to fail"),
+                    }
+                }
+            };
+            let segments: Vec<_> = (0..10).map(|number: u8| Segment::Bytes(vec![number])).collect();
+            for (ms, segment) in (0..).step_by(150).zip(&segments) {
+                while let Some(at) = retry.take_if(|due| *due <= at(ms)) {
                     take(stream.retry(at, &mut cross), &mut retry);
                 }
-                prop_assert!(arrived.is_sorted_by_key(|(at, _)| *at));
-                prop_assert_eq!(arrived.into_iter().map(|(_, segment)| segment).collect::<Vec<_>>(), segments);
+                take(stream.send(segment.clone(), at(ms), &mut cross), &mut retry);
             }
+            while let Some(at) = retry.take() {
+                take(stream.retry(at, &mut cross), &mut retry);
+            }
+            prop_assert!(arrived.is_sorted_by_key(|(at, _)| *at));
+            prop_assert_eq!(arrived.into_iter().map(|(_, segment)| segment).collect::<Vec<_>>(), segments);
         }
+    }
 }

@@ -20,18 +20,30 @@ use super::registers::Call;
 use super::{NodeState, Tracer, system};
 use crate::kernel::descriptors::WakeReason;
 use crate::network::{
-    ConnectionId, Family, MAX_OPTION_BYTES, SEND_TIMEOUT, Socket, SocketEntry, SocketId, SocketLocation, Underlying,
-    is_left_to_kernel,
+    ConnectionId, Family, MAX_OPTION_BYTES, Protocol, SEND_TIMEOUT, Socket, SocketEntry, SocketId, SocketLocation,
+    Underlying, is_left_to_kernel,
 };
 
-/// The mask that separates a socket's type from its flags.
-const SOCKET_TYPE_MASK: i32 = 15;
+/// The mask that separates a socket's type from its flags (`SOCK_TYPE_MASK` in the kernel).
+const SOCKET_TYPE_MASK: i32 = 0xf;
 
 /// Duplicates a program's socket, which may have moved to another file descriptor or process since it was last seen.
 fn find(processes: &[Process], nodes: &[NodeState], place: &SocketLocation) -> Option<OwnedFd> {
     let node_processes = &nodes[processes[place.process].node].processes;
     let is_match = |descriptor: &OwnedFd| socket_cookie(descriptor) == Ok(place.cookie);
     find_descriptor(processes, node_processes, (place.process, place.fd), is_match).map(|(_, _, descriptor)| descriptor)
+}
+
+/// Returns the file descriptors of a process, or none if the process is gone.
+fn open_descriptors(process: &Process) -> impl Iterator<Item = i32> {
+    let entries = std::fs::read_dir(format!("/proc/{}/fd", process.pid)).into_iter().flatten();
+    entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+}
+
+/// Returns the `O_*` flags of a process's file descriptor, which `fdinfo` shows in octal.
+fn descriptor_flags(process: &Process, fd: i32) -> Option<i32> {
+    let info = std::fs::read_to_string(format!("/proc/{}/fdinfo/{fd}", process.pid)).ok()?;
+    info.lines().find_map(|line| i32::from_str_radix(line.strip_prefix("flags:\t")?, 8).ok())
 }
 
 impl Tracer {
@@ -41,30 +53,37 @@ impl Tracer {
         if self.network.is_idle() {
             return Ok(false);
         }
-        let (processes, nodes) = (&self.processes, &self.nodes);
-        let done = self.network.exchange(self.now, &|place| find(processes, nodes, place))?;
-        for node in done.nodes {
+        let effects = self.network.exchange(self.now, &|place| find(&self.processes, &self.nodes, place))?;
+        for node in effects.nodes {
             self.nodes[node].wake_reason.add(WakeReason::Activity);
         }
-        for (socket, connection, outcome) in done.completed_connects {
-            let waits = |thread: &ThreadId| {
-                matches!(&self.threads[*thread].state,
-                    ThreadState::Parked(Parked { waiting: Waiting::Connection(other), .. }) if *other == connection)
-            };
-            let threads = self.network.node_of(socket).map(|node| self.threads_of(node)).unwrap_or_default();
-            for thread in threads.into_iter().filter(waits).collect::<Vec<_>>() {
+        for (socket, connection, outcome) in effects.completed_connects {
+            self.finish_connect_calls(socket, connection, outcome);
+        }
+        Ok(effects.has_progressed)
+    }
+
+    /// Makes the threads that wait for a handshake return its outcome.
+    fn finish_connect_calls(&mut self, socket: SocketId, connection: ConnectionId, outcome: Result<(), Errno>) {
+        let Some(node) = self.network.node_of(socket) else { return };
+        let result = match outcome {
+            Ok(()) => 0,
+            Err(error) => -i64::from(error.raw_os_error()),
+        };
+        for thread in self.threads_of(node) {
+            if let ThreadState::Parked(Parked { waiting: Waiting::Connection(awaited), .. }) =
+                self.threads[thread].state
+                && awaited == connection
+            {
                 self.network.on_connect_reported(socket);
-                let result = outcome.map_or_else(|error| -i64::from(error.raw_os_error()), |()| 0);
                 self.make_ready(thread, Resume::Return(result));
             }
         }
-        Ok(done.any)
     }
 
     /// Continues a handshake in the background when its `connect` call times out or is interrupted.
     pub(super) fn stop_waiting_for(&mut self, connection: ConnectionId) {
-        let (processes, nodes) = (&self.processes, &self.nodes);
-        self.network.connect_in_background(connection, &|place| find(processes, nodes, place));
+        self.network.connect_in_background(connection, &|place| find(&self.processes, &self.nodes, place));
     }
 
     /// Delivers the data that a program has just sent to its own node, before another call checks for it. This is
@@ -84,6 +103,7 @@ impl Tracer {
             return Ok(Decision::Pass);
         };
         let Some(id) = self.locate(thread, call, &socket) else {
+            // The socket is real, so the kernel carries out the call.
             return Ok(match call.number {
                 libc::SYS_connect => Decision::PassUntilExit(AtExit::Connected { socket: fd }, None),
                 libc::SYS_listen => Decision::PassUntilExit(AtExit::Listening { socket: fd }, None),
@@ -91,19 +111,30 @@ impl Tracer {
                 _ => Decision::Pass,
             });
         };
+
+        // A TCP socket can listen or connect again, but the Unix socket that stands in for it cannot.
         let state = self.network.socket(id);
-        if matches!(call.number, libc::SYS_connect | libc::SYS_listen)
-            && state.is_idle()
-            && state.underlying != Underlying::Usable
-        {
+        let is_spent = state.is_idle() && state.underlying != Underlying::Usable;
+        if is_spent && matches!(call.number, libc::SYS_connect | libc::SYS_listen) {
             return self.renew_socket(thread, call, &socket, id);
         }
+        self.simulate_with_local_traffic(thread, call, &socket, id)
+    }
+
+    /// Like [`Tracer::simulate_call`], but delivers local traffic before the call, and after a call that may send some.
+    fn simulate_with_local_traffic(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        socket: &OwnedFd,
+        id: SocketId,
+    ) -> io::Result<Decision> {
         // On Linux, traffic within a machine has its effects by the time the call that causes it returns.
         let is_local = !self.network.leaves_node(id);
         if is_local {
             self.exchange_at_once()?;
         }
-        let decision = self.simulate_call(thread, call, &socket, id).unwrap_or_else(Decision::failure);
+        let decision = self.simulate_call(thread, call, socket, id).unwrap_or_else(Decision::failure);
         let sends = matches!(call.number, libc::SYS_connect | libc::SYS_shutdown);
         if is_local && sends && matches!(decision, Decision::Return(_)) {
             self.exchange_at_once()?;
@@ -120,37 +151,63 @@ impl Tracer {
         id: SocketId,
     ) -> Result<Decision, Errno> {
         let memory = &self.processes[self.threads[thread].process].memory;
-        let [_, second, third, value, length, _] = call.arguments;
-        let (option, Socket { family, local, .. }) = ((second as i32, third as i32), self.network.socket(id));
-        let (family, local) = (*family, *local);
-        match call.number {
-            libc::SYS_connect => return self.connect_call(thread, call, socket, id),
-            libc::SYS_listen => self.network.listen(id, socket, second as i32)?,
-            libc::SYS_shutdown => self.network.shutdown(id, socket, second as i32, self.now)?,
-            libc::SYS_bind => self.network.bind(id, socket, family.decode(&read_name(memory, second, third)?)?)?,
-            libc::SYS_getsockname => write_name(memory, &family.encode(local), second, third)?,
-            libc::SYS_getpeername => {
-                write_name(memory, &family.encode(self.network.peer(id).ok_or(Errno::NOTCONN)?), second, third)?;
+        let Socket { family, local, .. } = *self.network.socket(id);
+        match (call.number, call.arguments) {
+            (libc::SYS_connect, _) => return self.connect_call(thread, call, socket, id),
+            (libc::SYS_listen, [_, backlog, ..]) => self.network.listen(id, socket, backlog as i32)?,
+            (libc::SYS_shutdown, [_, how, ..]) => self.network.shutdown(id, socket, how as i32, self.now)?,
+            (libc::SYS_bind, [_, address, length, ..]) => {
+                let name = read_name(memory, address, length)?;
+                self.network.bind(id, socket, family.decode(&name)?)?;
             }
-            libc::SYS_ioctl => {
-                let is_input = second as u32 == libc::FIONREAD as u32;
-                let count =
-                    if is_input { self.network.unread_bytes(id, socket) } else { self.network.undelivered_bytes(id) };
-                memory.write(third, &(count? as u32).to_ne_bytes()).map_err(fault)?;
+            (libc::SYS_getsockname, [_, address, length, ..]) => {
+                write_name(memory, &family.encode(local), address, length)?;
             }
-            libc::SYS_setsockopt if is_left_to_kernel(option) => return Ok(Decision::Pass),
-            libc::SYS_setsockopt => {
-                let length = usize::try_from(length as i32).map_err(|_| Errno::INVAL)?;
-                let mut bytes = vec![0; length.min(MAX_OPTION_BYTES)];
-                memory.read_into(value, &mut bytes).map_err(fault)?;
-                self.network.set_option(id, socket, option, &bytes, self.now)?;
+            (libc::SYS_getpeername, [_, address, length, ..]) => {
+                let peer = self.network.peer(id).ok_or(Errno::NOTCONN)?;
+                write_name(memory, &family.encode(peer), address, length)?;
             }
-            _ => {
-                let capacity = memory.read_u32(length).map_err(fault)? as usize;
-                let Some(bytes) = self.network.option(id, socket, option)? else { return Ok(Decision::Pass) };
-                // For an option, the kernel reports the truncated length. For an address, it reports the full length.
-                write_name(memory, &bytes[..bytes.len().min(capacity)], value, length)?;
+            (libc::SYS_ioctl, [_, request, result_address, ..]) => {
+                // The request is either `FIONREAD` or `SIOCOUTQ`.
+                let count = if request as u32 == libc::FIONREAD as u32 {
+                    self.network.unread_bytes(id, socket)?
+                } else {
+                    self.network.undelivered_bytes(id)?
+                };
+                memory.write(result_address, &(count as u32).to_ne_bytes()).map_err(fault)?;
             }
+            _ => return self.simulate_option_call(thread, call, socket, id),
+        }
+        Ok(Decision::Return(0))
+    }
+
+    /// Carries out `setsockopt` or `getsockopt` on a simulated socket.
+    fn simulate_option_call(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        socket: &OwnedFd,
+        id: SocketId,
+    ) -> Result<Decision, Errno> {
+        let memory = &self.processes[self.threads[thread].process].memory;
+        let [_, level, name, value_address, length, _] = call.arguments;
+        let option = (level as i32, name as i32);
+
+        if call.number == libc::SYS_setsockopt {
+            if is_left_to_kernel(option) {
+                return Ok(Decision::Pass);
+            }
+            let length = usize::try_from(length as i32).map_err(|_| Errno::INVAL)?;
+            let mut value = vec![0; length.min(MAX_OPTION_BYTES)];
+            memory.read_into(value_address, &mut value).map_err(fault)?;
+            self.network.set_option(id, socket, option, &value, self.now)?;
+        } else {
+            // In `getsockopt`, `length` points to the size of the buffer.
+            let capacity = memory.read_u32(length).map_err(fault)? as usize;
+            let Some(mut value) = self.network.option(id, socket, option)? else { return Ok(Decision::Pass) };
+            // For an option, the kernel reports the truncated length. For an address, it reports the full length.
+            value.truncate(capacity);
+            write_name(memory, &value, value_address, length)?;
         }
         Ok(Decision::Return(0))
     }
@@ -163,7 +220,8 @@ impl Tracer {
     /// Like [`Tracer::simulated`], for the first argument of a call. Also records where the program holds the socket.
     pub(super) fn locate(&mut self, thread: ThreadId, call: &Call, socket: &OwnedFd) -> Option<SocketId> {
         let id = self.simulated(socket)?;
-        let (process, fd) = (self.threads[thread].process, call.arguments[0] as i32);
+        let process = self.threads[thread].process;
+        let fd = call.arguments[0] as i32;
         self.network.place(id, SocketLocation { process, fd, cookie: self.network.cookie(id) });
         Some(id)
     }
@@ -172,13 +230,12 @@ impl Tracer {
     pub(super) fn socket_table(&self, node: usize) -> Vec<SocketEntry> {
         let mut table = BTreeMap::new();
         for process in self.nodes[node].processes.iter().map(|process| &self.processes[*process]) {
-            let files = std::fs::read_dir(format!("/proc/{}/fd", process.pid)).into_iter().flatten();
-            for fd in files.filter_map(|file| file.ok()?.file_name().to_str()?.parse().ok()) {
+            for fd in open_descriptors(process) {
                 if let Ok(Some(socket)) = process.descriptor(fd)
                     && let Some(id) = self.simulated(&socket)
-                    && let Ok(found) = fstat(&socket)
+                    && let Ok(status) = fstat(&socket)
                 {
-                    table.insert(id, self.network.entry(id, found.st_ino));
+                    table.insert(id, self.network.entry(id, status.st_ino));
                 }
             }
         }
@@ -225,25 +282,28 @@ impl Tracer {
     pub(super) fn on_opened(&mut self, thread: ThreadId, family: Family, result: i64) -> io::Result<()> {
         let Thread { tid, node, .. } = self.threads[thread];
         if let Some((socket, location)) = self.opened(thread, result as i32) {
-            let id = self.network.insert(Socket::new(node, family, socket_type(&socket)? == SocketType::DGRAM));
+            let protocol = if socket_type(&socket)? == SocketType::DGRAM { Protocol::Udp } else { Protocol::Tcp };
+            let id = self.network.insert(Socket::new(node, family, protocol));
             self.network.place(id, location);
         }
-        self.threads[thread].replaced.take().expect("`substitute` saved the original call").skip(tid, result)
+        let call = self.threads[thread].replaced.take().expect("`substitute` saved the original call");
+        call.skip(tid, result)
     }
 
     /// Takes the next step in replacing a spent Unix socket: the thread opens a new one, moves it into place, and
     /// closes the spare file descriptor. It repeats its own call after each step.
     fn renew_socket(&mut self, thread: ThreadId, call: &Call, socket: &OwnedFd, id: SocketId) -> io::Result<Decision> {
-        let (fd, pid) = (call.arguments[0] as i32, self.processes[self.threads[thread].process].pid);
+        let fd = call.arguments[0] as i32;
+        let process = &self.processes[self.threads[thread].process];
+        // The new socket keeps the `O_NONBLOCK` and `O_CLOEXEC` flags of the old one.
         let (number, arguments) = match self.network.socket(id).underlying {
             Underlying::Usable | Underlying::Spent => {
                 let flags = (fcntl_getfl(socket)? & OFlags::NONBLOCK).bits().cast_signed() | libc::SOCK_CLOEXEC;
                 (libc::SYS_socket, [libc::AF_UNIX, libc::SOCK_STREAM | flags, 0])
             }
             Underlying::Opened(spare) => {
-                let info = std::fs::read_to_string(format!("/proc/{pid}/fdinfo/{fd}")).unwrap_or_default();
-                let flags = info.lines().find_map(|line| i32::from_str_radix(line.strip_prefix("flags:\t")?, 8).ok());
-                (libc::SYS_dup3, [spare, fd, flags.unwrap_or(0) & libc::O_CLOEXEC])
+                let flags = descriptor_flags(process, fd).unwrap_or(0);
+                (libc::SYS_dup3, [spare, fd, flags & libc::O_CLOEXEC])
             }
             Underlying::Replaced(spare) => (libc::SYS_close, [spare, 0, 0]),
         };
@@ -270,6 +330,7 @@ impl Tracer {
         call.restart(tid)
     }
 
+    /// Handles `connect` on a simulated socket. An address of the family `AF_UNSPEC` disconnects the socket.
     fn connect_call(
         &mut self,
         thread: ThreadId,
@@ -277,47 +338,68 @@ impl Tracer {
         socket: &OwnedFd,
         id: SocketId,
     ) -> Result<Decision, Errno> {
-        let Thread { process, node, .. } = self.threads[thread];
-        let name = read_name(&self.processes[process].memory, call.arguments[1], call.arguments[2])?;
+        let [_, address, length, ..] = call.arguments;
+        let name = read_name(&self.processes[self.threads[thread].process].memory, address, length)?;
         let disconnects = Family::number_in(&name).ok_or(Errno::INVAL)? == libc::AF_UNSPEC;
-        let Socket { family, is_datagram, ref options, .. } = *self.network.socket(id);
-        let timeout = options.timeout(SEND_TIMEOUT);
-        if is_datagram && disconnects {
-            self.network.associate(id, None)?;
-        } else if is_datagram {
-            self.network.open_mailbox(id, socket)?;
-            if Family::number_in(&name) == Some(libc::AF_INET) && self.network.socket(id).is_v6_only() {
-                return Err(Errno::AFNOSUPPORT);
-            }
-            self.network.associate(id, Some(family.decode_for_udp(&name)?))?;
-        } else if disconnects {
-            self.network.disconnect(id, socket, self.now);
-        } else {
-            let (to, blocks) = (family.decode(&name), !fcntl_getfl(socket)?.contains(OFlags::NONBLOCK));
-            let started = self.network.connect(id, socket, to, blocks, self.now);
-            match (started, to) {
-                (Err(Errno::NETUNREACH), Ok(to)) => self.on_unreachable(node, to),
-                (Err(Errno::MFILE), _) => {
-                    let what = "opened more connections than the file descriptor limit allows (ulimit -n)";
-                    self.nondeterminism.refused(&self.names[node], what);
-                }
-                _ => {}
-            }
-            if let Some(connection) = started? {
-                self.reset_backoff(thread);
-                let due = timeout.map(|timeout| self.node_time(node) + timeout);
-                let on_timeout = OnTimeout::Return(-i64::from(libc::EINPROGRESS));
-                return Ok(Decision::Park(Waiting::Connection(connection), due, on_timeout, None));
-            }
+
+        match self.network.socket(id).protocol() {
+            Protocol::Udp if disconnects => self.network.associate(id, None)?,
+            Protocol::Udp => self.connect_udp(socket, id, &name)?,
+            Protocol::Tcp if disconnects => self.network.disconnect(id, socket, self.now),
+            Protocol::Tcp => return self.connect_tcp(thread, socket, id, &name),
         }
         Ok(Decision::Return(0))
+    }
+
+    /// Connects a UDP socket to the `sockaddr` in `name`. The socket gets a port even if the address is invalid.
+    fn connect_udp(&mut self, socket: &OwnedFd, id: SocketId, name: &[u8]) -> Result<(), Errno> {
+        self.network.open_mailbox(id, socket)?;
+        let state = self.network.socket(id);
+        if Family::number_in(name) == Some(libc::AF_INET) && state.is_v6_only() {
+            return Err(Errno::AFNOSUPPORT);
+        }
+        let peer = state.family.decode_for_udp(name)?;
+        self.network.associate(id, Some(peer))
+    }
+
+    /// Connects a TCP socket to the `sockaddr` in `name`. A blocking call parks the thread during the handshake.
+    fn connect_tcp(
+        &mut self,
+        thread: ThreadId,
+        socket: &OwnedFd,
+        id: SocketId,
+        name: &[u8],
+    ) -> Result<Decision, Errno> {
+        let node = self.threads[thread].node;
+        let state = self.network.socket(id);
+        let timeout = state.options.timeout(SEND_TIMEOUT);
+        // An invalid address is an error only if the call starts a new attempt.
+        let to = state.family.decode(name);
+        let blocks = !fcntl_getfl(socket)?.contains(OFlags::NONBLOCK);
+        let started = self.network.connect(id, socket, to, blocks, self.now);
+
+        // Tell the user about the failures that the simulation causes.
+        match (started, to) {
+            (Err(Errno::NETUNREACH), Ok(to)) => self.on_unreachable(node, to),
+            (Err(Errno::MFILE), _) => {
+                let action = "opened more connections than the file descriptor limit allows (ulimit -n)";
+                self.nondeterminism.refused(&self.names[node], action);
+            }
+            _ => {}
+        }
+
+        let Some(connection) = started? else { return Ok(Decision::Return(0)) };
+        self.reset_backoff(thread);
+        let due = timeout.map(|timeout| self.node_time(node) + timeout);
+        let on_timeout = OnTimeout::Return(-i64::from(libc::EINPROGRESS));
+        Ok(Decision::Park(Waiting::Connection(connection), due, on_timeout, None))
     }
 
     /// Notes that a node tried to reach a host outside the test.
     pub(super) fn on_unreachable(&mut self, node: usize, to: SocketAddr) {
         if !self.network.has_host(to.ip()) {
-            let what = format!("tried to reach {to}, but only the test's nodes are reachable");
-            self.nondeterminism.refused(&self.names[node], &what);
+            let action = format!("tried to reach {to}, but only the test's nodes are reachable");
+            self.nondeterminism.refused(&self.names[node], &action);
         }
     }
 
@@ -356,8 +438,8 @@ impl Tracer {
         let Some(socket) = self.duplicate_socket(process, fd) else { return };
         let peer = system::peer_pid(&socket).ok();
         if !self.processes.iter().rev().any(|process| Some(process.pid) == peer) {
-            let what = "accepted a connection from a process that runs outside virtual time (accept)";
-            self.nondeterminism.record_external(&self.names[node], what);
+            let action = "accepted a connection from a process that runs outside virtual time (accept)";
+            self.nondeterminism.record_external(&self.names[node], action);
         }
     }
 
@@ -367,8 +449,8 @@ impl Tracer {
         let Some(socket) = self.duplicate_socket(process, fd) else { return };
         let peer: Option<SocketAddrAny> = getpeername(&socket).ok().flatten();
         if !peer.is_some_and(|peer| self.nondeterminism.connects_to_itself(&self.names[node], &peer)) {
-            let what = "connected to a process that runs outside virtual time (connect)";
-            self.nondeterminism.record_external(&self.names[node], what);
+            let action = "connected to a process that runs outside virtual time (connect)";
+            self.nondeterminism.record_external(&self.names[node], action);
         }
     }
 }
