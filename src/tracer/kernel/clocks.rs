@@ -76,7 +76,7 @@ impl Clocks {
     /// Returns the node's `CLOCK_REALTIME` in nanoseconds since the Unix epoch.
     pub(crate) fn real_ns(&self, node: usize, now: Time) -> u64 {
         let NodeClocks { ahead, back, .. } = self.nodes[node];
-        (Time::from_nanos(EPOCH_US * 1_000) + self.time(node, now).since(Time::ZERO) + ahead - back).as_nanos()
+        (self.time(node, now) + Duration::from_micros(EPOCH_US) + ahead - back).as_nanos()
     }
 
     /// Reads the node's clock with the ID `clock`, in nanoseconds. Returns `None` for CPU-time clocks and unknown IDs.

@@ -42,8 +42,10 @@ pub(crate) enum WaitOutcome {
 
 /// Decides how a call proceeds at the local time `now`.
 pub(crate) fn call(is_ready: bool, blocking: Blocking, now: Time) -> WaitOutcome {
+    if is_ready {
+        return WaitOutcome::Runs;
+    }
     match blocking {
-        _ if is_ready => WaitOutcome::Runs,
         Blocking::Until(due) if now < due => WaitOutcome::Waits(Some(due)),
         Blocking::Forever => WaitOutcome::Waits(None),
         Blocking::Never | Blocking::Until(_) => WaitOutcome::Polls,

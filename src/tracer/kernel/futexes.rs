@@ -1,9 +1,11 @@
 //! A model of `futex(2)`, with private and shared futexes and FIFO wait queues.
 
 use std::io;
+use std::ops::Range;
 
 use super::{Memory, ProcessId, ThreadId};
 
+/// The operations, as in `linux/futex.h`.
 const WAIT: i32 = 0;
 const WAKE: i32 = 1;
 const REQUEUE: i32 = 3;
@@ -20,6 +22,7 @@ const PRIVATE: i32 = 128;
 const REALTIME: i32 = 256;
 const REALTIME_WAIT_BITSET: i32 = REALTIME | WAIT_BITSET;
 const REALTIME_LOCK_PI2: i32 = REALTIME | LOCK_PI2;
+/// The bitset that matches every waiter (`FUTEX_BITSET_MATCH_ANY`).
 const ANY: u32 = u32::MAX;
 /// The fields of a robust or priority-inheritance futex word: the owner's TID (`FUTEX_TID_MASK`), `FUTEX_OWNER_DIED`
 /// and `FUTEX_WAITERS`.
@@ -30,6 +33,14 @@ const WAITERS: u32 = 0x8000_0000;
 const MAX_LOCKS: usize = 2048;
 /// The bit that marks a robust list entry as a priority-inheritance futex.
 const PI_ENTRY: u64 = 1;
+/// The offsets of `futex_offset` and `list_op_pending` in `struct robust_list_head`.
+const HEAD_FUTEX_OFFSET: u64 = 8;
+const HEAD_PENDING: u64 = 16;
+/// The bits of the fields that the macro `FUTEX_OP` packs into the last argument of `FUTEX_WAKE_OP`.
+const OP_COMPARAND: Range<u32> = 0..12;
+const OP_OPERAND: Range<u32> = 12..24;
+const OP_COMPARISON: Range<u32> = 24..28;
+const OP_OPERATION: Range<u32> = 28..32;
 
 /// Identifies a futex.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,9 +97,104 @@ pub(crate) enum FutexOutcome {
     Wait(Waiter, FutexTimeout),
 }
 
+impl FutexOutcome {
+    fn failure(error: i32) -> Self {
+        Self::Return(-i64::from(error), Vec::new())
+    }
+
+    /// The call wakes these threads, and returns their number.
+    fn woken(threads: Vec<ThreadId>) -> Self {
+        Self::Return(count(threads.len()), threads)
+    }
+}
+
+/// A `futex` call. The values are named as in `futex(2)`, and their meaning depends on the operation.
+struct FutexCall {
+    caller: Caller,
+    /// The operation without its flags.
+    operation: i32,
+    is_private: bool,
+    /// The clock that the flags select for an absolute timeout.
+    clock: i32,
+    address: u64,
+    second_address: u64,
+    /// The address of a `timespec`. It shares its argument with `val2`.
+    timeout_address: u64,
+    val: Argument,
+    val2: Argument,
+    val3: Argument,
+}
+
+impl FutexCall {
+    fn decode(caller: Caller, [address, operation, val, timeout_or_val2, second_address, val3]: [u64; 6]) -> Self {
+        let operation = Argument(operation).int();
+        Self {
+            caller,
+            operation: operation & !(PRIVATE | REALTIME),
+            is_private: operation & PRIVATE != 0,
+            clock: if operation & REALTIME == 0 { libc::CLOCK_MONOTONIC } else { libc::CLOCK_REALTIME },
+            address,
+            second_address,
+            timeout_address: timeout_or_val2,
+            val: Argument(val),
+            val2: Argument(timeout_or_val2),
+            val3: Argument(val3),
+        }
+    }
+
+    fn key_at(&self, address: u64, memory: &impl Memory) -> FutexKey {
+        if self.is_private { FutexKey::Private(self.caller.process, address) } else { memory.word(address) }
+    }
+
+    fn timeout(&self) -> FutexTimeout {
+        if self.timeout_address == 0 {
+            return FutexTimeout::Never;
+        }
+        match self.operation {
+            WAIT => FutexTimeout::After(self.timeout_address),
+            LOCK_PI => FutexTimeout::Until(self.timeout_address, libc::CLOCK_REALTIME),
+            _ => FutexTimeout::Until(self.timeout_address, self.clock),
+        }
+    }
+
+    /// Blocks the caller if the futex word has the value `val`.
+    fn wait(&self, key: FutexKey, bits: u32, memory: &impl Memory) -> io::Result<FutexOutcome> {
+        let Self { caller, address, .. } = *self;
+        let word = memory.read_u32(address)?;
+        if word != self.val.word() {
+            return Ok(FutexOutcome::failure(libc::EAGAIN));
+        }
+        Ok(FutexOutcome::Wait(Waiter { caller, key, address, bits, word }, self.timeout()))
+    }
+
+    /// Takes a priority-inheritance lock, or blocks the caller if another thread owns the lock.
+    fn lock(&self, key: FutexKey, memory: &impl Memory) -> io::Result<FutexOutcome> {
+        let Self { caller, address, .. } = *self;
+        let word = memory.read_u32(address)?;
+        let owner = word & OWNER;
+        if owner == 0 {
+            memory.write_u32(address, word | caller.tid)?;
+            return Ok(FutexOutcome::Return(0, Vec::new()));
+        }
+        if owner == caller.tid {
+            return Ok(FutexOutcome::failure(libc::EDEADLK));
+        }
+        if self.operation == TRYLOCK_PI {
+            return Ok(FutexOutcome::failure(libc::EAGAIN));
+        }
+
+        // Setting `WAITERS` forces the owner to unlock through a system call.
+        let word = word | WAITERS;
+        memory.write_u32(address, word)?;
+        Ok(FutexOutcome::Wait(Waiter { caller, key, address, bits: ANY, word }, self.timeout()))
+    }
+}
+
 /// All futex waiters, in order of arrival.
 #[derive(Debug, Default)]
-pub(crate) struct Futexes(Vec<Waiter>);
+pub(crate) struct Futexes {
+    waiters: Vec<Waiter>,
+}
 
 impl Futexes {
     /// Executes a `futex` system call.
@@ -102,118 +208,81 @@ impl Futexes {
         arguments: [u64; 6],
         memory: &impl Memory,
     ) -> io::Result<FutexOutcome> {
-        let [address, operation, value, fourth, other, last] = arguments.map(Argument);
-        let operation = operation.int();
-        let clock = if operation & REALTIME == 0 { libc::CLOCK_MONOTONIC } else { libc::CLOCK_REALTIME };
-        let key_at = |Argument(address)| {
-            if operation & PRIVATE == 0 { memory.word(address) } else { FutexKey::Private(caller.process, address) }
-        };
-        let key = key_at(address);
-        let failed = |error: i32| Ok(FutexOutcome::Return(-i64::from(error), Vec::new()));
-        let woken = |woken: Vec<ThreadId>| Ok(FutexOutcome::Return(count(woken.len()), woken));
-        match operation & !(PRIVATE | REALTIME) {
-            operation @ (WAIT | WAIT_BITSET) => {
-                let word = memory.read_u32(address.0)?;
-                if word != value.word() {
-                    return failed(libc::EAGAIN);
-                }
-                let timeout = match (operation, fourth.0) {
-                    (_, 0) => FutexTimeout::Never,
-                    (WAIT, timeout) => FutexTimeout::After(timeout),
-                    (_, timeout) => FutexTimeout::Until(timeout, clock),
-                };
-                let bits = if operation == WAIT { ANY } else { last.word() };
-                Ok(FutexOutcome::Wait(Waiter { caller, key, address: address.0, bits, word }, timeout))
-            }
-            WAKE => woken(self.wake(key, value.count(), ANY)),
-            WAKE_BITSET => woken(self.wake(key, value.count(), last.word())),
-            operation @ (REQUEUE | CMP_REQUEUE) => {
-                if operation == CMP_REQUEUE && memory.read_u32(address.0)? != last.word() {
-                    return failed(libc::EAGAIN);
-                }
-                let first = self.wake(key, value.count(), ANY);
-                let moved = self.requeue(key, (key_at(other), other.0), fourth.count());
-                let counted = first.len() + if operation == CMP_REQUEUE { moved } else { 0 };
-                Ok(FutexOutcome::Return(count(counted), first))
-            }
-            WAKE_OP => {
-                let before = memory.read_u32(other.0)?;
-                let (after, also) = wake_op(last.word(), before);
-                memory.write_u32(other.0, after)?;
-                let mut all = self.wake(key, value.count(), ANY);
-                if also {
-                    all.extend(self.wake(key_at(other), fourth.count(), ANY));
-                }
-                woken(all)
-            }
-            operation @ (LOCK_PI | LOCK_PI2 | TRYLOCK_PI) => {
-                let word = memory.read_u32(address.0)?;
-                match word & OWNER {
-                    0 => {
-                        memory.write_u32(address.0, word | caller.tid)?;
-                        return woken(Vec::new());
-                    }
-                    owner if owner == caller.tid => return failed(libc::EDEADLK),
-                    _ if operation == TRYLOCK_PI => return failed(libc::EAGAIN),
-                    _ => {}
-                }
-                // Setting `WAITERS` forces the owner to unlock through a system call.
-                let word = word | WAITERS;
-                memory.write_u32(address.0, word)?;
-                let clock = if operation == LOCK_PI { libc::CLOCK_REALTIME } else { clock };
-                let timeout = if fourth.0 == 0 { FutexTimeout::Never } else { FutexTimeout::Until(fourth.0, clock) };
-                Ok(FutexOutcome::Wait(Waiter { caller, key, address: address.0, bits: ANY, word }, timeout))
-            }
+        let call = FutexCall::decode(caller, arguments);
+        let key = call.key_at(call.address, memory);
+        let bitset = if matches!(call.operation, WAIT_BITSET | WAKE_BITSET) { call.val3.word() } else { ANY };
+
+        match call.operation {
+            WAIT | WAIT_BITSET => call.wait(key, bitset, memory),
+            WAKE | WAKE_BITSET => Ok(FutexOutcome::woken(self.wake(key, call.val.count(), bitset))),
+            REQUEUE | CMP_REQUEUE => self.wake_and_requeue(&call, key, memory),
+            WAKE_OP => self.modify_and_wake(&call, key, memory),
+            LOCK_PI | LOCK_PI2 | TRYLOCK_PI => call.lock(key, memory),
             UNLOCK_PI => {
-                memory.write_u32(address.0, self.next_owner(key))?;
-                let next = self.wake(key, 1, ANY);
-                Ok(FutexOutcome::Return(0, next))
+                memory.write_u32(call.address, self.next_owner(key))?;
+                let woken = self.wake(key, 1, ANY);
+                Ok(FutexOutcome::Return(0, woken))
             }
-            _ => failed(libc::ENOSYS),
+            _ => Ok(FutexOutcome::failure(libc::ENOSYS)),
         }
+    }
+
+    /// Wakes up to `val` waiters, and moves up to `val2` others to the second futex. `CMP_REQUEUE` first checks that
+    /// the futex word is `val3`, and its result also counts the moved waiters.
+    fn wake_and_requeue(&mut self, call: &FutexCall, key: FutexKey, memory: &impl Memory) -> io::Result<FutexOutcome> {
+        let compares = call.operation == CMP_REQUEUE;
+        if compares && memory.read_u32(call.address)? != call.val3.word() {
+            return Ok(FutexOutcome::failure(libc::EAGAIN));
+        }
+
+        let woken = self.wake(key, call.val.count(), ANY);
+        let second_key = call.key_at(call.second_address, memory);
+        let moved = self.requeue(key, second_key, call.second_address, call.val2.count());
+        let reported = if compares { woken.len() + moved } else { woken.len() };
+        Ok(FutexOutcome::Return(count(reported), woken))
+    }
+
+    /// Implements `FUTEX_WAKE_OP`. It changes the second futex word, and wakes up to `val` waiters of the first futex.
+    /// Depending on the word's former value, it also wakes up to `val2` waiters of the second.
+    fn modify_and_wake(&mut self, call: &FutexCall, key: FutexKey, memory: &impl Memory) -> io::Result<FutexOutcome> {
+        let operation = WakeOperation(call.val3.word());
+        let former = memory.read_u32(call.second_address)?;
+        memory.write_u32(call.second_address, operation.apply(former))?;
+
+        let mut woken = self.wake(key, call.val.count(), ANY);
+        if operation.wakes_second_futex(former) {
+            let second_key = call.key_at(call.second_address, memory);
+            woken.extend(self.wake(second_key, call.val2.count(), ANY));
+        }
+        Ok(FutexOutcome::woken(woken))
     }
 
     /// Adds a waiter at the back of the queue.
     pub(crate) fn wait(&mut self, waiter: Waiter) {
-        self.0.push(waiter);
+        self.waiters.push(waiter);
     }
 
     /// Removes a thread that has timed out, been interrupted by a signal, or exited.
     pub(crate) fn forget(&mut self, thread: ThreadId) {
-        self.0.retain(|waiter| waiter.caller.thread != thread);
+        self.waiters.retain(|waiter| waiter.caller.thread != thread);
     }
 
     /// Removes and returns up to `count` of a futex's waiters, considering only those whose bitsets intersect `bits`.
     fn wake(&mut self, key: FutexKey, count: usize, bits: u32) -> Vec<ThreadId> {
-        let mut woken = Vec::new();
-        self.0.retain(|waiter| {
-            let stays = woken.len() >= count || waiter.key != key || waiter.bits & bits == 0;
-            if !stays {
-                woken.push(waiter.caller.thread);
-            }
-            stays
-        });
-        woken
+        let matching = self.waiters.extract_if(.., |waiter| waiter.key == key && waiter.bits & bits != 0);
+        matching.take(count).map(|waiter| waiter.caller.thread).collect()
     }
 
     /// Moves up to `count` waiters to the back of another futex's queue, and returns how many were moved.
-    fn requeue(&mut self, from: FutexKey, (key, address): (FutexKey, u64), count: usize) -> usize {
-        let mut moved = Vec::new();
-        self.0.retain(|waiter| {
-            let stays = moved.len() >= count || waiter.key != from;
-            if !stays {
-                moved.push(Waiter { key, address, ..*waiter });
-            }
-            stays
-        });
-        let count = moved.len();
-        self.0.append(&mut moved);
-        count
+    fn requeue(&mut self, from: FutexKey, to: FutexKey, to_address: u64, count: usize) -> usize {
+        let moved: Vec<_> = self.waiters.extract_if(.., |waiter| waiter.key == from).take(count).collect();
+        self.waiters.extend(moved.iter().map(|waiter| Waiter { key: to, address: to_address, ..*waiter }));
+        moved.len()
     }
 
     /// Returns the value that a priority-inheritance futex word takes when its owner releases it.
     fn next_owner(&self, key: FutexKey) -> u32 {
-        let mut waiters = self.0.iter().filter(|waiter| waiter.key == key);
+        let mut waiters = self.waiters.iter().filter(|waiter| waiter.key == key);
         let next = waiters.next().map_or(0, |next| next.caller.tid);
         next | if waiters.next().is_some() { WAITERS } else { 0 }
     }
@@ -221,16 +290,11 @@ impl Futexes {
     /// Wakes the threads waiting on the futex word that the kernel cleared when a thread of `process` exited
     /// (`CLONE_CHILD_CLEARTID`).
     pub(crate) fn after_exit(&mut self, process: ProcessId, memory: &impl Memory) -> Vec<ThreadId> {
-        let mut woken = Vec::new();
-        self.0.retain(|Waiter { caller, key, word, .. }| {
-            let is_cleared = matches!(key, FutexKey::Private(owner, address) if *owner == process
-                && *word != 0 && memory.read_u32(*address).is_ok_and(|word| word == 0));
-            if is_cleared {
-                woken.push(caller.thread);
-            }
-            !is_cleared
-        });
-        woken
+        let is_cleared = |waiter: &mut Waiter| {
+            let FutexKey::Private(owner, address) = waiter.key else { return false };
+            owner == process && waiter.word != 0 && memory.read_u32(address).is_ok_and(|word| word == 0)
+        };
+        self.waiters.extract_if(.., is_cleared).map(|waiter| waiter.caller.thread).collect()
     }
 
     /// Releases the robust futexes of an exiting thread and marks them with `OWNER_DIED`. `list` is the address of the
@@ -253,30 +317,49 @@ impl Futexes {
         memory: &impl Memory,
         woken: &mut Vec<ThreadId>,
     ) -> io::Result<()> {
-        let (futex_offset, pending) = (memory.read_u64(list.wrapping_add(8))?, memory.read_u64(list.wrapping_add(16))?);
-        let mut release = |entry: u64| {
-            let address = (entry & !PI_ENTRY).wrapping_add(futex_offset);
-            let word = memory.read_u32(address)?;
-            if word & OWNER == tid {
-                let key = memory.word(address);
-                let successor = if entry & PI_ENTRY == 0 { word & WAITERS } else { self.next_owner(key) };
-                memory.write_u32(address, successor | OWNER_DIED)?;
-                woken.extend(self.wake(key, 1, ANY));
-            }
-            io::Result::Ok(())
-        };
+        let futex_offset = memory.read_u64(list.wrapping_add(HEAD_FUTEX_OFFSET))?;
+        let pending = memory.read_u64(list.wrapping_add(HEAD_PENDING))?;
+
         let mut entry = memory.read_u64(list)?;
         for _ in 0..MAX_LOCKS {
-            if entry & !PI_ENTRY == list {
+            let entry_address = entry & !PI_ENTRY;
+            if entry_address == list {
                 break;
             }
-            let next = memory.read_u64(entry & !PI_ENTRY)?;
+            let next = memory.read_u64(entry_address)?;
+            // The pending lock may be in the list too, and must be released only once.
             if entry != pending {
-                release(entry)?;
+                woken.extend(self.release_robust_entry(tid, entry, futex_offset, memory)?);
             }
             entry = next;
         }
-        if pending == 0 { Ok(()) } else { release(pending) }
+
+        if pending != 0 {
+            woken.extend(self.release_robust_entry(tid, pending, futex_offset, memory)?);
+        }
+        Ok(())
+    }
+
+    /// Releases the lock of one robust list entry if the thread `tid` owns it. Returns the threads to wake.
+    fn release_robust_entry(
+        &mut self,
+        tid: u32,
+        entry: u64,
+        futex_offset: u64,
+        memory: &impl Memory,
+    ) -> io::Result<Vec<ThreadId>> {
+        let address = (entry & !PI_ENTRY).wrapping_add(futex_offset);
+        let word = memory.read_u32(address)?;
+        if word & OWNER != tid {
+            return Ok(Vec::new());
+        }
+
+        // A priority-inheritance lock passes straight to its first waiter. Any other lock becomes free.
+        let key = memory.word(address);
+        let inherits_priority = entry & PI_ENTRY != 0;
+        let released_word = if inherits_priority { self.next_owner(key) } else { word & WAITERS };
+        memory.write_u32(address, released_word | OWNER_DIED)?;
+        Ok(self.wake(key, 1, ANY))
     }
 }
 
@@ -308,30 +391,51 @@ fn count(threads: usize) -> i64 {
     i64::try_from(threads).expect("the number of threads fits in an i64")
 }
 
-/// Evaluates a `FUTEX_WAKE_OP` operation. Returns the new value of the second futex word, and whether to wake its
-/// waiters too.
-fn wake_op(code: u32, before: u32) -> (u32, bool) {
-    let signed = |field: u32| (field << 20).cast_signed() >> 20;
-    let (operation, comparison) = (code >> 28 & 7, code >> 24 & 15);
-    let (operand, compared) = (signed(code >> 12 & 0xfff), signed(code & 0xfff));
-    let operand = if code >> 31 == 1 { 1 << (operand & 31) } else { operand.cast_unsigned() };
-    let after = match operation {
-        0 => operand,
-        1 => before.wrapping_add(operand),
-        2 => before | operand,
-        3 => before & !operand,
-        _ => before ^ operand,
-    };
-    let before = before.cast_signed();
-    let also = match comparison {
-        0 => before == compared,
-        1 => before != compared,
-        2 => before < compared,
-        3 => before <= compared,
-        4 => before > compared,
-        _ => before >= compared,
-    };
-    (after, also)
+/// The packed operation and comparison of a `FUTEX_WAKE_OP` call.
+#[derive(Clone, Copy)]
+struct WakeOperation(u32);
+
+impl WakeOperation {
+    fn unsigned_field(self, bits: Range<u32>) -> i32 {
+        let mask = (1 << bits.len()) - 1;
+        (self.0 >> bits.start).cast_signed() & mask
+    }
+
+    fn signed_field(self, bits: Range<u32>) -> i32 {
+        let bits_above = u32::BITS - bits.end;
+        (self.0 << bits_above).cast_signed() >> (bits_above + bits.start)
+    }
+
+    /// Returns the new value of the second futex word.
+    fn apply(self, former: u32) -> u32 {
+        let operation = self.unsigned_field(OP_OPERATION);
+        let argument = self.signed_field(OP_OPERAND).cast_unsigned();
+        let is_bit_number = operation & libc::FUTEX_OP_OPARG_SHIFT != 0;
+        let operand = if is_bit_number { 1_u32.wrapping_shl(argument) } else { argument };
+        match operation & !libc::FUTEX_OP_OPARG_SHIFT {
+            libc::FUTEX_OP_SET => operand,
+            libc::FUTEX_OP_ADD => former.wrapping_add(operand),
+            libc::FUTEX_OP_OR => former | operand,
+            libc::FUTEX_OP_ANDN => former & !operand,
+            // `FUTEX_OP_XOR` is the only other valid operation.
+            _ => former ^ operand,
+        }
+    }
+
+    /// Returns whether the former value of the second futex word passes the comparison.
+    fn wakes_second_futex(self, former: u32) -> bool {
+        let former = former.cast_signed();
+        let comparand = self.signed_field(OP_COMPARAND);
+        match self.unsigned_field(OP_COMPARISON) {
+            libc::FUTEX_OP_CMP_EQ => former == comparand,
+            libc::FUTEX_OP_CMP_NE => former != comparand,
+            libc::FUTEX_OP_CMP_LT => former < comparand,
+            libc::FUTEX_OP_CMP_LE => former <= comparand,
+            libc::FUTEX_OP_CMP_GT => former > comparand,
+            // `FUTEX_OP_CMP_GE` is the only other valid comparison.
+            _ => former >= comparand,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -23,10 +23,11 @@ impl Polling {
     /// must sleep.
     pub(crate) fn on_empty_poll(&mut self, free: u32) -> Option<Duration> {
         self.polls = self.polls.saturating_add(1);
-        (self.polls >= free).then(|| {
-            self.slept = (self.slept * 2).clamp(MIN_SLEEP, MAX_SLEEP);
-            self.slept
-        })
+        if self.polls < free {
+            return None;
+        }
+        self.slept = (self.slept * 2).clamp(MIN_SLEEP, MAX_SLEEP);
+        Some(self.slept)
     }
 }
 

@@ -40,8 +40,11 @@ impl Schedule {
 
     /// Marks the threads whose delay has ended as ready.
     pub(crate) fn release(&mut self, now: Time) {
-        while self.next_release().is_some_and(|time| time <= now) {
-            self.ready.extend(self.delayed.pop_first().map(|(_, thread)| thread));
+        while let Some(&(time, thread)) = self.delayed.first()
+            && time <= now
+        {
+            self.delayed.pop_first();
+            self.ready.push(thread);
         }
     }
 

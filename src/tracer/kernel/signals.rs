@@ -1,11 +1,13 @@
 //! Decides which of a process's blocked threads a signal wakes.
 
+/// The highest signal number (`_NSIG` in the kernel).
+const LAST_SIGNAL: i32 = 64;
 /// The signals that have no effect on a running process unless it has a handler for them.
 const IGNORED_BY_DEFAULT: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINCH) | bit(libc::SIGCONT);
 
 /// Returns a signal's bit in a signal set, or 0 if a tracee passed an invalid signal number.
 pub(crate) const fn bit(signal: i32) -> u64 {
-    if matches!(signal, 1..=64) { 1 << (signal - 1) } else { 0 }
+    if matches!(signal, 1..=LAST_SIGNAL) { 1 << (signal - 1) } else { 0 }
 }
 
 /// A thread's signal sets.
@@ -29,10 +31,11 @@ impl Signals {
     /// explicitly waiting for. `taken` accumulates the process-directed signals that have already woken a thread, so
     /// that each wakes only one.
     pub(crate) const fn wake(&self, awaited: u64, taken: &mut u64) -> bool {
-        let effective = !(self.blocked | self.ignored | IGNORED_BY_DEFAULT & !self.caught) | awaited;
+        let ignored = self.ignored | (IGNORED_BY_DEFAULT & !self.caught);
+        let effective = !(self.blocked | ignored) | awaited;
         let shared = self.shared & !*taken & effective;
         *taken |= shared;
-        self.own & effective | shared != 0
+        self.own & effective != 0 || shared != 0
     }
 }
 

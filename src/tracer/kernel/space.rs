@@ -18,11 +18,15 @@ impl Ranges {
         around.or_else(|| self.0.range(offset..).next()).map(|(start, end)| *start..*end)
     }
 
+    /// Adds a range, and merges it with the ranges that it overlaps or touches.
     fn insert(&mut self, mut range: Range<u64>) {
         if range.is_empty() {
             return;
         }
-        while let Some(found) = self.next(range.start.saturating_sub(1)).filter(|found| found.start <= range.end) {
+        // Starting one offset earlier also finds a range that ends where this one starts.
+        while let Some(found) = self.next(range.start.saturating_sub(1))
+            && found.start <= range.end
+        {
             self.0.remove(&found.start);
             range = range.start.min(found.start)..range.end.max(found.end);
         }
@@ -69,6 +73,9 @@ pub(crate) struct Space {
 
 impl Space {
     /// Records a successful call on a file that had `length` bytes before.
+    ///
+    /// Space is counted in pages. A call allocates every page that it touches, but frees only the pages that it covers
+    /// completely. The pages that it skips beyond the end of the file become a hole.
     pub(crate) fn apply(&mut self, allocation: &Allocation, length: u64) {
         match *allocation {
             Allocation::Write(Range { start, end }) => {
@@ -99,7 +106,9 @@ impl Space {
     /// Returns the first offset from `offset` on that has no space, in a file of `length` bytes.
     pub(crate) fn end(&self, mut offset: u64, length: u64) -> u64 {
         loop {
-            offset = offset.max(self.holes.next(offset).map_or(length, |hole| hole.start.min(length)));
+            // Skip the written data and the reserved space in turn, until neither continues.
+            let data_end = self.holes.next(offset).map_or(length, |hole| hole.start.min(length));
+            offset = offset.max(data_end);
             match self.reserved.next(offset) {
                 Some(reserved) if reserved.start <= offset => offset = reserved.end,
                 _ => return offset,

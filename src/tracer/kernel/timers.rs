@@ -87,14 +87,20 @@ impl Timer {
         self.due.map_or(Duration::ZERO, |due| due.since(node_time).max(Duration::from_nanos(1)))
     }
 
-    /// Counts the expirations up to `node_time`, and returns whether there were any.
+    /// Counts the expirations up to `node_time`, and moves `due` past them. Returns whether there were any.
     fn count_expirations(&mut self, node_time: Time) -> bool {
         let Some(due) = self.due.filter(|due| *due <= node_time) else { return false };
-        let interval = self.interval.as_nanos();
-        let periods = node_time.since(due).as_nanos().checked_div(interval).map(|late| late + 1);
-        let bounded = |number: u128| u64::try_from(number).unwrap_or(u64::MAX);
-        self.expired = self.expired.saturating_add(periods.map_or(1, bounded));
-        self.due = periods.map(|periods| due + Duration::from_nanos(bounded(interval * periods)));
+        if self.interval.is_zero() {
+            self.expired = self.expired.saturating_add(1);
+            self.due = None;
+            return true;
+        }
+
+        let saturate = |number: u128| u64::try_from(number).unwrap_or(u64::MAX);
+        let interval_ns = self.interval.as_nanos();
+        let expirations = 1 + node_time.since(due).as_nanos() / interval_ns;
+        self.expired = self.expired.saturating_add(saturate(expirations));
+        self.due = Some(due + Duration::from_nanos(saturate(interval_ns * expirations)));
         true
     }
 }
@@ -111,30 +117,31 @@ pub(crate) struct Expired {
 /// The timers of all nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
-    all: BTreeMap<TimerId, Timer>,
+    by_id: BTreeMap<TimerId, Timer>,
     /// The next expiration of each armed timer, in true time.
-    at: BTreeMap<TimerId, Time>,
+    wake_times: BTreeMap<TimerId, Time>,
     /// The number of timerfd IDs allocated so far.
     descriptors: u32,
 }
 
 impl Timers {
     pub(crate) fn get(&self, id: TimerId) -> Option<Timer> {
-        self.all.get(&id).copied()
+        self.by_id.get(&id).copied()
     }
 
     /// Stores the new state of a timer and schedules it.
     pub(crate) fn arm(&mut self, id: TimerId, timer: Timer, clocks: &Clocks) {
-        self.all.insert(id, timer);
-        match timer.due {
-            Some(due) => drop(self.at.insert(id, clocks.due(timer.node, due).at)),
-            None => drop(self.at.remove(&id)),
+        self.by_id.insert(id, timer);
+        if let Some(due) = timer.due {
+            self.wake_times.insert(id, clocks.due(timer.node, due).at);
+        } else {
+            self.wake_times.remove(&id);
         }
     }
 
     /// Returns the lowest POSIX timer ID that `process` is not using.
     pub(crate) fn free_posix_id(&self, process: ProcessId) -> Option<i32> {
-        (0..MAX_TIMERS).find(|number| !self.all.contains_key(&TimerId::Posix(process, *number)))
+        (0..MAX_TIMERS).find(|number| !self.by_id.contains_key(&TimerId::Posix(process, *number)))
     }
 
     /// Allocates the ID of a timerfd.
@@ -150,28 +157,32 @@ impl Timers {
 
     /// Records the process and file descriptor through which a timerfd can now be reached.
     pub(crate) fn move_to(&mut self, id: TimerId, process: ProcessId, fd: i32) {
-        if let Some(timer) = self.all.get_mut(&id) {
+        if let Some(timer) = self.by_id.get_mut(&id) {
             timer.notification = Notification::Readable { process, fd };
         }
     }
 
     /// Returns the earliest expiration on the nodes that `can_run` accepts.
     pub(crate) fn next(&self, can_run: impl Fn(usize) -> bool) -> Option<Time> {
-        let can_run = |id| self.all.get(id).is_some_and(|timer| can_run(timer.node));
-        self.at.iter().filter(|(id, _)| can_run(id)).map(|(_, at)| *at).min()
+        let can_expire = |id| self.by_id.get(id).is_some_and(|timer| can_run(timer.node));
+        self.wake_times.iter().filter(|(id, _)| can_expire(id)).map(|(_, at)| *at).min()
     }
 
     /// Expires and returns the due timers on the nodes that `can_run` accepts.
     pub(crate) fn expire(&mut self, now: Time, clocks: &Clocks, can_run: impl Fn(usize) -> bool) -> Vec<Expired> {
-        let due: Vec<_> = self.at.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
+        let due: Vec<_> = self.wake_times.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
         let mut expired = Vec::new();
         for id in due {
             let Some(mut timer) = self.get(id).filter(|timer| can_run(timer.node)) else { continue };
             let before = timer.expired;
             let has_expired = timer.count_expirations(clocks.time(timer.node, now));
             self.arm(id, timer, clocks);
-            let soonest = now + if has_expired { MIN_PERIOD } else { Duration::from_nanos(1) };
-            if let Some(at) = self.at.get_mut(&id) {
+
+            // Time must pass before the next wake-up. That also holds if the expiration had been counted already,
+            // because the program has read the timer since it was scheduled.
+            let min_delay = if has_expired { MIN_PERIOD } else { Duration::from_nanos(1) };
+            let soonest = now + min_delay;
+            if let Some(at) = self.wake_times.get_mut(&id) {
                 *at = soonest.max(*at);
             }
             if has_expired {
@@ -184,7 +195,7 @@ impl Timers {
     /// Records that a timer's signal is being sent, and discards the earlier expirations, whose number is `before`. The
     /// program ignored their signal, so they must not be reported as overruns.
     pub(crate) fn on_signal(&mut self, id: TimerId, before: u64) {
-        if let Some(timer) = self.all.get_mut(&id) {
+        if let Some(timer) = self.by_id.get_mut(&id) {
             timer.expired -= before;
         }
     }
@@ -192,7 +203,7 @@ impl Timers {
     /// Returns and resets a timer's expiration count, including the periods that have elapsed since it last fired.
     /// Returns zero if the timer has not fired.
     pub(crate) fn take(&mut self, id: TimerId, node_time: Time) -> u64 {
-        let Some(timer) = self.all.get_mut(&id) else { return 0 };
+        let Some(timer) = self.by_id.get_mut(&id) else { return 0 };
         if timer.expired > 0 {
             timer.count_expirations(node_time);
         }
@@ -201,23 +212,25 @@ impl Timers {
 
     /// Records that a process has accepted a POSIX timer's signal, and returns the overrun count.
     pub(crate) fn accept(&mut self, process: ProcessId, number: i32, node_time: Time) -> i32 {
-        let Some(timer) = self.all.get_mut(&TimerId::Posix(process, number)) else { return 0 };
+        let Some(timer) = self.by_id.get_mut(&TimerId::Posix(process, number)) else { return 0 };
         timer.count_expirations(node_time);
-        timer.overrun = i32::try_from(std::mem::take(&mut timer.expired).saturating_sub(1)).unwrap_or(i32::MAX);
+        let expirations = std::mem::take(&mut timer.expired);
+        // The signal itself stands for one expiration.
+        timer.overrun = i32::try_from(expirations.saturating_sub(1)).unwrap_or(i32::MAX);
         timer.overrun
     }
 
     /// Applies `moved` to the expirations of a node's absolute wall-clock timers, after that clock has jumped. The
     /// caller must then reschedule the node's timers.
     pub(crate) fn follow_wall_clock(&mut self, node: usize, moved: impl Fn(Time) -> Time) {
-        for timer in self.all.values_mut().filter(|timer| timer.follows_wall_clock && timer.node == node) {
+        for timer in self.by_id.values_mut().filter(|timer| timer.follows_wall_clock && timer.node == node) {
             timer.due = timer.due.map(&moved);
         }
     }
 
     /// Recomputes the true expiration times of a node's timers.
     pub(crate) fn reschedule(&mut self, node: usize, clocks: &Clocks) {
-        let timers: Vec<_> = self.all.iter().map(|(id, timer)| (*id, *timer)).collect();
+        let timers: Vec<_> = self.by_id.iter().map(|(id, timer)| (*id, *timer)).collect();
         for (id, timer) in timers.into_iter().filter(|(_, timer)| timer.node == node) {
             self.arm(id, timer, clocks);
         }
@@ -231,16 +244,16 @@ impl Timers {
 
     /// Deletes a process's POSIX timers, which do not survive `execve`.
     pub(crate) fn forget_posix(&mut self, process: ProcessId) {
-        let (first, last) = (TimerId::Posix(process, 0), TimerId::Posix(process, MAX_TIMERS));
-        let posix: Vec<_> = self.all.range(first..=last).map(|(id, _)| *id).collect();
+        let ids = TimerId::Posix(process, 0)..=TimerId::Posix(process, MAX_TIMERS);
+        let posix: Vec<_> = self.by_id.range(ids).map(|(id, _)| *id).collect();
         for id in posix {
             self.forget(id);
         }
     }
 
     pub(crate) fn forget(&mut self, id: TimerId) {
-        self.all.remove(&id);
-        self.at.remove(&id);
+        self.by_id.remove(&id);
+        self.wake_times.remove(&id);
     }
 }
 

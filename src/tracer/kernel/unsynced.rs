@@ -5,6 +5,7 @@
 //! earlier one is lost. The file ends with the last data that survives. A *reshape*, such as a truncation, goes through
 //! the file system's journal: if it is lost, so are all later changes to the file.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -88,7 +89,8 @@ pub(crate) fn size(bytes: u64) -> usize {
 
 /// Returns the common part of two ranges, unless it is empty.
 pub(crate) fn overlap(one: &Range<u64>, other: &Range<u64>) -> Option<Range<u64>> {
-    Some(one.start.max(other.start)..one.end.min(other.end)).filter(|common| !common.is_empty())
+    let common = one.start.max(other.start)..one.end.min(other.end);
+    if common.is_empty() { None } else { Some(common) }
 }
 
 /// Extends a range to whole pages.
@@ -123,9 +125,8 @@ impl Unsynced {
     pub(crate) fn write(&mut self, serial: Serial, range: &Range<u64>, former: &Pages, is_mapped: bool) {
         for page in whole_pages(range).step_by(size(PAGE)) {
             let overwritten = former.get(&page).cloned().unwrap_or_default();
-            if let Some(write) =
-                (Write { serial, range: page..page + PAGE, is_mapped, overwritten }).part(range.clone())
-            {
+            let whole_page = Write { serial, range: page..page + PAGE, is_mapped, overwritten };
+            if let Some(write) = whole_page.part(range.clone()) {
                 self.bytes += write.bytes();
                 self.writes.push_back(write);
             }
@@ -151,6 +152,7 @@ impl Unsynced {
     pub(crate) fn shrink_to(&mut self, limit: u64) -> bool {
         let is_needed = self.bytes > limit;
         while self.bytes > limit {
+            // Each pass syncs at least the older half of the writes and of the reshapes.
             let middle_write = self.writes.get(self.writes.len() / 2).map(|write| write.serial);
             let middle_reshape = self.reshapes.get(self.reshapes.len() / 2).map(|reshape| reshape.serial);
             self.sync(&(0..u64::MAX), middle_write.max(middle_reshape).expect("only records have a size"));
@@ -172,7 +174,9 @@ impl Unsynced {
             if write.serial > serial || overlap(&write.range, range).is_none() {
                 self.writes.push_back(write);
             } else {
-                self.writes.extend(write.part(0..range.start).into_iter().chain(write.part(range.end..u64::MAX)));
+                let before = write.part(0..range.start);
+                let after = write.part(range.end..u64::MAX);
+                self.writes.extend([before, after].into_iter().flatten());
             }
         }
     }
@@ -195,51 +199,92 @@ impl Unsynced {
     /// Returns whether the only unsynced write extends the file. By default, ext4 raises the length of a file only
     /// after it has stored the data, so a log that syncs after each append can end early, but has no gap.
     fn is_one_append(&self) -> bool {
-        let (first, last) = (self.writes.front(), self.writes.back());
-        first.zip(last).is_some_and(|(it, last)| it.serial == last.serial && it.range.start >= self.durable_length)
+        let (Some(first), Some(last)) = (self.writes.front(), self.writes.back()) else { return false };
+        first.serial == last.serial && first.range.start >= self.durable_length
     }
 
     /// Simulates a power failure. Returns the changes to undo, in that order, and the length that the file then gets.
     pub(crate) fn lose(mut self, rng: &mut ChaCha8Rng) -> (Vec<Lost>, u64) {
-        let mut lost = Vec::new();
-        // Most bugs show only if a truncation survives without the writes that follow it.
-        let count = self.reshapes.len();
-        let kept = if rng.random() { count } else { rng.random_range(0..=count) };
-        for reshape in self.reshapes.split_off(kept).into_iter().rev() {
-            let later = self.writes.split_off(self.writes.partition_point(|write| write.serial < reshape.serial));
-            lost.extend(later.into_iter().rev().map(Lost::Write).chain([Lost::Reshape(reshape)]));
-        }
-        self.keep_reshapes(kept);
+        let mut lost = self.lose_reshapes(rng);
 
-        // The writes of a queue reach the disk in order. Separate queues for many pages would rarely give a prefix.
-        let is_in_order = rng.random_ratio(1, 3) || self.is_one_append();
+        // The writes of a queue reach the disk in order. Usually each page has its own queue. That would rarely leave
+        // a prefix of all writes, so a third of the failures have a single queue.
+        let has_single_queue = rng.random_ratio(1, 3) || self.is_one_append();
         let mut queues = BTreeMap::<u64, Vec<Write>>::new();
         for write in self.writes {
-            queues.entry(if is_in_order { 0 } else { write.page() }).or_default().push(write);
+            let key = if has_single_queue { 0 } else { write.page() };
+            queues.entry(key).or_default().push(write);
         }
+
         let mut length = self.durable_length;
         for queue in queues.into_values() {
-            let writes: Vec<_> = queue.chunk_by(|one, next| one.serial == next.serial).collect();
-            // The queue stops at this offset of this write.
-            let stop = writes.get(rng.random_range(0..=writes.len())).map_or((Serial::MAX, 0), |parts| {
-                let (first, end) = (&parts[0], &parts[parts.len() - 1]);
-                let is_torn = is_in_order || rng.random();
-                let at = if is_torn { rng.random_range(first.range.start..end.range.end) } else { 0 };
-                // Little of a mapped page may have changed, so tearing it would usually keep the change.
-                let unit = if first.is_mapped { PAGE } else { SECTOR };
-                (first.serial, at / unit * unit)
-            });
+            let cutoff = WriteCutoff::choose(&queue, has_single_queue, rng);
             for write in queue.iter().rev() {
-                let end_of_kept = match write.serial.cmp(&stop.0) {
-                    std::cmp::Ordering::Less => u64::MAX,
-                    std::cmp::Ordering::Equal => stop.1,
-                    std::cmp::Ordering::Greater => 0,
-                };
-                length = length.max(overlap(&write.range, &(0..end_of_kept)).map_or(0, |kept| kept.end));
-                lost.extend(write.part(end_of_kept..u64::MAX).map(Lost::Write));
+                let lost_from = cutoff.first_lost_offset(write);
+                if let Some(kept) = overlap(&write.range, &(0..lost_from)) {
+                    length = length.max(kept.end);
+                }
+                if let Some(part) = write.part(lost_from..u64::MAX) {
+                    lost.push(Lost::Write(part));
+                }
             }
         }
         (lost, length)
+    }
+
+    /// Makes a random prefix of the reshapes durable. Removes and returns the other reshapes and the writes that follow
+    /// them, newest first.
+    fn lose_reshapes(&mut self, rng: &mut ChaCha8Rng) -> Vec<Lost> {
+        // Most bugs show only if a truncation survives without the writes that follow it.
+        let keeps_all: bool = rng.random();
+        let count = self.reshapes.len();
+        let kept = if keeps_all { count } else { rng.random_range(0..=count) };
+
+        let mut lost = Vec::new();
+        for reshape in self.reshapes.split_off(kept).into_iter().rev() {
+            let first_later = self.writes.partition_point(|write| write.serial < reshape.serial);
+            let later_writes = self.writes.split_off(first_later);
+            lost.extend(later_writes.into_iter().rev().map(Lost::Write));
+            lost.push(Lost::Reshape(reshape));
+        }
+        self.keep_reshapes(kept);
+        lost
+    }
+}
+
+/// The write at which a power failure stops a queue, and the file offset from which that write is lost.
+struct WriteCutoff {
+    serial: Serial,
+    offset: u64,
+}
+
+impl WriteCutoff {
+    const NOTHING_LOST: Self = Self { serial: Serial::MAX, offset: 0 };
+
+    /// Chooses a random write of the queue, or none. The write is torn at a random offset if `always_tears` is set, and
+    /// otherwise is either torn or lost entirely.
+    fn choose(queue: &[Write], always_tears: bool, rng: &mut ChaCha8Rng) -> Self {
+        // A write has one part for each page.
+        let writes: Vec<_> = queue.chunk_by(|one, next| one.serial == next.serial).collect();
+        let completed = rng.random_range(0..=writes.len());
+        let Some(parts) = writes.get(completed) else { return Self::NOTHING_LOST };
+        let first = &parts[0];
+        let last = &parts[parts.len() - 1];
+
+        let is_torn = always_tears || rng.random();
+        let offset = if is_torn { rng.random_range(first.range.start..last.range.end) } else { 0 };
+        // Little of a mapped page may have changed, so tearing it would usually keep the change.
+        let atomic_bytes = if first.is_mapped { PAGE } else { SECTOR };
+        Self { serial: first.serial, offset: offset - offset % atomic_bytes }
+    }
+
+    /// Returns the file offset from which a write of the queue is lost.
+    fn first_lost_offset(&self, write: &Write) -> u64 {
+        match write.serial.cmp(&self.serial) {
+            Ordering::Less => u64::MAX,
+            Ordering::Equal => self.offset,
+            Ordering::Greater => 0,
+        }
     }
 }
 
@@ -254,7 +299,8 @@ mod tests {
         let has_gap = |ends: &[u64], seed| {
             let (mut file, mut start) = (Unsynced::new(100), 100);
             for (serial, end) in (0..).zip(ends) {
-                file.write(serial, &(std::mem::replace(&mut start, *end)..*end), &Pages::new(), false);
+                file.write(serial, &(start..*end), &Pages::new(), false);
+                start = *end;
             }
             let (lost, length) = file.lose(&mut ChaCha8Rng::seed_from_u64(seed));
             lost.iter().any(|change| matches!(change, Lost::Write(write) if write.range.start < length))

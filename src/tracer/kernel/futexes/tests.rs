@@ -207,3 +207,27 @@ fn an_exiting_thread_releases_its_robust_locks_and_wakes_one_waiter_each() {
     assert_eq!(words, [OWNER_DIED | WAITERS, 77, OWNER_DIED | WAITERS], "another thread owns the second one");
     assert_eq!(futexes.release_robust(owned, LIST, &memory), [0; 0], "the locks are released only once");
 }
+
+#[test]
+fn wake_op_changes_the_second_word_and_compares_its_former_value() {
+    const SECOND: u64 = LOCK + 64;
+    // The hexadecimal digits of a code are the operation, the comparison, the operand and the comparand.
+    for (code, expected_word, expected_woken) in [
+        (0x0000_9006, 9, vec![0, 1]), // = 9, wake if == 6
+        (0x11ff_f006, 5, vec![0]),    // += -1, wake if != 6
+        (0xa200_4fff, 22, vec![0]),   // |= 1 << 4, wake if < -1
+        (0x3300_2006, 4, vec![0, 1]), // &= !2, wake if <= 6
+        (0x4400_3fff, 5, vec![0, 1]), // ^= 3, wake if > -1
+        (0x0500_0007, 0, vec![0]),    // = 0, wake if >= 7
+    ] {
+        let memory = FakeMemory::default();
+        let mut futexes = Futexes::default();
+        memory.swap(SECOND, 6);
+        call(&mut futexes, 0, [LOCK, operation(WAIT), 0, 0, 0, 0], &memory);
+        call(&mut futexes, 1, [SECOND, operation(WAIT), 6, 0, 0, 0], &memory);
+
+        let outcome = call(&mut futexes, 2, [LOCK, operation(WAKE_OP), 1, 1, SECOND, code], &memory);
+        assert_eq!(outcome, Some((count(expected_woken.len()), expected_woken)), "{code:#x}");
+        assert_eq!(memory.get(SECOND), expected_word, "{code:#x}");
+    }
+}
