@@ -27,27 +27,37 @@ impl Clock {
     /// Returns the local time at the true time `now`.
     #[must_use]
     pub fn at(&self, now: Time) -> Time {
-        self.local + scaled(now.since(self.since), self.rate, TRUE_RATE, false)
+        self.local + scaled(now.since(self.since), self.rate, TRUE_RATE, Rounding::Down)
     }
 
     /// Returns the earliest true time at which the clock reads `time`. `time` must not precede the last rate change.
     #[must_use]
     pub fn true_time_of(&self, time: Time) -> Time {
-        self.since + scaled(time.since(self.local), TRUE_RATE, self.rate, true)
+        self.since + scaled(time.since(self.local), TRUE_RATE, self.rate, Rounding::Up)
     }
 
     /// Sets the drift to `faster_ppm` parts per million, starting at `now`. The rate is clamped to stay positive.
     pub fn set_drift(&mut self, now: Time, faster_ppm: i32) {
-        (self.local, self.since) = (self.at(now), now);
+        self.local = self.at(now);
+        self.since = now;
         self.rate = TRUE_RATE.saturating_add_signed(faster_ppm.into()).max(1);
     }
 }
 
+#[derive(Clone, Copy)]
+enum Rounding {
+    Down,
+    Up,
+}
+
 /// Multiplies `duration` by a fraction and rounds to whole nanoseconds, saturating on overflow.
-fn scaled(duration: Duration, numerator: u64, denominator: u64, round_up: bool) -> Duration {
+fn scaled(duration: Duration, numerator: u64, denominator: u64, rounding: Rounding) -> Duration {
     let product = duration.as_nanos() * u128::from(numerator);
     let denominator = u128::from(denominator);
-    let nanos = if round_up { product.div_ceil(denominator) } else { product / denominator };
+    let nanos = match rounding {
+        Rounding::Down => product / denominator,
+        Rounding::Up => product.div_ceil(denominator),
+    };
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 

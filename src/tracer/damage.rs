@@ -3,9 +3,9 @@
 //! The damage depends only on its seed and on the names and contents of the files. Symbolic links are never followed,
 //! so no file outside the folder changes.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use chacha20::ChaCha8Rng;
@@ -21,67 +21,109 @@ const SHORT_TRUNCATION: u64 = 512;
 /// The number of bytes that are read at once in the search for the end of a file's data.
 const CHUNK: usize = 64 << 10;
 
+/// A file, link or folder in a node's folder.
+struct FolderEntry {
+    /// The path relative to the node's folder.
+    path: PathBuf,
+    status: Metadata,
+}
+
 /// Applies the damage below `root`. Returns a phrase that describes it, or `None` if there was nothing to damage.
 pub(crate) fn apply(damage: &Damage, root: &Path) -> io::Result<Option<String>> {
-    let all = entries(root)?;
-    let is_selected = |path: &Path| damage.path.as_ref().is_none_or(|selected| path.starts_with(selected));
-    let selected = all.iter().filter(|(path, _)| is_selected(path));
-    if damage.kind == DamageKind::Wipe {
-        return wipe(root, &selected.collect::<Vec<_>>());
-    }
+    let entries = entries(root)?;
+    let is_selected = |entry: &&FolderEntry| damage.path.as_ref().is_none_or(|path| entry.path.starts_with(path));
+    let mut targets: Vec<_> = entries.iter().filter(is_selected).collect();
+    let damage_file = match damage.kind {
+        DamageKind::Wipe => return wipe(root, &targets),
+        DamageKind::Truncate => truncate,
+        DamageKind::BitFlip => flip_bit,
+    };
+
     // A file that also has a name outside the folder may be a hard link to a file of the user.
-    let names = |file: &Metadata| all.iter().filter(|(_, it)| (it.dev(), it.ino()) == (file.dev(), file.ino())).count();
-    let is_own = |file: &Metadata| file.nlink() == 1 || file.nlink() == names(file) as u64;
-    let mut files: Vec<_> = selected.filter(|(_, status)| status.is_file() && is_own(status)).collect();
-    let rng = &mut ChaCha8Rng::seed_from_u64(damage.seed.into());
-    files.shuffle(rng);
-    for (path, status) in files {
-        let end = data_end(&File::open(root.join(path))?, status.len())?;
-        if end == 0 {
-            continue;
+    targets.retain(|entry| entry.status.is_file() && has_all_names_in(&entries, &entry.status));
+
+    // Damage one random file that has data.
+    let mut rng = ChaCha8Rng::seed_from_u64(damage.seed.into());
+    targets.shuffle(&mut rng);
+    for entry in targets {
+        let path = root.join(&entry.path);
+        let data_length = data_end(&File::open(&path)?, entry.status.len())?;
+        if data_length > 0 {
+            let file = open_for_damage(&path, &entry.status)?;
+            return damage_file(&file, entry, data_length, &mut rng).map(Some);
         }
-        let (file, name) = (open_for_damage(&root.join(path), status)?, path.display());
-        if damage.kind == DamageKind::Truncate {
-            let longest = if rng.random() { end.min(SHORT_TRUNCATION) } else { end };
-            let length = end - rng.random_range(1..=longest);
-            file.set_len(length)?;
-            return Ok(Some(format!("truncated {name} from {} to {length} bytes", status.len())));
-        }
-        let (offset, bit, mut byte) = (rng.random_range(0..end), rng.random_range(0..u8::BITS), [0]);
-        file.read_exact_at(&mut byte, offset)?;
-        file.write_all_at(&[byte[0] ^ (1 << bit)], offset)?;
-        return Ok(Some(format!("flipped bit {bit} of byte {offset} in {name}")));
     }
     Ok(None)
 }
 
+/// Returns whether all hard links to a file are among `entries`.
+fn has_all_names_in(entries: &[FolderEntry], file: &Metadata) -> bool {
+    let names = entries.iter().filter(|entry| entry.status.dev() == file.dev() && entry.status.ino() == file.ino());
+    file.nlink() == 1 || file.nlink() == names.count() as u64
+}
+
+/// Cuts a file off within its first `data_length` bytes, and describes the damage.
+fn truncate(file: &File, entry: &FolderEntry, data_length: u64, rng: &mut ChaCha8Rng) -> io::Result<String> {
+    let max_removed = if rng.random() { data_length.min(SHORT_TRUNCATION) } else { data_length };
+    let length = data_length - rng.random_range(1..=max_removed);
+    file.set_len(length)?;
+    Ok(format!("truncated {} from {} to {length} bytes", entry.path.display(), entry.status.len()))
+}
+
+/// Inverts one bit in a file's first `data_length` bytes, and describes the damage.
+fn flip_bit(file: &File, entry: &FolderEntry, data_length: u64, rng: &mut ChaCha8Rng) -> io::Result<String> {
+    let offset = rng.random_range(0..data_length);
+    let bit = rng.random_range(0..u8::BITS);
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, offset)?;
+    file.write_all_at(&[byte[0] ^ (1 << bit)], offset)?;
+    Ok(format!("flipped bit {bit} of byte {offset} in {}", entry.path.display()))
+}
+
 /// Lists everything below `root` by its relative path, sorted so that a folder precedes its contents.
-fn entries(root: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
+fn entries(root: &Path) -> io::Result<Vec<FolderEntry>> {
     let is_folder = fs::symlink_metadata(root).is_ok_and(|status| status.is_dir());
-    let (mut entries, mut folders) = (Vec::new(), Vec::from_iter(is_folder.then(PathBuf::new)));
-    while let Some(folder) = folders.pop() {
+    if !is_folder {
+        return Ok(Vec::new());
+    }
+
+    let mut entries = Vec::new();
+    let mut unread_folders = vec![PathBuf::new()];
+    while let Some(folder) = unread_folders.pop() {
         for entry in fs::read_dir(root.join(&folder))? {
             let entry = entry?;
-            let (path, status) = (folder.join(entry.file_name()), entry.metadata()?);
-            folders.extend(status.is_dir().then(|| path.clone()));
-            entries.push((path, status));
+            let path = folder.join(entry.file_name());
+            let status = entry.metadata()?;
+            if status.is_dir() {
+                unread_folders.push(path.clone());
+            }
+            entries.push(FolderEntry { path, status });
         }
     }
-    entries.sort_by(|(one, _), (other, _)| one.cmp(other));
+    entries.sort_by(|one, other| one.path.cmp(&other.path));
     Ok(entries)
 }
 
-fn wipe(root: &Path, entries: &[&(PathBuf, Metadata)]) -> io::Result<Option<String>> {
-    for (path, status) in entries.iter().rev() {
-        if status.is_dir() { fs::remove_dir(root.join(path)) } else { fs::remove_file(root.join(path)) }?;
+/// Removes the entries, in which each folder must precede its contents. Describes the damage, if there is any.
+fn wipe(root: &Path, entries: &[&FolderEntry]) -> io::Result<Option<String>> {
+    if entries.is_empty() {
+        return Ok(None);
     }
-    let files = entries.iter().filter(|(_, status)| !status.is_dir()).count();
-    Ok((!entries.is_empty()).then(|| format!("removed {files} file{}", if files == 1 { "" } else { "s" })))
+    for entry in entries.iter().rev() {
+        let path = root.join(&entry.path);
+        if entry.status.is_dir() {
+            fs::remove_dir(path)?;
+        } else {
+            fs::remove_file(path)?;
+        }
+    }
+    let files = entries.iter().filter(|entry| !entry.status.is_dir()).count();
+    Ok(Some(format!("removed {files} file{}", if files == 1 { "" } else { "s" })))
 }
 
 /// Opens a file for reading and writing, even if the node has made it read-only.
 fn open_for_damage(path: &Path, status: &Metadata) -> io::Result<File> {
-    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(status.mode() | 0o600))?;
+    fs::set_permissions(path, Permissions::from_mode(status.mode() | libc::S_IRUSR | libc::S_IWUSR))?;
     let file = File::options().read(true).write(true).open(path);
     fs::set_permissions(path, status.permissions())?;
     file
@@ -89,16 +131,21 @@ fn open_for_damage(path: &Path, status: &Metadata) -> io::Result<File> {
 
 /// Returns the length of a file without its trailing zeros. Databases allocate their logs in advance, and damage to the
 /// unused part would test nothing.
-fn data_end(file: &File, mut end: u64) -> io::Result<u64> {
-    let (zeros, mut buffer) = (vec![0; CHUNK], vec![0; CHUNK]);
+fn data_end(file: &File, file_length: u64) -> io::Result<u64> {
+    let zeros = vec![0; CHUNK];
+    let mut buffer = vec![0; CHUNK];
+    let mut end = file_length;
     while end > 0 {
         let length = usize::try_from(end).map_or(CHUNK, |end| end.min(CHUNK));
+        let start = end - length as u64;
         let chunk = &mut buffer[..length];
-        end -= length as u64;
-        file.read_exact_at(chunk, end)?;
+        file.read_exact_at(chunk, start)?;
+        // Comparing whole slices is faster than searching byte by byte.
         if *chunk != zeros[..length] {
-            return Ok(end + chunk.iter().rposition(|byte| *byte != 0).expect("a byte is not zero") as u64 + 1);
+            let trailing_zeros = chunk.iter().rev().take_while(|byte| **byte == 0).count();
+            return Ok(end - trailing_zeros as u64);
         }
+        end = start;
     }
     Ok(0)
 }

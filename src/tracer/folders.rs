@@ -32,9 +32,17 @@ pub(crate) fn borrowed(folder: &Path) -> PathBuf {
     folder.with_extension("borrowed")
 }
 
-/// Returns the paths of the borrowed file with this number, and of a symbolic link to the place where it belongs.
-pub(crate) fn borrowed_file(borrowed: &Path, number: usize) -> [PathBuf; 2] {
-    [number.to_string(), format!("{number}.origin")].map(|name| borrowed.join(name))
+/// A file of the user that a node has moved into a run.
+pub(crate) struct BorrowedFile {
+    /// The place where the file is kept during the run.
+    pub(crate) path: PathBuf,
+    /// A symbolic link to the place where the file belongs.
+    pub(crate) origin_link: PathBuf,
+}
+
+/// Returns the paths of the borrowed file with this number.
+pub(crate) fn borrowed_file(borrowed: &Path, number: usize) -> BorrowedFile {
+    BorrowedFile { path: borrowed.join(number.to_string()), origin_link: borrowed.join(format!("{number}.origin")) }
 }
 
 /// Puts back the user's files that nodes have moved into the run whose files are in `folder`. If the name of a file has
@@ -47,17 +55,20 @@ pub fn return_borrowed(folder: &Path) -> io::Result<()> {
     let borrowed = borrowed(folder);
     let files: Vec<_> = (0..usize::MAX)
         .map(|number| borrowed_file(&borrowed, number))
-        .take_while(|[_, origin]| origin.is_symlink())
+        .take_while(|file| file.origin_link.is_symlink())
         .collect();
+
     let mut result = Ok(());
     // A folder that was taken later must be back before the files that were taken out of it.
-    for [file, link] in files.iter().rev() {
-        let origin = fs::read_link(link)?;
-        match put_back(file, &origin) {
-            Ok(()) => fs::remove_file(link)?,
+    for BorrowedFile { path, origin_link } in files.iter().rev() {
+        let origin = fs::read_link(origin_link)?;
+        match put_back(path, &origin) {
+            Ok(()) => fs::remove_file(origin_link)?,
             Err(error) => {
-                let (origin, file) = (origin.display(), file.display());
-                result = Err(io::Error::other(format!("{origin} could not be put back, and is now {file}: {error}")));
+                // The remaining files are still put back.
+                let text =
+                    format!("{} could not be put back, and is now {}: {error}", origin.display(), path.display());
+                result = Err(io::Error::other(text));
             }
         }
     }
@@ -67,12 +78,16 @@ pub fn return_borrowed(folder: &Path) -> io::Result<()> {
     result
 }
 
+/// Moves a borrowed file to `origin`, or to the first free name `origin.kept-N`. Does nothing if it is back already.
 fn put_back(file: &Path, origin: &Path) -> io::Result<()> {
     let exists = |path: &Path| fs::symlink_metadata(path).is_ok();
     if !exists(file) {
         return Ok(());
     }
-    origin.parent().map_or(Ok(()), fs::create_dir_all)?;
+    if let Some(parent) = origin.parent() {
+        fs::create_dir_all(parent)?;
+    }
+
     let mut target = origin.as_os_str().to_owned();
     let mut number = 0;
     while exists(target.as_ref()) {

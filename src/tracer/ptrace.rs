@@ -21,6 +21,7 @@ mod disk;
 mod disk_syncs;
 mod disk_writes;
 mod disks;
+mod due_events;
 mod elf;
 mod events;
 mod file_calls;
@@ -289,7 +290,7 @@ enum Purpose {
 /// independent of the generators that the caller derives from the same seed.
 fn stream(seed: u64, purpose: Purpose, node: usize) -> ChaCha8Rng {
     let mut key = [purpose as u8; 32];
-    key[..8].copy_from_slice(&seed.to_le_bytes());
+    key[..size_of_val(&seed)].copy_from_slice(&seed.to_le_bytes());
     let mut rng = ChaCha8Rng::from_seed(key);
     rng.set_stream(node as u64);
     rng
@@ -372,31 +373,52 @@ impl Tracer {
     ///
     /// Fails if the run makes no progress, or if one of the tracer's own system calls fails.
     pub fn run(&mut self) -> io::Result<()> {
-        (self.preempted, self.last_polled) = (false, None);
+        self.preempted = false;
+        self.last_polled = None;
         loop {
-            while let Some(thread) = self.next_ready() {
-                self.run_thread(thread)?;
-                // A thread that never blocks may be busy-waiting for another thread that it has just made runnable.
-                let node = &mut self.nodes[self.threads[thread].node];
-                if self.preempted || node.yields >= YIELDS_BEFORE_RECHECK {
-                    node.yields = 0;
-                    self.recheck()?;
-                }
-                if self.preempted {
-                    return Ok(());
-                }
-            }
-            // A thread that was blocked on a full socket buffer runs before the others.
-            if self.exchange()? && (self.await_untracked()? || self.has_ready_threads()) {
-                continue;
-            }
-            if !self.recheck()? && !self.await_untracked()? && !self.detect_outside_kills()? {
-                for state in &mut self.nodes {
-                    (state.stops, state.busy_steps, state.yields) = (0, 0, 0);
-                }
+            let was_preempted = self.run_ready_threads()?;
+            if was_preempted {
                 return Ok(());
             }
+            if !self.wake_blocked_threads()? {
+                break;
+            }
         }
+
+        // All threads are blocked, so no node counts as busy anymore.
+        for state in &mut self.nodes {
+            state.stops = 0;
+            state.busy_steps = 0;
+            state.yields = 0;
+        }
+        Ok(())
+    }
+
+    /// Runs threads until none is ready, or until one is preempted. Returns whether one was preempted.
+    fn run_ready_threads(&mut self) -> io::Result<bool> {
+        while let Some(thread) = self.next_ready() {
+            self.run_thread(thread)?;
+            // A thread that never blocks may be busy-waiting for another thread that it has just made runnable.
+            let node = &mut self.nodes[self.threads[thread].node];
+            if self.preempted || node.yields >= YIELDS_BEFORE_RECHECK {
+                node.yields = 0;
+                self.recheck()?;
+            }
+            if self.preempted {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Tries the ways in which a thread can become ready at this instant, until one succeeds. Returns whether one did.
+    fn wake_blocked_threads(&mut self) -> io::Result<bool> {
+        // A thread that was blocked on a full socket buffer runs before the others.
+        let had_traffic = self.exchange()?;
+        if had_traffic && (self.await_untracked()? || self.has_ready_threads()) {
+            return Ok(true);
+        }
+        Ok(self.recheck()? || self.await_untracked()? || self.detect_outside_kills()?)
     }
 
     /// Picks a ready thread at random, setting aside the threads of paused nodes.
@@ -418,35 +440,43 @@ impl Tracer {
         self.schedule.has_ready_threads()
     }
 
+    /// Gives a ready thread its turn.
     fn run_thread(&mut self, thread: ThreadId) -> io::Result<()> {
-        let ThreadState::Ready(mut resume) = std::mem::replace(&mut self.threads[thread].state, ThreadState::Running)
-        else {
-            unreachable!("`next_ready` returns only ready threads");
-        };
+        let former_state = std::mem::replace(&mut self.threads[thread].state, ThreadState::Running);
+        let ThreadState::Ready(resume) = former_state else { unreachable!("`next_ready` returns only ready threads") };
+        // Another thread may have taken the event for which this one was woken.
         if !self.confirm_wake(thread)? {
             return Ok(());
         }
-        let state = &mut self.nodes[self.threads[thread].node];
-        state.wake_reason.add(WakeReason::Activity);
-        state.has_run = true;
-        self.count_work(self.threads[thread].node, Work::Turn);
+
+        let node = self.threads[thread].node;
+        self.nodes[node].wake_reason.add(WakeReason::Activity);
+        self.nodes[node].has_run = true;
+        self.count_work(node, Work::Turn);
         self.before_turn(thread)?;
-        if self.hold_skipped_call(thread, resume) {
+
+        let is_delayed = self.hold_skipped_call(thread, resume);
+        if is_delayed {
             return Ok(());
         }
         self.update_time_table(self.threads[thread].process)?;
+        self.run_until_turn_ends(thread, resume)
+    }
+
+    /// Resumes a thread and handles its stops, until it blocks, exits or is preempted.
+    fn run_until_turn_ends(&mut self, thread: ThreadId, mut resume: Resume) -> io::Result<()> {
         loop {
             self.nodes[self.threads[thread].node].disk.on_return(thread);
             self.resume(thread, resume)?;
             let Some(status) = self.wait_and_observe(thread)? else { return Ok(()) };
-            match self.on_stop(thread, status)? {
-                Some(next) if self.count_stop(thread)? => {
-                    self.make_ready(thread, next);
-                    return Ok(());
-                }
-                Some(next) => resume = next,
-                None => return Ok(()),
+            let Some(next) = self.on_stop(thread, status)? else { return Ok(()) };
+
+            let is_preempted = self.count_stop(thread)?;
+            if is_preempted {
+                self.make_ready(thread, next);
+                return Ok(());
             }
+            resume = next;
         }
     }
 
@@ -455,16 +485,18 @@ impl Tracer {
         let Thread { tid, entered, .. } = self.threads[thread];
         self.last_polled = None;
         self.begin_stderr_span(thread);
-        let stops_at_exit = self.log_resumption(thread, resume) || self.threads[thread].has_work_at_exit();
+        let is_in_logged_call = self.log_resumption(thread, resume);
+        let stops_at_exit = is_in_logged_call || self.threads[thread].has_work_at_exit();
         let until = if stops_at_exit { Until::CallEnd } else { Until::NextEvent };
-        let resumed = match resume {
-            Resume::Continue => system::resume(tid, until, 0),
-            Resume::Signal(signal) => system::resume(tid, until, signal),
-            Resume::Return(value) => {
-                entered.map_or(Ok(()), |call| call.skip(tid, value)).and_then(|()| system::resume(tid, until, 0))
-            }
-        };
-        resumed.or_else(ignore_no_such_thread)
+
+        if let Resume::Return(value) = resume
+            && let Some(call) = entered
+            && let Err(error) = call.skip(tid, value)
+        {
+            return ignore_no_such_thread(error);
+        }
+        let signal = if let Resume::Signal(signal) = resume { signal } else { 0 };
+        system::resume(tid, until, signal).or_else(ignore_no_such_thread)
     }
 
     /// Makes a thread ready. Returns the call in which it was parked, if any.
@@ -516,53 +548,6 @@ impl Tracer {
     /// Returns the current time on a node's local clock.
     fn node_time(&self, node: usize) -> Time {
         self.clocks.time(node, self.now)
-    }
-
-    /// Returns the time of the next event: a network event, the end of a system call's delay, or a timer or timeout on
-    /// a node that is not paused.
-    #[must_use]
-    pub fn next_due(&self) -> Option<Time> {
-        let paused = |node: usize| self.nodes[node].paused;
-        let dues = self.schedule.next(|thread| !paused(self.threads[thread].node));
-        let timers = self.timers.next(|node| !paused(node));
-        dues.into_iter().chain(timers).chain(self.network.next()).chain(self.schedule.next_release()).min()
-    }
-
-    /// Delivers the network traffic that is due. If there is none, ends the delays and fires the timers and timeouts
-    /// that are due.
-    ///
-    /// # Errors
-    ///
-    /// Fails if one of the tracer's own system calls fails.
-    pub fn wake_due(&mut self) -> io::Result<()> {
-        if self.exchange()? {
-            return Ok(());
-        }
-        self.schedule.release(self.now);
-        self.fire_timers()?;
-        for thread in self.schedule.due(self.now) {
-            if !self.nodes[self.threads[thread].node].paused {
-                self.expire(thread)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Recomputes a node's deadlines after its clock or lag has changed.
-    fn reschedule(&mut self, node: usize) {
-        self.timers.reschedule(node, &self.clocks);
-        for thread in self.threads_of(node) {
-            self.cancel_deadline(thread);
-            let ThreadState::Parked(Parked { due: Some(Deadline { node_time, .. }), .. }) = self.threads[thread].state
-            else {
-                continue;
-            };
-            let due = self.due(node, node_time);
-            if let ThreadState::Parked(parked) = &mut self.threads[thread].state {
-                parked.due = Some(due);
-            }
-            self.schedule.wait(thread, due.at);
-        }
     }
 
     /// Returns a node's live threads, grouped by process and in order of creation.

@@ -29,6 +29,9 @@ use crossings::HostFiles;
 const SHARED_MEMORY: &str = "/dev/shm";
 /// The mode of a folder in which every user can create files, like `/tmp`.
 const PUBLIC: u32 = 0o1777;
+/// The mode of a folder that only its owner can use, and of one that other users can also pass through.
+const OWNER_ONLY: u32 = 0o700;
+const TRAVERSABLE: u32 = 0o711;
 
 /// The private files of a run.
 pub(super) struct Sandbox {
@@ -54,9 +57,10 @@ impl Sandbox {
     /// replaced, because the program could then not be started.
     pub(super) fn create(folder: &Path, nodes: &[String], program: &Path) -> io::Result<Self> {
         // A program that root has started may switch to another user, who must still reach the folder.
-        let mode = if rustix::process::geteuid().is_root() { 0o711 } else { 0o700 };
+        let mode = if rustix::process::geteuid().is_root() { TRAVERSABLE } else { OWNER_ONLY };
         DirBuilder::new().mode(mode).create(folder)?;
         let host_files = HostFiles::new(folders::borrowed(folder));
+
         let folder = folder.canonicalize()?;
         let tree = folder.join(TREE);
         for path in [folder.join("overlay"), tree.join(WORK), tree.join(SYSTEM), tree.join(NODES), tree.join(MEMORY)] {
@@ -66,11 +70,16 @@ impl Sandbox {
             fs::set_permissions(path, Permissions::from_mode(PUBLIC))?;
         }
         overlay::create_mount_point(&tree)?;
+
+        // The folder `overlay` was created first, and has not changed since.
         let began = fs::metadata(folder.join("overlay")).map(|first| (first.mtime(), first.mtime_nsec()))?;
+        let tree_handle = File::open(&tree)?;
+        // Without namespaces, the tracer falls back to redirecting paths.
+        let namespaces = if has_mounts_in_tmp() { None } else { Namespaces::create(&folder).ok() };
         Ok(Self {
-            tree_handle: File::open(&tree)?,
             tree,
-            namespaces: (!has_mounts_in_tmp()).then(|| Namespaces::create(&folder).ok()).flatten(),
+            tree_handle,
+            namespaces,
             names: nodes.iter().map(|node| folders::file_name(node)).collect(),
             seals_memory: !program.starts_with(SHARED_MEMORY) && Path::new(SHARED_MEMORY).is_dir(),
             began,
@@ -105,17 +114,22 @@ impl Sandbox {
         fs::create_dir_all(self.for_tracer(&self.folder_of(node)))?;
         fs::create_dir_all(self.for_tracer(&memory))?;
         fs::set_permissions(self.for_tracer(&memory), Permissions::from_mode(PUBLIC))?;
-        let (work, memory) = (self.for_program(WORK.as_ref()), self.seals_memory.then(|| self.for_program(&memory)));
-        let enter = self.namespaces.as_ref().map(|namespaces| namespaces.enter(&work, memory.as_deref(), ipc));
+
+        let work = self.for_program(WORK.as_ref());
+        let dev_shm = if self.seals_memory { Some(self.for_program(&memory)) } else { None };
+        let enter = self.namespaces.as_ref().map(|namespaces| namespaces.enter(&work, dev_shm.as_deref(), ipc));
+
+        // An inherited `TMPDIR` is kept only if the overlay covers it.
         let is_sealed = |folder: &OsStr| self.has_namespaces() && Path::new(folder).starts_with(TMP);
         let replaces_tmpdir = std::env::var_os("TMPDIR").is_some_and(|folder| !is_sealed(&folder));
         Ok(move |command: &mut Command| {
             if replaces_tmpdir {
                 command.env("TMPDIR", TMP);
             }
-            match &enter {
-                Some(enter) => enter(command),
-                None => drop(command.current_dir(&work)),
+            if let Some(enter) = &enter {
+                enter(command);
+            } else {
+                command.current_dir(&work);
             }
         })
     }
@@ -133,43 +147,66 @@ impl Sandbox {
     /// Converts an absolute path, as a node or the kernel names it, to a private path. Returns `None` for a path on the
     /// host.
     pub(super) fn private(&self, node: usize, path: &Path) -> Option<PathBuf> {
-        if let Some(private) = path.strip_prefix(&self.tree).ok().filter(|_| !self.has_namespaces()) {
+        if !self.has_namespaces()
+            && let Ok(private) = path.strip_prefix(&self.tree)
+        {
             return Some(private.to_owned());
         }
-        if let Some(rest) = path.strip_prefix(SHARED_MEMORY).ok().filter(|_| self.seals_memory) {
+        if self.seals_memory
+            && let Ok(rest) = path.strip_prefix(SHARED_MEMORY)
+        {
             return Some(self.memory_of(node).join(rest));
         }
-        let private = path.strip_prefix(TMP).ok().filter(|_| !self.is_exposed(path))?;
-        let is_new = |first: &OsStr| self.is_written(first.as_ref()) || !exists(&Path::new(TMP).join(first));
-        (self.has_namespaces() || private.iter().next().is_some_and(is_new)).then(|| private.to_owned())
+
+        let private = path.strip_prefix(TMP).ok()?;
+        if self.is_exposed(path) {
+            return None;
+        }
+        if self.has_namespaces() {
+            return Some(private.to_owned());
+        }
+
+        // Without an overlay, an entry of `/tmp` that only the host has stays the host's, with everything below it.
+        let top_entry = Path::new(private.iter().next()?);
+        let is_only_on_host = !self.is_written(top_entry) && exists(&Path::new(TMP).join(top_entry));
+        if is_only_on_host { None } else { Some(private.to_owned()) }
     }
 
     /// Like [`Sandbox::private`], for a path that [`Sandbox::resolve`] has returned and that nothing redirects anymore.
     pub(super) fn private_of_resolved(&self, node: usize, path: &Path) -> Option<PathBuf> {
-        self.private(node, path).filter(|_| self.has_namespaces() || path.starts_with(&self.tree))
+        let private = self.private(node, path)?;
+        if self.has_namespaces() || path.starts_with(&self.tree) { Some(private) } else { None }
     }
 
     /// Returns the path under which a node knows a private file.
     pub(super) fn visible(&self, node: usize, private: &Path) -> PathBuf {
-        let in_memory = private.strip_prefix(self.memory_of(node));
-        let path = in_memory.map_or_else(|_| Path::new(TMP).join(private), |rest| Path::new(SHARED_MEMORY).join(rest));
+        let path = match private.strip_prefix(self.memory_of(node)) {
+            Ok(rest) => Path::new(SHARED_MEMORY).join(rest),
+            Err(_) => Path::new(TMP).join(private),
+        };
         path.components().collect()
     }
 
     /// Returns the path at which the kernel finds a private file on behalf of a program.
     pub(super) fn for_program(&self, private: &Path) -> PathBuf {
-        if self.has_namespaces() { Path::new(TMP) } else { &self.tree }.join(private)
+        let root = if self.has_namespaces() { Path::new(TMP) } else { &self.tree };
+        root.join(private)
     }
 
     /// Returns the path at which the tracer finds a private file.
     pub(super) fn for_tracer(&self, private: &Path) -> PathBuf {
-        self.namespaces.as_ref().map_or_else(|| self.tree.clone(), Namespaces::tmp).join(private)
+        match &self.namespaces {
+            Some(namespaces) => namespaces.tmp().join(private),
+            None => self.tree.join(private),
+        }
     }
 
     /// Returns the path to pass to the kernel in place of the absolute path `path`, if that has to be redirected.
     pub(super) fn redirected(&self, node: usize, path: &Path) -> Option<PathBuf> {
-        let is_needed = !self.has_namespaces() && !path.starts_with(&self.tree);
-        is_needed.then(|| self.private(node, path)).flatten().map(|private| self.for_program(&private))
+        if self.has_namespaces() || path.starts_with(&self.tree) {
+            return None;
+        }
+        self.private(node, path).map(|private| self.for_program(&private))
     }
 
     /// Returns whether the run has created or changed a private file, as opposed to seeing the host's.

@@ -32,17 +32,23 @@ const REGISTER_REQUESTS: Option<(Request, Request)> = None;
 
 /// The number of hardware breakpoints that the tracer can use. It uses none on ARM64.
 pub(super) const HARDWARE_BREAKPOINTS: usize = if cfg!(target_arch = "x86_64") { 4 } else { 0 };
-/// The offset of the debug registers for `PTRACE_POKEUSER` on x86-64.
+/// The offset of `u_debugreg` in `struct user`, for `PTRACE_POKEUSER` on x86-64.
 const DEBUG_REGISTERS: usize = 848;
+const SIGINFO_BYTES: usize = size_of::<libc::siginfo_t>();
+
+/// The position of the ptrace event in a wait status.
+const EVENT_SHIFT: u32 = 16;
+/// The bit that `PTRACE_O_TRACESYSGOOD` adds to the signal of a stop at a system call.
+const SYSCALL_STOP_BIT: c_int = 0x80;
 
 /// The wait status of a thread that has received `SIGSTOP`.
-pub(super) const INTERRUPTED: c_int = libc::SIGSTOP << 8 | 0x7f;
+pub(super) const INTERRUPTED: c_int = libc::W_STOPCODE(libc::SIGSTOP);
 /// The wait status after a single step or a breakpoint.
-pub(super) const STEPPED: c_int = libc::SIGTRAP << 8 | 0x7f;
+pub(super) const STEPPED: c_int = libc::W_STOPCODE(libc::SIGTRAP);
 /// The wait status at the entry of a trapped system call.
-pub(super) const TRAPPED: c_int = libc::PTRACE_EVENT_SECCOMP << 16 | STEPPED;
+pub(super) const TRAPPED: c_int = libc::PTRACE_EVENT_SECCOMP << EVENT_SHIFT | STEPPED;
 /// The wait status at the exit of a system call, under `PTRACE_O_TRACESYSGOOD`.
-pub(super) const EXIT_STOP: c_int = 0x80 << 8 | STEPPED;
+pub(super) const EXIT_STOP: c_int = libc::W_STOPCODE(libc::SIGTRAP | SYSCALL_STOP_BIT);
 
 /// The result of [`wait`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,8 +109,11 @@ fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
         match check(c_long::from(libc::prctl(PR_SET_TSC, PR_TSC_SIGSEGV))) {
             // On ARM64, trapping the cycle counter requires Linux 6.12 or later.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
-            set => drop(set?),
+            Err(error) => return Err(error),
+            Ok(_) => {}
         }
+
+        // An ordinary user needs this to install a filter.
         check(c_long::from(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)))?;
         let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
         check(libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program))?;
@@ -138,10 +147,17 @@ type Request = libc::c_uint;
 pub(super) fn user_time(pid: pid_t) -> Option<std::time::Duration> {
     /// The low bits of a process's clock ID that select its user time (`CPUCLOCK_VIRT` in the kernel).
     const USER_TIME: libc::clockid_t = 1;
+    /// The position of the inverted PID in that ID (`make_process_cpuclock` in the kernel).
+    const PID_SHIFT: u32 = 3;
+
+    let clock = (!pid << PID_SHIFT) | USER_TIME;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the kernel writes one `timespec` to `time`.
-    let result = unsafe { libc::clock_gettime(!pid << 3 | USER_TIME, &raw mut time) };
-    (result == 0).then_some(std::time::Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
+    let result = unsafe { libc::clock_gettime(clock, &raw mut time) };
+    if result != 0 {
+        return None;
+    }
+    Some(std::time::Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
 }
 
 /// Makes a ptrace request whose data is an integer.
@@ -200,18 +216,22 @@ pub(super) fn set_registers_of(set: usize, tid: pid_t, registers: &[u64]) -> io:
 
 /// Sets hardware breakpoints in a stopped thread at the first [`HARDWARE_BREAKPOINTS`] of `addresses`.
 pub(super) fn set_hardware_breakpoints(tid: pid_t, addresses: &[u64]) -> io::Result<()> {
-    /// DR7, in which every second bit enables one breakpoint.
+    /// DR7, which has a local and a global enable bit for each breakpoint.
     const CONTROL: usize = 7;
-    let (first, count) = (DEBUG_REGISTERS, HARDWARE_BREAKPOINTS);
-    // SAFETY: the address is an offset into the thread's user area, and the data is an integer.
-    let set =
-        |register: usize, value: u64| unsafe { libc::ptrace(libc::PTRACE_POKEUSER, tid, first + 8 * register, value) };
+    const ENABLE_BITS: usize = 2;
+
     let mut enabled = 0;
-    for (register, address) in addresses.iter().take(count).enumerate() {
-        check(set(register, *address))?;
-        enabled |= 1 << (2 * register);
+    for (register, address) in addresses.iter().take(HARDWARE_BREAKPOINTS).enumerate() {
+        set_debug_register(tid, register, *address)?;
+        enabled |= 1 << (ENABLE_BITS * register);
     }
-    check(set(CONTROL, enabled)).map(drop)
+    set_debug_register(tid, CONTROL, enabled)
+}
+
+fn set_debug_register(tid: pid_t, register: usize, value: u64) -> io::Result<()> {
+    let offset = DEBUG_REGISTERS + register * size_of::<u64>();
+    // SAFETY: the address is an offset into the thread's user area, and the data is an integer.
+    check(unsafe { libc::ptrace(libc::PTRACE_POKEUSER, tid, offset, value) }).map(drop)
 }
 
 /// Returns the message of the current ptrace event: a TID or an exit status.
@@ -315,21 +335,26 @@ pub fn unblock_sigchld_on_spawn(command: &mut Command) {
 }
 
 /// Returns the `siginfo_t` of the signal that is about to be delivered to a stopped thread.
-pub(super) fn signal_info(tid: pid_t) -> io::Result<[u8; 128]> {
-    let mut info = [0_u8; 128];
+pub(super) fn signal_info(tid: pid_t) -> io::Result<[u8; SIGINFO_BYTES]> {
+    let mut info = [0_u8; SIGINFO_BYTES];
     // SAFETY: the buffer has the size of a `siginfo_t`, and the kernel does not require it to be aligned.
     check(unsafe { libc::ptrace(libc::PTRACE_GETSIGINFO, tid, 0_usize, info.as_mut_ptr()) })?;
     Ok(info)
 }
 
 /// Replaces the `siginfo_t` of the signal that is about to be delivered to a stopped thread.
-pub(super) fn set_signal_info(tid: pid_t, info: &[u8; 128]) -> io::Result<()> {
+pub(super) fn set_signal_info(tid: pid_t, info: &[u8; SIGINFO_BYTES]) -> io::Result<()> {
     // SAFETY: the buffer has the size of a `siginfo_t`, and the kernel does not require it to be aligned.
     check(unsafe { libc::ptrace(libc::PTRACE_SETSIGINFO, tid, 0_usize, info.as_ptr()) }).map(drop)
 }
 
 /// Sends a signal with the given `siginfo_t` to a process or to one of its threads.
-pub(super) fn send_signal(pid: pid_t, thread: Option<pid_t>, signal: c_int, info: &[u8; 128]) -> io::Result<()> {
+pub(super) fn send_signal(
+    pid: pid_t,
+    thread: Option<pid_t>,
+    signal: c_int,
+    info: &[u8; SIGINFO_BYTES],
+) -> io::Result<()> {
     let info = info.as_ptr();
     // SAFETY: the buffer has the size of a `siginfo_t`, and the kernel does not require it to be aligned.
     let sent = match thread {
@@ -341,7 +366,8 @@ pub(super) fn send_signal(pid: pid_t, thread: Option<pid_t>, signal: c_int, info
 
 /// Returns the address of a thread's robust futex list, or 0 if it has none.
 pub(super) fn robust_list(tid: pid_t) -> io::Result<u64> {
-    let (mut list, mut size) = (0_u64, 0_usize);
+    let mut list = 0_u64;
+    let mut size = 0_usize;
     // SAFETY: the kernel writes a pointer and a size.
     check(unsafe { libc::syscall(libc::SYS_get_robust_list, tid, &raw mut list, &raw mut size) })?;
     Ok(list)
@@ -352,7 +378,8 @@ pub(super) fn robust_list(tid: pid_t) -> io::Result<u64> {
 pub(super) fn peer_pid(socket: &OwnedFd) -> io::Result<pid_t> {
     let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
     let mut length = size_of_val(&peer) as libc::socklen_t;
-    let (fd, value) = (socket.as_raw_fd(), (&raw mut peer).cast());
+    let fd = socket.as_raw_fd();
+    let value = (&raw mut peer).cast();
     // SAFETY: the kernel writes at most `length` bytes to `peer`.
     check(unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_PEERCRED, value, &raw mut length) }.into())?;
     Ok(peer.pid)

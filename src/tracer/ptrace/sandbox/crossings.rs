@@ -16,8 +16,8 @@ use std::time::SystemTime;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-use super::{Sandbox, exists};
-use crate::folders::{self, MEMORY, SYSTEM, TMP};
+use super::{OWNER_ONLY, Sandbox, exists};
+use crate::folders::{self, BorrowedFile, MEMORY, SYSTEM, TMP};
 
 /// The place of a file.
 #[derive(Debug, Clone, Copy)]
@@ -35,17 +35,25 @@ pub(in crate::ptrace) enum Crossing {
     Rename(RenameFlags),
 }
 
+/// A name that is used only once, through which a file passes between the run and the host.
+struct StagedName {
+    /// The path as the overlay sees it.
+    in_overlay: PathBuf,
+    /// The path of the same file as the host sees it.
+    on_host: PathBuf,
+}
+
 /// Identifies a file. The time of its creation tells it from a later file with the same inode number.
 type Identity = (u64, u64, Option<SystemTime>);
 
-fn identity(found: &Metadata) -> Identity {
-    (found.dev(), found.ino(), found.created().ok())
+fn identity(status: &Metadata) -> Identity {
+    (status.dev(), status.ino(), status.created().ok())
 }
 
 /// The host's files that a run has borrowed, changed or linked.
 pub(super) struct HostFiles {
-    /// The folder for borrowed files, and their number.
-    borrowed: (PathBuf, usize),
+    borrowed_folder: PathBuf,
+    borrowed_count: usize,
     /// The files that the run has opened for writing or created, and whether it has created them.
     changed: HashMap<Identity, bool>,
     /// The host's path of each file that also has a private name.
@@ -53,57 +61,75 @@ pub(super) struct HostFiles {
 }
 
 impl HostFiles {
-    pub(super) fn new(borrowed: PathBuf) -> Self {
-        Self { borrowed: (borrowed, 0), changed: HashMap::new(), linked: HashMap::new() }
+    pub(super) fn new(borrowed_folder: PathBuf) -> Self {
+        Self { borrowed_folder, borrowed_count: 0, changed: HashMap::new(), linked: HashMap::new() }
     }
 
     /// Returns whether the run has created a file, or a folder and everything in it.
     fn is_created(&self, path: &Path) -> bool {
-        let Ok(found) = fs::symlink_metadata(path) else { return false };
+        let Ok(status) = fs::symlink_metadata(path) else { return false };
         let is_created = |entry: io::Result<fs::DirEntry>| entry.is_ok_and(|entry| self.is_created(&entry.path()));
-        self.changed.get(&identity(&found)) == Some(&true)
-            && (!found.is_dir() || fs::read_dir(path).is_ok_and(|mut entries| entries.all(is_created)))
+        self.changed.get(&identity(&status)) == Some(&true)
+            && (!status.is_dir() || fs::read_dir(path).is_ok_and(|mut entries| entries.all(is_created)))
+    }
+
+    /// Moves a file of the user to the borrowed files, and returns its new path.
+    fn borrow_file(&mut self, host: &Path) -> io::Result<PathBuf> {
+        if self.borrowed_count == 0 {
+            DirBuilder::new().mode(OWNER_ONLY).create(&self.borrowed_folder)?;
+        }
+        // The link comes first, so that no borrowed file is ever without its origin.
+        let BorrowedFile { path, origin_link } = folders::borrowed_file(&self.borrowed_folder, self.borrowed_count);
+        symlink(host, origin_link)?;
+        self.borrowed_count += 1;
+        fs::rename(host, &path)?;
+        Ok(path)
     }
 
     /// Copies a borrowed file or folder that belongs at `origin`. A file that a program may have open for writing gets
     /// a hard link instead, and so does a file that cannot be copied.
     fn copy_tree(&mut self, from: &Path, to: &Path, origin: &Path) -> io::Result<()> {
-        let found = fs::symlink_metadata(from)?;
-        if found.is_dir() {
+        let status = fs::symlink_metadata(from)?;
+        if status.is_dir() {
             fs::create_dir(to)?;
             for entry in fs::read_dir(from)? {
                 let name = entry?.file_name();
                 self.copy_tree(&from.join(&name), &to.join(&name), &origin.join(&name))?;
             }
-            lchown(to, Some(found.uid()), Some(found.gid())).ok();
-            return fs::set_permissions(to, found.permissions());
+            lchown(to, Some(status.uid()), Some(status.gid())).ok();
+            return fs::set_permissions(to, status.permissions());
         }
-        if !self.changed.contains_key(&identity(&found)) && copy_file(from, to).is_ok() {
+
+        let may_be_open = self.changed.contains_key(&identity(&status));
+        if !may_be_open && copy_file(from, to).is_ok() {
             // Only root may do this, and only root's programs may have switched to that user.
             if rustix::process::geteuid().is_root() {
-                lchown(to, Some(found.uid()), Some(found.gid())).ok();
+                lchown(to, Some(status.uid()), Some(status.gid())).ok();
             }
             return Ok(());
         }
+
+        // A failed copy may have left a file behind.
         fs::remove_file(to).ok();
-        self.linked.insert(identity(&found), origin.to_owned());
+        self.linked.insert(identity(&status), origin.to_owned());
         fs::hard_link(from, to)
     }
 }
 
 /// Copies a symbolic link, or a regular file with its permissions and its modification time.
 pub(super) fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
-    let found = fs::symlink_metadata(from)?;
-    if found.is_symlink() {
+    let status = fs::symlink_metadata(from)?;
+    if status.is_symlink() {
         return symlink(fs::read_link(from)?, to);
     }
-    if !found.is_file() {
+    if !status.is_file() {
         return Err(io::ErrorKind::Unsupported.into());
     }
-    let (mut original, mut copy) = (File::open(from)?, File::create_new(to)?);
+    let mut original = File::open(from)?;
+    let mut copy = File::create_new(to)?;
     io::copy(&mut original, &mut copy)?;
-    copy.set_modified(found.modified()?)?;
-    copy.set_permissions(found.permissions())
+    copy.set_modified(status.modified()?)?;
+    copy.set_permissions(status.permissions())
 }
 
 fn rename(from: &Path, to: &Path, flags: RenameFlags) -> io::Result<()> {
@@ -113,39 +139,48 @@ fn rename(from: &Path, to: &Path, flags: RenameFlags) -> io::Result<()> {
 impl Sandbox {
     /// Records that the run has created a file of the host, or has opened one for writing.
     pub(in crate::ptrace) fn record_host_change(&mut self, path: &Path, is_new: bool) {
-        if let Ok(found) = fs::symlink_metadata(path) {
-            self.host_files.changed.entry(identity(&found)).or_insert(is_new);
+        if let Ok(status) = fs::symlink_metadata(path) {
+            self.host_files.changed.entry(identity(&status)).or_insert(is_new);
         }
     }
 
     /// Returns the host's path of a private file that is a hard link to a file of the host.
     pub(in crate::ptrace) fn linked_host_path(&self, private: &Path) -> Option<PathBuf> {
-        let linked = Some(&self.host_files.linked).filter(|linked| !linked.is_empty())?;
-        linked.get(&identity(&fs::symlink_metadata(self.tree.join(private)).ok()?)).cloned()
+        if self.host_files.linked.is_empty() {
+            return None;
+        }
+        let status = fs::symlink_metadata(self.tree.join(private)).ok()?;
+        self.host_files.linked.get(&identity(&status)).cloned()
     }
 
     /// Records that a linked file is about to lose its last name on the host.
     pub(in crate::ptrace) fn forget_link(&mut self, path: &Path) {
-        if let Ok(found) = fs::symlink_metadata(path) {
-            self.host_files.linked.remove(&identity(&found));
+        if let Ok(status) = fs::symlink_metadata(path) {
+            self.host_files.linked.remove(&identity(&status));
         }
     }
 
     /// Returns whether the tracer has to carry out a call from one place to another, in place of the kernel.
     pub(in crate::ptrace) fn must_cross(&self, from: Place<'_>, to: Place<'_>) -> bool {
-        let path = |place| match place {
-            Place::Private(private) => self.for_tracer(private),
-            Place::Host(path) => path.to_owned(),
-        };
         let crosses = match (from, to) {
             (Place::Private(_), Place::Private(_)) => false,
             (Place::Host(from), Place::Host(to)) => self.is_exposed(from) != self.is_exposed(to),
             // The kernel refuses to leave a node's `/dev/shm`, as it does on the host.
             (Place::Private(private), Place::Host(_)) | (Place::Host(_), Place::Private(private)) => {
-                !(self.has_namespaces() && private.starts_with(MEMORY) || Path::new(SYSTEM).starts_with(private))
+                let is_in_dev_shm = self.has_namespaces() && private.starts_with(MEMORY);
+                let contains_tracer_files = Path::new(SYSTEM).starts_with(private);
+                !is_in_dev_shm && !contains_tracer_files
             }
         };
-        crosses && exists(&path(from))
+        if !crosses {
+            return false;
+        }
+
+        // The kernel reports a missing file itself.
+        match from {
+            Place::Private(private) => exists(&self.for_tracer(private)),
+            Place::Host(path) => exists(path),
+        }
     }
 
     /// Returns whether a file of the host is on the file system of `/tmp`, whereas the run's files are not.
@@ -160,48 +195,84 @@ impl Sandbox {
     ///
     /// Fails with the error that the program's call should have. Nothing has changed in that case.
     pub(in crate::ptrace) fn cross(&mut self, call: Crossing, from: Place<'_>, to: Place<'_>) -> io::Result<bool> {
-        let (private, host, is_inward) = match (from, to, call) {
-            (Place::Host(from), Place::Host(to), Crossing::Link) => return fs::hard_link(from, to).map(|()| false),
-            (Place::Host(from), Place::Host(to), Crossing::Rename(flags)) => {
-                return rename(from, to, flags).map(|()| false);
+        use Crossing::{Link, Rename};
+        use Place::{Host, Private};
+
+        match (call, from, to) {
+            // Only a rename that moves a file of the host into the run can borrow it.
+            (Rename(flags), Host(host), Private(private)) => return self.move_in(host, private, flags),
+            (Rename(flags), Private(private), Host(host)) if flags.contains(RenameFlags::EXCHANGE) => {
+                return self.move_in(host, private, flags);
             }
-            (Place::Host(host), Place::Private(private), _) => (self.for_tracer(private), host, true),
-            (Place::Private(private), Place::Host(host), _) => (self.for_tracer(private), host, false),
-            (Place::Private(_), Place::Private(_), _) => unreachable!("the kernel renames within the run's files"),
-        };
-        if fs::metadata(host.parent().unwrap_or(host))?.dev() != device(&self.tree).unwrap_or_default() {
-            return Err(Errno::XDEV.into());
-        }
-        // The same file, as the overlay sees it and as the host sees it.
-        let name = self.new_system_path();
-        let (inner, outer) = (self.for_tracer(&name), self.tree.join(&name));
-        match call {
-            Crossing::Link if is_inward => {
-                fs::hard_link(host, &outer)?;
-                self.host_files.linked.insert(identity(&fs::symlink_metadata(host)?), host.to_owned());
-                rename(&inner, &private, RenameFlags::NOREPLACE).inspect_err(|_| drop(fs::remove_file(&inner)))?;
-            }
-            Crossing::Link => {
-                fs::hard_link(&private, &inner)?;
-                let linked = fs::hard_link(&outer, host);
-                fs::remove_file(&inner).and(linked)?;
-                self.record_host_change(host, true);
-            }
-            Crossing::Rename(flags) if is_inward || flags.contains(RenameFlags::EXCHANGE) => {
-                let is_borrowed = self.take(host, &outer, || rename(&inner, &private, flags))?;
-                if flags.contains(RenameFlags::EXCHANGE) {
-                    fs::rename(&outer, host)?;
-                    self.record_host_change(host, true);
-                }
-                return Ok(is_borrowed);
-            }
-            Crossing::Rename(flags) => {
-                fs::rename(&private, &inner)?;
-                rename(&outer, host, flags).inspect_err(|_| drop(fs::rename(&inner, &private)))?;
-                self.record_host_change(host, true);
-            }
+
+            (Rename(flags), Private(private), Host(host)) => self.move_out(private, host, flags)?,
+            (Rename(flags), Host(from), Host(to)) => rename(from, to, flags)?,
+            (Link, Host(host), Private(private)) => self.link_in(host, private)?,
+            (Link, Private(private), Host(host)) => self.link_out(private, host)?,
+            (Link, Host(from), Host(to)) => fs::hard_link(from, to)?,
+            (_, Private(_), Private(_)) => unreachable!("the kernel renames within the run's files"),
         }
         Ok(false)
+    }
+
+    /// Returns a new name for a file on its way to or from `host`. Fails if `host` is on another file system.
+    fn stage(&mut self, host: &Path) -> io::Result<StagedName> {
+        let host_device = fs::metadata(host.parent().unwrap_or(host))?.dev();
+        if host_device != device(&self.tree).unwrap_or_default() {
+            return Err(Errno::XDEV.into());
+        }
+        let name = self.new_system_path();
+        Ok(StagedName { in_overlay: self.for_tracer(&name), on_host: self.tree.join(&name) })
+    }
+
+    /// Gives a file of the host a private name too.
+    fn link_in(&mut self, host: &Path, private: &Path) -> io::Result<()> {
+        let staged = self.stage(host)?;
+        fs::hard_link(host, &staged.on_host)?;
+        self.host_files.linked.insert(identity(&fs::symlink_metadata(host)?), host.to_owned());
+        let renamed = rename(&staged.in_overlay, &self.for_tracer(private), RenameFlags::NOREPLACE);
+        if renamed.is_err() {
+            fs::remove_file(&staged.in_overlay).ok();
+        }
+        renamed
+    }
+
+    /// Gives a private file a name on the host too.
+    fn link_out(&mut self, private: &Path, host: &Path) -> io::Result<()> {
+        let staged = self.stage(host)?;
+        fs::hard_link(self.for_tracer(private), &staged.in_overlay)?;
+        let linked = fs::hard_link(&staged.on_host, host);
+        // The staged name is removed even if the link has failed.
+        fs::remove_file(&staged.in_overlay)?;
+        linked?;
+        self.record_host_change(host, true);
+        Ok(())
+    }
+
+    /// Moves a file of the host to a private path, or exchanges the two. Returns whether the file was borrowed.
+    fn move_in(&mut self, host: &Path, private: &Path, flags: RenameFlags) -> io::Result<bool> {
+        let staged = self.stage(host)?;
+        let target = self.for_tracer(private);
+        let is_borrowed = self.take(host, &staged.on_host, || rename(&staged.in_overlay, &target, flags))?;
+        if flags.contains(RenameFlags::EXCHANGE) {
+            // The staged name now holds the file that was private.
+            fs::rename(&staged.on_host, host)?;
+            self.record_host_change(host, true);
+        }
+        Ok(is_borrowed)
+    }
+
+    /// Moves a private file to the host. If that fails, the file is put back.
+    fn move_out(&mut self, private: &Path, host: &Path, flags: RenameFlags) -> io::Result<()> {
+        let staged = self.stage(host)?;
+        let source = self.for_tracer(private);
+        fs::rename(&source, &staged.in_overlay)?;
+        if let Err(error) = rename(&staged.on_host, host, flags) {
+            fs::rename(&staged.in_overlay, &source).ok();
+            return Err(error);
+        }
+        self.record_host_change(host, true);
+        Ok(())
     }
 
     /// Moves a file of the host to `staged`, and calls `finish`. If that fails, the file is put back at once. Returns
@@ -210,21 +281,23 @@ impl Sandbox {
         let files = &mut self.host_files;
         if files.is_created(host) {
             fs::rename(host, staged)?;
-            return finish().inspect_err(|_| drop(fs::rename(staged, host))).map(|()| false);
+            if let Err(error) = finish() {
+                fs::rename(staged, host).ok();
+                return Err(error);
+            }
+            return Ok(false);
         }
-        let (folder, count) = &mut files.borrowed;
-        if *count == 0 {
-            DirBuilder::new().mode(0o700).create(&folder)?;
+
+        // The run's files are removed in the end, so the run gets only a copy of a file of the user.
+        let original = files.borrow_file(host)?;
+        if let Err(error) = files.copy_tree(&original, staged, host).and_then(|()| finish()) {
+            fs::rename(&original, host).ok();
+            return Err(error);
         }
-        let [original, origin] = folders::borrowed_file(folder, *count);
-        symlink(host, origin)?;
-        *count += 1;
-        fs::rename(host, &original)?;
-        let finished = files.copy_tree(&original, staged, host).and_then(|()| finish());
-        finished.inspect_err(|_| drop(fs::rename(&original, host))).map(|()| true)
+        Ok(true)
     }
 }
 
 fn device(path: &Path) -> Option<u64> {
-    fs::metadata(path).ok().map(|found| found.dev())
+    fs::metadata(path).ok().map(|status| status.dev())
 }

@@ -23,9 +23,13 @@ impl Sandbox {
         path: &Path,
         follows: bool,
     ) -> PathBuf {
-        let start =
-            folder.strip_prefix(host_tmp()).map_or_else(|_| folder.to_owned(), |rest| Path::new(TMP).join(rest));
+        // Programs know the host's `/tmp` as `/tmp` too, so its mount point is treated as a link.
+        let start = match folder.strip_prefix(host_tmp()) {
+            Ok(rest) => Path::new(TMP).join(rest),
+            Err(_) => folder.to_owned(),
+        };
         follow(start, path, follows, |path| {
+            // Reading these links would give the PID of the tracer.
             if path == Path::new("/proc/self") || path == Path::new("/proc/thread-self") {
                 return Some(pid.to_string().into());
             }
@@ -40,29 +44,37 @@ impl Sandbox {
     }
 }
 
-/// Walks along `path` from the folder `start`, which has no links. `target_of` returns the target of a link.
+/// Walks along `path` from the folder `start`, which has no links. `target_of` returns the target of a link. A link at
+/// the end is followed only if `follows` is set.
 fn follow(start: PathBuf, path: &Path, follows: bool, target_of: impl Fn(&Path) -> Option<PathBuf>) -> PathBuf {
-    let names = |path: &Path| -> Vec<OsString> {
-        let names = path.components().filter(|name| *name != Component::CurDir);
-        names.rev().map(|name| name.as_os_str().to_owned()).collect()
-    };
-    let (mut reached, mut pending, mut links) = (start, names(path), 0);
+    let mut reached = start;
+    let mut pending = reversed_names(path);
+    let mut links = 0;
     while let Some(name) = pending.pop() {
         if name == ".." {
             reached.pop();
             continue;
         }
+
+        // The first name of an absolute path is `/`, which replaces `reached`.
         reached.push(name);
-        if (follows || !pending.is_empty())
+        let may_follow = follows || !pending.is_empty();
+        if may_follow
             && links < MAX_LINKS
             && let Some(target) = target_of(&reached)
         {
             links += 1;
             reached.pop();
-            pending.extend(names(&target));
+            pending.extend(reversed_names(&target));
         }
     }
     reached.components().collect()
+}
+
+/// Returns the components of a path other than `.`, last first.
+fn reversed_names(path: &Path) -> Vec<OsString> {
+    let names = path.components().filter(|name| *name != Component::CurDir);
+    names.rev().map(|name| name.as_os_str().to_owned()).collect()
 }
 
 #[cfg(test)]

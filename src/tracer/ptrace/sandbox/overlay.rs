@@ -45,7 +45,7 @@ pub(super) fn host_tmp() -> &'static Path {
 pub(super) fn create_mount_point(tree: &Path) -> io::Result<()> {
     let point = tree.join(host_tmp().strip_prefix(TMP).expect("the folder is in the overlay"));
     fs::create_dir_all(&point)?;
-    fs::set_permissions(point.parent().expect("the folder has a parent"), Permissions::from_mode(0o100))
+    fs::set_permissions(point.parent().expect("the folder has a parent"), Permissions::from_mode(libc::S_IXUSR))
 }
 
 impl Sandbox {
@@ -80,29 +80,44 @@ impl Sandbox {
     ///
     /// Fails if a folder cannot be made movable.
     pub(in crate::ptrace) fn allow_change(&mut self, private: &Path, need: Need) -> io::Result<()> {
+        // Only the host's files in an overlay need help.
         let is_on_host = |first: &OsStr| exists(&Path::new(TMP).join(first));
         if !self.has_namespaces() || !private.iter().next().is_some_and(is_on_host) {
             return Ok(());
         }
+
+        // The overlay would have to copy the folders above the path, so the outermost foreign one is exposed.
         let folders = private.ancestors().skip(1).filter(|folder| !folder.as_os_str().is_empty());
         if let Some(folder) = folders.filter(|folder| self.foreign(folder).is_some()).last() {
             self.expose(folder);
             return Ok(());
         }
-        match self.foreign(private) {
-            _ if need == Need::Name => {}
-            Some(found) if found.is_dir() => self.expose(private),
-            Some(found) => {
-                let may_write = || rustix::fs::access(Path::new(TMP).join(private), Access::WRITE_OK).is_ok();
-                let is_allowed = need == Need::Move || found.uid() == geteuid().as_raw() || may_write();
-                if is_allowed && self.copy_up(private).is_err() {
-                    self.expose(private);
-                }
-            }
-            None if need == Need::Move && Path::new(TMP).join(private).is_dir() => self.make_movable(private)?,
-            None => {}
+
+        match (need, self.foreign(private)) {
+            (Need::File | Need::Move, Some(status)) => self.allow_foreign_change(private, &status, need),
+            (Need::Move, None) if Path::new(TMP).join(private).is_dir() => self.make_movable(private)?,
+            (Need::Name, _) | (_, None) => {}
         }
         Ok(())
+    }
+
+    /// Replaces a foreign file with a copy if the user may change it. Exposes a folder, or a file whose copy fails.
+    fn allow_foreign_change(&mut self, private: &Path, status: &Metadata, need: Need) {
+        if status.is_dir() {
+            self.expose(private);
+            return;
+        }
+
+        // Moving a file needs no permission on the file itself.
+        let is_allowed = need == Need::Move
+            || status.uid() == geteuid().as_raw()
+            || rustix::fs::access(Path::new(TMP).join(private), Access::WRITE_OK).is_ok();
+        if !is_allowed {
+            return;
+        }
+        if self.copy_up(private).is_err() {
+            self.expose(private);
+        }
     }
 
     fn expose(&mut self, private: &Path) {
@@ -114,8 +129,9 @@ impl Sandbox {
         if !self.namespaces.as_ref().is_some_and(Namespaces::is_unprivileged) || self.is_written(private) {
             return None;
         }
-        let found = fs::symlink_metadata(self.for_tracer(private)).ok()?;
-        (found.uid() != geteuid().as_raw() || found.gid() != getegid().as_raw()).then_some(found)
+        let status = fs::symlink_metadata(self.for_tracer(private)).ok()?;
+        let belongs_to_user = status.uid() == geteuid().as_raw() && status.gid() == getegid().as_raw();
+        if belongs_to_user { None } else { Some(status) }
     }
 
     /// Replaces a foreign file with a copy that belongs to the user.
@@ -126,10 +142,12 @@ impl Sandbox {
         fs::rename(staged, file)
     }
 
-    /// Replaces a folder that the host has too with a copy that the overlay can rename.
+    /// Replaces a folder that the host has too with a copy that the overlay can rename. A folder that cannot be
+    /// emptied is exposed instead, unless that would hide changes of the run.
     fn make_movable(&mut self, private: &Path) -> io::Result<()> {
-        let is_folder = fs::symlink_metadata(self.for_tracer(private)).is_ok_and(|found| found.is_dir());
-        if !is_folder || Path::new(SYSTEM).starts_with(private) {
+        let is_folder = fs::symlink_metadata(self.for_tracer(private)).is_ok_and(|status| status.is_dir());
+        let contains_tracer_files = Path::new(SYSTEM).starts_with(private);
+        if !is_folder || contains_tracer_files {
             return Ok(());
         }
         if !self.can_empty(private) {
@@ -141,27 +159,36 @@ impl Sandbox {
             self.expose(private);
             return Ok(());
         }
+
+        // Moving the contents away and back leaves a folder that exists only in the overlay.
         let staged = self.new_system_path();
         match self.move_tree(private, &staged) {
-            // The program's own call will fail for the same reason.
+            Ok(()) => fs::rename(self.for_tracer(&staged), self.for_tracer(private)),
+            // Nothing has moved, and the program's own call will fail for the same reason.
             Err(_) if !exists(&self.for_tracer(&staged)) => Ok(()),
-            moved => moved.and_then(|()| fs::rename(self.for_tracer(&staged), self.for_tracer(private))),
+            Err(error) => Err(error),
         }
     }
 
     /// Returns whether [`Sandbox::move_tree`] can move everything out of a folder.
     fn can_empty(&self, folder: &Path) -> bool {
-        let can_move = |entry: io::Result<fs::DirEntry>| {
-            let Ok(entry) = entry else { return false };
-            let private = folder.join(entry.file_name());
-            match self.foreign(&private) {
-                _ if self.is_exposed(&Path::new(TMP).join(&private)) => false,
-                Some(found) if found.is_file() => rustix::fs::access(entry.path(), Access::READ_OK).is_ok(),
-                Some(found) => found.is_symlink(),
-                None => entry.file_type().is_ok_and(|kind| !kind.is_dir() || self.can_empty(&private)),
-            }
-        };
-        fs::read_dir(self.for_tracer(folder)).is_ok_and(|mut entries| entries.all(can_move))
+        let Ok(mut entries) = fs::read_dir(self.for_tracer(folder)) else { return false };
+        entries.all(|entry| entry.is_ok_and(|entry| self.can_move_out(folder, &entry)))
+    }
+
+    /// Returns whether [`Sandbox::move_tree`] can move one entry out of a folder.
+    fn can_move_out(&self, folder: &Path, entry: &fs::DirEntry) -> bool {
+        let private = folder.join(entry.file_name());
+        let foreign_status = self.foreign(&private);
+        if self.is_exposed(&Path::new(TMP).join(&private)) {
+            return false;
+        }
+        match foreign_status {
+            // A foreign entry has to be copied, which works only for a readable file or a link.
+            Some(status) if status.is_file() => rustix::fs::access(entry.path(), Access::READ_OK).is_ok(),
+            Some(status) => status.is_symlink(),
+            None => entry.file_type().is_ok_and(|kind| !kind.is_dir() || self.can_empty(&private)),
+        }
     }
 
     /// Renames a file or folder within the overlay, one entry at a time where that is necessary.
@@ -170,23 +197,26 @@ impl Sandbox {
             self.copy_up(from)?;
         }
         let [source, target] = [from, to].map(|path| self.for_tracer(path));
-        let found = fs::symlink_metadata(&source)?;
+        let status = fs::symlink_metadata(&source)?;
         // Moving a folder, or anything out of it, needs the permission to write to it.
-        let is_read_only = found.is_dir() && found.mode() & 0o200 == 0;
+        let is_read_only = status.is_dir() && status.mode() & libc::S_IWUSR == 0;
         match fs::rename(&source, &target) {
             Err(error) if is_read_only || error.kind() == io::ErrorKind::CrossesDevices => {}
             renamed => return renamed,
         }
+
+        // The folder cannot be renamed as a whole, so its entries move to a new one.
         if is_read_only {
-            fs::set_permissions(&source, Permissions::from_mode(found.mode() | 0o200))?;
+            fs::set_permissions(&source, Permissions::from_mode(status.mode() | libc::S_IWUSR))?;
         }
         fs::create_dir(&target)?;
         for entry in fs::read_dir(&source)?.collect::<io::Result<Vec<_>>>()? {
             self.move_tree(&from.join(entry.file_name()), &to.join(entry.file_name()))?;
         }
         fs::remove_dir(source)?;
+
         // The caller still has to move the outermost folder, which is the only one directly in `SYSTEM`.
-        let needed = if to.parent() == Some(SYSTEM.as_ref()) { 0o200 } else { 0 };
-        fs::set_permissions(target, Permissions::from_mode(found.mode() | needed))
+        let extra_permission = if to.parent() == Some(SYSTEM.as_ref()) { libc::S_IWUSR } else { 0 };
+        fs::set_permissions(target, Permissions::from_mode(status.mode() | extra_permission))
     }
 }

@@ -54,14 +54,42 @@ impl IpcNamespace {
     }
 }
 
+/// The contents of `uid_map` and `gid_map` for a new user namespace.
+struct IdMaps {
+    user: String,
+    group: String,
+}
+
+impl IdMaps {
+    /// Maps the current user and group to themselves.
+    fn identity() -> Self {
+        let map_to_itself = |id| format!("{id} {id} 1");
+        Self { user: map_to_itself(geteuid().as_raw()), group: map_to_itself(getegid().as_raw()) }
+    }
+
+    /// Applies the maps to the current user namespace. Runs between fork and exec.
+    fn write(&self) -> io::Result<()> {
+        // An ordinary user may write `gid_map` only after giving up `setgroups`.
+        let files = [
+            (c"/proc/self/setgroups", "deny"),
+            (c"/proc/self/uid_map", &self.user),
+            (c"/proc/self/gid_map", &self.group),
+        ];
+        for (file, text) in files {
+            rustix::io::write(open(file, OFlags::WRONLY, Mode::empty())?, text.as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
 impl Namespaces {
     /// Creates the namespaces in a child process, which sends them back and exits. `folder` must contain the folders
     /// that [`OVERLAY`] names, and the overlay must have the folder [`HOST_TMP`].
     pub(in crate::ptrace) fn create(folder: &Path) -> io::Result<Self> {
         let (ours, theirs) = UnixDatagram::pair()?;
-        let identity = |id| format!("{id} {id} 1");
-        let maps = (!geteuid().is_root()).then(|| [geteuid().as_raw(), getegid().as_raw()].map(identity));
-        let needs_user = maps.is_some();
+        let needs_user = !geteuid().is_root();
+        let maps = needs_user.then(IdMaps::identity);
+        // The command serves only to fork, so its program does not matter.
         let mut command = Command::new("/");
         command.current_dir(folder);
         // SAFETY: see the module's comment.
@@ -71,11 +99,13 @@ impl Namespaces {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(HANDLES.len()))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
+        // If the child has sent nothing, its own error says why.
         recvmsg(&ours, &mut [IoSliceMut::new(&mut [0])], &mut control, flags).map_err(|_| failure)?;
         let handles = match control.drain().next() {
             Some(RecvAncillaryMessage::ScmRights(handles)) => handles.collect(),
             _ => Vec::new(),
         };
+        // The kernel drops the handles for which this process has no free file descriptor.
         let [user, mounts, overlay] = handles.try_into().map_err(|_| io::Error::from_raw_os_error(libc::EMFILE))?;
         Ok(Self { user: needs_user.then_some(user), mounts, overlay })
     }
@@ -100,12 +130,16 @@ impl Namespaces {
         ipc: Option<&IpcNamespace>,
     ) -> impl Fn(&mut Command) + use<> {
         let c_path = |path: &Path| CString::new(path.as_os_str().as_bytes()).expect("our paths contain no zero byte");
-        let (work, memory) = (c_path(work), memory.map(c_path));
+        let work = c_path(work);
+        let memory = memory.map(c_path);
+
+        // The user namespace comes first, because it grants the right to enter the others.
         let user = self.user.as_ref().map(OwnedFd::as_raw_fd);
-        let existing = [user, Some(self.mounts.as_raw_fd()), ipc.map(|ipc| ipc.0.as_raw_fd())];
+        let existing = [user, Some(self.mounts.as_raw_fd()), ipc.map(|IpcNamespace(file)| file.as_raw_fd())];
         let new = libc::CLONE_NEWNS | if ipc.is_none() { libc::CLONE_NEWIPC } else { 0 };
         move |command| {
-            let (work, memory) = (work.clone(), memory.clone());
+            let work = work.clone();
+            let memory = memory.clone();
             // SAFETY: see the module's comment.
             unsafe { command.pre_exec(move || set_up_node(existing, new, &work, memory.as_deref())) };
         }
@@ -117,29 +151,35 @@ fn unshare(namespaces: c_int) -> io::Result<()> {
     check(unsafe { libc::unshare(namespaces) }.into()).map(drop)
 }
 
-/// Creates the run's namespaces and sends [`HANDLES`] to the tracer. `maps` are the user's and the group's mappings.
+/// Creates the run's namespaces and sends [`HANDLES`] to the tracer. Only an ordinary user has `maps`.
 /// This function always fails, so that the child exits.
-fn set_up_run(maps: Option<&[String; 2]>, tracer: &UnixDatagram) -> io::Result<()> {
-    unshare(libc::CLONE_NEWNS | libc::CLONE_NEWIPC | if maps.is_some() { libc::CLONE_NEWUSER } else { 0 })?;
-    if let Some([user, group]) = maps {
-        for (file, text) in
-            [(c"/proc/self/setgroups", "deny"), (c"/proc/self/uid_map", user), (c"/proc/self/gid_map", group)]
-        {
-            rustix::io::write(open(file, OFlags::WRONLY, Mode::empty())?, text.as_bytes())?;
-        }
+fn set_up_run(maps: Option<&IdMaps>, tracer: &UnixDatagram) -> io::Result<()> {
+    let is_unprivileged = maps.is_some();
+    let user_namespace = if is_unprivileged { libc::CLONE_NEWUSER } else { 0 };
+    unshare(libc::CLONE_NEWNS | libc::CLONE_NEWIPC | user_namespace)?;
+    if let Some(maps) = maps {
+        maps.write()?;
     }
+
     // Without this, the mounts could propagate to the host.
     mount_change(c"/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
-    let options = if maps.is_some() { UNPRIVILEGED_OVERLAY } else { OVERLAY };
+    let options = if is_unprivileged { UNPRIVILEGED_OVERLAY } else { OVERLAY };
+    // The host's folder must be opened before the overlay hides it.
     let host = open(c"/tmp", OFlags::PATH, Mode::empty())?;
     mount(c"overlay", c"/tmp", c"overlay", MountFlags::empty(), options)?;
     // If the kernel cannot use the run's folder, it mounts the overlay read-only.
     rustix::fs::access(c"/tmp", rustix::fs::Access::WRITE_OK)?;
-    if maps.is_some() {
+    if is_unprivileged {
         rustix::process::fchdir(host)?;
         mount_bind(c".", HOST_TMP)?;
     }
 
+    send_handles(tracer)?;
+    Err(io::Error::from_raw_os_error(libc::ECANCELED))
+}
+
+/// Opens [`HANDLES`] and sends them to the tracer. Runs between fork and exec.
+fn send_handles(tracer: &UnixDatagram) -> io::Result<()> {
     let [user, mounts, overlay] = HANDLES.map(|file| open(file, OFlags::RDONLY, Mode::empty()));
     let handles = [user?, mounts?, overlay?];
     let handles = handles.each_ref().map(OwnedFd::as_fd);
@@ -147,7 +187,7 @@ fn set_up_run(maps: Option<&[String; 2]>, tracer: &UnixDatagram) -> io::Result<(
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&handles));
     sendmsg(tracer, &[IoSlice::new(&[0])], &mut control, SendFlags::empty())?;
-    Err(io::Error::from_raw_os_error(libc::ECANCELED))
+    Ok(())
 }
 
 /// Enters the `existing` namespaces, and creates the `new` ones.
