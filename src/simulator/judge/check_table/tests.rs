@@ -28,7 +28,10 @@ fn names_are_unique_and_no_two_checks_explain_each_other() {
 fn the_table_of_checks_in_the_manual_is_current() {
     const HEAD: &str = "| Check | When it fails | Counts | Hides others | Ends a run |\n|---|---|---|---|---|";
     let mut table = HEAD.to_owned();
-    for row in ROWS {
+    // Readers look up the checks that can fail, so those come first.
+    let mut rows: Vec<_> = ROWS.iter().collect();
+    rows.sort_by_key(|row| row.fails_if.starts_with("Never."));
+    for row in rows {
         let counts = match row.counts {
             Counted::Always if row.required_by == RequiredBy::Maelstrom => "always, as in Maelstrom",
             Counted::Always => "always",
