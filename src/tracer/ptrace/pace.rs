@@ -44,6 +44,15 @@ pub(super) struct CallPace {
     has_instant_logs: bool,
 }
 
+impl CallPace {
+    /// Returns the delay of the current call unless it is zero, and samples the delay of the next call.
+    fn take_delay(&mut self) -> Option<Duration> {
+        let delay = self.next_delay;
+        self.next_delay = (self.call)();
+        if delay.is_zero() { None } else { Some(delay) }
+    }
+}
+
 impl Tracer {
     /// Makes packets and system calls take time from now on. By default they take no time.
     pub fn set_pace(&mut self, Pace { packet, sync, mut call, has_instant_logs }: Pace) {
@@ -89,22 +98,28 @@ impl Tracer {
         if let Some(decision) = self.trap_stdout(thread, call)? {
             return Ok(Some(decision));
         }
-        let jitter = self.pace.as_mut().map(|pace| std::mem::replace(&mut pace.next_delay, (pace.call)()));
-        let wake_up = self.switches.sample_wake_delay(self.threads[thread].node, call, self.now);
-        self.threads[thread].delay = jitter.filter(|delay| !delay.is_zero()).max(wake_up);
+
+        let jitter = self.pace.as_mut().and_then(CallPace::take_delay);
+        let wake_delay = self.switches.sample_wake_delay(self.threads[thread].node, call, self.now);
+        // The longer delay applies. `None` is less than any delay.
+        self.threads[thread].delay = jitter.max(wake_delay);
         Ok(None)
     }
 
+    /// Returns whether the call that a thread has entered is eligible for a delay.
     fn may_delay(&mut self, thread: ThreadId, call: &Call) -> bool {
-        (self.pace.is_some() || self.switches.cpus > 1)
-            && self.is_concurrent(thread)
-            && syscalls::find(call.number).is_some_and(|row| row.is_paced)
-            && (!self.is_logging(thread, call) || self.may_delay_logging(thread))
+        let has_delays = self.pace.is_some() || self.switches.cpus > 1;
+        if !has_delays || !self.is_concurrent(thread) {
+            return false;
+        }
+        let is_paced_call = syscalls::find(call.number).is_some_and(|row| row.is_paced);
+        is_paced_call && (!self.is_logging(thread, call) || self.may_delay_logging(thread))
     }
 
+    /// Returns whether a thread's logging takes time. It does only if another thread could run meanwhile.
     fn may_delay_logging(&self, thread: ThreadId) -> bool {
-        let pace = self.pace.as_ref().filter(|pace| !pace.has_instant_logs);
-        pace.is_some_and(|pace| self.may_be_overtaken(thread, self.now + pace.next_delay.max(MIN_LOOKAHEAD)))
+        let Some(pace) = &self.pace else { return false };
+        !pace.has_instant_logs && self.may_be_overtaken(thread, self.now + pace.next_delay.max(MIN_LOOKAHEAD))
     }
 
     /// Adds a packet delay to a read from a Unix socket that the program created itself. Such data bypasses the
@@ -124,7 +139,9 @@ impl Tracer {
     /// Returns whether the thread is now held.
     pub(super) fn hold_skipped_call(&mut self, thread: ThreadId, resume: Resume) -> bool {
         let Thread { at_exit, file_call, .. } = &self.threads[thread];
-        if !matches!(resume, Resume::Return(_)) || at_exit.is_some() || file_call.is_some() || self.log.is_some() {
+        let is_skipped = matches!(resume, Resume::Return(_));
+        let stops_at_exit = at_exit.is_some() || file_call.is_some() || self.log.is_some();
+        if !is_skipped || stops_at_exit {
             return false;
         }
         self.hold_for_delay(thread, resume).is_none()

@@ -11,6 +11,13 @@ pub(super) struct PathArgument {
     pub(super) link: Link,
 }
 
+impl PathArgument {
+    /// Returns the file descriptor of the folder to which the path is relative, or `AT_FDCWD`.
+    pub(super) const fn folder_fd(self, call: &Call) -> i32 {
+        if self.has_folder { call.arguments[self.index - 1] as i32 } else { libc::AT_FDCWD }
+    }
+}
+
 /// How a call treats a symbolic link at the end of a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Link {
@@ -85,5 +92,6 @@ pub(super) const TARGET_AND_RELATIVE: &[PathArgument] = &[plain(0, Link::Target)
 
 /// Returns the flags of a call that renames.
 pub(super) const fn rename_flags(call: &Call) -> u32 {
-    if call.number == libc::SYS_renameat2 { call.arguments[4] as u32 } else { 0 }
+    let [_, _, _, _, flags, _] = call.arguments;
+    if call.number == libc::SYS_renameat2 { flags as u32 } else { 0 }
 }

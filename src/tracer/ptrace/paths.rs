@@ -1,6 +1,8 @@
 //! Handles the system calls that take paths. A path may be redirected to the run's private files or to the simulated
 //! parts of `/proc`, and a change to a file outside the run is reported.
 
+mod effects;
+
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io;
@@ -11,20 +13,24 @@ use rustix::io::Errno;
 
 use super::Tracer;
 use super::file_calls::{FileCall, FollowUp};
-use super::host_changes::{can_reach_other_runs, is_removed};
-use super::names::Change;
+use super::host_changes::is_removed;
 use super::path_calls::{Effect, Link, OpenFlags, PathArgument, rename_flags};
 use super::process::{Decision, Thread, ThreadId};
 use super::procfs::Replacement;
 use super::registers::Call;
 use super::resolved::Resolved;
 use super::sandbox::{Need, Sandbox, exists};
+use effects::writes;
 
 /// The size of the space for each redirected argument in a process's scratch memory, in bytes.
 const SLOT_BYTES: usize = 1024;
 /// The size of `sockaddr_un`, and the offset of its path.
 const UNIX_ADDRESS_BYTES: usize = 110;
 const UNIX_PATH_OFFSET: usize = 2;
+/// The bytes of `sockaddr_un` that precede its path.
+const UNIX_FAMILY: [u8; UNIX_PATH_OFFSET] = (libc::AF_UNIX as u16).to_ne_bytes();
+/// The index of the address among the arguments of `bind` and `connect`.
+const ADDRESS_ARGUMENT: usize = 1;
 
 /// A path as a program has passed it to a system call.
 pub(super) struct Given {
@@ -32,6 +38,22 @@ pub(super) struct Given {
     pub(super) folder: PathBuf,
     /// The path. If it is empty, the call concerns `folder` itself, which is then any file descriptor's file.
     pub(super) path: PathBuf,
+}
+
+impl Given {
+    /// Returns the absolute path, without `.` and `..`.
+    fn normalized(&self) -> PathBuf {
+        normalize(&self.folder.join(&self.path))
+    }
+
+    /// Returns the file descriptor through which the path reaches a removed file. Such a path is either a link such as
+    /// `/proc/self/fd/3`, or stands for `folder_fd`, in which the lookup starts.
+    fn fd_of_removed_file(&self, folder_fd: i32) -> Option<i32> {
+        match self.path.file_name() {
+            Some(name) => name.to_str()?.parse().ok(),
+            None => Some(folder_fd),
+        }
+    }
 }
 
 /// How a call uses one of its paths.
@@ -45,32 +67,67 @@ struct Usage {
     describes: bool,
 }
 
-impl Usage {
-    /// Returns the usage of an argument, which is the call's last path if `is_last` is set.
-    fn of(call: &Call, link: Link, is_last: bool, effect: Effect, flags: i32) -> Self {
-        let has = |index: usize, flag: i32| call.arguments[index] as i32 & flag != 0;
-        let is_exclusive = flags & libc::O_CREAT != 0 && flags & libc::O_EXCL != 0;
-        let follows = match link {
-            Link::Followed => flags & libc::O_NOFOLLOW == 0 && !is_exclusive,
-            Link::Kept | Link::Target | Link::NoPath => false,
-            Link::FollowedUnless(index) => !has(index, libc::AT_SYMLINK_NOFOLLOW),
-            Link::FollowedIf(index) => has(index, libc::AT_SYMLINK_FOLLOW),
-        };
-        let need = match effect {
-            Effect::Opens(_) => writes(flags).then_some(Need::File),
-            Effect::Renames if !is_last || rename_flags(call) & libc::RENAME_EXCHANGE != 0 => Some(Need::Move),
-            Effect::Links if !is_last => Some(Need::File),
+/// A system call that takes paths.
+#[derive(Clone, Copy)]
+struct PathCall<'a> {
+    thread: ThreadId,
+    call: &'a Call,
+    arguments: &'a [PathArgument],
+    effect: Effect,
+    /// The flags with which the call opens a file, or 0 if it opens none.
+    open_flags: i32,
+}
+
+impl PathCall<'_> {
+    fn usage(&self, argument: PathArgument) -> Usage {
+        Usage {
+            need: self.need(argument),
+            follows: self.follows(argument.link),
+            describes: matches!(self.effect, Effect::Describes(_) | Effect::DescribesVolume),
+        }
+    }
+
+    /// Returns the kind of change that the call makes to one of its paths, if any.
+    fn need(&self, argument: PathArgument) -> Option<Need> {
+        let is_source = self.arguments.last().is_some_and(|last| last.index != argument.index);
+        match self.effect {
+            Effect::Opens(_) if writes(self.open_flags) => Some(Need::File),
+            // An exchange moves both files.
+            Effect::Renames if is_source || rename_flags(self.call) & libc::RENAME_EXCHANGE != 0 => Some(Need::Move),
+            Effect::Links if is_source => Some(Need::File),
             Effect::Truncates | Effect::ChangesAttributes => Some(Need::File),
             Effect::Creates | Effect::Links | Effect::Removes | Effect::Renames => Some(Need::Name),
-            Effect::Describes(_) | Effect::DescribesVolume | Effect::ReadsLink | Effect::Other => None,
-        };
-        Self { need, follows, describes: matches!(effect, Effect::Describes(_) | Effect::DescribesVolume) }
+            Effect::Opens(_) | Effect::Describes(_) | Effect::DescribesVolume | Effect::ReadsLink | Effect::Other => {
+                None
+            }
+        }
+    }
+
+    /// Returns whether the call follows a symbolic link at the end of a path.
+    fn follows(&self, link: Link) -> bool {
+        let has_flag = |index: usize, flag: i32| self.call.arguments[index] as i32 & flag != 0;
+        let is_exclusive = self.open_flags & libc::O_CREAT != 0 && self.open_flags & libc::O_EXCL != 0;
+        match link {
+            Link::Followed => self.open_flags & libc::O_NOFOLLOW == 0 && !is_exclusive,
+            Link::Kept | Link::Target | Link::NoPath => false,
+            Link::FollowedUnless(index) => !has_flag(index, libc::AT_SYMLINK_NOFOLLOW),
+            Link::FollowedIf(index) => has_flag(index, libc::AT_SYMLINK_FOLLOW),
+        }
     }
 }
 
-/// Returns whether opening a file with these flags may change it.
-const fn writes(flags: i32) -> bool {
-    flags & (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) != libc::O_RDONLY
+/// A pointer argument that has to point to other bytes when the kernel runs the call.
+struct ReplacedArgument {
+    index: usize,
+    bytes: Vec<u8>,
+}
+
+/// The paths of a call that have been looked up so far.
+struct Lookups {
+    paths: Vec<Resolved>,
+    replaced: Vec<ReplacedArgument>,
+    /// The file that holds the contents of a simulated file. It must be removed when the call returns.
+    temporary_file: Option<PathBuf>,
 }
 
 impl Tracer {
@@ -83,75 +140,122 @@ impl Tracer {
         effect: Effect,
     ) -> io::Result<Decision> {
         let node = self.threads[thread].node;
-        let flags = self.open_flags(thread, call, effect)?;
-        let mut paths = Vec::with_capacity(arguments.len());
-        let mut replaced = Vec::new();
-        let mut replace = |index, real: &Path| replaced.push((index, [real.as_os_str().as_bytes(), &[0]].concat()));
-        let mut follow_up = None;
-        for (number, &argument) in (1..).zip(arguments) {
+        let open_flags = self.open_flags(thread, call, effect)?;
+        let path_call = PathCall { thread, call, arguments, effect, open_flags };
+
+        let mut lookups =
+            Lookups { paths: Vec::with_capacity(arguments.len()), replaced: Vec::new(), temporary_file: None };
+        for &argument in arguments {
             let Some(given) = self.given_path(thread, call, argument)? else { return Ok(Decision::Pass) };
-            let path = normalize(&given.folder.join(&given.path));
             if argument.link == Link::Target {
-                if let Some(real) = self.sandbox.redirected(node, &path).filter(|_| given.path.is_absolute()) {
-                    replace(argument.index, &real);
-                }
-                continue;
+                lookups.replaced.extend(self.redirect_link_target(node, argument, &given));
+            } else if let Some(decision) = self.look_up_argument(&path_call, argument, &given, &mut lookups)? {
+                return Ok(decision);
             }
-            if effect == Effect::Renames && !has_name(&given.path) {
-                return Ok(Decision::failure(if given.path.as_os_str().is_empty() {
-                    Errno::NOENT
-                } else {
-                    Errno::BUSY
-                }));
-            }
-            let is_redirectable = !given.path.as_os_str().is_empty();
-            let replacement = if is_redirectable { self.replace_system_path(thread, &path, effect) } else { None };
-            let real = match replacement {
-                Some(Replacement::Missing) => return Ok(Decision::failure(Errno::NOENT)),
-                Some(Replacement::Link(target)) => return self.return_link(thread, call, argument, &target),
-                Some(Replacement::Path(real)) => Some(real),
-                Some(Replacement::Contents(text)) => {
-                    let private = self.sandbox.new_system_path();
-                    fs::write(self.sandbox.for_tracer(&private), text)?;
-                    follow_up = Some(FollowUp::Remove(self.sandbox.for_tracer(&private)));
-                    Some(self.sandbox.for_program(&private))
-                }
-                None => self.redirect(node, &given.path, &path).filter(|_| is_redirectable),
-            };
-            let usage = Usage::of(call, argument.link, number == arguments.len(), effect, flags);
-            let creates = flags & libc::O_CREAT != 0 || usage.need == Some(Need::Name);
-            self.record_lookup(node, &given, &path, creates);
-            let mut resolved = self.resolve_path(thread, &given, path, real, usage);
-            if effect != Effect::Renames && is_removed(&resolved.path) {
-                // The path is either a link such as `/proc/self/fd/3`, or stands for the folder of the lookup.
-                let folder =
-                    if argument.has_folder { call.arguments[argument.index - 1] as i32 } else { libc::AT_FDCWD };
-                let fd = given.path.file_name().map_or(Some(folder), |name| name.to_str()?.parse().ok());
-                resolved.unnamed = fd.map(|fd| self.processes[self.threads[thread].process].link_to(fd));
-            }
-            if let Some(real) = &resolved.redirect {
-                replace(argument.index, real);
-            }
-            if let Some(error) = paths.first().and_then(|source| self.relink_error(thread, source, &given, &resolved)) {
-                return Ok(Decision::failure(error));
-            }
-            paths.push(resolved);
         }
-        let touches = self.touches_of(thread, call, (effect, flags), &paths)?;
-        if follow_up.is_none() {
-            match self.prepare_effect(node, call, effect, flags, &paths) {
-                Ok(prepared) => follow_up = prepared,
+        let Lookups { paths, replaced, temporary_file } = lookups;
+
+        let touches = self.touches_of(thread, call, (effect, open_flags), &paths)?;
+        let follow_up = match temporary_file {
+            Some(file) => Some(FollowUp::Remove(file)),
+            None => match self.prepare_effect(node, call, effect, open_flags, &paths) {
+                Ok(follow_up) => follow_up,
                 Err(error) => return Ok(Decision::failure(error)),
-            }
-        }
+            },
+        };
+
+        // The tracer itself carries out a rename or a link between the run's files and the host's.
         let decision = if let Some(decision) = self.cross_call(thread, call, effect, &paths) {
             self.follow_up(thread, follow_up);
             decision
         } else {
             self.run_file_call(thread, call, &replaced, call.arguments, follow_up)?
         };
+        // This comes last, because setting the follow-up would discard the touches.
         self.touch_on_success(thread, touches);
         Ok(decision)
+    }
+
+    /// Returns the replacement for the target of a new symbolic link, if that target is absolute and redirected.
+    fn redirect_link_target(&self, node: usize, argument: PathArgument, target: &Given) -> Option<ReplacedArgument> {
+        let real = self.sandbox.redirected(node, &target.normalized())?;
+        if target.path.is_relative() {
+            return None;
+        }
+        Some(ReplacedArgument { index: argument.index, bytes: with_nul(&real) })
+    }
+
+    /// Redirects and resolves one path of a call, and adds it to `lookups`. Returns a decision instead if this path
+    /// already determines the call's result.
+    fn look_up_argument(
+        &mut self,
+        path_call: &PathCall<'_>,
+        argument: PathArgument,
+        given: &Given,
+        lookups: &mut Lookups,
+    ) -> io::Result<Option<Decision>> {
+        let PathCall { thread, call, effect, .. } = *path_call;
+        let is_empty = given.path.as_os_str().is_empty();
+        // The kernel refuses to rename a path that does not end in a name.
+        if effect == Effect::Renames && !has_name(&given.path) {
+            let error = if is_empty { Errno::NOENT } else { Errno::BUSY };
+            return Ok(Some(Decision::failure(error)));
+        }
+
+        // An empty path stands for a file that is already open, so it is neither simulated nor redirected.
+        let path = given.normalized();
+        let replacement = if is_empty { None } else { self.replace_system_path(thread, &path, effect) };
+        let redirect = match replacement {
+            Some(Replacement::Missing) => return Ok(Some(Decision::failure(Errno::NOENT))),
+            Some(Replacement::Link(target)) => return self.return_link(thread, call, argument, &target).map(Some),
+            Some(Replacement::Path(real)) => Some(real),
+            Some(Replacement::Contents(text)) => {
+                let private = self.sandbox.new_system_path();
+                let file = self.sandbox.for_tracer(&private);
+                fs::write(&file, text)?;
+                lookups.temporary_file = Some(file);
+                Some(self.sandbox.for_program(&private))
+            }
+            None if is_empty => None,
+            None => self.redirect(self.threads[thread].node, &given.path, &path),
+        };
+
+        let resolved = self.resolve_argument(path_call, argument, given, path, redirect);
+        if let Some(source) = lookups.paths.first()
+            && let Some(error) = self.relink_error(thread, source, given, &resolved)
+        {
+            return Ok(Some(Decision::failure(error)));
+        }
+
+        if let Some(real) = &resolved.redirect {
+            lookups.replaced.push(ReplacedArgument { index: argument.index, bytes: with_nul(real) });
+        }
+        lookups.paths.push(resolved);
+        Ok(None)
+    }
+
+    /// Like [`Tracer::resolve_path`], but also records the lookup, and finds the file descriptor of a removed file.
+    fn resolve_argument(
+        &mut self,
+        path_call: &PathCall<'_>,
+        argument: PathArgument,
+        given: &Given,
+        path: PathBuf,
+        redirect: Option<PathBuf>,
+    ) -> Resolved {
+        let PathCall { thread, call, effect, open_flags, .. } = *path_call;
+        let Thread { process, node, .. } = self.threads[thread];
+        let usage = path_call.usage(argument);
+        let creates = open_flags & libc::O_CREAT != 0 || usage.need == Some(Need::Name);
+        self.record_lookup(node, given, &path, creates);
+
+        let mut resolved = self.resolve_path(thread, given, path, redirect, usage);
+        // A rename concerns names, and never the file behind a descriptor.
+        if effect != Effect::Renames && is_removed(&resolved.path) {
+            let fd = given.fd_of_removed_file(argument.folder_fd(call));
+            resolved.unnamed = fd.map(|fd| self.processes[process].link_to(fd));
+        }
+        resolved
     }
 
     /// Returns the error of a call that links a removed file to a new name. The kernel would allow that call while the
@@ -170,14 +274,12 @@ impl Tracer {
     /// Returns the path to pass to the kernel in place of `given`, whose normalized form is `normal`, if it has to be
     /// redirected. Dots and a final slash are kept where possible, because they follow links and insist on folders.
     fn redirect(&self, node: usize, given: &Path, normal: &Path) -> Option<PathBuf> {
-        let (real, bytes) = (self.sandbox.redirected(node, normal)?, given.as_os_str().as_bytes());
-        let ending = bytes.iter().rev().take_while(|byte| b"/.".contains(byte)).count();
-        let (head, tail) = bytes.split_at(memchr::memmem::find(bytes, b"/../").unwrap_or(bytes.len() - ending));
-        let Some(mut exact) = self.sandbox.redirected(node, OsStr::from_bytes(head).as_ref()) else {
-            return Some(real);
-        };
-        exact.as_mut_os_string().push(OsStr::from_bytes(tail));
-        Some(if normalize(&exact) == real { exact } else { real })
+        let without_dots = self.sandbox.redirected(node, normal)?;
+        let (head, tail) = split_before_dots(given);
+        let Some(mut with_dots) = self.sandbox.redirected(node, head) else { return Some(without_dots) };
+        with_dots.as_mut_os_string().push(tail);
+        // A `..` may lead out of the redirected folder.
+        Some(if normalize(&with_dots) == without_dots { with_dots } else { without_dots })
     }
 
     /// Returns the flags with which a call opens a file, or 0 if it opens none.
@@ -196,7 +298,7 @@ impl Tracer {
 
     /// Reads a path argument. Returns `None` if the kernel will reject the argument.
     fn given_path(&self, thread: ThreadId, call: &Call, argument: PathArgument) -> io::Result<Option<Given>> {
-        let PathArgument { index, has_folder, link } = argument;
+        let PathArgument { index, link, .. } = argument;
         let path = match call.arguments[index] {
             address if address == 0 || link == Link::NoPath => PathBuf::new(),
             address => self.processes[self.threads[thread].process].memory.read_path(address)?,
@@ -204,7 +306,7 @@ impl Tracer {
         if link == Link::Target {
             return Ok(Some(Given { folder: "/".into(), path }));
         }
-        Ok(self.given_in(thread, if has_folder { call.arguments[index - 1] as i32 } else { libc::AT_FDCWD }, path))
+        Ok(self.given_in(thread, argument.folder_fd(call), path))
     }
 
     /// Completes a path that is relative to the file descriptor `folder`, unless it is absolute.
@@ -215,191 +317,137 @@ impl Tracer {
     }
 
     /// Finds the file that a call concerns, and makes sure that the call can change it. `path` is the normalized form
-    /// of `given`, and `real` is the path to which that is redirected.
+    /// of `given`, and `redirect` is the path to which that is redirected.
     fn resolve_path(
         &mut self,
         thread: ThreadId,
         given: &Given,
         path: PathBuf,
-        real: Option<PathBuf>,
-        Usage { need, follows, describes }: Usage,
+        redirect: Option<PathBuf>,
+        usage: Usage,
     ) -> Resolved {
         let Thread { process, node, .. } = self.threads[thread];
-        if need.is_none() && !describes && !self.sandbox.has_exposed() {
-            return Resolved {
-                private: self.sandbox.private(node, &path),
-                path,
-                is_inherited: false,
-                unnamed: None,
-                redirect: real,
-            };
+        let must_resolve_links = usage.need.is_some() || usage.describes || self.sandbox.has_exposed();
+        if !must_resolve_links {
+            let private = self.sandbox.private(node, &path);
+            return Resolved { path, private, is_inherited: false, unnamed: None, redirect };
         }
-        let bytes = given.path.as_os_str().as_bytes();
+
         // The kernel follows a link before a final slash, unless the call changes that name.
-        let follows =
-            follows || matches!(need, None | Some(Need::File)) && (bytes.ends_with(b"/") || bytes.ends_with(b"/."));
+        let bytes = given.path.as_os_str().as_bytes();
+        let has_final_slash = bytes.ends_with(b"/") || bytes.ends_with(b"/.");
+        let changes_name = matches!(usage.need, Some(Need::Name | Need::Move));
+        let follows = usage.follows || (has_final_slash && !changes_name);
         let caller = (node, self.processes[process].pid);
-        let path = self.sandbox.resolve(caller, &given.folder, real.as_ref().unwrap_or(&given.path), follows);
+        let target = self.sandbox.resolve(caller, &given.folder, redirect.as_ref().unwrap_or(&given.path), follows);
+
         let mut is_inherited = false;
-        if let Some((private, need)) = self.sandbox.private_of_resolved(node, &path).zip(need) {
+        if let Some(private) = self.sandbox.private_of_resolved(node, &target)
+            && let Some(need) = usage.need
+        {
             is_inherited = !self.sandbox.is_written(&private) && self.sandbox.for_tracer(&private).is_file();
             if let Err(error) = self.sandbox.allow_change(&private, need) {
-                let what = format!("could not rename the folder {}: {error}", path.display());
-                self.nondeterminism.refused(&self.names[node], &what);
+                let refusal = format!("could not rename the folder {}: {error}", target.display());
+                self.nondeterminism.refused(&self.names[node], &refusal);
             }
         }
-        // A slash at the end makes the kernel insist on a folder.
-        let detour = self.sandbox.detour(&given.folder, &path).filter(|_| !bytes.is_empty());
-        let detour = detour.map(|detour| if bytes.ends_with(b"/") { detour.join("") } else { detour });
-        Resolved {
-            private: self.sandbox.private_of_resolved(node, &path),
-            path,
-            is_inherited,
-            unnamed: None,
-            redirect: real.or(detour),
-        }
+
+        let detour = self.detour_for_given(given, &target);
+        let private = self.sandbox.private_of_resolved(node, &target);
+        Resolved { path: target, private, is_inherited, unnamed: None, redirect: redirect.or(detour) }
     }
 
-    /// Returns what to do when a call with this effect returns, or the error with which the call must fail.
-    fn prepare_effect(
-        &mut self,
-        node: usize,
-        call: &Call,
-        effect: Effect,
-        flags: i32,
-        paths: &[Resolved],
-    ) -> Result<Option<FollowUp>, Errno> {
-        let last = paths.last().expect("the call has a path");
-        match effect {
-            Effect::Describes(buffer) => {
-                return Ok(self.describe_file(call, buffer, last.private.as_deref(), last.unnamed.clone()));
-            }
-            Effect::DescribesVolume => return Ok(Some(Self::describe_volume(call, last.private.as_deref()))),
-            Effect::ReadsLink | Effect::Other => return Ok(None),
-            Effect::Opens(_) if !writes(flags) || flags & libc::O_TMPFILE == libc::O_TMPFILE => return Ok(None),
-            Effect::Opens(_)
-            | Effect::Creates
-            | Effect::Links
-            | Effect::Removes
-            | Effect::Renames
-            | Effect::Truncates
-            | Effect::ChangesAttributes => {}
+    /// Returns the path with which the kernel arrives at `target`, if `given` does not lead there.
+    fn detour_for_given(&self, given: &Given, target: &Path) -> Option<PathBuf> {
+        let detour = self.sandbox.detour(&given.folder, target)?;
+        match given.path.as_os_str().as_bytes() {
+            // The call concerns a file that is already open.
+            [] => None,
+            // A slash at the end makes the kernel insist on a folder, so it is kept.
+            [.., b'/'] => Some(detour.join("")),
+            _ => Some(detour),
         }
-        let leaks = self.leaks_of(effect, paths);
-        match self.prepare_change(node, call, effect, flags, paths)? {
-            None => Ok((!leaks.is_empty()).then_some(FollowUp::ReportLeaks(leaks))),
-            // The node's disk needs the follow-up, so the leaks are reported even if the call then fails.
-            Some(follow_up) => {
-                self.report_leaks(node, leaks);
-                Ok(Some(follow_up))
-            }
-        }
-    }
-
-    /// Like [`Tracer::prepare_effect`], for the part of a call that changes the run's own files.
-    fn prepare_change(
-        &mut self,
-        node: usize,
-        call: &Call,
-        effect: Effect,
-        flags: i32,
-        paths: &[Resolved],
-    ) -> Result<Option<FollowUp>, Errno> {
-        let (first, last) = (&paths[0], paths.last().expect("the call has a path"));
-        let Some(private) = last.private.clone().filter(|_| effect != Effect::ChangesAttributes) else {
-            return Ok(None);
-        };
-        if last.is_inherited {
-            return Ok(can_reach_other_runs(&last.path).then(|| FollowUp::ReportInherited(last.path.clone())));
-        }
-        let is_new = !exists(&self.sandbox.for_tracer(&private));
-        let change = match effect {
-            Effect::Renames if self.is_same_file(first, last) => return Ok(None),
-            Effect::Opens(_) if is_new && flags & libc::O_CREAT != 0 => Change::Create(private),
-            Effect::Opens(_) if !is_new && flags & libc::O_TRUNC != 0 => {
-                return self.prepare_truncation(node, &private, 0);
-            }
-            Effect::Truncates => return self.prepare_truncation(node, &private, call.arguments[1]),
-            Effect::Creates | Effect::Links if is_new => Change::Create(private),
-            Effect::Removes if !is_new => Change::Remove(private),
-            Effect::Renames => {
-                let Some(from) = first.private.clone() else { return Ok(None) };
-                if rename_flags(call) & libc::RENAME_EXCHANGE == 0 {
-                    Change::Rename(from, private)
-                } else {
-                    Change::Exchange(from, private)
-                }
-            }
-            Effect::Opens(_)
-            | Effect::Creates
-            | Effect::Links
-            | Effect::Removes
-            | Effect::ChangesAttributes
-            | Effect::Describes(_)
-            | Effect::DescribesVolume
-            | Effect::ReadsLink
-            | Effect::Other => return Ok(None),
-        };
-        self.prepare_name_change(node, change)
     }
 
     /// Completes `readlink` with the given target.
     fn return_link(&self, thread: ThreadId, call: &Call, link: PathArgument, target: &Path) -> io::Result<Decision> {
         let target = target.as_os_str().as_bytes();
-        let length = target.len().min(call.arguments[link.index + 2] as usize);
-        self.processes[self.threads[thread].process].memory.write(call.arguments[link.index + 1], &target[..length])?;
+        // The buffer and its size follow the path. A longer target is cut off.
+        let buffer = call.arguments[link.index + 1];
+        let capacity = call.arguments[link.index + 2] as usize;
+        let length = target.len().min(capacity);
+        self.processes[self.threads[thread].process].memory.write(buffer, &target[..length])?;
         Ok(Decision::Return(length.cast_signed() as i64))
     }
 
     /// Handles `getcwd`. The kernel would return the real path of a folder that is redirected.
     pub(super) fn getcwd_call(&self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let real = self.processes[process].path_of(libc::AT_FDCWD);
-        let visible = |real: PathBuf| {
-            if self.sandbox.has_namespaces() {
-                return Sandbox::visible_if_exposed(&real).filter(|visible| exists(visible));
-            }
-            self.sandbox.private(node, &real).filter(|_| exists(&real)).map(|it| self.sandbox.visible(node, &it))
-        };
-        let Some(visible) = real.and_then(visible) else { return Ok(Decision::Pass) };
-        let bytes = [visible.as_os_str().as_bytes(), &[0]].concat();
-        if bytes.len() as u64 > call.arguments[1] {
+        let [buffer, capacity, ..] = call.arguments;
+        let Some(real) = self.processes[process].path_of(libc::AT_FDCWD) else { return Ok(Decision::Pass) };
+        let Some(visible) = self.visible_working_folder(node, &real) else { return Ok(Decision::Pass) };
+
+        let bytes = with_nul(&visible);
+        if bytes.len() as u64 > capacity {
             return Ok(Decision::failure(Errno::RANGE));
         }
-        self.processes[process].memory.write(call.arguments[0], &bytes)?;
+        self.processes[process].memory.write(buffer, &bytes)?;
         Ok(Decision::Return(bytes.len().cast_signed() as i64))
     }
 
-    /// Handles the path of a Unix socket in `bind` or `connect`.
-    pub(super) fn redirect_socket_path(&mut self, thread: ThreadId, call: &Call) -> io::Result<()> {
-        let Thread { process, node, .. } = self.threads[thread];
-        let [fd, address, length, ..] = call.arguments;
-        let mut bytes = vec![0; (length as usize).min(UNIX_ADDRESS_BYTES)];
-        let is_read = self.processes[process].memory.read_into(address, &mut bytes).is_ok();
-        let family = (libc::AF_UNIX as u16).to_ne_bytes();
-        let path = bytes.strip_prefix(&family).and_then(|rest| rest.split(|byte| *byte == 0).next());
-        let path = path.filter(|path| is_read && !path.is_empty());
-        let Some(given) = path.and_then(|it| self.given_in(thread, libc::AT_FDCWD, OsStr::from_bytes(it).into()))
-        else {
-            return Ok(());
-        };
-        let path = normalize(&given.folder.join(&given.path));
-        let (real, binds) = (self.sandbox.redirected(node, &path), call.number == libc::SYS_bind);
-        let usage = Usage { need: binds.then_some(Need::Name), follows: !binds, describes: false };
-        let resolved = [self.resolve_path(thread, &given, path, real, usage)];
-        let leaks = if binds { self.leaks_of(Effect::Creates, &resolved) } else { Vec::new() };
-        let follow_up = (!leaks.is_empty()).then_some(FollowUp::ReportLeaks(leaks));
-        match resolved[0].redirect.as_ref().map(|real| real.as_os_str().as_bytes()) {
-            Some(real) => {
-                let arguments = [fd, address, (UNIX_PATH_OFFSET + real.len()) as u64, 0, 0, 0];
-                self.run_file_call(thread, call, &[(1, [&family, real].concat())], arguments, follow_up)?;
-            }
-            None => drop(self.follow_up(thread, follow_up)),
+    /// Returns the path under which a node knows the folder `real`, if that folder is redirected and still exists.
+    fn visible_working_folder(&self, node: usize, real: &Path) -> Option<PathBuf> {
+        if self.sandbox.has_namespaces() {
+            return Sandbox::visible_if_exposed(real).filter(|visible| exists(visible));
         }
+        let private = self.sandbox.private(node, real)?;
+        if exists(real) { Some(self.sandbox.visible(node, &private)) } else { None }
+    }
+
+    /// Handles the path of a Unix socket in `bind` or `connect`. `bind` counts as creating a file.
+    pub(super) fn redirect_socket_path(&mut self, thread: ThreadId, call: &Call) -> io::Result<()> {
+        let [fd, address, length, ..] = call.arguments;
+        let Some(given) = self.given_socket_path(thread, address, length) else { return Ok(()) };
+        let binds = call.number == libc::SYS_bind;
+        let usage = if binds {
+            Usage { need: Some(Need::Name), follows: false, describes: false }
+        } else {
+            Usage { need: None, follows: true, describes: false }
+        };
+
+        let path = given.normalized();
+        let redirect = self.sandbox.redirected(self.threads[thread].node, &path);
+        let resolved = self.resolve_path(thread, &given, path, redirect, usage);
+        let paths = std::slice::from_ref(&resolved);
+        let leaks = if binds { self.leaks_of(Effect::Creates, paths) } else { Vec::new() };
+        let follow_up = if leaks.is_empty() { None } else { Some(FollowUp::ReportLeaks(leaks)) };
+
+        if let Some(real) = &resolved.redirect {
+            let bytes = [&UNIX_FAMILY, real.as_os_str().as_bytes()].concat();
+            let arguments = [fd, address, bytes.len() as u64, 0, 0, 0];
+            let replaced = ReplacedArgument { index: ADDRESS_ARGUMENT, bytes };
+            self.run_file_call(thread, call, &[replaced], arguments, follow_up)?;
+        } else {
+            self.follow_up(thread, follow_up);
+        }
+
         if binds {
-            self.touch_on_success(thread, self.touches_of(thread, call, (Effect::Creates, 0), &resolved)?);
+            let open_flags = 0;
+            let touches = self.touches_of(thread, call, (Effect::Creates, open_flags), paths)?;
+            self.touch_on_success(thread, touches);
         }
         Ok(())
+    }
+
+    /// Reads the path in a `sockaddr_un`. Returns `None` if the address is unreadable, abstract or of another family.
+    fn given_socket_path(&self, thread: ThreadId, address: u64, length: u64) -> Option<Given> {
+        let mut bytes = vec![0; (length as usize).min(UNIX_ADDRESS_BYTES)];
+        self.processes[self.threads[thread].process].memory.read_into(address, &mut bytes).ok()?;
+        let path = bytes.strip_prefix(&UNIX_FAMILY)?.split(|byte| *byte == 0).next()?;
+        if path.is_empty() {
+            return None;
+        }
+        self.given_in(thread, libc::AT_FDCWD, OsStr::from_bytes(path).into())
     }
 
     /// Lets a call run with `arguments`, in which those listed in `replaced` point to the given bytes instead.
@@ -407,34 +455,51 @@ impl Tracer {
         &mut self,
         thread: ThreadId,
         call: &Call,
-        replaced: &[(usize, Vec<u8>)],
+        replaced: &[ReplacedArgument],
         mut arguments: [u64; 6],
         follow_up: Option<FollowUp>,
     ) -> io::Result<Decision> {
         let Thread { process, tid, .. } = self.threads[thread];
         let process = &self.processes[process];
-        if replaced.iter().any(|(_, bytes)| bytes.len() > SLOT_BYTES) {
+        if replaced.iter().any(|argument| argument.bytes.len() > SLOT_BYTES) {
             return Ok(Decision::failure(Errno::NAMETOOLONG));
         }
-        let scratch = process.clock_table.scratch().filter(|_| !replaced.is_empty());
-        if let Some(scratch) = scratch {
-            for (slot, (index, bytes)) in (scratch..).step_by(SLOT_BYTES).zip(replaced) {
-                process.memory.write(slot, bytes)?;
-                arguments[*index] = slot;
+
+        // Each replacement gets a slot in the process's scratch memory.
+        let mut original = None;
+        if !replaced.is_empty()
+            && let Some(scratch) = process.clock_table.scratch()
+        {
+            for (slot, argument) in (scratch..).step_by(SLOT_BYTES).zip(replaced) {
+                process.memory.write(slot, &argument.bytes)?;
+                arguments[argument.index] = slot;
             }
             call.replace(tid, call.number, arguments)?;
+            original = Some(call.arguments);
         }
-        let original = scratch.map(|_| call.arguments);
-        self.threads[thread].file_call = (original.is_some() || follow_up.is_some()).then_some(FileCall {
-            original,
-            follow_up,
-            touches: Vec::new(),
-        });
+
+        let has_work_at_exit = original.is_some() || follow_up.is_some();
+        self.threads[thread].file_call =
+            if has_work_at_exit { Some(FileCall { original, follow_up, touches: Vec::new() }) } else { None };
         Ok(Decision::Pass)
     }
 }
 
-/// Returns whether a path ends in a name. The kernel refuses to rename any other path.
+/// Encodes a path as a C string.
+fn with_nul(path: &Path) -> Vec<u8> {
+    [path.as_os_str().as_bytes(), &[0]].concat()
+}
+
+/// Splits a path before its first `/../`, or else before the dots and slashes at its end.
+fn split_before_dots(path: &Path) -> (&Path, &OsStr) {
+    let bytes = path.as_os_str().as_bytes();
+    let ending_length = bytes.iter().rev().take_while(|byte| b"/.".contains(byte)).count();
+    let head_length = memchr::memmem::find(bytes, b"/../").unwrap_or(bytes.len() - ending_length);
+    let (head, tail) = bytes.split_at(head_length);
+    (Path::new(OsStr::from_bytes(head)), OsStr::from_bytes(tail))
+}
+
+/// Returns whether a path ends in a name, and not in `.` or `..`. Final slashes are ignored.
 fn has_name(path: &Path) -> bool {
     let last = path.as_os_str().as_bytes().rsplit(|byte| *byte == b'/').find(|name| !name.is_empty());
     !matches!(last, None | Some(b"." | b".."))

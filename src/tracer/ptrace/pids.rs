@@ -6,6 +6,7 @@
 use std::io;
 
 use libc::pid_t;
+use rustix::io::Errno;
 
 use super::Tracer;
 use super::process::{AtExit, Decision, PidLocation, ProcessId, ProcessState, Thread, ThreadId};
@@ -27,6 +28,11 @@ const OWNER_PID_OFFSET: u64 = 4;
 /// `F_OWNER_PGRP`: the owner is a process group.
 const F_OWNER_PGRP: u32 = 2;
 
+/// The offset of the TID in `struct __user_cap_header_struct`.
+const CAPABILITY_TID_OFFSET: u64 = 4;
+/// The virtual PID of every process outside a node, such as the parent of the node's program.
+pub(super) const OUTSIDE_PID: pid_t = 1;
+
 /// The kind of ID in a system call argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum IdKind {
@@ -39,6 +45,17 @@ enum IdKind {
 const PRIO_PROCESS: u32 = 0;
 const PRIO_PGRP: u32 = 1;
 
+impl IdKind {
+    /// Decodes the `which` argument of `getpriority` and `setpriority`.
+    const fn from_which(which: u32) -> Self {
+        match which {
+            PRIO_PROCESS => Self::Thread,
+            PRIO_PGRP => Self::Group,
+            _ => Self::User,
+        }
+    }
+}
+
 /// The ID of a CPU clock is the complement of a PID or TID, followed by this many bits for the kind of clock.
 const CLOCK_KIND_BITS: u32 = 3;
 const CLOCK_KIND_MASK: i32 = (1 << CLOCK_KIND_BITS) - 1;
@@ -47,7 +64,9 @@ const DEVICE_CLOCK: i32 = 3;
 
 /// Returns the PID or TID that the ID of a clock contains, if any.
 pub(super) fn owner_of_clock(clock: i32) -> Option<pid_t> {
-    Some(!clock >> CLOCK_KIND_BITS).filter(|owner| *owner > 0 && clock & CLOCK_KIND_MASK != DEVICE_CLOCK)
+    let owner = !clock >> CLOCK_KIND_BITS;
+    let is_device = clock & CLOCK_KIND_MASK == DEVICE_CLOCK;
+    if owner > 0 && !is_device { Some(owner) } else { None }
 }
 
 impl Tracer {
@@ -72,55 +91,45 @@ impl Tracer {
 
     /// Handles the system calls that take the ID of one thread, process or process group.
     pub(super) fn on_call_with_id(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        Ok(self.call_with_id(thread, call))
-    }
-
-    fn call_with_id(&self, thread: ThreadId, call: &Call) -> Decision {
         let node = self.threads[thread].node;
-        let [kind, second, ..] = call.arguments;
-        // The `which` values of `ioprio_set` start at one, and those of `setpriority` at zero.
-        let kind_of = match call.number {
-            libc::SYS_getpriority | libc::SYS_setpriority => Some(kind as u32),
-            libc::SYS_ioprio_get | libc::SYS_ioprio_set => Some((kind as u32).wrapping_sub(1)),
-            _ => None,
+        let which = call.arguments[0] as u32;
+        let (id_index, id_kind) = match call.number {
+            libc::SYS_getpriority | libc::SYS_setpriority => (1, IdKind::from_which(which)),
+            // The `which` values of `ioprio_set` start at one, and those of `setpriority` at zero.
+            libc::SYS_ioprio_get | libc::SYS_ioprio_set => (1, IdKind::from_which(which.wrapping_sub(1))),
+            _ => (0, IdKind::Thread),
         };
-        let (index, id_kind) = match kind_of {
-            None => (0, IdKind::Thread),
-            Some(PRIO_PROCESS) => (1, IdKind::Thread),
-            Some(PRIO_PGRP) => (1, IdKind::Group),
-            Some(_) => (1, IdKind::User),
-        };
-        let number = if index == 1 { second } else { kind }.cast_signed() as pid_t;
-        let real = match id_kind {
+
+        let virtual_id = call.arguments[id_index] as pid_t;
+        let real_id = match id_kind {
             // Changing the priority for a whole user would affect processes outside this node.
             IdKind::User if matches!(call.number, libc::SYS_setpriority | libc::SYS_ioprio_set) => {
-                return Decision::Return(-i64::from(libc::EPERM));
+                return Ok(Decision::failure(Errno::PERM));
             }
-            IdKind::User => return Decision::Pass,
-            _ if number == 0 => return Decision::Pass,
-            IdKind::Thread => self.real_id(node, number),
-            IdKind::Group => self.process_by_virtual_pid(node, number).map(|leader| self.processes[leader].pid),
+            IdKind::User => return Ok(Decision::Pass),
+            // Zero stands for the caller or its group.
+            IdKind::Thread | IdKind::Group if virtual_id == 0 => return Ok(Decision::Pass),
+            IdKind::Thread => self.real_id(node, virtual_id),
+            IdKind::Group => self.real_process_id(node, virtual_id),
         };
-        real.map_or(Decision::Return(-i64::from(libc::ESRCH)), |real| {
-            Decision::PassUntilExit(AtExit::Nothing, Some((index, real.cast_unsigned().into())))
-        })
+        let Some(real_id) = real_id else { return Ok(Decision::failure(Errno::SRCH)) };
+        Ok(Decision::pass_with_argument(id_index, real_id.cast_unsigned().into()))
     }
 
     /// Refuses a call on the CPU clock of a process or thread that the node does not have.
     pub(super) fn unknown_clock(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
         let owner = owner_of_clock(call.arguments[0] as i32);
         let is_unknown = owner.is_some_and(|owner| self.real_id(self.threads[thread].node, owner).is_none());
-        Ok(is_unknown.then(|| Decision::Return(-i64::from(libc::EINVAL))))
+        if is_unknown { Ok(Some(Decision::failure(Errno::INVAL))) } else { Ok(None) }
     }
 
     /// Handles `clock_getres` of a CPU clock.
     pub(super) fn on_clock_resolution(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let clock = call.arguments[0] as i32;
-        let real = owner_of_clock(clock).and_then(|owner| self.real_id(self.threads[thread].node, owner));
-        Ok(real.map_or(Decision::Pass, |real| {
-            let clock = (!real << CLOCK_KIND_BITS) | (clock & CLOCK_KIND_MASK);
-            Decision::PassUntilExit(AtExit::Nothing, Some((0, i64::from(clock).cast_unsigned())))
-        }))
+        let Some(owner) = owner_of_clock(clock) else { return Ok(Decision::Pass) };
+        let Some(real_owner) = self.real_id(self.threads[thread].node, owner) else { return Ok(Decision::Pass) };
+        let real_clock = (!real_owner << CLOCK_KIND_BITS) | (clock & CLOCK_KIND_MASK);
+        Ok(Decision::pass_with_argument(0, i64::from(real_clock).cast_unsigned()))
     }
 
     /// Handles `getsockopt` of a real socket. The value of `SO_PEERCRED` starts with a PID.
@@ -140,128 +149,165 @@ impl Tracer {
     /// Handles `capget` and `capset`, whose header holds a version and a TID.
     pub(super) fn capability_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let (memory, address) = (&self.processes[process].memory, call.arguments[0].wrapping_add(4));
-        let number = memory.read_u32(address)?.cast_signed();
-        if number <= 0 {
+        let memory = &self.processes[process].memory;
+        let [header, ..] = call.arguments;
+        let tid_address = header.wrapping_add(CAPABILITY_TID_OFFSET);
+        let virtual_tid = memory.read_u32(tid_address)?.cast_signed();
+        // Zero stands for the caller, and the kernel rejects a negative ID.
+        if virtual_tid <= 0 {
             return Ok(Decision::Pass);
         }
-        let Some(real) = self.real_id(node, number) else {
-            let error = if call.number == libc::SYS_capset { libc::EPERM } else { libc::ESRCH };
-            return Ok(Decision::Return(-i64::from(error)));
+
+        let Some(real_tid) = self.real_id(node, virtual_tid) else {
+            let error = if call.number == libc::SYS_capset { Errno::PERM } else { Errno::SRCH };
+            return Ok(Decision::failure(error));
         };
-        memory.write(address, &real.to_ne_bytes())?;
-        Ok(Decision::PassUntilExit(AtExit::TranslatePid(PidLocation::Memory(address)), None))
+        // The header holds the real ID only until the call returns.
+        memory.write(tid_address, &real_tid.to_ne_bytes())?;
+        Ok(Decision::PassUntilExit(AtExit::TranslatePid(PidLocation::Memory(tid_address)), None))
+    }
+
+    /// Translates the virtual ID of a node's process, or of the group that it leads, to the real one.
+    pub(super) fn real_process_id(&self, node: usize, virtual_pid: pid_t) -> Option<pid_t> {
+        self.process_by_virtual_pid(node, virtual_pid).map(|process| self.processes[process].pid)
     }
 
     /// Translates a virtual PID or TID on a node to the real one.
-    pub(super) fn real_id(&self, node: usize, number: pid_t) -> Option<pid_t> {
-        let process = self.process_by_virtual_pid(node, number).map(|process| self.processes[process].pid);
-        process.or_else(|| {
-            let threads = self.threads_of(node).into_iter().map(|thread| &self.threads[thread]);
-            threads.into_iter().find(|thread| thread.virtual_tid == number).map(|thread| thread.tid)
-        })
+    pub(super) fn real_id(&self, node: usize, virtual_id: pid_t) -> Option<pid_t> {
+        if let Some(pid) = self.real_process_id(node, virtual_id) {
+            return Some(pid);
+        }
+        let mut threads = self.threads_of(node).into_iter().map(|thread| &self.threads[thread]);
+        threads.find(|thread| thread.virtual_tid == virtual_id).map(|thread| thread.tid)
     }
 
     /// Translates a real PID or TID on a node to the virtual one. A negative ID denotes a process group. Unknown IDs
     /// are returned unchanged.
-    pub(super) fn virtual_id(&self, node: usize, number: pid_t) -> pid_t {
-        let real = number.saturating_abs();
-        let process = self.process_by_pid(node, real).map(|process| self.processes[process].virtual_pid);
-        let thread = || self.by_tid.get(&real).map(|thread| &self.threads[*thread]).filter(|found| found.node == node);
-        let found = process.or_else(|| thread().map(|thread| thread.virtual_tid)).unwrap_or(real);
-        if number < 0 { -found } else { found }
+    pub(super) fn virtual_id(&self, node: usize, signed_id: pid_t) -> pid_t {
+        let real_id = signed_id.saturating_abs();
+        let virtual_id = match self.process_by_pid(node, real_id) {
+            Some(process) => self.processes[process].virtual_pid,
+            None => self.node_thread_by_tid(node, real_id).map_or(real_id, |thread| thread.virtual_tid),
+        };
+        if signed_id < 0 { -virtual_id } else { virtual_id }
+    }
+
+    /// Finds a node's thread by its real TID.
+    fn node_thread_by_tid(&self, node: usize, tid: pid_t) -> Option<&Thread> {
+        self.by_tid.get(&tid).map(|thread| &self.threads[*thread]).filter(|thread| thread.node == node)
     }
 
     /// Translates the real PID that a call has returned or written to memory. Returns the call's new result.
     pub(super) fn make_virtual(&self, thread: ThreadId, place: PidLocation, result: i64) -> io::Result<i64> {
         let Thread { process, node, .. } = self.threads[thread];
-        match place {
-            PidLocation::Result => Ok(self.virtual_id(node, result as pid_t).into()),
-            PidLocation::Memory(address) => {
-                let number = self.processes[process].memory.read_u32(address)?.cast_signed();
-                // A socket's peer or a lock's holder may have exited, or may belong to another node.
-                let is_thread = self.by_tid.get(&number).is_some_and(|thread| self.threads[*thread].node == node);
-                let other = self.processes.iter().rfind(|other| other.pid == number).filter(|_| !is_thread);
-                let number = other.map_or_else(|| self.virtual_id(node, number), |other| other.virtual_pid);
-                self.processes[process].memory.write(address, &number.to_ne_bytes())?;
-                Ok(result)
-            }
-        }
+        let address = match place {
+            PidLocation::Result => return Ok(self.virtual_id(node, result as pid_t).into()),
+            PidLocation::Memory(address) => address,
+        };
+
+        let memory = &self.processes[process].memory;
+        let real_id = memory.read_u32(address)?.cast_signed();
+        // A socket's peer or a lock's holder may have exited, or may belong to another node.
+        let virtual_id = if self.node_thread_by_tid(node, real_id).is_none()
+            && let Some(latest_owner) = self.processes.iter().rfind(|other| other.pid == real_id)
+        {
+            latest_owner.virtual_pid
+        } else {
+            self.virtual_id(node, real_id)
+        };
+        memory.write(address, &virtual_id.to_ne_bytes())?;
+        Ok(result)
     }
 
     /// Handles the `fcntl` commands that involve a PID.
     pub(super) fn fcntl_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let Thread { process, node, .. } = self.threads[thread];
         let [_, command, argument, ..] = call.arguments;
-        let no_such = Ok(Decision::Return(-i64::from(libc::ESRCH)));
-        let at_exit = match command as u32 {
-            F_SETOWN if argument as i32 != 0 => {
-                let number = argument.cast_signed() as pid_t;
-                let Some(real) = self.real_id(node, number.saturating_abs()) else { return no_such };
-                self.nodes[node].owns_descriptors = true;
-                let real = i64::from(if number < 0 { -real } else { real }).cast_unsigned();
-                return Ok(Decision::PassUntilExit(AtExit::Nothing, Some((2, real))));
-            }
-            F_SETOWN_EX => {
-                let memory = &self.processes[process].memory;
-                let number = memory.read_u32(argument.wrapping_add(OWNER_PID_OFFSET))?.cast_signed();
-                let found = match memory.read_u32(argument)? {
-                    F_OWNER_PGRP => self.process_by_virtual_pid(node, number).map(|leader| self.processes[leader].pid),
-                    _ => self.real_id(node, number),
-                };
-                let Some(real) = found else { return no_such };
-                memory.write(argument + OWNER_PID_OFFSET, &real.to_ne_bytes())?;
-                self.nodes[node].owns_descriptors = true;
-                AtExit::TranslatePid(PidLocation::Memory(argument + OWNER_PID_OFFSET))
-            }
-            F_GETOWN => AtExit::TranslatePid(PidLocation::Result),
-            F_GETOWN_EX => AtExit::TranslatePid(PidLocation::Memory(argument.wrapping_add(OWNER_PID_OFFSET))),
-            F_GETLK | F_OFD_GETLK => AtExit::TranslatePid(PidLocation::Memory(argument.wrapping_add(FLOCK_PID_OFFSET))),
+        let returned_pid = match command as u32 {
+            F_SETOWN => return Ok(self.fcntl_set_owner(thread, argument as pid_t)),
+            F_SETOWN_EX => return self.fcntl_set_owner_ex(thread, argument),
+            F_GETOWN => PidLocation::Result,
+            F_GETOWN_EX => PidLocation::Memory(argument.wrapping_add(OWNER_PID_OFFSET)),
+            F_GETLK | F_OFD_GETLK => PidLocation::Memory(argument.wrapping_add(FLOCK_PID_OFFSET)),
             _ => return Ok(Decision::Pass),
         };
-        Ok(Decision::PassUntilExit(at_exit, None))
+        Ok(Decision::PassUntilExit(AtExit::TranslatePid(returned_pid), None))
+    }
+
+    /// Handles `F_SETOWN`. A negative `owner` denotes a process group, and zero removes the owner.
+    fn fcntl_set_owner(&mut self, thread: ThreadId, owner: pid_t) -> Decision {
+        const OWNER_ARGUMENT: usize = 2;
+        if owner == 0 {
+            return Decision::Pass;
+        }
+
+        let node = self.threads[thread].node;
+        let Some(real_id) = self.real_id(node, owner.saturating_abs()) else { return Decision::failure(Errno::SRCH) };
+        self.nodes[node].owns_descriptors = true;
+        let real_owner = if owner < 0 { -real_id } else { real_id };
+        Decision::pass_with_argument(OWNER_ARGUMENT, i64::from(real_owner).cast_unsigned())
+    }
+
+    /// Handles `F_SETOWN_EX`. The `struct f_owner_ex` at `address` holds the real ID until the call returns.
+    fn fcntl_set_owner_ex(&mut self, thread: ThreadId, address: u64) -> io::Result<Decision> {
+        let Thread { process, node, .. } = self.threads[thread];
+        let memory = &self.processes[process].memory;
+        let id_address = address.wrapping_add(OWNER_PID_OFFSET);
+        let virtual_id = memory.read_u32(id_address)?.cast_signed();
+        let owner_type = memory.read_u32(address)?;
+        let real_id = match owner_type {
+            F_OWNER_PGRP => self.real_process_id(node, virtual_id),
+            _ => self.real_id(node, virtual_id),
+        };
+        let Some(real_id) = real_id else { return Ok(Decision::failure(Errno::SRCH)) };
+
+        memory.write(id_address, &real_id.to_ne_bytes())?;
+        self.nodes[node].owns_descriptors = true;
+        Ok(Decision::PassUntilExit(AtExit::TranslatePid(PidLocation::Memory(id_address)), None))
     }
 
     /// Returns the virtual PID of a thread's parent process, or 1 if the parent has exited or is outside the node.
     pub(super) fn parent_of(&self, thread: ThreadId) -> i32 {
         let parent = self.processes[self.threads[thread].process].parent;
         let parent = parent.map(|parent| &self.processes[parent]).filter(|parent| parent.state == ProcessState::Alive);
-        parent.map_or(1, |parent| parent.virtual_pid)
+        parent.map_or(OUTSIDE_PID, |parent| parent.virtual_pid)
     }
 
     /// Handles the system calls for process groups and sessions. A leader outside the node is reported as PID 1.
     pub(super) fn group_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        Ok(self.decide_group_call(thread, call))
-    }
+        let Thread { node, process: caller, .. } = self.threads[thread];
+        if call.number == libc::SYS_setsid {
+            return Ok(Decision::PassUntilExit(AtExit::Started(self.processes[caller].virtual_pid), None));
+        }
 
-    fn decide_group_call(&self, thread: ThreadId, call: &Call) -> Decision {
-        let Thread { node, process, .. } = self.threads[thread];
-        let wanted = match (call.number, call.arguments[0].cast_signed() as i32) {
-            (calls::SYS_getpgrp | libc::SYS_setsid, _) | (_, 0) => Some(process),
-            (_, number) => self.process_by_virtual_pid(node, number),
-        };
-        let Some(wanted) = wanted else { return Decision::Return(-i64::from(libc::ESRCH)) };
-        let pid = rustix::process::Pid::from_raw(self.processes[wanted].pid);
-        let leader = match call.number {
-            calls::SYS_getpgrp | libc::SYS_getpgid => rustix::process::getpgid(pid),
-            libc::SYS_getsid => rustix::process::getsid(pid),
-            libc::SYS_setsid => {
-                return Decision::PassUntilExit(AtExit::Started(self.processes[process].virtual_pid), None);
-            }
+        let [target_pid, new_group, ..] = call.arguments;
+        let is_about_caller = call.number == calls::SYS_getpgrp || target_pid as pid_t == 0;
+        let target =
+            if is_about_caller { Some(caller) } else { self.process_by_virtual_pid(node, target_pid as pid_t) };
+        let Some(target) = target else { return Ok(Decision::failure(Errno::SRCH)) };
+
+        if call.number == libc::SYS_setpgid {
             // Shells move their jobs into process groups, but that matters only on a terminal, so the call is skipped.
-            _ if wanted != process || call.arguments[1] != 0 => return Decision::Return(0),
+            if target != caller || new_group != 0 {
+                return Ok(Decision::Return(0));
+            }
             // The process may have passed its own virtual PID, which the kernel does not know. Pass zero instead, which
             // also means the calling process.
-            _ => return Decision::PassUntilExit(AtExit::Nothing, Some((0, 0))),
+            return Ok(Decision::pass_with_argument(0, 0));
+        }
+
+        let real_pid = rustix::process::Pid::from_raw(self.processes[target].pid);
+        let leader_pid = match call.number {
+            libc::SYS_getsid => rustix::process::getsid(real_pid),
+            _ => rustix::process::getpgid(real_pid),
         };
-        let leader = leader.ok().and_then(|leader| self.process_by_pid(node, leader.as_raw_pid()));
-        Decision::Return(leader.map_or(1, |leader| self.processes[leader].virtual_pid).into())
+        let leader = leader_pid.ok().and_then(|pid| self.process_by_pid(node, pid.as_raw_pid()));
+        Ok(Decision::Return(leader.map_or(OUTSIDE_PID, |leader| self.processes[leader].virtual_pid).into()))
     }
 
     /// Returns the process on the same node that a thread's pidfd refers to.
-    pub(super) fn process_of_descriptor(&self, thread: ThreadId, number: i32) -> Option<ProcessId> {
+    pub(super) fn process_of_descriptor(&self, thread: ThreadId, fd: i32) -> Option<ProcessId> {
         let Thread { process, node, .. } = self.threads[thread];
-        let text = std::fs::read_to_string(format!("/proc/{}/fdinfo/{number}", self.processes[process].pid)).ok()?;
+        let text = std::fs::read_to_string(format!("/proc/{}/fdinfo/{fd}", self.processes[process].pid)).ok()?;
         let pid = text.lines().find_map(|line| line.strip_prefix("Pid:\t")?.parse().ok())?;
         self.process_by_pid(node, pid)
     }

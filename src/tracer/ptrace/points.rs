@@ -41,21 +41,33 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    fn of(function: &Symbol<'_>) -> Self {
+    /// Classifies a function by its name. Map writes come before the runtime, to which they belong.
+    fn classify(function: &Symbol<'_>) -> Self {
         let kinds = [(&MAIN[..], Self::Main), (&MAP_WRITES, Self::MapWrite), (&RUNTIME, Self::Runtime)];
         let found = kinds.iter().find(|(prefixes, _)| prefixes.iter().any(|prefix| function.starts_with(prefix)));
         found.map_or(Self::Other, |(_, kind)| *kind)
     }
 }
 
+/// A list of addresses for each [`Kind`].
+type AddressesByKind = [Vec<u64>; 4];
+
+/// The addresses that a function occupies. `end` is exclusive.
+#[derive(Debug)]
+struct FunctionSpan {
+    start: u64,
+    end: u64,
+    kind: Kind,
+}
+
 /// The points in an executable file, which all processes of a run share. Addresses are those of the file.
 #[derive(Debug, Default)]
 pub(super) struct FilePoints {
     entry: u64,
-    /// The start, the end and the kind of each function, sorted by address.
-    functions: Vec<(u64, u64, Kind)>,
+    /// The functions, sorted by address.
+    functions: Vec<FunctionSpan>,
     /// The starts of the functions, indexed by kind.
-    starts: [Vec<u64>; 4],
+    starts: AddressesByKind,
     executed: RefCell<Executed>,
     /// The start of [`SWEEPER`].
     sweeper: Option<u64>,
@@ -68,26 +80,42 @@ pub(super) struct FilePoints {
 struct Executed {
     all: HashSet<u64>,
     /// The same addresses, indexed by kind and in order of discovery.
-    by_kind: [Vec<u64>; 4],
+    by_kind: AddressesByKind,
 }
 
 impl FilePoints {
-    pub(super) fn of(file: &File) -> Self {
+    /// Finds the functions of an executable. A file without symbols has no points.
+    pub(super) fn read(file: &File) -> Self {
         let symbols = Symbols::read(file).unwrap_or_default();
-        let sized = symbols.functions().filter(|function| function.length > 0);
-        let functions = sized.map(|it| (it.offset, it.offset.saturating_add(it.length), Kind::of(&it)));
-        let stripped = if symbols.find(SWEEPER).is_none() { GoFunctions::read(file) } else { None };
-        let start = |name| symbols.find(name).map(|function| function.offset).or_else(|| stripped.as_ref()?.find(name));
-        let (sweeper, pause) = (start(SWEEPER), PAUSE.into_iter().find_map(start));
-        Self { sweeper, pause, ..Self::new(stripped.map_or(symbols.entry, |it| it.entry), functions.collect()) }
+        let functions = symbols
+            .functions()
+            .filter(|function| function.length > 0)
+            .map(|function| FunctionSpan {
+                start: function.offset,
+                end: function.offset.saturating_add(function.length),
+                kind: Kind::classify(&function),
+            })
+            .collect();
+
+        // A stripped Go program still has the runtime's own table of functions.
+        let go_table = if symbols.find(SWEEPER).is_none() { GoFunctions::read(file) } else { None };
+        let find_start = |name| match symbols.find(name) {
+            Some(function) => Some(function.offset),
+            None => go_table.as_ref()?.find(name),
+        };
+        let sweeper = find_start(SWEEPER);
+        let pause = PAUSE.into_iter().find_map(find_start);
+
+        let entry = go_table.map_or(symbols.entry, |table| table.entry);
+        Self { sweeper, pause, ..Self::new(entry, functions) }
     }
 
-    fn new(entry: u64, mut functions: Vec<(u64, u64, Kind)>) -> Self {
-        functions.sort_by_key(|(start, ..)| *start);
-        functions.dedup_by_key(|(start, ..)| *start);
-        let mut starts = <[Vec<u64>; 4]>::default();
-        for (start, _, kind) in &functions {
-            starts[*kind as usize].push(*start);
+    fn new(entry: u64, mut functions: Vec<FunctionSpan>) -> Self {
+        functions.sort_by_key(|function| function.start);
+        functions.dedup_by_key(|function| function.start);
+        let mut starts = AddressesByKind::default();
+        for function in &functions {
+            starts[function.kind as usize].push(function.start);
         }
         Self { entry, functions, starts, executed: RefCell::default(), sweeper: None, pause: None }
     }
@@ -130,30 +158,41 @@ impl Points {
     /// Returns the kind of code at an address, or `None` if it is outside the executable's functions. Without symbols
     /// for all functions, the code between two functions counts as [`Kind::Other`].
     pub(super) fn kind_at(&self, address: u64) -> Option<Kind> {
-        let (address, functions) = (address.wrapping_sub(self.offset), &self.file.functions);
-        let after = functions.partition_point(|(start, ..)| *start <= address);
-        let (_, end, kind) = functions[after.checked_sub(1)?];
-        if address < end { Some(kind) } else { (after < functions.len()).then_some(Kind::Other) }
+        let address = self.in_file(address);
+        let functions = &self.file.functions;
+        let (earlier, later) = functions.split_at(functions.partition_point(|function| function.start <= address));
+        let nearest = earlier.last()?;
+        if address < nearest.end {
+            Some(nearest.kind)
+        } else if later.is_empty() {
+            None
+        } else {
+            Some(Kind::Other)
+        }
     }
 
     /// Records that a thread is about to execute the instruction at `address`. Returns whether that point is new.
     pub(super) fn learn(&self, address: u64) -> bool {
         let Some(kind) = self.kind_at(address) else { return false };
-        let (address, mut executed) = (address.wrapping_sub(self.offset), self.file.executed.borrow_mut());
+        let address = self.in_file(address);
+        let mut executed = self.file.executed.borrow_mut();
         let is_new = executed.all.insert(address);
-        executed.by_kind[kind as usize].extend(is_new.then_some(address));
+        if is_new {
+            executed.by_kind[kind as usize].push(address);
+        }
         is_new
     }
 
-    /// Picks a point at random.
+    /// Picks a kind of code at random, and then a function start or an executed instruction of that kind.
     pub(super) fn pick(&self, rng: &mut ChaCha8Rng) -> Option<u64> {
         let FilePoints { starts, executed, .. } = &*self.file;
         let weight = |(kind, weight): &(Kind, u32)| if starts[*kind as usize].is_empty() { 0 } else { *weight };
-        let kind = WEIGHTS.choose_weighted(rng, weight).ok()?.0 as usize;
-        let executed = &executed.borrow().by_kind[kind];
-        let is_start = executed.is_empty() || rng.random_ratio(1, FUNCTION_ONE_IN);
-        let point = if is_start { &starts[kind] } else { executed }.choose(rng)?;
-        Some(point.wrapping_add(self.offset))
+        let &(kind, _) = WEIGHTS.choose_weighted(rng, weight).ok()?;
+
+        let instructions = &executed.borrow().by_kind[kind as usize];
+        let picks_start = instructions.is_empty() || rng.random_ratio(1, FUNCTION_ONE_IN);
+        let candidates = if picks_start { &starts[kind as usize] } else { instructions };
+        candidates.choose(rng).map(|point| self.in_process(*point))
     }
 }
 
@@ -167,7 +206,8 @@ mod tests {
 
     #[test]
     fn picks_are_function_starts_and_executed_instructions_outside_the_runtime() {
-        let functions = vec![(30, 40, Kind::Runtime), (10, 20, Kind::Main), (50, 60, Kind::Other)];
+        let span = |start, end, kind| FunctionSpan { start, end, kind };
+        let functions = vec![span(30, 40, Kind::Runtime), span(10, 20, Kind::Main), span(50, 60, Kind::Other)];
         let points = Points::new(Rc::new(FilePoints::new(10, functions)), 1_010);
         let learned = [1_012, 1_012, 1_025, 1_035, 1_009, 1_060].map(|address| points.learn(address));
         assert_eq!(learned, [true, false, true, true, false, false]);

@@ -96,14 +96,14 @@ pub(super) enum ProcessState {
 
 impl Process {
     pub(super) fn new(node: usize, pid: pid_t, virtual_pid: pid_t, started_at: Time) -> io::Result<Self> {
-        let number = rustix::process::Pid::from_raw(pid).ok_or(io::ErrorKind::InvalidInput)?;
+        let checked_pid = rustix::process::Pid::from_raw(pid).ok_or(io::ErrorKind::InvalidInput)?;
         Ok(Self {
             node,
             pid,
             virtual_pid,
             parent: None,
             memory: Memory::of(pid)?,
-            handle: Some(pidfd_open(number, PidfdFlags::empty())?),
+            handle: Some(pidfd_open(checked_pid, PidfdFlags::empty())?),
             clock_table: ClockTable::None,
             table: [u64::MAX; 4],
             reads_over_budget: 0,
@@ -129,7 +129,8 @@ impl Process {
     /// Records that the process has exited with this wait status, and closes the tracer's file descriptors for it.
     pub(super) fn end(&mut self, status: i32) {
         self.state = ProcessState::Zombie(status);
-        (self.handle, self.stdin) = (None, None);
+        self.handle = None;
+        self.stdin = None;
         self.memory.close();
     }
 
@@ -186,20 +187,24 @@ impl Process {
 pub(super) fn find_descriptor(
     processes: &[Process],
     node_processes: &[ProcessId],
-    (process, number): (ProcessId, i32),
+    (last_process, last_fd): (ProcessId, i32),
     is_match: impl Fn(&OwnedFd) -> bool,
 ) -> Option<(ProcessId, i32, OwnedFd)> {
-    let open = |process: ProcessId, number: i32| {
-        let descriptor = processes[process].descriptor(number).ok().flatten()?;
-        is_match(&descriptor).then_some((process, number, descriptor))
-    };
-    open(process, number).or_else(|| {
-        node_processes.iter().find_map(|process| {
-            let files = std::fs::read_dir(format!("/proc/{}/fd", processes[*process].pid)).ok()?;
-            let mut numbers = files.filter_map(|file| file.ok()?.file_name().to_str()?.parse().ok());
-            numbers.find_map(|number| open(*process, number))
-        })
-    })
+    let duplicate_if_match = |process: ProcessId, fd: i32| processes[process].descriptor(fd).ok()?.filter(&is_match);
+    if let Some(duplicate) = duplicate_if_match(last_process, last_fd) {
+        return Some((last_process, last_fd, duplicate));
+    }
+
+    for &process in node_processes {
+        let Ok(entries) = std::fs::read_dir(format!("/proc/{}/fd", processes[process].pid)) else { continue };
+        let open_fds = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        for fd in open_fds {
+            if let Some(duplicate) = duplicate_if_match(process, fd) {
+                return Some((process, fd, duplicate));
+            }
+        }
+    }
+    None
 }
 
 /// A traced thread.
@@ -284,7 +289,7 @@ pub(super) enum AtExit {
     /// Only restore the changed argument.
     Nothing,
     /// Correct the signal information that the call wrote to `address`.
-    CorrectSiginfo { address: u64, at: Layout },
+    CorrectSiginfo { address: u64, layout: Layout },
     /// Overwrite the remaining timeout, which the kernel computed from the real clock.
     WriteRemaining { due: Time },
     /// Check whether a real (not simulated) socket has connected to something outside the node.
@@ -381,6 +386,11 @@ impl Decision {
     /// unless the kernel rejects the call.
     pub(super) const fn noted(remark: &'static str) -> Self {
         Self::PassUntilExit(AtExit::Note(remark), None)
+    }
+
+    /// Returns the decision that lets a call run with `value` as its argument at `index`.
+    pub(super) const fn pass_with_argument(index: usize, value: u64) -> Self {
+        Self::PassUntilExit(AtExit::Nothing, Some((index, value)))
     }
 
     /// Returns the decision that makes a call fail with `error`.

@@ -10,8 +10,10 @@ use std::path::{Path, PathBuf};
 
 use libc::pid_t;
 use rand::RngExt as _;
+use rustix::io::Errno;
 
 use super::path_calls::Effect;
+use super::pids::OUTSIDE_PID;
 use super::process::{Decision, ProcessId, ProcessState, Thread, ThreadId, ThreadState};
 use super::registers::Call;
 use super::{Tracer, mount_table};
@@ -22,6 +24,7 @@ const RESIDENT_KIB: u64 = 10_240;
 const VIRTUAL_KIB: u64 = 102_400;
 /// The unit of the times in `/proc`, in nanoseconds.
 const TICK_NS: u64 = 10_000_000;
+const SECOND_NS: u64 = 1_000_000_000;
 /// The memory of the machine. `sysinfo` reports the same values.
 const MEMINFO: &str = "\
 MemTotal:        8388608 kB\nMemFree:         4194304 kB\nMemAvailable:    4194304 kB\nBuffers:               0 kB\n\
@@ -31,6 +34,10 @@ Slab:                  0 kB\nSReclaimable:          0 kB\nHugePages_Total:      
 Hugepagesize:       2048 kB\n";
 /// The offset of the name in `struct linux_dirent64`.
 const NAME_OFFSET: usize = 19;
+/// The alignment of `struct linux_dirent64`.
+const ENTRY_ALIGNMENT: usize = 8;
+/// A value that is never a valid TID.
+const INVALID_TID: pid_t = -1;
 
 /// The substitute for a path.
 pub(super) enum Replacement {
@@ -43,67 +50,108 @@ pub(super) enum Replacement {
     Link(PathBuf),
 }
 
+/// A path within the folder of a process or a thread in `/proc`. The IDs are virtual.
+struct ProcessPath<'a> {
+    pid: pid_t,
+    tid: Option<pid_t>,
+    /// The components below that folder.
+    rest: &'a [&'a str],
+    /// Whether the path spells out an ID, instead of using only `self` or `thread-self`.
+    has_literal_id: bool,
+}
+
+impl<'a> ProcessPath<'a> {
+    /// Parses the components below `/proc`, as the thread with the given IDs means them.
+    fn parse(components: &'a [&'a str], calling_process: pid_t, calling_thread: pid_t) -> Option<Self> {
+        let (&folder, below) = components.split_first()?;
+        if folder == "thread-self" {
+            return Some(Self { pid: calling_process, tid: Some(calling_thread), rest: below, has_literal_id: false });
+        }
+
+        let pid = if folder == "self" { calling_process } else { folder.parse().ok()? };
+        let (tid, rest) = match below {
+            ["task", tid, rest @ ..] => (Some(tid.parse().unwrap_or(INVALID_TID)), rest),
+            _ => (None, below),
+        };
+        Some(Self { pid, tid, rest, has_literal_id: folder != "self" || tid.is_some() })
+    }
+}
+
 impl Tracer {
     /// Returns the substitute for an absolute path, if the path is simulated.
     pub(super) fn replace_system_path(&mut self, thread: ThreadId, path: &Path, effect: Effect) -> Option<Replacement> {
         let Thread { process, node, virtual_tid, .. } = self.threads[thread];
-        let path = path.to_str().filter(|path| path.starts_with("/proc/") || path.starts_with("/etc/host"))?;
-        let opens = matches!(effect, Effect::Opens(_));
-        if let Some(text) = opens.then(|| self.machine_file(node, path)).flatten() {
+        let path = path.to_str()?;
+        let may_be_simulated = path.starts_with("/proc/") || path.starts_with("/etc/host");
+        if !may_be_simulated {
+            return None;
+        }
+        if matches!(effect, Effect::Opens(_))
+            && let Some(text) = self.machine_file(node, path)
+        {
             return Some(Replacement::Contents(text));
         }
-        let own = self.processes[process].virtual_pid;
-        let parts: Vec<_> = path.split('/').skip(1).collect();
-        let (pid, tid, rest) = match parts[..] {
-            ["proc", "self"] if effect == Effect::ReadsLink => {
-                return Some(Replacement::Link(own.to_string().into()));
+
+        let virtual_pid = self.processes[process].virtual_pid;
+        let components: Vec<_> = path.strip_prefix("/proc/")?.split('/').collect();
+        match (effect, components.as_slice()) {
+            (Effect::ReadsLink, ["self"]) => Some(Replacement::Link(virtual_pid.to_string().into())),
+            (Effect::ReadsLink, ["thread-self"]) => {
+                Some(Replacement::Link(format!("{virtual_pid}/task/{virtual_tid}").into()))
             }
-            ["proc", "thread-self"] if effect == Effect::ReadsLink => {
-                return Some(Replacement::Link(format!("{own}/task/{virtual_tid}").into()));
+            _ => {
+                let process_path = ProcessPath::parse(&components, virtual_pid, virtual_tid)?;
+                self.replace_process_path(node, &process_path, effect)
             }
-            ["proc", "thread-self", ref rest @ ..] => (Some(own), Some(virtual_tid), rest),
-            ["proc", pid, ref rest @ ..] => {
-                let pid = if pid == "self" { Some(own) } else { pid.parse().ok() };
-                match rest {
-                    ["task", tid, rest @ ..] => (pid, Some(tid.parse().unwrap_or(-1)), rest),
-                    _ => (pid, None, rest),
-                }
-            }
-            _ => return None,
-        };
-        // PID 1 is the parent of every node.
-        let pid = pid.filter(|pid| *pid != 1)?;
-        let folder = match (self.real_id(node, pid), tid.map(|tid| self.real_id(node, tid))) {
-            (Some(pid), None) => format!("/proc/{pid}"),
-            (Some(pid), Some(Some(tid))) => format!("/proc/{pid}/task/{tid}"),
-            (None, _) | (_, Some(None)) => return Some(Replacement::Missing),
-        };
-        let real: PathBuf = [folder.as_str()].iter().chain(rest).collect();
-        let text = match (rest, self.process_by_virtual_pid(node, pid)) {
-            (["net", name], _) if opens => self.network_file(node, name),
-            ([name @ ("stat" | "status" | "statm" | "mountinfo")], Some(described)) if opens => {
-                let Ok(text) = fs::read(&real) else { return Some(Replacement::Missing) };
-                Some(self.process_file(described, tid, name, &String::from_utf8_lossy(&text)))
-            }
-            _ => None,
-        };
+        }
+    }
+
+    /// Returns the substitute for a path in a process's folder, or `None` if the kernel can use the path as it is.
+    fn replace_process_path(&self, node: usize, path: &ProcessPath<'_>, effect: Effect) -> Option<Replacement> {
+        // This process is the parent of every node, so its folder has to exist.
+        if path.pid == OUTSIDE_PID {
+            return None;
+        }
+        let Some(real) = self.real_process_path(node, path) else { return Some(Replacement::Missing) };
+
+        if matches!(effect, Effect::Opens(_))
+            && let Some(replacement) = self.simulate_process_file(node, path, &real)
+        {
+            return Some(replacement);
+        }
         if effect == Effect::ReadsLink
-            && let Some(private) = fs::read_link(&real).ok().and_then(|target| self.sandbox.private(node, &target))
+            && let Ok(target) = fs::read_link(&real)
+            && let Some(private) = self.sandbox.private(node, &target)
         {
             return Some(Replacement::Link(self.sandbox.visible(node, &private)));
         }
+
         // The kernel resolves `self` correctly, and allows a process more access through it.
-        let is_translated = parts[1] != "self" && parts[1] != "thread-self" || rest.len() + 4 == parts.len();
-        text.map(Replacement::Contents).or_else(|| is_translated.then_some(Replacement::Path(real)))
+        if path.has_literal_id { Some(Replacement::Path(real)) } else { None }
+    }
+
+    /// Spells a path with real IDs. Returns `None` if the node has no such process or thread.
+    fn real_process_path(&self, node: usize, path: &ProcessPath<'_>) -> Option<PathBuf> {
+        let pid = self.real_id(node, path.pid)?;
+        let mut real = PathBuf::from(match path.tid {
+            Some(tid) => format!("/proc/{pid}/task/{}", self.real_id(node, tid)?),
+            None => format!("/proc/{pid}"),
+        });
+        real.extend(path.rest);
+        Some(real)
     }
 
     /// Replaces the real IDs in a path such as `/proc/1/task/2`, which the kernel has reported, with virtual ones.
     pub(super) fn with_virtual_ids(&self, node: usize, path: PathBuf) -> PathBuf {
         let Some(text) = path.to_str().filter(|text| text.starts_with("/proc/")) else { return path };
         let mut parts: Vec<_> = text.split('/').map(str::to_owned).collect();
-        for (at, folder) in [(2, "proc"), (4, "task")] {
-            if let Some(id) = parts.get(at).and_then(|part| part.parse().ok()).filter(|_| parts[at - 1] == folder) {
-                parts[at] = self.virtual_id(node, id).to_string();
+        // The parts are "", "proc", the PID, "task" and the TID.
+        for (index, parent) in [(2, "proc"), (4, "task")] {
+            if let Some(part) = parts.get(index)
+                && parts[index - 1] == parent
+                && let Ok(real_id) = part.parse()
+            {
+                parts[index] = self.virtual_id(node, real_id).to_string();
             }
         }
         parts.join("/").into()
@@ -111,83 +159,123 @@ impl Tracer {
 
     /// Returns the contents of a simulated file that does not belong to a process.
     fn machine_file(&mut self, node: usize, path: &str) -> Option<String> {
-        let uptime = self.monotonic_ns(node) / 1_000_000_000;
         Some(match path {
             "/etc/hosts" => self.hosts_file(),
             "/etc/hostname" | "/proc/sys/kernel/hostname" => format!("{}\n", self.names[node]),
             "/proc/sys/kernel/random/uuid" => uuid(self.nodes[node].rng.random()),
             "/proc/sys/kernel/random/boot_id" => uuid(u128::from(self.seed) << 64 | node as u128),
-            "/proc/uptime" => format!("{uptime}.{:02} 0.00\n", self.monotonic_ns(node) / TICK_NS % 100),
+            "/proc/uptime" => {
+                let uptime_ns = self.monotonic_ns(node);
+                let hundredths = uptime_ns % SECOND_NS / TICK_NS;
+                format!("{}.{hundredths:02} 0.00\n", uptime_ns / SECOND_NS)
+            }
             "/proc/loadavg" => "0.00 0.00 0.00 1/100 1\n".to_owned(),
             "/proc/meminfo" => MEMINFO.to_owned(),
-            "/proc/stat" => {
-                let (cpus, idle) = (u64::from(self.switches.cpus), self.monotonic_ns(node) / TICK_NS);
-                let each = (0..cpus).map(|cpu| format!("cpu{cpu} 0 0 0 {idle} 0 0 0 0 0 0\n")).collect::<Vec<_>>();
-                let booted = (self.clocks.real_ns(node, self.now) - self.monotonic_ns(node)) / 1_000_000_000;
-                let rest = format!("intr 0\nctxt 0\nbtime {booted}\nprocesses 0\nprocs_running 1\nprocs_blocked 0\n");
-                format!("cpu  0 0 0 {} 0 0 0 0 0 0\n{}{rest}", cpus * idle, each.concat())
-            }
+            "/proc/stat" => self.machine_stat_file(node),
             _ => return self.network_file(node, path.strip_prefix("/proc/net/")?),
         })
     }
 
-    /// Corrects the real contents of the file `stat`, `status`, `statm` or `mountinfo` of a process or a thread.
-    fn process_file(&self, process: ProcessId, tid: Option<pid_t>, name: &str, real: &str) -> String {
-        let (described, node) = (&self.processes[process], self.processes[process].node);
-        let (pid, id) = (described.virtual_pid, tid.unwrap_or(described.virtual_pid));
-        let thread = described.threads.iter().map(|thread| &self.threads[*thread]).find(|it| it.virtual_tid == id);
-        let state = match thread.map(|thread| &thread.state) {
-            _ if described.state != ProcessState::Alive => "Z (zombie)",
-            Some(ThreadState::Running | ThreadState::Ready(_)) => "R (running)",
-            _ => "S (sleeping)",
+    /// Returns `/proc/stat` for a machine whose CPUs have been idle since it booted.
+    fn machine_stat_file(&self, node: usize) -> String {
+        let cpus = u64::from(self.switches.cpus);
+        let uptime_ns = self.monotonic_ns(node);
+        let idle_ticks = uptime_ns / TICK_NS;
+        let boot_time = (self.clocks.real_ns(node, self.now) - uptime_ns) / SECOND_NS;
+
+        let mut lines = vec![format!("cpu  0 0 0 {} 0 0 0 0 0 0\n", cpus * idle_ticks)];
+        lines.extend((0..cpus).map(|cpu| format!("cpu{cpu} 0 0 0 {idle_ticks} 0 0 0 0 0 0\n")));
+        lines.push(format!("intr 0\nctxt 0\nbtime {boot_time}\nprocesses 0\nprocs_running 1\nprocs_blocked 0\n"));
+        lines.concat()
+    }
+
+    /// Returns the substitute for a file of a process or a thread, if its contents are simulated.
+    fn simulate_process_file(&self, node: usize, path: &ProcessPath<'_>, real_path: &Path) -> Option<Replacement> {
+        let name = match *path.rest {
+            ["net", name] => return self.network_file(node, name).map(Replacement::Contents),
+            [name @ ("stat" | "status" | "statm" | "mountinfo")] => name,
+            _ => return None,
         };
-        // A process outside the node appears as PID 1.
-        let translate = |real: &str| {
-            let found = real.trim().parse().ok().and_then(|real| self.process_by_pid(node, real));
-            found.map_or(1, |found| self.processes[found].virtual_pid).to_string()
-        };
-        let pages = RESIDENT_KIB * 1024 / rustix::param::page_size() as u64;
-        let virtual_pages = VIRTUAL_KIB * 1024 / rustix::param::page_size() as u64;
-        match name {
-            "mountinfo" => mount_table::renumbered(real),
-            "statm" => format!("{virtual_pages} {pages} 0 0 0 0 0\n"),
-            "stat" => {
-                let (head, fields) = real.trim_end().rsplit_once(") ").unwrap_or_default();
-                let cpu_time = self.cpu_time_ns(process);
-                // The numbers of the fields are those in proc_pid_stat(5).
-                let fields = (3..).zip(fields.split(' ')).map(|(number, real)| match number {
-                    3 => state[..1].to_owned(),
-                    4..=6 => translate(real),
-                    8 => "-1".to_owned(),
-                    14 => (cpu_time / TICK_NS).to_string(),
-                    22 => (self.monotonic_ns(node).saturating_sub(cpu_time) / TICK_NS).to_string(),
-                    23 => (VIRTUAL_KIB * 1024).to_string(),
-                    24 => pages.to_string(),
-                    7 | 9..=13 | 15..=19 | 29 | 30 | 35 | 39 | 42..=44 | 52 => "0".to_owned(),
-                    _ => real.to_owned(),
-                });
-                let command = head.split_once('(').unwrap_or_default().1;
-                format!("{id} ({command}) {}\n", fields.collect::<Vec<_>>().join(" "))
-            }
-            _ => real.lines().filter_map(|line| line.split_once(":\t")).fold(String::new(), |mut text, (key, real)| {
-                let value = match key {
-                    "State" => state.to_owned(),
-                    "Tgid" | "NStgid" => pid.to_string(),
-                    "Pid" | "NSpid" => id.to_string(),
-                    "PPid" | "NSpgid" | "NSsid" => translate(real),
-                    "VmPeak" | "VmSize" | "VmData" => format!("{VIRTUAL_KIB:8} kB"),
-                    "VmRSS" | "VmHWM" | "RssAnon" => format!("{RESIDENT_KIB:8} kB"),
-                    "RssFile" | "RssShmem" | "VmPTE" | "VmSwap" => format!("{:8} kB", 0),
-                    "TracerPid" | "Ngid" | "voluntary_ctxt_switches" | "nonvoluntary_ctxt_switches" => "0".to_owned(),
-                    "SigQ" => "0/1024".to_owned(),
-                    "Cpus_allowed" => format!("{:x}", u64::MAX >> (64 - self.switches.cpus)),
-                    "Cpus_allowed_list" => format!("0-{}", self.switches.cpus - 1),
-                    _ => real.to_owned(),
-                };
-                writeln!(text, "{key}:\t{value}").expect("writing to a String cannot fail");
-                text
-            }),
+        let process = self.process_by_virtual_pid(node, path.pid)?;
+        let Ok(bytes) = fs::read(real_path) else { return Some(Replacement::Missing) };
+        let real_text = String::from_utf8_lossy(&bytes);
+
+        // The files of a process describe its main thread.
+        let virtual_tid = path.tid.unwrap_or(path.pid);
+        Some(Replacement::Contents(match name {
+            "stat" => self.thread_stat_file(process, virtual_tid, &real_text),
+            "status" => self.thread_status_file(process, virtual_tid, &real_text),
+            "statm" => format!("{} {} 0 0 0 0 0\n", pages(VIRTUAL_KIB), pages(RESIDENT_KIB)),
+            _ => mount_table::renumbered(&real_text),
+        }))
+    }
+
+    /// Corrects the real contents of a thread's file `stat`, which has the form `ID (COMMAND) FIELD...`. The numbers
+    /// and names of the fields are those in `proc_pid_stat(5)`.
+    fn thread_stat_file(&self, process: ProcessId, virtual_tid: pid_t, real_text: &str) -> String {
+        let node = self.processes[process].node;
+        let (head, real_fields) = real_text.trim_end().rsplit_once(") ").unwrap_or_default();
+        let (_, command) = head.split_once('(').unwrap_or_default();
+        let state_letter = &self.state_in_proc(process, virtual_tid)[..1];
+        let cpu_time_ns = self.cpu_time_ns(process);
+        let start_ns = self.monotonic_ns(node).saturating_sub(cpu_time_ns);
+
+        let fields = (3..).zip(real_fields.split(' ')).map(|(number, real)| match number {
+            3 => state_letter.to_owned(),
+            4..=6 => self.virtual_pid_field(node, real), // ppid, pgrp, session
+            8 => "-1".to_owned(),                        // tpgid
+            14 => (cpu_time_ns / TICK_NS).to_string(),   // utime
+            22 => (start_ns / TICK_NS).to_string(),      // starttime
+            23 => (VIRTUAL_KIB * 1024).to_string(),      // vsize
+            24 => pages(RESIDENT_KIB).to_string(),       // rss
+            // These depend on the host: tty_nr, flags to cmajflt, stime to nice, kstkesp, kstkeip, wchan, processor,
+            // delayacct_blkio_ticks to cguest_time, and exit_code.
+            7 | 9..=13 | 15..=19 | 29 | 30 | 35 | 39 | 42..=44 | 52 => "0".to_owned(),
+            _ => real.to_owned(),
+        });
+        format!("{virtual_tid} ({command}) {}\n", fields.collect::<Vec<_>>().join(" "))
+    }
+
+    /// Corrects the real contents of a thread's file `status`.
+    fn thread_status_file(&self, process: ProcessId, virtual_tid: pid_t, real_text: &str) -> String {
+        let mut text = String::new();
+        for (key, real) in real_text.lines().filter_map(|line| line.split_once(":\t")) {
+            let value = match key {
+                "State" => self.state_in_proc(process, virtual_tid).to_owned(),
+                "Tgid" | "NStgid" => self.processes[process].virtual_pid.to_string(),
+                "Pid" | "NSpid" => virtual_tid.to_string(),
+                "PPid" | "NSpgid" | "NSsid" => self.virtual_pid_field(self.processes[process].node, real),
+                "VmPeak" | "VmSize" | "VmData" => format!("{VIRTUAL_KIB:8} kB"),
+                "VmRSS" | "VmHWM" | "RssAnon" => format!("{RESIDENT_KIB:8} kB"),
+                "RssFile" | "RssShmem" | "VmPTE" | "VmSwap" => format!("{:8} kB", 0),
+                "TracerPid" | "Ngid" | "voluntary_ctxt_switches" | "nonvoluntary_ctxt_switches" => "0".to_owned(),
+                "SigQ" => "0/1024".to_owned(),
+                "Cpus_allowed" => format!("{:x}", u64::MAX >> (u64::BITS - self.switches.cpus)),
+                "Cpus_allowed_list" => format!("0-{}", self.switches.cpus - 1),
+                _ => real.to_owned(),
+            };
+            writeln!(text, "{key}:\t{value}").expect("writing to a String cannot fail");
         }
+        text
+    }
+
+    /// Returns a thread's simulated state, as the file `status` shows it.
+    fn state_in_proc(&self, process: ProcessId, virtual_tid: pid_t) -> &'static str {
+        let process = &self.processes[process];
+        if process.state != ProcessState::Alive {
+            return "Z (zombie)";
+        }
+        let mut threads = process.threads.iter().map(|thread| &self.threads[*thread]);
+        match threads.find(|thread| thread.virtual_tid == virtual_tid) {
+            Some(Thread { state: ThreadState::Running | ThreadState::Ready(_), .. }) => "R (running)",
+            _ => "S (sleeping)",
+        }
+    }
+
+    /// Translates a field that holds a real PID.
+    fn virtual_pid_field(&self, node: usize, field: &str) -> String {
+        let process = field.trim().parse().ok().and_then(|pid| self.process_by_pid(node, pid));
+        process.map_or(OUTSIDE_PID, |process| self.processes[process].virtual_pid).to_string()
     }
 
     /// Handles `getdents64`. A listing of `/proc` has only the node's processes, and one of a process's `task` folder
@@ -196,42 +284,60 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         let [fd, buffer, capacity, ..] = call.arguments;
         let path = self.processes[process].path_of(fd as i32).unwrap_or_default();
-        let mut ids: Vec<_> = match path.to_str().unwrap_or_default().split('/').collect::<Vec<_>>()[..] {
-            ["", "proc"] => self.nodes[node].processes.iter().map(|it| self.processes[*it].virtual_pid).collect(),
-            ["", "proc", pid, "task"] => {
-                let listed = pid.parse().ok().and_then(|pid| self.process_by_pid(node, pid));
-                let Some(listed) = listed else { return Ok(Decision::Pass) };
-                self.processes[listed].threads.iter().map(|it| self.threads[*it].virtual_tid).collect()
-            }
-            _ => return Ok(Decision::Pass),
-        };
+        let Some(ids) = self.ids_in_proc_folder(node, &path) else { return Ok(Decision::Pass) };
         let Some(folder) = self.processes[process].descriptor(fd as i32)? else { return Ok(Decision::Pass) };
-        ids.sort_unstable();
-        let mut position = rustix::fs::tell(&folder)?;
-        let ids = ids.into_iter().map(|id| (u64::from(id.cast_unsigned()), id.to_string()));
-        let first = position;
+        let start = rustix::fs::tell(&folder)?;
+
+        // The dots take two positions that are lower than any virtual ID.
+        let dots = [(0, ".".to_owned()), (1, "..".to_owned())];
+        let subfolders = ids.into_iter().map(|id| (u64::from(id.cast_unsigned()), id.to_string()));
+        let remaining = dots.into_iter().chain(subfolders).filter(|(position, _)| *position >= start);
+
         let mut entries = Vec::new();
-        for (id, name) in [(0, ".".to_owned()), (1, "..".to_owned())].into_iter().chain(ids).filter(|it| it.0 >= first)
-        {
-            let entry = folder_entry(id + 1, &name);
+        let mut next_position = start;
+        for (position, name) in remaining {
+            let entry = folder_entry(position + 1, &name);
             if entries.len() + entry.len() > capacity as usize {
+                // An empty result would mean that the listing has ended.
                 if entries.is_empty() {
-                    return Ok(Decision::Return(-i64::from(libc::EINVAL)));
+                    return Ok(Decision::failure(Errno::INVAL));
                 }
                 break;
             }
             entries.extend(entry);
-            position = id + 1;
+            next_position = position + 1;
         }
+
         self.processes[process].memory.write(buffer, &entries)?;
-        rustix::fs::seek(&folder, rustix::fs::SeekFrom::Start(position))?;
+        rustix::fs::seek(&folder, rustix::fs::SeekFrom::Start(next_position))?;
         Ok(Decision::Return(entries.len().cast_signed() as i64))
     }
+
+    /// Returns the sorted virtual IDs that a node finds in `/proc` or in a `task` folder, or `None` for other folders.
+    fn ids_in_proc_folder(&self, node: usize, real_path: &Path) -> Option<Vec<pid_t>> {
+        let components: Vec<_> = real_path.to_str()?.split('/').collect();
+        let mut ids: Vec<_> = match components[..] {
+            ["", "proc"] => self.nodes[node].processes.iter().map(|it| self.processes[*it].virtual_pid).collect(),
+            ["", "proc", pid, "task"] => {
+                let process = self.process_by_pid(node, pid.parse().ok()?)?;
+                self.processes[process].threads.iter().map(|it| self.threads[*it].virtual_tid).collect()
+            }
+            _ => return None,
+        };
+        ids.sort_unstable();
+        Some(ids)
+    }
+}
+
+/// Converts a size in KiB to pages.
+fn pages(kib: u64) -> u64 {
+    kib * 1024 / rustix::param::page_size() as u64
 }
 
 /// Encodes a `struct linux_dirent64` for a folder. `next` is the position of the next entry, and serves as the inode.
 fn folder_entry(next: u64, name: &str) -> Vec<u8> {
-    let length = (NAME_OFFSET + name.len() + 1).next_multiple_of(8);
+    // The fields are `d_ino`, `d_off`, `d_reclen`, `d_type` and `d_name`, which ends with a NUL.
+    let length = (NAME_OFFSET + name.len() + 1).next_multiple_of(ENTRY_ALIGNMENT);
     let mut entry = [next, next].map(u64::to_ne_bytes).concat();
     entry.extend((length as u16).to_ne_bytes());
     entry.push(libc::DT_DIR);

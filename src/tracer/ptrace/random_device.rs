@@ -20,6 +20,7 @@ pub(super) struct Device {
     entry: u64,
 }
 
+/// Finds [`FUNCTION`] in a file, unless it is too short to hold its replacement.
 fn find(file: &File) -> Option<Device> {
     let symbols = Symbols::read(file)?;
     let function = symbols.find(FUNCTION).filter(|function| function.length >= GETRANDOM_STUB.len() as u64)?;
@@ -36,20 +37,23 @@ impl Tracer {
     /// Patches the function in libstdc++, if the process has loaded that library.
     pub(super) fn replace_loaded_device(&mut self, process: ProcessId) {
         let maps = std::fs::read_to_string(format!("/proc/{}/maps", self.processes[process].pid)).unwrap_or_default();
+        // A line has the form `START-END ... /PATH`. The first mapping of a library starts at its load address.
         if let Some(line) = maps.lines().find(|line| line.contains(LIBRARY))
             && let Some(start) = line.split('-').next().and_then(|start| u64::from_str_radix(start, 16).ok())
-            && let Some(path) = line.find('/')
+            && let Some(path_start) = line.find('/')
         {
-            self.replace_device(process, &line[path..], |_| start);
+            self.replace_device(process, &line[path_start..], |_| start);
         }
     }
 
-    fn replace_device(&mut self, process: ProcessId, path: &str, start: impl Fn(&Device) -> u64) {
+    /// Patches the function if the file at `path` has it. `load_address` tells where the process has loaded that file.
+    fn replace_device(&mut self, process: ProcessId, path: &str, load_address: impl Fn(&Device) -> u64) {
         if !GETRANDOM_STUB.is_empty()
             && let Some(Some(device)) = self.devices.of(path, find).as_deref()
         {
+            let address = load_address(device).wrapping_add(device.offset);
             // The write fails if the process has been killed. A later wait reports its exit.
-            self.processes[process].memory.write(start(device).wrapping_add(device.offset), GETRANDOM_STUB).ok();
+            self.processes[process].memory.write(address, GETRANDOM_STUB).ok();
         }
     }
 }

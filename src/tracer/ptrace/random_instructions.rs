@@ -23,7 +23,7 @@ impl Tracer {
     /// `entry`. Returns whether there are any candidates.
     pub(super) fn find_random_instructions(&mut self, process: ProcessId, entry: u64) -> bool {
         let path = format!("/proc/{}/exe", self.processes[process].pid);
-        let found = self.random_instructions.of(&path, RandomSites::of).unwrap_or_default();
+        let found = self.random_instructions.of(&path, RandomSites::search).unwrap_or_default();
         let addresses = found.addresses.iter().map(|offset| entry.wrapping_add(*offset)).collect();
         self.processes[process].random_instructions = RandomSites { addresses, ..*found };
         for thread in self.processes[process].threads.clone() {
@@ -36,8 +36,9 @@ impl Tracer {
     pub(super) fn watch_random_instructions(&mut self, thread: ThreadId) {
         let Thread { tid, process, .. } = self.threads[thread];
         let addresses = &self.processes[process].random_instructions.addresses;
-        self.nondeterminism.has_hardware_randomness |=
-            !addresses.is_empty() && system::set_hardware_breakpoints(tid, addresses).is_err();
+        if !addresses.is_empty() && system::set_hardware_breakpoints(tid, addresses).is_err() {
+            self.nondeterminism.has_hardware_randomness = true;
+        }
     }
 
     /// Emulates the instruction at which a thread has stopped if it is `RDRAND` or `RDSEED`. Returns whether it was.
@@ -47,11 +48,12 @@ impl Tracer {
         if process.random_instructions.addresses.is_empty() {
             return Ok(false);
         }
-        let call = Call::none(tid)?;
-        let bytes = process.memory.read(call.position()).ok();
+
+        let registers = Call::none(tid)?;
+        let bytes = process.memory.read(registers.position()).ok();
         let Some(instruction) = bytes.and_then(RandomInstruction::decode) else { return Ok(false) };
         self.nondeterminism.has_hardware_randomness |= process.random_instructions.are_too_many;
-        call.emulate_random(tid, instruction, self.nodes[node].rng.next_u64())?;
+        registers.emulate_random(tid, instruction, self.nodes[node].rng.next_u64())?;
         Ok(true)
     }
 }

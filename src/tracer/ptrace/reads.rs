@@ -24,6 +24,14 @@ const DONT_WAIT: u64 = libc::MSG_DONTWAIT as u64;
 const MAX_BUFFERS: u64 = 1024;
 /// The maximum number of random bytes written to one buffer.
 const MAX_RANDOM: u64 = 1 << 20;
+/// The size of `struct iovec`, and the offset of its length, which follows the address.
+const IOVEC_BYTES: u64 = size_of::<libc::iovec>() as u64;
+const IOVEC_LENGTH_OFFSET: u64 = std::mem::offset_of!(libc::iovec, iov_len) as u64;
+/// The size of the number of expirations that a read from a timerfd returns.
+const EXPIRATIONS_BYTES: u64 = 8;
+/// The device numbers of `/dev/random` and `/dev/urandom`.
+const RANDOM_MAJOR: u32 = 1;
+const RANDOM_MINORS: [u32; 2] = [8, 9];
 
 /// Returns whether a call is `read` or `readv`, the calls that can read a timerfd.
 fn is_read(call: &Call) -> bool {
@@ -34,56 +42,104 @@ impl Tracer {
     /// Handles `read`, `recvfrom`, `accept` and related calls.
     pub(super) fn read_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let fd = call.arguments[0] as i32;
+        let [fd, _, length, ..] = call.arguments;
+        let fd = fd as i32;
         let Some(descriptor) = self.processes[process].shared_descriptor(fd)? else { return Ok(Decision::Pass) };
         let is_stdin = self.processes[process].is_stdin(fd);
         let kind = if is_stdin { DescriptorKind::Input } else { self.kind_of(node, &descriptor) };
-        let socket = if kind == DescriptorKind::Socket { self.locate(thread, call, &descriptor) } else { None };
-        if let Some(id) = socket {
-            let accepts = matches!(call.number, libc::SYS_accept | libc::SYS_accept4);
-            let handle = if accepts { Self::accept_call } else { Self::socket_operation };
-            return handle(self, thread, call, Rc::into_inner(descriptor).expect("only stdin is shared"), id);
+
+        if kind == DescriptorKind::Socket
+            && let Some(simulated) = self.locate(thread, call, &descriptor)
+        {
+            let socket = Rc::into_inner(descriptor).expect("only stdin is shared");
+            return match call.number {
+                libc::SYS_accept | libc::SYS_accept4 => self.accept_call(thread, socket, simulated),
+                _ => self.socket_operation(thread, call, socket, simulated),
+            };
         }
-        if call.number == libc::SYS_read && call.arguments[2] == 0 {
+
+        // A read of no bytes never blocks.
+        if call.number == libc::SYS_read && length == 0 {
             return Ok(Decision::Pass);
         }
         if is_read(call) && kind == DescriptorKind::Random {
             return self.read_random(thread, call);
         }
-        if is_read(call) && kind == DescriptorKind::Other {
-            let buffers = if self.timer_of(&descriptor).is_some() { self.buffers(thread, call)? } else { Vec::new() };
-            if buffers.first().is_some_and(|(_, length)| *length >= 8)
-                && let Some(expired @ 1..) = self.read_timer(thread, &descriptor)
-            {
-                self.reset_backoff(thread);
-                self.processes[process].memory.write(buffers[0].0, &expired.to_ne_bytes())?;
-                return Ok(Decision::Return(8));
-            }
+        if is_read(call)
+            && kind == DescriptorKind::Other
+            && let Some(decision) = self.read_expired_timerfd(thread, call, &descriptor)?
+        {
+            return Ok(decision);
         }
-        let wanted = vec![(descriptor, PollFlags::IN)];
+        self.read_when_ready(thread, call, descriptor, kind)
+    }
+
+    /// Emulates a read from a timerfd that has expired. Returns `None` for any other file descriptor, and if the call's
+    /// first buffer is too small.
+    fn read_expired_timerfd(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        descriptor: &OwnedFd,
+    ) -> io::Result<Option<Decision>> {
+        if self.timer_of(descriptor).is_none() {
+            return Ok(None);
+        }
+        let Some(&(address, length)) = self.buffers(thread, call)?.first() else { return Ok(None) };
+        if length < EXPIRATIONS_BYTES {
+            return Ok(None);
+        }
+        let Some(expirations @ 1..) = self.read_timer(thread, descriptor) else { return Ok(None) };
+
+        self.reset_backoff(thread);
+        self.processes[self.threads[thread].process].memory.write(address, &expirations.to_ne_bytes())?;
+        Ok(Some(Decision::Return(EXPIRATIONS_BYTES.cast_signed())))
+    }
+
+    /// Leaves a read to the kernel, but parks the thread for as long as the read would block there.
+    fn read_when_ready(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        descriptor: Rc<OwnedFd>,
+        kind: DescriptorKind,
+    ) -> io::Result<Decision> {
         self.exchange_at_once()?;
-        let now = self.node_time(node);
+        let now = self.node_time(self.threads[thread].node);
+        let wanted = vec![(descriptor, PollFlags::IN)];
+        let (descriptor, _) = &wanted[0];
         let is_ready = kind == DescriptorKind::File || self.is_ready(thread, &wanted)?;
-        let blocking = if is_ready { Blocking::Never } else { blocking(call, &wanted[0].0, kind, now) };
-        if kind == DescriptorKind::Socket && (is_ready || blocking != Blocking::Never) {
+        let blocking = if is_ready { Blocking::Never } else { blocking(call, descriptor, kind, now) };
+
+        let may_receive = is_ready || blocking != Blocking::Never;
+        if kind == DescriptorKind::Socket && may_receive {
             self.sample_receive_delay(thread);
         }
-        let (waiting, on_timeout) = (Waiting::Descriptors(wanted, kind), OnTimeout::Return(-i64::from(libc::EAGAIN)));
-        Ok(self.decide_wait(thread, descriptors::call(is_ready, blocking, now), waiting, on_timeout, None))
+
+        let outcome = descriptors::call(is_ready, blocking, now);
+        let on_timeout = OnTimeout::Return(-i64::from(libc::EAGAIN));
+        Ok(self.decide_wait(thread, outcome, Waiting::Descriptors(wanted, kind), on_timeout, None))
     }
 
     /// Handles `accept` on a simulated socket. The kernel runs the call once a connection is waiting.
-    fn accept_call(&mut self, thread: ThreadId, _: &Call, socket: OwnedFd, id: SocketId) -> io::Result<Decision> {
+    fn accept_call(&mut self, thread: ThreadId, socket: OwnedFd, id: SocketId) -> io::Result<Decision> {
         self.exchange_at_once()?;
-        let (state, now) = (self.network.socket(id), self.node_time(self.threads[thread].node));
+        let state = self.network.socket(id);
         if !state.is_listening() {
             return Ok(Decision::failure(if state.is_datagram { Errno::OPNOTSUPP } else { Errno::INVAL }));
         }
-        let blocking = match state.options.timeout(RECEIVE_TIMEOUT) {
-            _ if rustix::fs::fcntl_getfl(&socket)?.contains(OFlags::NONBLOCK) => Blocking::Never,
-            Some(Duration::ZERO) if !state.can_accept() => return Ok(Decision::failure(Errno::AGAIN)),
-            timeout => timeout.map_or(Blocking::Forever, |timeout| Blocking::Until(now + timeout)),
+
+        let now = self.node_time(self.threads[thread].node);
+        let blocking = if rustix::fs::fcntl_getfl(&socket)?.contains(OFlags::NONBLOCK) {
+            Blocking::Never
+        } else {
+            match state.options.timeout(RECEIVE_TIMEOUT) {
+                Some(Duration::ZERO) if !state.can_accept() => return Ok(Decision::failure(Errno::AGAIN)),
+                Some(timeout) => Blocking::Until(now + timeout),
+                None => Blocking::Forever,
+            }
         };
+
         let outcome = descriptors::call(state.can_accept(), blocking, now);
         let waiting = Waiting::Descriptors(vec![(socket.into(), PollFlags::IN)], DescriptorKind::Socket);
         Ok(self.decide_wait(thread, outcome, waiting, OnTimeout::Return(-i64::from(libc::EAGAIN)), None))
@@ -109,7 +165,7 @@ impl Tracer {
     /// Classifies one of a node's file descriptors.
     pub(super) fn kind_of(&self, node: usize, descriptor: &OwnedFd) -> DescriptorKind {
         let Ok(file) = rustix::fs::fstat(descriptor) else { return DescriptorKind::Other };
-        let is_random = major(file.st_rdev) == 1 && matches!(minor(file.st_rdev), 8 | 9);
+        let is_random = major(file.st_rdev) == RANDOM_MAJOR && RANDOM_MINORS.contains(&minor(file.st_rdev));
         match FileType::from_raw_mode(file.st_mode) {
             // Some kernels also report timerfds and similar objects as regular files, but with a size of zero.
             FileType::RegularFile | FileType::Directory if file.st_size > 0 => DescriptorKind::File,
@@ -142,12 +198,11 @@ impl Tracer {
         if matches!(call.number, libc::SYS_read | libc::SYS_pread64 | libc::SYS_write | libc::SYS_pwrite64) {
             return Ok(vec![(address, length)]);
         }
+
+        // The other calls take an array of `length` elements of `struct iovec`.
         let memory = &self.processes[self.threads[thread].process].memory;
-        let buffer = |index: u64| {
-            let at = address + index * 16;
-            Ok((memory.read_u64(at)?, memory.read_u64(at + 8)?))
-        };
-        (0..length.min(MAX_BUFFERS)).map(buffer).collect()
+        let iovecs = (0..length.min(MAX_BUFFERS)).map(|index| address + index * IOVEC_BYTES);
+        iovecs.map(|iovec| Ok((memory.read_u64(iovec)?, memory.read_u64(iovec + IOVEC_LENGTH_OFFSET)?))).collect()
     }
 
     /// Emulates a read from `/dev/random` or `/dev/urandom`.
@@ -175,17 +230,21 @@ impl Tracer {
     pub(super) fn run_readable(&mut self, thread: ThreadId) -> io::Result<()> {
         if let ThreadState::Parked(Parked { call, waiting: Waiting::Descriptors(wanted, _), .. }) =
             &self.threads[thread].state
-            && (is_read(call) && self.timer_of(&wanted[0].0).is_some() || call.number == libc::SYS_splice)
         {
-            return self.run_again(thread);
+            let reads_timerfd =
+                is_read(call) && wanted.first().is_some_and(|(descriptor, _)| self.timer_of(descriptor).is_some());
+            if reads_timerfd || call.number == libc::SYS_splice {
+                return self.run_again(thread);
+            }
         }
+
         self.threads[thread].woken = self.make_ready(thread, Resume::Continue);
         self.on_polled(thread);
         Ok(())
     }
 
     /// Returns whether a thread that is about to run still can. If another thread has taken the event for which it was
-    /// woken, it is parked again, because it would block in the kernel.
+    /// woken, it is parked again, because it would block in the kernel. Otherwise its call is prepared to run.
     pub(super) fn confirm_wake(&mut self, thread: ThreadId) -> io::Result<bool> {
         let Some(parked) = self.threads[thread].woken.take() else { return Ok(true) };
         if let Waiting::Descriptors(wanted, _) = &parked.waiting
@@ -212,11 +271,17 @@ fn blocking(call: &Call, descriptor: &OwnedFd, kind: DescriptorKind, now: Time) 
         _ => 0,
     };
     let status = rustix::fs::fcntl_getfl(descriptor).unwrap_or(OFlags::empty());
+    let is_nonblocking = status.contains(OFlags::NONBLOCK) || flags & DONT_WAIT != 0;
     // Reading a write-only file descriptor fails immediately.
-    if status.contains(OFlags::NONBLOCK) || flags & DONT_WAIT != 0 || status & OFlags::ACCMODE == OFlags::WRONLY {
+    let is_write_only = status & OFlags::ACCMODE == OFlags::WRONLY;
+    if is_nonblocking || is_write_only {
         return Blocking::Never;
     }
-    let timeout =
-        if kind == DescriptorKind::Socket { socket_timeout(descriptor, Timeout::Recv).ok().flatten() } else { None };
-    timeout.map_or(Blocking::Forever, |timeout| Blocking::Until(now + timeout))
+
+    if kind == DescriptorKind::Socket
+        && let Ok(Some(timeout)) = socket_timeout(descriptor, Timeout::Recv)
+    {
+        return Blocking::Until(now + timeout);
+    }
+    Blocking::Forever
 }

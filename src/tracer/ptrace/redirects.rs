@@ -6,14 +6,37 @@
 //! files without examining them, and keeps a duplicate of stdin.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
 use rustix::fs::{FileType, fstat};
 
-use super::process::{AtExit, Decision, ProcessId, Thread, ThreadId};
+use super::process::{AtExit, Decision, Process, ProcessId, Thread, ThreadId};
 use super::registers::{Call, calls};
 use super::{Tracer, filter};
 use crate::kernel::descriptors::DescriptorKind;
+
+const STDIN: u32 = 0;
+const STDOUT: u32 = 1;
+const STDERR: u32 = 2;
+
+/// Encodes a `struct sock_fprog` that is to be placed at `address`, followed by the instructions to which it points.
+fn encode_filter(instructions: &[libc::sock_filter], address: u64) -> Vec<u8> {
+    let instructions_address = address + size_of::<libc::sock_fprog>() as u64;
+    let mut bytes = [instructions.len() as u64, instructions_address].map(u64::to_ne_bytes).concat();
+    for instruction in instructions {
+        bytes.extend(instruction.code.to_ne_bytes());
+        bytes.extend([instruction.jt, instruction.jf]);
+        bytes.extend(instruction.k.to_ne_bytes());
+    }
+    bytes
+}
+
+/// Returns whether a file descriptor is open, and its file has these device and inode numbers.
+fn refers_to(descriptor: Option<&OwnedFd>, file: Option<&(u64, u64)>) -> bool {
+    let Some(descriptor) = descriptor else { return false };
+    fstat(descriptor).is_ok_and(|status| file == Some(&(status.st_dev, status.st_ino)))
+}
 
 /// Returns whether a call may close or replace the file descriptor `fd`.
 fn closes(call: &Call, fd: u32) -> bool {
@@ -31,31 +54,40 @@ impl Tracer {
     pub(super) fn find_standard_streams(&mut self, process: ProcessId) {
         let state = &self.processes[process];
         let [stdin, stdout, stderr] = [0, 1, 2].map(|fd| state.descriptor(fd).ok().flatten());
-        let has_outputs = [(0, &stdout), (1, &stderr)].map(|(output, file)| {
-            let file = file.as_ref().and_then(|file| fstat(file).ok());
-            file.is_some_and(|file| self.nodes[state.node].outputs.get(output) == Some(&(file.st_dev, file.st_ino)))
-        });
-        self.processes[process].stdin =
-            stdin.filter(|file| self.kind_of(state.node, file) == DescriptorKind::Input).map(Rc::new);
+        let node_outputs = &self.nodes[state.node].outputs;
+        let has_stdout = refers_to(stdout.as_ref(), node_outputs.first());
+        let has_stderr = refers_to(stderr.as_ref(), node_outputs.get(1));
+        let node_stdin = stdin.filter(|file| self.kind_of(state.node, file) == DescriptorKind::Input);
+
+        self.processes[process].stdin = node_stdin.map(Rc::new);
         self.processes[process].lacks_stdout = stdout.is_none();
-        self.processes[process].has_outputs = has_outputs;
+        self.processes[process].has_outputs = [has_stdout, has_stderr];
     }
 
     /// Prepares for a call that may close or replace a standard stream. Returns a decision if the thread must first
-    /// install the filter for stdout. With power failures, only a lone thread with its original stdout goes without it.
+    /// install the filter for stdout.
     pub(super) fn guard_standard_streams(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
         let Thread { process, node, .. } = self.threads[thread];
-        for fd in (0..=2).filter(|fd| closes(call, *fd)) {
-            // Processes can share their table of file descriptors.
-            for process in &self.nodes[node].processes {
+        for fd in (STDIN..=STDERR).filter(|fd| closes(call, *fd)) {
+            // Processes can share their table of file descriptors, so all of them forget the stream.
+            for &affected in &self.nodes[node].processes {
+                let Process { stdin, has_outputs: [has_stdout, has_stderr], .. } = &mut self.processes[affected];
                 match fd {
-                    0 => self.processes[*process].stdin = None,
-                    _ => self.processes[*process].has_outputs[fd as usize - 1] = false,
+                    STDIN => *stdin = None,
+                    STDOUT => *has_stdout = false,
+                    _ => *has_stderr = false,
                 }
             }
         }
-        let needs_filter = self.nodes[node].disk.cache.is_some()
-            && (closes(call, 1) || self.processes[process].lacks_stdout || filter::SPAWNS.contains(&call.number));
+
+        // With power failures, every write to a file must be seen. Only a lone thread with its original stdout can do
+        // without the filter then.
+        let has_power_failures = self.nodes[node].disk.cache.is_some();
+        if !has_power_failures {
+            return Ok(None);
+        }
+        let needs_filter =
+            closes(call, STDOUT) || self.processes[process].lacks_stdout || filter::SPAWNS.contains(&call.number);
         if needs_filter { self.trap_stdout(thread, call) } else { Ok(None) }
     }
 
@@ -63,35 +95,40 @@ impl Tracer {
     /// children inherit, and then repeats the call.
     pub(super) fn redirect_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        if !self.nodes[node].base.outputs().iter().any(|fd| closes(call, *fd)) {
+        let replaces_output = self.nodes[node].base.outputs().iter().any(|fd| closes(call, *fd));
+        if !replaces_output {
             return Ok(Decision::Pass);
         }
-        let is_private = self.open_file(thread, call.arguments[0])?.is_some_and(|open| open.private.is_some());
-        let file = self.processes[process].descriptor(call.arguments[0] as i32)?.and_then(|file| fstat(file).ok());
-        let may_block = file.is_some_and(|file| {
-            matches!(FileType::from_raw_mode(file.st_mode), FileType::Fifo | FileType::Socket)
-                && !self.nodes[node].outputs.contains(&(file.st_dev, file.st_ino))
+
+        // Writes must be trapped if they go to a private file, or could block in real time.
+        let [source_fd, ..] = call.arguments;
+        let is_private = self.open_file(thread, source_fd)?.is_some_and(|open| open.private.is_some());
+        let status = self.processes[process].descriptor(source_fd as i32)?.and_then(|file| fstat(file).ok());
+        let may_block = status.is_some_and(|status| {
+            let is_node_output = self.nodes[node].outputs.contains(&(status.st_dev, status.st_ino));
+            !is_node_output && matches!(FileType::from_raw_mode(status.st_mode), FileType::Fifo | FileType::Socket)
         });
-        let replaced = if may_block || is_private { self.trap_stdout(thread, call)? } else { None };
-        Ok(replaced.unwrap_or(Decision::Pass))
+        if !is_private && !may_block {
+            return Ok(Decision::Pass);
+        }
+
+        Ok(self.trap_stdout(thread, call)?.unwrap_or(Decision::Pass))
     }
 
     /// Makes a thread install the filter that traps `write` to stdout and stderr, and then repeat `call`. Returns
-    /// `None` if the process has that filter already.
+    /// `None` if the process has that filter already, or no scratch memory to hold it.
     pub(super) fn trap_stdout(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
         let Thread { tid, process, .. } = self.threads[thread];
         let process = &mut self.processes[process];
-        let (Some(program), false) = (process.clock_table.scratch(), process.traps_stdout) else { return Ok(None) };
-        // A `sock_fprog` holds the number of instructions and their address.
-        let instructions = filter::for_stdout();
-        let mut bytes = [instructions.len() as u64, program + 16].map(u64::to_ne_bytes).concat();
-        for libc::sock_filter { code, jt, jf, k } in instructions {
-            bytes.extend([&code.to_ne_bytes()[..], &[jt, jf], &k.to_ne_bytes()].concat());
+        if process.traps_stdout {
+            return Ok(None);
         }
-        process.memory.write(program, &bytes)?;
+        let Some(scratch) = process.clock_table.scratch() else { return Ok(None) };
+        process.memory.write(scratch, &encode_filter(&filter::for_stdout(), scratch))?;
         process.traps_stdout = true;
+
         let flags = libc::SECCOMP_FILTER_FLAG_TSYNC | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
-        call.replace(tid, libc::SYS_seccomp, [libc::SECCOMP_SET_MODE_FILTER.into(), flags, program, 0, 0, 0])?;
+        call.replace(tid, libc::SYS_seccomp, [libc::SECCOMP_SET_MODE_FILTER.into(), flags, scratch, 0, 0, 0])?;
         Ok(Some(Decision::PassUntilExit(AtExit::Filtered, None)))
     }
 }

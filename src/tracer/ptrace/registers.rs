@@ -28,6 +28,8 @@ pub(super) type ArgumentChange = Option<(usize, u64)>;
 
 /// The system call number that makes the kernel skip a call.
 const NO_CALL: i64 = -1;
+/// The length of the longest instruction that must not be single-stepped, which is `RDRAND` with two prefixes.
+const EXAMINED_CODE_BYTES: usize = 5;
 
 /// The registers of a thread that is stopped at the entry or exit of a system call.
 #[derive(Clone, Copy)]
@@ -101,8 +103,10 @@ impl Call {
     /// At the call's exit, restores all arguments except one that shares its register with the result.
     pub(super) fn restore(&self, tid: pid_t, arguments: [u64; 6]) -> io::Result<()> {
         let mut registers = self.registers;
-        for (index, argument) in arch::ARGUMENTS.into_iter().zip(arguments).filter(|it| it.0 != arch::RESULT) {
-            registers[index] = argument;
+        for (index, argument) in arch::ARGUMENTS.into_iter().zip(arguments) {
+            if index != arch::RESULT {
+                registers[index] = argument;
+            }
         }
         system::set_registers(tid, &registers)
     }
@@ -121,7 +125,7 @@ impl Call {
 
     /// Returns whether the next instruction can safely be single-stepped, and is not a system call or a breakpoint.
     pub(super) fn is_at_plain_instruction(&self, memory: &Memory) -> bool {
-        memory.read(self.position()).is_ok_and(|code: [u8; 5]| {
+        memory.read(self.position()).is_ok_and(|code: [u8; EXAMINED_CODE_BYTES]| {
             arch::can_step(code) && !code.starts_with(&arch::SYSTEM_CALL) && !code.starts_with(&BREAKPOINT)
         })
     }

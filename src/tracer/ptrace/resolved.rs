@@ -25,7 +25,8 @@ impl Resolved {
 
     /// Returns the file with this name in the same folder.
     pub(super) fn sibling(&self, name: &str) -> Self {
-        let (path, private) = (self.path.with_file_name(name), self.private.as_ref().map(|it| it.with_file_name(name)));
+        let path = self.path.with_file_name(name);
+        let private = self.private.as_ref().map(|it| it.with_file_name(name));
         Self { path, private, is_inherited: false, unnamed: None, redirect: None }
     }
 }

@@ -16,6 +16,10 @@ const P_PIDFD: u64 = 3;
 /// The kernel's internal error code that restarts a call if the signal handler has `SA_RESTART`, and otherwise becomes
 /// `EINTR`.
 const ERESTARTSYS: i32 = 512;
+/// The index of the pointer to an address, a buffer or a message among the arguments of a socket call.
+const POINTER_ARGUMENT: usize = 1;
+/// An address that no process can access.
+const INVALID_POINTER: u64 = u64::MAX;
 
 impl Tracer {
     /// Lets a call run in the kernel, and arranges any correction of its result. `due` is the call's deadline if it was
@@ -26,10 +30,13 @@ impl Tracer {
         let (at_exit, change) = match call.number {
             libc::SYS_wait4 => (AtExit::Awaited { info: None }, self.translate_awaited_pid(thread, call)),
             libc::SYS_waitid => (AtExit::Awaited { info: Some(third) }, self.translate_awaited_pid(thread, call)),
-            libc::SYS_rt_sigtimedwait if second != 0 => (AtExit::CorrectSiginfo { address: second, at: SIGINFO }, None),
+            libc::SYS_rt_sigtimedwait if second != 0 => {
+                (AtExit::CorrectSiginfo { address: second, layout: SIGINFO }, None)
+            }
             libc::SYS_read if self.nodes[node].reads_signals && self.is_signalfd(process, first as i32) => {
+                // After this read, an edge-triggered `epoll` may report the same signals again.
                 self.processes[process].reported = 0;
-                (AtExit::CorrectSiginfo { address: second, at: SIGNALFD_SIGINFO }, None)
+                (AtExit::CorrectSiginfo { address: second, layout: SIGNALFD_SIGINFO }, None)
             }
             calls::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2
                 if self.nodes[node].reads_signals =>
@@ -39,12 +46,13 @@ impl Tracer {
             }
             // `ppoll` needs no correction, because C libraries hide its remaining timeout from the program.
             calls::SYS_select | libc::SYS_pselect6 => match self.timeout_of(thread, call)? {
-                Some(whole) => (AtExit::WriteRemaining { due: due.unwrap_or(whole) }, None),
+                Some(full_timeout) => (AtExit::WriteRemaining { due: due.unwrap_or(full_timeout) }, None),
                 None => return Ok(()),
             },
             libc::SYS_copy_file_range if self.sandbox.has_namespaces() => (AtExit::Copied, None),
             libc::SYS_accept | libc::SYS_accept4 => match self.simulated_listener(thread, call) {
-                Some(listener) => (AtExit::Accepted { listener, place: [second, third] }, Some((1, 0))),
+                // The kernel gets a null pointer, because the tracer writes the peer's simulated address itself.
+                Some(listener) => (AtExit::Accepted { listener, place: [second, third] }, Some((POINTER_ARGUMENT, 0))),
                 None => (AtExit::AcceptedReal, None),
             },
             _ => return Ok(()),
@@ -52,17 +60,19 @@ impl Tracer {
         self.pass_until_exit(thread, call, at_exit, change)
     }
 
-    /// Lets a parked call run in the kernel, and returns its parked state.
+    /// Lets a parked call run in the kernel, and returns its parked state. A simulated socket call is interrupted
+    /// instead, and `None` is returned.
     pub(super) fn let_run(&mut self, thread: ThreadId) -> io::Result<Option<Parked>> {
         if let ThreadState::Parked(Parked { waiting: Waiting::Connection(_) | Waiting::Operation(_), .. }) =
             self.threads[thread].state
         {
             // The kernel does not know about these waits. Only a signal ends them early.
-            return self.interrupt(thread).map(|()| None);
+            self.interrupt(thread)?;
+            return Ok(None);
         }
-        if let ThreadState::Parked(Parked { call, due, .. }) = &self.threads[thread].state {
-            let (call, due) = (*call, due.map(|due| due.node_time));
-            self.enter(thread, &call, due)?;
+
+        if let ThreadState::Parked(Parked { call, due, .. }) = self.threads[thread].state {
+            self.enter(thread, &call, due.map(|due| due.node_time))?;
         }
         Ok(self.make_ready(thread, Resume::Continue))
     }
@@ -73,27 +83,35 @@ impl Tracer {
         if let Waiting::Connection(connection) = waiting {
             self.stop_waiting_for(connection);
         }
-        if let Waiting::Operation(operation) = waiting
-            && let result = operation.result(Errno::AGAIN)
-            && (result > 0 || operation.has(libc::MSG_DONTWAIT))
-        {
-            self.threads[thread].state = ThreadState::Ready(Resume::Return(result));
-            return Ok(());
+        if let Waiting::Operation(operation) = waiting {
+            // A call that has already moved some data, or that may not block, returns normally.
+            let result = operation.result(Errno::AGAIN);
+            if result > 0 || operation.has(libc::MSG_DONTWAIT) {
+                self.threads[thread].state = ThreadState::Ready(Resume::Return(result));
+                return Ok(());
+            }
         }
+
+        // A socket call with a timeout is never restarted. See signal(7).
+        let at_exit = AtExit::Interrupted { restarts: due.is_none() };
         // The kernel restarts only a call that it has run. With an invalid pointer, the call has no effect.
-        self.pass_until_exit(thread, &call, AtExit::Interrupted { restarts: due.is_none() }, Some((1, u64::MAX)))
+        self.pass_until_exit(thread, &call, at_exit, Some((POINTER_ARGUMENT, INVALID_POINTER)))
     }
 
     /// Returns the argument change that replaces the virtual PID or process group ID in a wait call with the real one.
     fn translate_awaited_pid(&self, thread: ThreadId, call: &Call) -> ArgumentChange {
-        let index = usize::from(call.number == libc::SYS_waitid);
-        if index == 1 && call.arguments[0] == P_PIDFD {
-            return None;
-        }
-        let number = call.arguments[index].cast_signed() as pid_t;
-        let found = self.process_by_virtual_pid(self.threads[thread].node, number.checked_abs()?)?;
-        let pid = self.processes[found].pid;
-        Some((index, i64::from(if number < 0 { -pid } else { pid }).cast_unsigned()))
+        // `waitid` takes the type of the ID before the ID itself.
+        let id_index = match call.number {
+            libc::SYS_waitid if call.arguments[0] == P_PIDFD => return None,
+            libc::SYS_waitid => 1,
+            _ => 0,
+        };
+
+        // A negative ID denotes a process group.
+        let virtual_id = call.arguments[id_index] as pid_t;
+        let pid = self.real_process_id(self.threads[thread].node, virtual_id.checked_abs()?)?;
+        let real_id = if virtual_id < 0 { -pid } else { pid };
+        Some((id_index, i64::from(real_id).cast_unsigned()))
     }
 
     /// Lets a call run with an argument changed, and records what to do when it returns.
@@ -114,58 +132,70 @@ impl Tracer {
 
     /// Handles the exit of a system call.
     pub(super) fn on_call_end(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
-        let Thread { tid, process, .. } = self.threads[thread];
-        let Some((at_exit, former)) = self.threads[thread].at_exit.take() else { return Ok(Some(Resume::Continue)) };
+        let tid = self.threads[thread].tid;
+        let Some((at_exit, original_argument)) = self.threads[thread].at_exit.take() else {
+            return Ok(Some(Resume::Continue));
+        };
         let call = Call::of(tid)?;
+        if let Some(result) = self.run_exit_action(thread, &call, at_exit)? {
+            let changes_registers = original_argument.is_some() || result != call.result();
+            if changes_registers {
+                call.finish(tid, result, original_argument)?;
+            }
+        }
+        Ok(Some(Resume::Continue))
+    }
+
+    /// Carries out `at_exit`, and returns the result that the program is to see. Returns `None` if the action takes
+    /// care of the thread's registers itself, for example to repeat the call.
+    fn run_exit_action(&mut self, thread: ThreadId, call: &Call, at_exit: AtExit) -> io::Result<Option<i64>> {
+        let process = self.threads[thread].process;
         let mut result = call.result();
         match at_exit {
-            AtExit::Started(number) if result > 0 => result = number.into(),
-            AtExit::TranslatePid(place) if result >= 0 || matches!(place, PidLocation::Memory(_)) => {
-                result = self.make_virtual(thread, place, result)?;
-            }
-            AtExit::Interrupted { restarts } if self.signals(thread).is_some_and(|signals| signals.wake(0, &mut 0)) => {
-                result = -i64::from(if restarts { ERESTARTSYS } else { libc::EINTR });
-            }
-            // If another thread has accepted the signal, an interrupted thread goes on waiting.
-            AtExit::Interrupted { .. } => {
-                self.threads[thread].entered.expect("the thread is in a call").restart(tid)?;
-                return Ok(Some(Resume::Continue));
-            }
+            AtExit::Interrupted { restarts } => return self.end_interrupted_call(thread, restarts),
             AtExit::Filtered => {
                 self.processes[process].traps_all_writes = result == 0;
-                self.threads[thread].entered.expect("the thread is in a call").restart(tid)?;
-                return Ok(Some(Resume::Continue));
+                self.repeat_entered_call(thread)?;
+                return Ok(None);
             }
             AtExit::Mapped => {
                 self.on_mapped(thread, result)?;
-                return Ok(Some(Resume::Continue));
+                return Ok(None);
             }
             AtExit::Opened(family) => {
                 self.on_opened(thread, family, result)?;
-                return Ok(Some(Resume::Continue));
+                return Ok(None);
             }
             AtExit::Renewing(socket) => {
                 self.on_renewing(thread, socket, result)?;
-                return Ok(Some(Resume::Continue));
+                return Ok(None);
             }
+
+            AtExit::Started(virtual_id) if result > 0 => result = virtual_id.into(),
+            // Even after a failure, the memory may hold a real ID that the tracer has put there.
+            AtExit::TranslatePid(place) if result >= 0 || matches!(place, PidLocation::Memory(_)) => {
+                result = self.make_virtual(thread, place, result)?;
+            }
+            AtExit::Awaited { info } if result >= 0 => result = self.on_awaited(thread, info, result)?,
+            AtExit::Copied if result == -i64::from(libc::EXDEV) => result = self.on_copy_refused(thread),
+
             AtExit::Accepted { listener, place } if result >= 0 => self.on_accepted(thread, listener, place, result),
-            AtExit::Awaited { info } => result = self.on_awaited(thread, info, result)?,
-            AtExit::CorrectSiginfo { address, at } => {
-                let length = if at.is_signalfd() { usize::try_from(result).unwrap_or(0) } else { siginfo::SIZE };
-                if result > 0 {
-                    self.correct_in_memory(process, address, length, at)?;
-                }
+            AtExit::CorrectSiginfo { address, layout } if result > 0 => {
+                let length = if layout.is_signalfd() { usize::try_from(result).unwrap_or(0) } else { siginfo::SIZE };
+                self.correct_in_memory(process, address, length, layout)?;
             }
-            AtExit::WriteRemaining { due } => self.write_remaining(thread, &call, due)?,
+            AtExit::WriteRemaining { due } => self.write_remaining(thread, call, due)?,
             // Failed connection attempts, which the C library routinely makes, do not affect determinism.
             AtExit::Connected { socket } if result == 0 || result == -i64::from(libc::EINPROGRESS) => {
                 self.on_connected(thread, socket);
             }
             AtExit::Listening { socket } if result == 0 => self.on_listening(thread, socket),
             AtExit::Note(remark) => self.on_noted_call_end(thread, remark, result),
-            AtExit::Copied if result == -i64::from(libc::EXDEV) => result = self.on_copy_refused(thread),
             AtExit::AcceptedReal if result >= 0 => self.on_accepted_real(thread, result as i32),
+
             AtExit::Started(_)
+            | AtExit::Awaited { .. }
+            | AtExit::CorrectSiginfo { .. }
             | AtExit::TranslatePid(_)
             | AtExit::Accepted { .. }
             | AtExit::AcceptedReal
@@ -174,32 +204,57 @@ impl Tracer {
             | AtExit::Listening { .. }
             | AtExit::Nothing => {}
         }
-        if former.is_some() || result != call.result() {
-            call.finish(tid, result, former)?;
-        }
-        Ok(Some(Resume::Continue))
+        Ok(Some(result))
     }
 
-    /// Translates the child's PID after a successful `wait4` or `waitid`. Returns the call's new result.
+    /// Returns the result of a simulated call that a signal has interrupted. If another thread has accepted the signal
+    /// meanwhile, makes the thread repeat its call instead, and returns `None`.
+    fn end_interrupted_call(&self, thread: ThreadId, restarts: bool) -> io::Result<Option<i64>> {
+        let awaited_signals = 0;
+        let mut taken_signals = 0;
+        let is_still_pending =
+            self.signals(thread).is_some_and(|signals| signals.wake(awaited_signals, &mut taken_signals));
+        if !is_still_pending {
+            self.repeat_entered_call(thread)?;
+            return Ok(None);
+        }
+        let error = if restarts { ERESTARTSYS } else { libc::EINTR };
+        Ok(Some(-i64::from(error)))
+    }
+
+    /// Rewinds a thread so that it repeats the call at whose entry it last stopped.
+    fn repeat_entered_call(&self, thread: ThreadId) -> io::Result<()> {
+        let Thread { tid, entered, .. } = self.threads[thread];
+        entered.expect("the thread is in a call").restart(tid)
+    }
+
+    /// Translates the child's PID after a successful `wait4` or `waitid`, and forgets the child if the call has reaped
+    /// it. Returns the call's new result. `wait4` returns the PID, and `waitid` writes it to the `siginfo_t` at `info`.
     fn on_awaited(&mut self, thread: ThreadId, info: Option<u64>, result: i64) -> io::Result<i64> {
         let Thread { process, node, .. } = self.threads[thread];
-        // `wait4` returns the PID, whereas `waitid` writes it to a `siginfo_t`.
-        let pid = match info {
-            _ if result < 0 => 0,
-            Some(info) if info != 0 => self.processes[process].memory.read_u32(info + 16)?.cast_signed(),
-            Some(_) => 0,
+        // `waitid` accepts a null pointer, and then reports no PID.
+        if info == Some(0) {
+            return Ok(result);
+        }
+
+        let memory = &self.processes[process].memory;
+        let pid_address = info.map(|info| info + SIGINFO.sender as u64);
+        let pid = match pid_address {
+            Some(address) => memory.read_u32(address)?.cast_signed(),
             None => pid_t::try_from(result).expect("wait4 returns a PID"),
         };
         let Some(child) = self.process_by_pid(node, pid) else { return Ok(result) };
-        let number = self.processes[child].virtual_pid;
-        if let Some(info) = info {
-            self.processes[process].memory.write(info + 16, &number.to_ne_bytes())?;
+        let virtual_pid = self.processes[child].virtual_pid;
+        if let Some(address) = pid_address {
+            memory.write(address, &virtual_pid.to_ne_bytes())?;
         }
+
+        // With `WNOWAIT`, the child remains a zombie and keeps its folder in `/proc`.
         if let ProcessState::Zombie(status) = self.processes[child].state
-            && !std::fs::exists(format!("/proc/{pid}")).unwrap_or(true)
+            && matches!(std::fs::exists(format!("/proc/{pid}")), Ok(false))
         {
             self.forget_process(child, status);
         }
-        Ok(if info.is_none() { number.into() } else { result })
+        Ok(if info.is_none() { virtual_pid.into() } else { result })
     }
 }

@@ -40,6 +40,10 @@ pub(super) const SIGNALFD_SIGINFO: Layout = Layout { code: 8, sender: 12, timer:
 /// The offsets of `si_uid` and `si_value` in `siginfo_t`.
 const USER: usize = 20;
 const VALUE: usize = 24;
+/// The offset of the signal's number in both structs.
+pub(super) const SIGNAL: usize = 0;
+/// The size of the two fields at [`Layout::times`] together.
+pub(super) const TIMES_BYTES: usize = 16;
 
 /// A `siginfo_t`.
 #[derive(Debug, Clone, Copy)]
@@ -60,12 +64,12 @@ impl SignalInfo {
     /// Describes the expiration of a POSIX timer.
     pub(super) fn by_timer(number: i32, value: u64) -> Self {
         let mut info = Self([0; SIZE]).with(SIGINFO.code, libc::SI_TIMER).with(SIGINFO.timer, number);
-        info.0[VALUE..VALUE + 8].copy_from_slice(&value.to_ne_bytes());
+        info.0[VALUE..VALUE + size_of::<u64>()].copy_from_slice(&value.to_ne_bytes());
         info
     }
 
-    fn with(mut self, at: usize, value: i32) -> Self {
-        write(&mut self.0, at, value);
+    fn with(mut self, offset: usize, value: i32) -> Self {
+        write(&mut self.0, offset, value);
         self
     }
 
@@ -75,17 +79,17 @@ impl SignalInfo {
         code >= 0 || code == libc::SI_TKILL
     }
 
-    /// Sets the signal number and disguises a reserved code, so that the kernel accepts the struct from the tracer.
-    pub(super) fn to_send(self, signal: c_int) -> Self {
+    /// Returns the bytes to send, with the signal number. A reserved code is disguised, so that the kernel accepts it.
+    pub(super) fn to_send(self, signal: c_int) -> [u8; SIZE] {
         let code = read(&self.0, SIGINFO.code);
-        self.with(0, signal).with(SIGINFO.code, if self.is_reserved() { code + CODE_DISGUISE } else { code })
+        self.with(SIGNAL, signal).with(SIGINFO.code, if self.is_reserved() { code + CODE_DISGUISE } else { code }).0
     }
 }
 
-pub(super) fn read(bytes: &[u8; SIZE], at: usize) -> i32 {
-    i32::from_ne_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
+pub(super) fn read(bytes: &[u8; SIZE], offset: usize) -> i32 {
+    i32::from_ne_bytes([bytes[offset], bytes[offset + 1], bytes[offset + 2], bytes[offset + 3]])
 }
 
-pub(super) fn write(bytes: &mut [u8; SIZE], at: usize, value: i32) {
-    bytes[at..at + 4].copy_from_slice(&value.to_ne_bytes());
+pub(super) fn write(bytes: &mut [u8; SIZE], offset: usize, value: i32) {
+    bytes[offset..offset + size_of::<i32>()].copy_from_slice(&value.to_ne_bytes());
 }

@@ -15,17 +15,33 @@ use super::process::{
 use super::registers::{Call, CycleCounter, calls};
 use super::siginfo::{self, CODE_DISGUISE, Layout, SIGINFO, SIZE, SignalInfo};
 use super::system;
-use super::waits;
+use super::waits::{self, TimeFormat};
 use super::{Tracer, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
 use crate::kernel::signals::{Signals, bit};
 
+/// The PIDs with which `kill` addresses the caller's process group, and all processes.
+const OWN_GROUP: pid_t = 0;
+const ALL_PROCESSES: pid_t = -1;
+/// The flags of `clock_nanosleep` for a relative time.
+const RELATIVE_SLEEP: u64 = 0;
+
+/// The arguments of `kill` or a related call.
+struct KillArguments {
+    /// The virtual ID of the receiving thread, process or process group.
+    target: pid_t,
+    signal: c_int,
+    /// The address of the caller's `siginfo_t`, or 0 if there is none.
+    info_address: u64,
+}
+
 impl Tracer {
-    /// Handles a signal-delivery-stop.
+    /// Handles a signal-delivery-stop. Returns how to resume the thread, or `None` if its turn has ended.
+    ///
+    /// Signals that the tracer has caused itself, such as those of emulated instructions, are not delivered.
     pub(super) fn on_signal(&mut self, thread: ThreadId, signal: c_int) -> io::Result<Option<Resume>> {
-        let Thread { process, .. } = self.threads[thread];
         match signal {
-            libc::SIGSEGV if self.read_cycles(thread)? => return Ok(Some(Resume::Continue)),
+            libc::SIGSEGV if self.emulate_cycle_counter(thread)? => return Ok(Some(Resume::Continue)),
             // The tracer uses `SIGSTOP` to preempt threads. It is never delivered, because a thread in a group-stop
             // could not be traced further.
             libc::SIGSTOP => {
@@ -39,28 +55,44 @@ impl Tracer {
                     return self.step(thread, breakpoint);
                 }
             }
+            // These signals could cause a group-stop too.
             libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU => return Ok(Some(Resume::Continue)),
             _ => {}
         }
+
         self.correct_delivery(thread)?;
-        // The kernel computed the remaining time of an interrupted sleep from the real clock, so overwrite it.
-        if let Some(Parked { call, due: Some(due), .. }) = self.threads[thread].interrupted.take()
-            && let Some(left_at) = match call.number {
-                libc::SYS_nanosleep => Some(call.arguments[1]),
-                libc::SYS_clock_nanosleep if call.arguments[1] == 0 => Some(call.arguments[3]),
-                _ => None,
-            }
-            && left_at != 0
-        {
-            let left = due.node_time.since(self.node_time(self.threads[thread].node));
-            let left = (left.as_secs().cast_signed(), left.subsec_nanos().into());
-            self.processes[process].memory.write_pair(left_at, left)?;
+        if let Some(interrupted) = self.threads[thread].interrupted.take() {
+            self.correct_remaining_sleep(thread, &interrupted)?;
         }
         Ok(Some(Resume::Signal(signal)))
     }
 
+    /// Overwrites the remaining time of an interrupted sleep, which the kernel has computed from the real clock.
+    fn correct_remaining_sleep(&self, thread: ThreadId, interrupted: &Parked) -> io::Result<()> {
+        let Parked { call, due: Some(due), .. } = interrupted else { return Ok(()) };
+        let address = match call.number {
+            libc::SYS_nanosleep => {
+                let [_, remaining_address, ..] = call.arguments;
+                remaining_address
+            }
+            libc::SYS_clock_nanosleep => {
+                // Only a relative sleep reports the remaining time.
+                let [_, RELATIVE_SLEEP, _, remaining_address, ..] = call.arguments else { return Ok(()) };
+                remaining_address
+            }
+            _ => return Ok(()),
+        };
+        if address == 0 {
+            return Ok(());
+        }
+
+        let Thread { process, node, .. } = self.threads[thread];
+        let remaining = due.node_time.since(self.node_time(node));
+        self.processes[process].memory.write_pair(address, TimeFormat::Timespec.encode(remaining))
+    }
+
     /// Emulates the instruction at which a thread has stopped if it reads the cycle counter. Returns whether it did.
-    fn read_cycles(&mut self, thread: ThreadId) -> io::Result<bool> {
+    fn emulate_cycle_counter(&mut self, thread: ThreadId) -> io::Result<bool> {
         let Thread { tid, process, node, .. } = self.threads[thread];
         let call = Call::of(tid)?;
         let Some(instruction) = CycleCounter::at(&self.processes[process].memory, call.position()) else {
@@ -72,87 +104,118 @@ impl Tracer {
 
     /// Lets a node's parked threads enter their calls if they have a pending signal. Returns whether there were any.
     pub(super) fn deliver_signals(&mut self, node: usize) -> io::Result<bool> {
-        let (mut any, mut taken) = (false, (usize::MAX, 0));
+        let mut has_woken = false;
+        // A signal to a process wakes only one of its threads, which `threads_of` lists together.
+        let mut current_process = None;
+        let mut taken_signals = 0;
         for thread in self.threads_of(node) {
             let Thread { process, state: ThreadState::Parked(parked), .. } = &self.threads[thread] else { continue };
-            if taken.0 != *process {
-                taken = (*process, 0);
+            if current_process != Some(*process) {
+                current_process = Some(*process);
+                taken_signals = 0;
             }
+
             let Some(mut signals) = self.signals(thread) else { continue };
             signals.blocked = parked.mask.unwrap_or(signals.blocked);
             let awaited = if let Waiting::Signals(set) = parked.waiting { set } else { 0 };
-            if signals.wake(awaited, &mut taken.1) {
+            if signals.wake(awaited, &mut taken_signals) {
                 // The kernel will interrupt the call. Skip the delay, during which another thread could accept the
                 // signal.
                 self.threads[thread].delay = None;
                 self.threads[thread].interrupted = self.let_run(thread)?;
-                any = true;
+                has_woken = true;
             }
         }
-        Ok(any)
+        Ok(has_woken)
     }
 
     /// Handles `kill` and related calls. Signals can reach only processes on the same node.
     pub(super) fn kill_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { node, process, .. } = self.threads[thread];
-        let argument = |index: usize| call.arguments[index].cast_signed() as c_int;
-        let own = self.processes[process].virtual_pid;
-        let (target, signal, info) = match call.number {
-            libc::SYS_kill | libc::SYS_tkill => (argument(0), argument(1), None),
-            libc::SYS_tgkill => (argument(1), argument(2), None),
-            libc::SYS_rt_tgsigqueueinfo => (argument(1), argument(2), Some(call.arguments[3])),
-            libc::SYS_rt_sigqueueinfo => (argument(0), argument(1), Some(call.arguments[2])),
-            _ => match self.process_of_descriptor(thread, argument(0)) {
-                Some(target) => (self.processes[target].virtual_pid, argument(1), Some(call.arguments[2])),
-                None => return Ok(Decision::Pass),
-            },
+        let Some(KillArguments { target, signal, info_address }) = self.kill_arguments(thread, call) else {
+            return Ok(Decision::Pass);
         };
-        let to_thread = matches!(call.number, libc::SYS_tkill | libc::SYS_tgkill | libc::SYS_rt_tgsigqueueinfo);
-        let info = match info {
-            Some(address) if address != 0 => SignalInfo(self.processes[process].memory.read(address)?),
-            _ => SignalInfo::by_process(if to_thread { libc::SI_TKILL } else { libc::SI_USER }, own),
+        let is_for_thread = matches!(call.number, libc::SYS_tkill | libc::SYS_tgkill | libc::SYS_rt_tgsigqueueinfo);
+        let info = if info_address == 0 {
+            let code = if is_for_thread { libc::SI_TKILL } else { libc::SI_USER };
+            SignalInfo::by_process(code, self.processes[process].virtual_pid)
+        } else {
+            SignalInfo(self.processes[process].memory.read(info_address)?)
         };
-        let result = if to_thread {
+
+        let sent = if is_for_thread {
             self.kill_thread(node, target, signal, info)
         } else {
-            self.kill_process(node, process, target, signal, info)
+            self.kill_process(process, target, signal, info)
         };
         self.nodes[node].signaled = true;
         self.nodes[node].wake_reason.add(WakeReason::Activity);
-        let error = result.err().map(|error| -i64::from(error.raw_os_error().unwrap_or(libc::ESRCH)));
-        Ok(Decision::Return(error.unwrap_or(0)))
+
+        Ok(Decision::Return(match sent {
+            Ok(()) => 0,
+            Err(error) => -i64::from(error.raw_os_error().unwrap_or(libc::ESRCH)),
+        }))
     }
 
-    fn kill_process(&mut self, node: usize, from: usize, id: pid_t, signal: c_int, info: SignalInfo) -> io::Result<()> {
-        let targets: Vec<_> = if id > 0 {
-            self.process_by_virtual_pid(node, id).into_iter().collect()
-        } else {
-            let group = match id {
-                0 => group_of(self.processes[from].pid),
-                -1 => None,
-                _ => self.process_by_virtual_pid(node, id.wrapping_neg()).map(|leader| self.processes[leader].pid),
-            };
-            let all = self.nodes[node].processes.iter().copied();
-            all.filter(|process| id == -1 || group_of(self.processes[*process].pid) == group).collect()
+    /// Decodes `kill` or a related call. Returns `None` for a pidfd that refers to none of the node's processes.
+    fn kill_arguments(&self, thread: ThreadId, call: &Call) -> Option<KillArguments> {
+        let (target, signal, info_address) = match (call.number, call.arguments) {
+            (libc::SYS_kill | libc::SYS_tkill, [id, signal, ..]) => (id as pid_t, signal, 0),
+            (libc::SYS_tgkill, [_, tid, signal, ..]) => (tid as pid_t, signal, 0),
+            (libc::SYS_rt_tgsigqueueinfo, [_, tid, signal, info, ..]) => (tid as pid_t, signal, info),
+            (libc::SYS_rt_sigqueueinfo, [pid, signal, info, ..]) => (pid as pid_t, signal, info),
+            // The call is `pidfd_send_signal`.
+            (_, [pidfd, signal, info, ..]) => {
+                let process = self.process_of_descriptor(thread, pidfd as i32)?;
+                (self.processes[process].virtual_pid, signal, info)
+            }
         };
+        Some(KillArguments { target, signal: signal as c_int, info_address })
+    }
+
+    /// Sends a signal to the processes that the virtual `id` denotes in `kill`. For `SIGKILL`, also releases their
+    /// robust futexes, and reaps all of them except the sender.
+    fn kill_process(&mut self, sender: ProcessId, id: pid_t, signal: c_int, info: SignalInfo) -> io::Result<()> {
+        let targets = self.kill_targets(sender, id);
         if targets.is_empty() {
             return Err(io::Error::from_raw_os_error(libc::ESRCH));
         }
+        // The tracer reserves `SIGSTOP` for preemption.
+        if signal == libc::SIGSTOP {
+            return Ok(());
+        }
+
         for target in targets {
             // A signal to a zombie has no effect.
-            if self.processes[target].state == ProcessState::Alive && signal != libc::SIGSTOP {
-                if signal == libc::SIGKILL {
-                    self.release_all_robust_futexes(target);
-                }
-                system::send_signal(self.processes[target].pid, None, signal, &info.to_send(signal).0)?;
-                if signal == libc::SIGKILL && target != from {
-                    self.reap_process(target)?;
-                }
+            if self.processes[target].state != ProcessState::Alive {
+                continue;
+            }
+            // The futexes have to be released while the process still has its memory.
+            if signal == libc::SIGKILL {
+                self.release_all_robust_futexes(target);
+            }
+            system::send_signal(self.processes[target].pid, None, signal, &info.to_send(signal))?;
+            if signal == libc::SIGKILL && target != sender {
+                self.reap_process(target)?;
             }
         }
         Ok(())
     }
 
+    /// Returns the processes on the sender's node that the virtual `id` denotes in `kill`.
+    fn kill_targets(&self, sender: ProcessId, id: pid_t) -> Vec<ProcessId> {
+        let Process { node, pid: sender_pid, .. } = self.processes[sender];
+        let node_processes = &self.nodes[node].processes;
+        let group = match id {
+            1.. => return Vec::from_iter(self.process_by_virtual_pid(node, id)),
+            ALL_PROCESSES => return node_processes.clone(),
+            OWN_GROUP => group_of(sender_pid),
+            negated_group => self.real_process_id(node, negated_group.wrapping_neg()),
+        };
+        node_processes.iter().copied().filter(|process| group_of(self.processes[*process].pid) == group).collect()
+    }
+
+    /// Sends a signal to the thread with the virtual `id`. `SIGSTOP`, which is reserved for preemption, is dropped.
     fn kill_thread(&self, node: usize, id: pid_t, signal: c_int, info: SignalInfo) -> io::Result<()> {
         let target = self.threads_of(node).into_iter().find(|thread| self.threads[*thread].virtual_tid == id);
         let target = target.ok_or_else(|| io::Error::from_raw_os_error(libc::ESRCH))?;
@@ -160,7 +223,7 @@ impl Tracer {
         if signal == libc::SIGSTOP {
             return Ok(());
         }
-        system::send_signal(self.processes[process].pid, Some(tid), signal, &info.to_send(signal).0)
+        system::send_signal(self.processes[process].pid, Some(tid), signal, &info.to_send(signal))
     }
 
     /// Sends a thread the signal that its own system call causes.
@@ -175,20 +238,24 @@ impl Tracer {
     pub(super) fn await_signal(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let memory = &self.processes[process].memory;
+        let [set_address, _, timeout_address, ..] = call.arguments;
+        // A signal that ends the wait may be pending already.
         self.nodes[node].signaled = true;
+
         Ok(match call.number {
             calls::SYS_pause => Decision::Park(Waiting::Time, None, OnTimeout::Run, None),
             libc::SYS_rt_sigsuspend => {
-                let mask = memory.read_u64(call.arguments[0])?;
+                let mask = memory.read_u64(set_address)?;
                 Decision::Park(Waiting::Time, None, OnTimeout::Run, Some(mask))
             }
             _ => {
-                let set = memory.read_u64(call.arguments[0])?;
-                let timeout = self.read_relative_time(thread, call.arguments[2])?;
-                if timeout == Some(self.node_time(node)) {
+                let set = memory.read_u64(set_address)?;
+                let due = self.read_relative_time(thread, timeout_address)?;
+                // With a timeout of zero, `rt_sigtimedwait` does not block in the kernel.
+                if due == Some(self.node_time(node)) {
                     return Ok(Decision::Pass);
                 }
-                Decision::Park(Waiting::Signals(set), timeout, OnTimeout::Return(-i64::from(libc::EAGAIN)), None)
+                Decision::Park(Waiting::Signals(set), due, OnTimeout::Return(-i64::from(libc::EAGAIN)), None)
             }
         })
     }
@@ -196,24 +263,47 @@ impl Tracer {
 
 /// Returns the set of signals that can be read from the signalfds among `descriptors`, or from signalfds that they
 /// watch through epoll.
-fn read_as_signals(process: &Process, descriptors: &[PollEvent]) -> u64 {
-    let Process { pid, reported, .. } = *process;
-    let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
-    let signals = |text: &str| {
-        let mask = text.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("sigmask:\t")?, 16).ok());
-        mask.unwrap_or_default()
-    };
-    let own = descriptors.iter().map(|(descriptor, _)| read(format!("/proc/self/fdinfo/{}", descriptor.as_raw_fd())));
-    own.fold(0, |set, text| {
-        // An epoll's fdinfo has one line per watched file descriptor: `tfd: 5 events: 80000019 ...`.
-        let watched = text.lines().filter_map(|line| {
-            let mut words = line.strip_prefix("tfd:")?.split_ascii_whitespace();
-            let (fd, events) = (words.next()?, u32::from_str_radix(words.nth(1)?, 16).ok()?.cast_signed());
-            let old = if events & libc::EPOLLET == 0 { 0 } else { reported };
-            (events & libc::EPOLLIN != 0).then(|| signals(&read(format!("/proc/{pid}/fdinfo/{fd}"))) & !old)
-        });
-        watched.fold(set | signals(&text), |set, more| set | more)
-    })
+fn readable_signals(process: &Process, descriptors: &[PollEvent]) -> u64 {
+    let read_fdinfo = |path: String| std::fs::read_to_string(path).unwrap_or_default();
+    let mut readable = 0;
+    for (descriptor, _) in descriptors {
+        let fdinfo = read_fdinfo(format!("/proc/self/fdinfo/{}", descriptor.as_raw_fd()));
+        readable |= signal_set(&fdinfo, "sigmask").unwrap_or(0);
+
+        let watches = fdinfo.lines().filter_map(EpollWatch::parse);
+        for watch in watches.filter(|watch| watch.events & libc::EPOLLIN != 0) {
+            let watched_fdinfo = read_fdinfo(format!("/proc/{}/fdinfo/{}", process.pid, watch.fd));
+            let mut signals = signal_set(&watched_fdinfo, "sigmask").unwrap_or(0);
+            // An edge-triggered watch reports each signal only once.
+            if watch.events & libc::EPOLLET != 0 {
+                signals &= !process.reported;
+            }
+            readable |= signals;
+        }
+    }
+    readable
+}
+
+/// Parses the set of signals that a file in `/proc` lists under `key`.
+fn signal_set(text: &str, key: &str) -> Option<u64> {
+    let value = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(":\t"))?;
+    u64::from_str_radix(value, 16).ok()
+}
+
+/// A file descriptor that an epoll watches.
+struct EpollWatch<'a> {
+    fd: &'a str,
+    events: c_int,
+}
+
+impl<'a> EpollWatch<'a> {
+    /// Parses a line of an epoll's fdinfo, such as `tfd: 5 events: 80000019 ...`.
+    fn parse(line: &'a str) -> Option<Self> {
+        let mut words = line.strip_prefix("tfd:")?.split_ascii_whitespace();
+        let fd = words.next()?;
+        let events = u32::from_str_radix(words.nth(1)?, 16).ok()?;
+        Some(Self { fd, events: events.cast_signed() })
+    }
 }
 
 impl Tracer {
@@ -227,12 +317,14 @@ impl Tracer {
     pub(super) fn signals(&self, thread: ThreadId) -> Option<Signals> {
         let Thread { tid, process, .. } = self.threads[thread];
         let text = std::fs::read_to_string(format!("/proc/{}/task/{tid}/status", self.processes[process].pid)).ok()?;
-        let set = |name: &str| {
-            let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(":\t"))?;
-            u64::from_str_radix(value, 16).ok()
-        };
-        let (own, shared) = (set("SigPnd")?, set("ShdPnd")?);
-        Some(Signals { own, shared, blocked: set("SigBlk")?, ignored: set("SigIgn")?, caught: set("SigCgt")? })
+        let set = |key| signal_set(&text, key);
+        Some(Signals {
+            own: set("SigPnd")?,
+            shared: set("ShdPnd")?,
+            blocked: set("SigBlk")?,
+            ignored: set("SigIgn")?,
+            caught: set("SigCgt")?,
+        })
     }
 
     /// Returns whether any of these poll events is ready for a thread.
@@ -241,19 +333,21 @@ impl Tracer {
     /// signals are therefore looked up separately, and the `SIGCHLD` that each ptrace stop sends to the tracer is
     /// discarded.
     pub(super) fn is_ready(&self, thread: ThreadId, wanted: &[PollEvent]) -> io::Result<bool> {
-        static TAKING: Mutex<()> = Mutex::new(());
+        static SIGCHLD_LOCK: Mutex<()> = Mutex::new(());
         let Thread { process, node, .. } = self.threads[thread];
         if !self.nodes[node].reads_signals {
             return waits::is_ready(wanted);
         }
         let pending = self.signals(thread).map_or(0, |signals| signals.pending());
-        if pending != 0 && pending & read_as_signals(&self.processes[process], wanted) != 0 {
+        if pending != 0 && pending & readable_signals(&self.processes[process], wanted) != 0 {
             return Ok(true);
         }
+
         // Tracers on other threads share this process's pending `SIGCHLD`, so only one of them may consume it at a
         // time.
-        let _alone = TAKING.lock();
+        let _guard = SIGCHLD_LOCK.lock();
         while waits::is_ready(wanted)? {
+            // If the tracer had a `SIGCHLD`, that alone may have made a `signalfd` ready, so poll again.
             if !system::take_signal(libc::SIGCHLD) {
                 return Ok(true);
             }
@@ -269,7 +363,7 @@ impl Tracer {
         if pending != 0
             && let Some(queue) = process.shared_descriptor(fd)?
         {
-            process.reported |= pending & read_as_signals(process, &[(queue, PollFlags::IN)]);
+            process.reported |= pending & readable_signals(process, &[(queue, PollFlags::IN)]);
         }
         Ok(())
     }
@@ -284,20 +378,21 @@ impl Tracer {
 impl Tracer {
     /// Corrects the information for a signal that a process is accepting: its code, overrun count, or child PID and CPU
     /// times.
-    pub(super) fn correct_siginfo(&mut self, process: ProcessId, info: &mut [u8; SIZE], at: Layout) {
-        match siginfo::read(info, at.code) {
-            disguised if disguised < CODE_DISGUISE / 2 => siginfo::write(info, at.code, disguised - CODE_DISGUISE),
+    pub(super) fn correct_siginfo(&mut self, process: ProcessId, info: &mut [u8; SIZE], layout: Layout) {
+        match siginfo::read(info, layout.code) {
+            // Real codes are close to zero, and disguised ones are close to `CODE_DISGUISE`.
+            disguised if disguised < CODE_DISGUISE / 2 => siginfo::write(info, layout.code, disguised - CODE_DISGUISE),
             libc::SI_TIMER => {
-                let overrun = self.accept_timer(process, siginfo::read(info, at.timer));
-                siginfo::write(info, at.overrun, overrun);
+                let overrun = self.accept_timer(process, siginfo::read(info, layout.timer));
+                siginfo::write(info, layout.overrun, overrun);
             }
-            1.. if siginfo::read(info, 0) == libc::SIGCHLD => {
-                if let Some(child) =
-                    self.processes.iter().rev().find(|child| child.pid == siginfo::read(info, at.sender))
-                {
-                    siginfo::write(info, at.sender, child.virtual_pid);
+            // A positive code means that the kernel has sent the signal.
+            1.. if siginfo::read(info, siginfo::SIGNAL) == libc::SIGCHLD => {
+                let child_pid = siginfo::read(info, layout.sender);
+                if let Some(child) = self.processes.iter().rfind(|child| child.pid == child_pid) {
+                    siginfo::write(info, layout.sender, child.virtual_pid);
                 }
-                info[at.times..at.times + 16].fill(0);
+                info[layout.times..layout.times + siginfo::TIMES_BYTES].fill(0);
             }
             _ => {}
         }
@@ -318,11 +413,11 @@ impl Tracer {
         process: ProcessId,
         address: u64,
         length: usize,
-        at: Layout,
+        layout: Layout,
     ) -> io::Result<()> {
         for start in (0..length / SIZE).map(|index| address + (index * SIZE) as u64) {
             let mut info = self.processes[process].memory.read(start)?;
-            self.correct_siginfo(process, &mut info, at);
+            self.correct_siginfo(process, &mut info, layout);
             self.processes[process].memory.write(start, &info)?;
         }
         Ok(())

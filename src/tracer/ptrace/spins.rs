@@ -9,6 +9,7 @@ use std::io;
 
 use libc::c_int;
 
+use super::memory::Memory;
 use super::process::{Thread, ThreadId};
 use super::registers::{Call, on_step};
 use super::system::{self, INTERRUPTED, Registers, STEPPED, TRAPPED, Until, Waited};
@@ -31,8 +32,8 @@ pub(super) enum Activity {
 }
 
 impl Tracer {
-    /// Stops a running thread, without examining it unless `examines` is set.
-    pub(super) fn examine(&mut self, thread: ThreadId, examines: bool) -> io::Result<Activity> {
+    /// Stops a running thread, and finds out whether it spins. Without `may_step`, it is assumed to compute.
+    pub(super) fn examine(&mut self, thread: ThreadId, may_step: bool) -> io::Result<Activity> {
         let Thread { tid, process, .. } = self.threads[thread];
         system::signal_thread(self.processes[process].pid, tid, libc::SIGSTOP).or_else(ignore_no_such_thread)?;
         loop {
@@ -44,6 +45,7 @@ impl Tracer {
                     Call::of(tid)?.restart(tid)?;
                     system::resume(tid, Until::NextEvent, 0)?;
                 }
+                // The stop was only for the log, and the thread is running again.
                 Some(status) if self.absorb_stop(thread, status)? => {}
                 other => {
                     // After a breakpoint, the thread may be single-stepped, and the signal then has to preempt it.
@@ -52,23 +54,33 @@ impl Tracer {
                 }
             }
         }
-        let process = &self.processes[process];
-        let (mut cycles, mut before) = (Cycles::default(), Call::none(tid)?);
-        while examines && !cycles.is_hopeless() && before.is_at_plain_instruction(&process.memory) {
-            system::resume(tid, Until::NextInstruction, 0)?;
-            match next_stop(tid)? {
-                Some(STEPPED) => {}
-                other => return Ok(other.map_or(Activity::Gone, Activity::Stopped)),
-            }
-            let after = Call::none(tid)?;
-            on_step(&before, &after, &process.memory)?;
-            if cycles.repeats(after.registers()) {
-                return Ok(Activity::Spins);
-            }
-            before = after;
-        }
-        Ok(Activity::Computes)
+
+        let registers = Call::none(tid)?;
+        if may_step { detect_spin(tid, &registers, &self.processes[process].memory) } else { Ok(Activity::Computes) }
     }
+}
+
+/// Single-steps a thread, which is stopped with the registers `start`, until they repeat or a short loop is ruled out.
+fn detect_spin(tid: libc::pid_t, start: &Call, memory: &Memory) -> io::Result<Activity> {
+    let mut cycles = Cycles::default();
+    let mut before = *start;
+    while !cycles.is_ruled_out() && before.is_at_plain_instruction(memory) {
+        system::resume(tid, Until::NextInstruction, 0)?;
+        match next_stop(tid)? {
+            Some(STEPPED) => {}
+            Some(status) => return Ok(Activity::Stopped(status)),
+            None => return Ok(Activity::Gone),
+        }
+
+        let after = Call::none(tid)?;
+        on_step(&before, &after, memory)?;
+        cycles.push(after.registers());
+        if cycles.has_repeated() {
+            return Ok(Activity::Spins);
+        }
+        before = after;
+    }
+    Ok(Activity::Computes)
 }
 
 /// Waits for a thread to stop, and returns its wait status.
@@ -91,16 +103,22 @@ struct Cycles {
 }
 
 impl Cycles {
-    /// Adds a state, and returns whether the sequence has now gone through a whole period twice.
-    fn repeats(&mut self, state: &Registers) -> bool {
+    /// Adds a state, and drops the periods that it contradicts.
+    fn push(&mut self, state: &Registers) {
         let index = self.states.len();
-        self.periods.extend((1..=MAX_PERIOD).contains(&index).then_some(index));
+        if (1..=MAX_PERIOD).contains(&index) {
+            self.periods.push(index);
+        }
         self.periods.retain(|period| self.states[index - period] == *state);
         self.states.push(*state);
-        self.periods.first().is_some_and(|period| index == 2 * period)
     }
 
-    fn is_hopeless(&self) -> bool {
+    /// Returns whether the sequence has just returned to its first state after two whole periods.
+    fn has_repeated(&self) -> bool {
+        self.periods.first().is_some_and(|period| self.states.len() == 2 * period + 1)
+    }
+
+    fn is_ruled_out(&self) -> bool {
         self.states.len() > MAX_PERIOD && self.periods.is_empty()
     }
 }
@@ -111,12 +129,18 @@ mod tests {
 
     fn is_periodic(value: impl Fn(usize) -> usize) -> bool {
         let mut cycles = Cycles::default();
-        let mut step = |index| {
+        for index in 0..=2 * MAX_PERIOD {
             let mut state = [0; size_of::<Registers>() / 8];
             state[0] = value(index) as u64;
-            if cycles.repeats(&state) { Some(true) } else { cycles.is_hopeless().then_some(false) }
-        };
-        (0..=2 * MAX_PERIOD).find_map(&mut step).expect("the search ends within two periods")
+            cycles.push(&state);
+            if cycles.has_repeated() {
+                return true;
+            }
+            if cycles.is_ruled_out() {
+                return false;
+            }
+        }
+        panic!("the search ends within two periods");
     }
 
     #[test]

@@ -51,6 +51,15 @@ const MAX_NAMED_CALLS: usize = 8;
 
 /// A value that is never a valid TID.
 const NO_THREAD: pid_t = 0;
+/// The ID with which a wait accepts any thread.
+const ANY_THREAD: pid_t = -1;
+/// The number that stands for a system call that could not be identified.
+const UNKNOWN_CALL: i64 = -1;
+/// The position of the ptrace event in a wait status.
+const EVENT_SHIFT: u32 = 16;
+/// The letters in `/proc/PID/stat` for interruptible and uninterruptible sleep.
+const ASLEEP: char = 'S';
+const IN_DEVICE_WAIT: char = 'D';
 
 /// The ways in which a run depended on real time or on the outside world.
 #[derive(Debug, Clone, Default)]
@@ -120,37 +129,77 @@ impl Nondeterminism {
 
     /// Returns the warnings to show to the user.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let times = |count: u64| if count == 1 { "once".to_owned() } else { format!("{count} times") };
-        let mut sentences = Vec::new();
+        let mut warnings = Vec::new();
+        let reasons = self.real_time_reasons().join(", ");
+        if !reasons.is_empty() {
+            warnings.push(format!("this test depended on real time, so the same seed may not reproduce it: {reasons}"));
+        }
+        if self.addresses_vary {
+            warnings.push(ADDRESSES_VARY.to_owned());
+        }
+        if self.has_hardware_randomness {
+            warnings.push(HARDWARE_RANDOMNESS.to_owned());
+        }
+
+        warnings.extend(self.refused.iter().cloned());
+        warnings.extend(self.unsealed.notes());
+        for (remark, (node, calls)) in &self.unsimulated {
+            let calls = calls.iter().cloned().collect::<Vec<_>>().join(", ");
+            let remark = remark.trim_end_matches('.');
+            warnings.push(format!("{node} made a system call that is not simulated ({calls}). {remark}"));
+        }
+        warnings
+    }
+
+    /// Returns a clause for each way in which the run depended on real time.
+    fn real_time_reasons(&self) -> Vec<String> {
+        let how_often = |count: u64| if count == 1 { "once".to_owned() } else { format!("{count} times") };
+        let mut reasons = Vec::new();
         if self.interrupted > 0 {
-            let times = times(self.interrupted);
-            sentences.push(format!("a thread that may have been spinning was interrupted {times}"));
+            let times = how_often(self.interrupted);
+            reasons.push(format!("a thread that may have been spinning was interrupted {times}"));
         }
         if self.untrapped > 0 {
-            let call = self.call.map_or_else(|| "unknown".into(), syscalls::name);
-            sentences.push(format!(
-                "a thread blocked {} in a system call that is not simulated ({call})",
-                times(self.untrapped)
-            ));
+            let times = how_often(self.untrapped);
+            let call = self.call.map(syscalls::name);
+            let call = call.as_deref().unwrap_or("unknown");
+            reasons.push(format!("a thread blocked {times} in a system call that is not simulated ({call})"));
         }
-        sentences.extend(self.external.iter().cloned());
-        let inexact = (!sentences.is_empty()).then(|| {
-            let sentences = sentences.join(", ");
-            format!("this test depended on real time, so the same seed may not reproduce it: {sentences}")
-        });
-        let addresses = self.addresses_vary.then(|| ADDRESSES_VARY.to_owned());
-        let randomness = self.has_hardware_randomness.then(|| HARDWARE_RANDOMNESS.to_owned());
-        let unsimulated = self.unsimulated.iter().map(|(remark, (node, calls))| {
-            let (calls, remark) = (calls.iter().cloned().collect::<Vec<_>>().join(", "), remark.trim_end_matches('.'));
-            format!("{node} made a system call that is not simulated ({calls}). {remark}")
-        });
-        inexact
-            .into_iter()
-            .chain(addresses)
-            .chain(randomness)
-            .chain(self.refused.iter().cloned().chain(self.unsealed.notes()))
-            .chain(unsimulated)
-            .collect()
+        reasons.extend(self.external.iter().cloned());
+        reasons
+    }
+}
+
+/// Whether [`Tracer::handle_thread_events`] blocks until there is an event.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FirstEvent {
+    Awaited,
+    Polled,
+}
+
+/// What the checks of a running thread have found since it was resumed.
+struct StallWatch {
+    /// The number of consecutive checks that have found the thread asleep.
+    asleep_checks: u32,
+    /// When the thread was first found waiting for a device.
+    device_wait_start: Option<Instant>,
+    /// The thread's CPU time from which the length of its computation is measured.
+    computation_start: Option<Duration>,
+    /// The length of the computation at which the thread is examined next.
+    next_examination: Duration,
+}
+
+impl StallWatch {
+    const fn new() -> Self {
+        Self { asleep_checks: 0, device_wait_start: None, computation_start: None, next_examination: SPIN_CPU }
+    }
+
+    /// Records that the thread waits for a device, and returns the real time since it was first found to do so.
+    fn record_device_wait(&mut self) -> Duration {
+        #[expect(clippy::disallowed_methods, reason = "real devices work in real time")]
+        let now = Instant::now();
+        let start = *self.device_wait_start.get_or_insert(now);
+        now - start
     }
 }
 
@@ -163,6 +212,8 @@ impl Tracer {
         if !expects_stray_stop || status != Some(INTERRUPTED) {
             return Ok(status);
         }
+
+        // This `SIGSTOP` is left over from an earlier examination, and must not preempt the thread.
         self.threads[thread].has_stray_stop = false;
         self.resume(thread, Resume::Continue)?;
         self.watch_until_stop(thread)
@@ -171,81 +222,126 @@ impl Tracer {
     /// Implements [`Tracer::wait_for`], but also returns a stop that is left over from an examination.
     fn watch_until_stop(&mut self, thread: ThreadId) -> io::Result<Option<i32>> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let (mut since, mut asleep, mut device, mut next_examination) = (None, 0, None, SPIN_CPU);
+        let mut watch = StallWatch::new();
         loop {
-            match self.ticks.wait(tid, true)? {
-                Waited::Changed(_, status) if self.absorb_stop(thread, status)? => {
-                    // The thread may stop so often that no tick interrupts a wait.
-                    asleep = 0;
-                    if !self.ticks.take() {
-                        continue;
-                    }
-                }
-                Waited::Changed(_, status) => return Ok(Some(status)),
-                Waited::Nothing => {}
-                Waited::NoChild => {
-                    if let Some(status) = self.collect(true, tid)? {
-                        return Ok(Some(status));
-                    }
-                }
-            }
-            // The thread may have stopped just after the timer tick. The timing of ticks must not affect whether the
-            // thread is resumed immediately.
-            if let Some(status) = self.collect(false, tid)? {
+            if let Some(status) = self.wait_for_stop_or_tick(thread, &mut watch)? {
                 return Ok(Some(status));
             }
             if !matches!(self.threads[thread].state, ThreadState::Running) {
                 return Ok(None);
             }
-            let pid = self.processes[process].pid;
-            let Some((state, used)) = state_and_cpu_time(pid, tid) else { continue };
-            asleep = if state == 'S' { asleep + 1 } else { 0 };
-            if asleep >= ASLEEP_CHECKS {
-                self.threads[thread].state = ThreadState::Untracked;
-                self.untracked.insert(thread);
-                let call = call_of(pid, tid);
-                self.threads[thread].last_call = call.map_or(-1, |(number, _)| number);
-                if !call.is_some_and(|call| self.is_writing(thread, call)) {
-                    self.nondeterminism.untrapped += 1;
-                    self.nondeterminism.call = call.map(|(number, _)| number);
-                }
+
+            // The thread has not stopped, so it is blocked in the kernel, waits for a device, or computes.
+            let Some(sample) = SchedulerSample::read(self.processes[process].pid, tid) else { continue };
+            watch.asleep_checks = if sample.state == ASLEEP { watch.asleep_checks + 1 } else { 0 };
+            if watch.asleep_checks >= ASLEEP_CHECKS {
+                self.leave_in_untrapped_call(thread);
                 return Ok(None);
             }
-            if state == 'D' {
-                #[expect(clippy::disallowed_methods, reason = "real devices work in real time")]
-                let now = Instant::now();
-                if now - *device.get_or_insert(now) > MAX_DEVICE_WAIT {
-                    return Err(self.stuck(thread, "has been waiting for a device", MAX_DEVICE_WAIT.as_secs()));
+
+            if sample.state == IN_DEVICE_WAIT {
+                let waited = watch.record_device_wait();
+                if waited > MAX_DEVICE_WAIT {
+                    return Err(self.stuck(thread, "has been waiting for a device", MAX_DEVICE_WAIT));
                 }
             }
-            let computed = used.saturating_sub(*since.get_or_insert(used));
-            if computed < next_examination {
-                continue;
+
+            if let Some(status) = self.examine_when_due(thread, sample.cpu_time, &mut watch)? {
+                return Ok(Some(status));
             }
-            let patience = self.patience(thread);
-            match self.examine(thread, computed < patience)? {
-                Activity::Stopped(status) => return Ok(Some(status)),
-                Activity::Gone => {}
-                Activity::Computes if computed < patience => {
-                    // The single steps have used CPU time too, which is not part of the computation.
-                    since = state_and_cpu_time(pid, tid).map(|(_, used)| used.saturating_sub(computed));
-                    self.resume(thread, Resume::Continue)?;
-                }
-                Activity::Spins | Activity::Computes => {
-                    // The preemption itself counts as one step.
-                    let steps = (next_examination.as_millis() / SPIN_CPU.as_millis()) as u32 - 1;
-                    self.nodes[self.threads[thread].node].busy_steps += steps;
-                    return Ok(Some(INTERRUPTED));
-                }
-            }
-            next_examination = patience.min(2 * next_examination);
         }
+    }
+
+    /// Returns the wait status of a running thread once it stops. If a tick comes first, handles the pending events of
+    /// other threads, and returns `None`.
+    fn wait_for_stop_or_tick(&mut self, thread: ThreadId, watch: &mut StallWatch) -> io::Result<Option<i32>> {
+        let tid = self.threads[thread].tid;
+        loop {
+            match self.ticks.wait(tid, true)? {
+                Waited::Changed(_, status) => {
+                    let was_only_for_log = self.absorb_stop(thread, status)?;
+                    if !was_only_for_log {
+                        return Ok(Some(status));
+                    }
+                    watch.asleep_checks = 0;
+                    // The thread may stop so often that no tick interrupts a wait.
+                    if self.ticks.take() {
+                        break;
+                    }
+                }
+                Waited::Nothing => break,
+                // The thread no longer exists under its ID, so wait for an event of any thread.
+                Waited::NoChild => match self.handle_thread_events(FirstEvent::Awaited, tid)? {
+                    Some(status) => return Ok(Some(status)),
+                    None => break,
+                },
+            }
+        }
+
+        // The thread may have stopped just after the timer tick. The timing of ticks must not affect whether the
+        // thread is resumed immediately.
+        self.handle_thread_events(FirstEvent::Polled, tid)
+    }
+
+    /// Moves on without a thread that is asleep in the kernel. That makes the run nondeterministic, unless the thread
+    /// only waits for room for its output.
+    fn leave_in_untrapped_call(&mut self, thread: ThreadId) {
+        let Thread { tid, process, .. } = self.threads[thread];
+        self.threads[thread].state = ThreadState::Untracked;
+        self.untracked.insert(thread);
+
+        let call = BlockedCall::read(self.processes[process].pid, tid);
+        let number = call.map(|call| call.number);
+        self.threads[thread].last_call = number.unwrap_or(UNKNOWN_CALL);
+        if !call.is_some_and(|call| self.is_writing(thread, call)) {
+            self.nondeterminism.untrapped += 1;
+            self.nondeterminism.call = number;
+        }
+    }
+
+    /// Examines a running thread if it has computed for long enough. Returns its wait status if it stays stopped,
+    /// which is [`INTERRUPTED`] if it has to be preempted. Otherwise schedules the next examination.
+    fn examine_when_due(
+        &mut self,
+        thread: ThreadId,
+        cpu_time: Duration,
+        watch: &mut StallWatch,
+    ) -> io::Result<Option<i32>> {
+        let Thread { tid, process, node, .. } = self.threads[thread];
+        let start = *watch.computation_start.get_or_insert(cpu_time);
+        let computed = cpu_time.saturating_sub(start);
+        if computed < watch.next_examination {
+            return Ok(None);
+        }
+
+        let patience = self.patience(thread);
+        let may_continue = computed < patience;
+        match self.examine(thread, may_continue)? {
+            Activity::Stopped(status) => return Ok(Some(status)),
+            Activity::Gone => {}
+            Activity::Computes if may_continue => {
+                // The single steps have used CPU time too, which is not part of the computation.
+                let sample = SchedulerSample::read(self.processes[process].pid, tid);
+                watch.computation_start = sample.map(|sample| sample.cpu_time.saturating_sub(computed));
+                self.resume(thread, Resume::Continue)?;
+            }
+            Activity::Spins | Activity::Computes => {
+                // Each `SPIN_CPU` of computation counts as a busy step. The preemption itself adds the last one.
+                let busy_steps = (watch.next_examination.as_millis() / SPIN_CPU.as_millis()) as u32;
+                self.nodes[node].busy_steps += busy_steps - 1;
+                return Ok(Some(INTERRUPTED));
+            }
+        }
+
+        watch.next_examination = patience.min(2 * watch.next_examination);
+        Ok(None)
     }
 
     /// Returns how long a thread that seems to make progress may compute before it is preempted.
     fn patience(&self, thread: ThreadId) -> Duration {
         let node = self.threads[thread].node;
         if self.nondeterminism.interrupted > 0 {
+            // The run is inexact already, so waiting gains nothing.
             SPIN_CPU
         } else if self.threads_of(node).len() > 1 || self.timers.next(|other| other == node).is_some() {
             MAX_COMPUTATION
@@ -257,15 +353,16 @@ impl Tracer {
 
     /// Returns whether a sleeping thread is blocked on its node's full output pipe or on a simulated socket. Both are
     /// drained before time advances, so the run stays deterministic.
-    fn is_writing(&self, thread: ThreadId, (number, descriptor): (i64, u64)) -> bool {
+    fn is_writing(&self, thread: ThreadId, call: BlockedCall) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
-        let descriptor = self.processes[process].descriptor(descriptor as i32).ok().flatten();
-        if descriptor.as_ref().is_some_and(|descriptor| self.simulated(descriptor).is_some()) {
+        let Ok(Some(descriptor)) = self.processes[process].descriptor(call.first_argument as i32) else { return false };
+        if self.simulated(&descriptor).is_some() {
             return true;
         }
-        let is_write = matches!(number, libc::SYS_write | libc::SYS_writev);
-        let file = descriptor.filter(|_| is_write).and_then(|descriptor| rustix::fs::fstat(descriptor).ok());
-        file.is_some_and(|file| self.nodes[node].outputs.contains(&(file.st_dev, file.st_ino)))
+        if !matches!(call.number, libc::SYS_write | libc::SYS_writev) {
+            return false;
+        }
+        rustix::fs::fstat(descriptor).is_ok_and(|file| self.nodes[node].outputs.contains(&(file.st_dev, file.st_ino)))
     }
 
     /// Advances time after a busy thread has been interrupted, and reschedules the thread.
@@ -296,7 +393,9 @@ impl Tracer {
     pub(super) fn count_saved_stop(&mut self, thread: ThreadId) -> bool {
         let stops = &mut self.nodes[self.threads[thread].node].stops;
         let can_save = *stops + 1 < BUSY_STOPS;
-        *stops += u32::from(can_save);
+        if can_save {
+            *stops += 1;
+        }
         can_save
     }
 
@@ -306,11 +405,7 @@ impl Tracer {
         state.busy_steps += steps;
         if state.busy_steps >= MAX_BUSY_STEPS {
             self.busy = Some(thread);
-            return Err(self.stuck(
-                thread,
-                "has been computing without blocking",
-                (SPIN_CPU * MAX_BUSY_STEPS).as_secs(),
-            ));
+            return Err(self.stuck(thread, "has been computing without blocking", SPIN_CPU * MAX_BUSY_STEPS));
         }
         self.now = self.now + SPIN_STEP;
         self.preempted = true;
@@ -318,24 +413,28 @@ impl Tracer {
     }
 
     /// Builds the error for a run that makes no progress.
-    fn stuck(&self, thread: ThreadId, what: &str, seconds: u64) -> io::Error {
+    fn stuck(&self, thread: ThreadId, activity: &str, duration: Duration) -> io::Error {
         let Thread { node, process, tid, virtual_tid, last_call, .. } = self.threads[thread];
         let process = &self.processes[process];
         let name = std::fs::read_to_string(format!("/proc/{}/task/{tid}/comm", process.pid)).unwrap_or_default();
-        let (node, number, name) = (&self.names[node], process.virtual_pid, name.trim());
+        let name = name.trim();
+
+        let node = &self.names[node];
+        let pid = process.virtual_pid;
+        let seconds = duration.as_secs();
         let call = syscalls::name(last_call);
         let advice = self.nondeterminism.advice(". If it busy-waits for the clock, run it without --virtual-time");
         io::Error::other(format!(
-            "{node}: thread {virtual_tid} of process {number} ({name}) {what} for {seconds} s, which keeps virtual \
+            "{node}: thread {virtual_tid} of process {pid} ({name}) {activity} for {seconds} s, which keeps virtual \
              time from advancing. Its last system call was {call}{advice}",
         ))
     }
 
-    /// Handles the pending events of threads other than `running`, first waiting for an event if `block` is set.
+    /// Handles the pending events of threads other than `running`.
     /// Returns the wait status of `running` if it has stopped.
-    fn collect(&mut self, block: bool, running: pid_t) -> io::Result<Option<i32>> {
-        let mut block = block;
-        while let Waited::Changed(tid, status) = self.ticks.wait(-1, block)? {
+    fn handle_thread_events(&mut self, first_event: FirstEvent, running: pid_t) -> io::Result<Option<i32>> {
+        let mut block = first_event == FirstEvent::Awaited;
+        while let Waited::Changed(tid, status) = self.ticks.wait(ANY_THREAD, block)? {
             block = false;
             let Some(&thread) = self.by_tid.get(&tid) else {
                 // This is a new thread. Its parent's clone event will follow, and the handler for that event looks the
@@ -343,13 +442,18 @@ impl Tracer {
                 self.early.insert(tid);
                 continue;
             };
-            let is_absorbed = self.absorb_stop(thread, status)?;
+
+            // After a stop that was only for the log, the thread is running again.
+            let was_only_for_log = self.absorb_stop(thread, status)?;
             if tid == running {
-                return Ok((!is_absorbed).then_some(status));
-            } else if is_absorbed {
+                return Ok(if was_only_for_log { None } else { Some(status) });
+            }
+            if was_only_for_log {
                 continue;
             }
-            if libc::WIFSTOPPED(status) && status >> 16 == libc::PTRACE_EVENT_EXIT {
+
+            let is_exiting = libc::WIFSTOPPED(status) && status >> EVENT_SHIFT == libc::PTRACE_EVENT_EXIT;
+            if is_exiting {
                 system::resume(tid, system::Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
             } else if let Some(resume) = self.on_stop(thread, status)? {
                 self.make_ready(thread, resume);
@@ -364,7 +468,7 @@ impl Tracer {
         if self.untracked.is_empty() {
             return Ok(false);
         }
-        self.collect(false, NO_THREAD)?;
+        self.handle_thread_events(FirstEvent::Polled, NO_THREAD)?;
         for thread in std::mem::take(&mut self.untracked) {
             let Thread { tid, process, node, state: ThreadState::Untracked, .. } = self.threads[thread] else {
                 continue;
@@ -372,8 +476,11 @@ impl Tracer {
             // The thread may have run and blocked again since the node's output was last read.
             let state = &mut self.nodes[node];
             state.wake_reason.add(WakeReason::Activity);
-            (state.has_run, state.unread) = (true, UnreadOutputs::BOTH);
-            if state_and_cpu_time(self.processes[process].pid, tid).is_some_and(|(state, _)| state == 'S') {
+            state.has_run = true;
+            state.unread = UnreadOutputs::BOTH;
+
+            let sample = SchedulerSample::read(self.processes[process].pid, tid);
+            if sample.is_some_and(|sample| sample.state == ASLEEP) {
                 self.untracked.insert(thread);
                 continue;
             }
@@ -392,20 +499,23 @@ impl Tracer {
     pub fn describe_untrapped_call(&self, node: usize) -> Option<String> {
         let Thread { process, virtual_tid, last_call, .. } =
             self.untracked.iter().map(|thread| &self.threads[*thread]).find(|thread| thread.node == node)?;
-        let number = self.processes[*process].virtual_pid;
+        let pid = self.processes[*process].virtual_pid;
         let call = syscalls::name(*last_call);
         let advice = self.nondeterminism.advice("; run without --virtual-time");
-        Some(format!("thread {virtual_tid} of process {number} is blocked in {call}, which takes real time{advice}"))
+        Some(format!("thread {virtual_tid} of process {pid} is blocked in {call}, which takes real time{advice}"))
     }
 
     /// Describes a file that a node missed or an unsupported feature that it tried to use, as a clause to append to its
     /// failure message. Many programs only probe for such a thing and then do without it.
     #[must_use]
     pub fn describe_unsupported_feature(&self, node: usize) -> Option<String> {
-        let missed = self.nodes[node].missed.map(|missed| {
+        let feature = self.nodes[node].missed.map(|missed| {
             format!("it had also asked for {missed}, which is unavailable in virtual time and may be unrelated")
         });
-        self.describe_missing_file(node).into_iter().chain(missed).reduce(|file, feature| format!("{file}; {feature}"))
+        match (self.describe_missing_file(node), feature) {
+            (Some(file), Some(feature)) => Some(format!("{file}; {feature}")),
+            (file, feature) => file.or(feature),
+        }
     }
 
     /// Returns whether any thread is blocked in an untrapped call, such as a write to a full pipe.
@@ -419,25 +529,46 @@ impl Tracer {
         if !self.ticks.take() {
             return Ok(false);
         }
-        self.collect(false, NO_THREAD)?;
+        self.handle_thread_events(FirstEvent::Polled, NO_THREAD)?;
         Ok(self.has_ready_threads() || self.nodes.iter().any(|state| state.signaled))
     }
 }
 
-/// Returns a thread's state letter from `/proc` and its CPU time.
-fn state_and_cpu_time(pid: pid_t, tid: pid_t) -> Option<(char, Duration)> {
-    let folder = format!("/proc/{pid}/task/{tid}");
-    let stat = std::fs::read_to_string(format!("{folder}/stat")).ok()?;
-    let state = stat.rsplit_once(") ")?.1.chars().next()?;
-    let used = std::fs::read_to_string(format!("{folder}/schedstat")).ok()?;
-    let used = used.split(' ').next()?.parse().ok()?;
-    Some((state, Duration::from_nanos(used)))
+/// What the kernel's scheduler reports about a thread.
+struct SchedulerSample {
+    /// A letter such as [`ASLEEP`].
+    state: char,
+    cpu_time: Duration,
 }
 
-/// Returns the number and first argument of the system call in which a thread is blocked.
-fn call_of(pid: pid_t, tid: pid_t) -> Option<(i64, u64)> {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/syscall")).ok()?;
-    let mut words = text.split(' ');
-    let number = words.next()?.parse().ok()?;
-    Some((number, u64::from_str_radix(words.next()?.trim_start_matches("0x"), 16).ok()?))
+impl SchedulerSample {
+    /// Returns `None` if the thread has exited.
+    fn read(pid: pid_t, tid: pid_t) -> Option<Self> {
+        let folder = format!("/proc/{pid}/task/{tid}");
+        // The file has the form `ID (COMMAND) STATE ...`, and the command may contain any character.
+        let stat = std::fs::read_to_string(format!("{folder}/stat")).ok()?;
+        let (_, fields) = stat.rsplit_once(") ")?;
+        let state = fields.chars().next()?;
+
+        let schedstat = std::fs::read_to_string(format!("{folder}/schedstat")).ok()?;
+        let cpu_time_ns = schedstat.split(' ').next()?.parse().ok()?;
+        Some(Self { state, cpu_time: Duration::from_nanos(cpu_time_ns) })
+    }
+}
+
+/// The system call in which a thread is blocked.
+#[derive(Clone, Copy)]
+struct BlockedCall {
+    number: i64,
+    first_argument: u64,
+}
+
+impl BlockedCall {
+    fn read(pid: pid_t, tid: pid_t) -> Option<Self> {
+        let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/syscall")).ok()?;
+        let mut words = text.split(' ');
+        let number = words.next()?.parse().ok()?;
+        let first_argument = u64::from_str_radix(words.next()?.trim_start_matches("0x"), 16).ok()?;
+        Some(Self { number, first_argument })
+    }
 }

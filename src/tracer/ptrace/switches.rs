@@ -17,7 +17,7 @@ use super::points::{FilePoints, Kind, Points};
 use super::process::{OnTimeout, Parked, Process, ProcessId, Resume, Thread, ThreadId, ThreadState, Waiting};
 use super::program::Breakpoint;
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call, on_step};
-use super::system::{self, Until};
+use super::system::{self, STEPPED, Until};
 use super::work::Work;
 use super::{Purpose, Tracer, stream};
 use crate::{Switch, Threads};
@@ -98,7 +98,7 @@ struct NodeSwitches {
     /// The thread whose sleep is extended, and the time on the node's clock until which it asked to sleep.
     poller: Option<(ThreadId, Time)>,
     /// Whether that sleep was cut short, so that the next one must not be extended.
-    has_news: bool,
+    skips_next_extension: bool,
 }
 
 impl NodeSwitches {
@@ -109,7 +109,6 @@ impl NodeSwitches {
 
 impl Switches {
     pub(super) fn new(seed: u64, nodes: usize) -> Self {
-        let (nodes, rng) = (vec![NodeSwitches::default(); nodes], stream(seed, Purpose::Switches, 0));
         Self {
             cpus: 1,
             steps_left: INITIAL_STEPS,
@@ -117,19 +116,47 @@ impl Switches {
             is_fixed: false,
             log: Vec::new(),
             busy: BusyPeriod::default(),
-            nodes,
-            rng,
+            nodes: vec![NodeSwitches::default(); nodes],
+            rng: stream(seed, Purpose::Switches, 0),
             files: FileCache::new(),
         }
     }
 
     /// Returns whether another thread of a node may be suspended. One CPU stays free, or no thread could overtake the
-    /// suspended ones.
+    /// suspended ones. Also forgets the suspensions that have ended.
     fn may_suspend(&mut self, node: usize, now: Time) -> bool {
         let NodeSwitches { suspended, ends, .. } = &mut self.nodes[node];
         ends.retain(|end| *end > now);
         let allowed = INITIAL_SUSPENSION + now.since(Time::ZERO) / SUSPENSION_ONE_IN;
-        ends.len() + 1 < self.cpus as usize && *suspended < allowed && self.spins < MAX_SPINS
+        let leaves_cpu_free = ends.len() + 1 < self.cpus as usize;
+        leaves_cpu_free && *suspended < allowed && self.spins < MAX_SPINS
+    }
+
+    /// Makes the instruction at `address` a point, and charges a step through it to the run and to a thread that has
+    /// `thread_steps` left. Returns the thread's remaining steps, or `None` if either budget is used up.
+    fn charge_step(&mut self, points: &Points, address: u64, thread_steps: u32) -> Option<u32> {
+        let is_new = points.learn(address);
+        // New code of the kinds that matter most is followed to its end, even if that overdraws the run's budget.
+        let remaining = if is_new && points.kind_at(address) != Some(Kind::Other) {
+            thread_steps
+        } else if thread_steps > 0 && self.steps_left > 0 {
+            thread_steps - 1
+        } else {
+            return None;
+        };
+        self.steps_left -= 1;
+        Some(remaining)
+    }
+
+    /// Decides whether to step over a call of a function of this kind. Go's runtime is never stepped into.
+    fn sample_step_over(&mut self, callee: Option<Kind>) -> bool {
+        callee == Some(Kind::Runtime) || !self.rng.random_ratio(1, STEP_INTO_ONE_IN)
+    }
+
+    /// Samples the length of a suspension.
+    fn sample_suspension(&mut self) -> Duration {
+        let bound_ns = MAX_SUSPENSION_NS >> self.rng.random_range(0..=MAX_HALVINGS);
+        Duration::from_nanos(self.rng.random_range(0..bound_ns))
     }
 
     /// Records that a thread of a node had to be interrupted.
@@ -140,21 +167,29 @@ impl Switches {
     /// Samples the delay of a call that wakes a thread or the reader of stdout. On a busy machine, the woken thread
     /// often takes the waker's CPU. Returns `None` for other calls, with one CPU, and if another node is the busy one.
     pub(super) fn sample_wake_delay(&mut self, node: usize, call: &Call, now: Time) -> Option<Duration> {
-        let writes = WRITES.contains(&call.number) && call.arguments[0] == 1;
-        let operation = call.arguments[1] as i32 & libc::FUTEX_CMD_MASK;
-        let wakes = writes || call.number == libc::SYS_futex && operation == libc::FUTEX_WAKE;
-        (self.cpus > 1 && wakes).then(|| self.sample_busy_delay(node, writes, now))?
+        let [fd, futex_operation, ..] = call.arguments;
+        let writes_stdout = WRITES.contains(&call.number) && fd == libc::STDOUT_FILENO as u64;
+        let wakes_futex =
+            call.number == libc::SYS_futex && futex_operation as i32 & libc::FUTEX_CMD_MASK == libc::FUTEX_WAKE;
+        if self.cpus > 1 && (writes_stdout || wakes_futex) {
+            self.sample_busy_delay(node, writes_stdout, now)
+        } else {
+            None
+        }
     }
 
-    fn sample_busy_delay(&mut self, node: usize, writes: bool, now: Time) -> Option<Duration> {
+    /// Samples the delay of a waking call if `node` is the busy one. First picks a new busy node if that is due.
+    fn sample_busy_delay(&mut self, node: usize, writes_stdout: bool, now: Time) -> Option<Duration> {
         if now >= self.busy.until {
-            let node = self.rng.random_range(0..self.nodes.len());
-            self.busy = BusyPeriod { node, until: now + BUSY_PERIOD, has_written: false };
+            let busy_node = self.rng.random_range(0..self.nodes.len());
+            self.busy = BusyPeriod { node: busy_node, until: now + BUSY_PERIOD, has_written: false };
         }
         if self.busy.node != node {
             return None;
         }
-        let is_first_write = writes && !std::mem::replace(&mut self.busy.has_written, true);
+
+        let is_first_write = writes_stdout && !self.busy.has_written;
+        self.busy.has_written |= writes_stdout;
         Some(self.rng.random_range(if is_first_write { FIRST_WRITE_DELAYS } else { WAKE_DELAYS }))
     }
 }
@@ -196,10 +231,15 @@ impl Tracer {
     /// Returns the bytes at an address within a process's executable, as they are without breakpoints.
     fn code_at(&self, process: ProcessId, address: u64) -> Option<u64> {
         let Process { memory, breakpoints, points, .. } = &self.processes[process];
-        let mut code: [u8; 8] = points.kind_at(address).and_then(|_| memory.read(address).ok())?;
+        // An address outside the executable has no kind.
+        points.kind_at(address)?;
+
+        let mut code: [u8; size_of::<u64>()] = memory.read(address).ok()?;
         for breakpoint in breakpoints {
-            let offset = usize::try_from(breakpoint.address.wrapping_sub(address)).unwrap_or(usize::MAX);
-            code.iter_mut().skip(offset).zip(breakpoint.former).for_each(|(byte, former)| *byte = former);
+            let Some(offset) = breakpoint.address.checked_sub(address) else { continue };
+            for (byte, former) in code.iter_mut().skip(offset as usize).zip(breakpoint.former) {
+                *byte = former;
+            }
         }
         Some(u64::from_be_bytes(code))
     }
@@ -208,12 +248,18 @@ impl Tracer {
     pub(super) fn find_points(&mut self, process: ProcessId, entry: u64) {
         let Process { pid, breakpoints, points, .. } = &mut self.processes[process];
         breakpoints.clear();
-        let path = (self.switches.cpus > 1).then(|| format!("/proc/{pid}/exe"));
-        let file = path.and_then(|path| self.switches.files.of(&path, FilePoints::of));
+        // With one CPU, threads are never switched, so no points are needed.
+        let file = if self.switches.cpus > 1 {
+            self.switches.files.of(&format!("/proc/{pid}/exe"), FilePoints::read)
+        } else {
+            None
+        };
         *points = Points::new(file.unwrap_or_default(), entry);
     }
 
     /// Returns when a thread's sleep ends, given the requested end `due`. Both times are on the node's clock.
+    ///
+    /// A [polling sleep](POLLING_SLEEPS) is extended, and recorded so that [`Tracer::before_turn`] can cut it short.
     pub(super) fn extend_polling_sleep(&mut self, thread: ThreadId, call: &Call, due: Time) -> Time {
         let node = self.threads[thread].node;
         // With a second argument, an interrupted sleep would report more remaining time than it was asked to take.
@@ -221,68 +267,94 @@ impl Tracer {
         if self.switches.cpus == 1 || !is_plain_sleep || self.threads(node) == Threads::Single {
             return due;
         }
-        let (now, state) = (self.node_time(node), &mut self.switches.nodes[node]);
-        if !POLLING_SLEEPS.contains(&due.since(now)) || std::mem::take(&mut state.has_news) {
+        let now = self.node_time(node);
+        if !POLLING_SLEEPS.contains(&due.since(now)) {
+            return due;
+        }
+
+        let state = &mut self.switches.nodes[node];
+        if state.skips_next_extension {
+            state.skips_next_extension = false;
             return due;
         }
         state.poller = Some((thread, due));
         now + EXTENDED_SLEEP
     }
 
-    /// Prepares a thread's turn.
+    /// Prepares a thread's turn. This may set a breakpoint, and may cut short another thread's extended sleep.
     pub(super) fn before_turn(&mut self, thread: ThreadId) -> io::Result<()> {
         self.maybe_set_breakpoint(thread);
+
         let node = self.threads[thread].node;
-        let (now, state) = (self.node_time(node), &mut self.switches.nodes[node]);
-        if state.poller.take_if(|(poller, _)| *poller == thread).is_some() || !state.has_suspended_thread(self.now) {
-            return Ok(());
+        let node_time = self.node_time(node);
+        let state = &mut self.switches.nodes[node];
+        let Some((poller, requested_end)) = state.poller else { return Ok(()) };
+        if poller == thread {
+            // The extended sleep is over.
+            state.poller = None;
+        } else if state.has_suspended_thread(self.now) && requested_end <= node_time {
+            // While one of Go's CPUs is held up, its monitor must hand the other one from thread to thread at once.
+            state.poller = None;
+            state.skips_next_extension = true;
+            self.expire(poller)?;
         }
-        // While one of Go's CPUs is held up, its monitor must hand the other one from thread to thread without delay.
-        let Some((poller, _)) = state.poller.take_if(|(_, due)| *due <= now) else { return Ok(()) };
-        state.has_news = true;
-        self.expire(poller)
+        Ok(())
     }
 
-    /// Decides at random whether to set a breakpoint in a thread's process.
+    /// Records whether a thread's process has several threads, and decides at random whether to set a breakpoint in it.
+    /// Does nothing while the node starts up.
     fn maybe_set_breakpoint(&mut self, thread: ThreadId) {
         let Thread { process, node, .. } = self.threads[thread];
-        let Process { points, breakpoints, threads, .. } = &self.processes[process];
         if self.nodes[node].is_starting {
             return;
         }
-        let seen = &mut self.switches.nodes[node].threads;
-        if threads.len() > 1 {
-            *seen = Threads::NotPreempted.max(*seen);
+
+        let threads_so_far = &mut self.switches.nodes[node].threads;
+        if self.processes[process].threads.len() > 1 {
+            *threads_so_far = Threads::NotPreempted.max(*threads_so_far);
         }
-        if *seen == Threads::Single
-            || self.switches.is_fixed
-            || !self.switches.may_suspend(node, self.now)
-            || !self.switches.rng.random_ratio(1, BREAKPOINT_ONE_IN)
-        {
+        if *threads_so_far == Threads::Single || self.switches.is_fixed {
             return;
         }
+
+        if self.switches.may_suspend(node, self.now) && self.switches.rng.random_ratio(1, BREAKPOINT_ONE_IN) {
+            self.set_random_breakpoint(process);
+        }
+    }
+
+    /// Sets a breakpoint at a random point, and adds to the run's budget for steps. If the process has the maximum
+    /// number of breakpoints, a random one is evicted.
+    fn set_random_breakpoint(&mut self, process: ProcessId) {
+        let Process { points, breakpoints, .. } = &self.processes[process];
         let Switches { steps_left, rng, .. } = &mut self.switches;
         let Some(address) = points.pick(rng) else { return };
         *steps_left += STEPS_PER_BREAKPOINT;
-        let end = 1 << rng.random_range(0..=MAX_STEP_BITS);
-        let steps = rng.random_range(0..end);
+
+        // A random power of two as the bound makes small counts as likely as large ones.
+        let step_bound = 1 << rng.random_range(0..=MAX_STEP_BITS);
+        let steps = rng.random_range(0..step_bound);
         if breakpoints.len() >= MAX_BREAKPOINTS {
-            let unused = breakpoints[rng.random_range(0..breakpoints.len())].address;
-            self.take_breakpoint(process, unused);
+            let evicted = breakpoints[rng.random_range(0..breakpoints.len())].address;
+            self.take_breakpoint(process, evicted);
         }
         self.set_breakpoint(process, address, steps, None);
+    }
+
+    /// Returns whether a process shares its memory with a child that it has created with `vfork`.
+    fn has_vfork_child(&self, process: ProcessId) -> bool {
+        let node_processes = &self.nodes[self.processes[process].node].processes;
+        let mut callers = node_processes.iter().filter_map(|child| self.processes[*child].vfork_caller);
+        callers.any(|caller| self.threads[caller].process == process)
     }
 
     /// Sets a breakpoint unless one already exists or the write fails, which happens if the process has been killed.
     /// Addresses outside the executable are skipped, because their contents may change. Memory shared with a `vfork`
     /// child is skipped too.
     fn set_breakpoint(&mut self, process: ProcessId, address: u64, steps: u32, planned: Option<Duration>) {
-        let shares = |other: &Process| other.vfork_caller.is_some_and(|caller| self.threads[caller].process == process);
-        let Process { points, node, .. } = &self.processes[process];
-        let mut others = self.nodes[*node].processes.iter().map(|other| &self.processes[*other]);
-        if points.kind_at(address).is_none() || others.any(shares) {
+        if self.processes[process].points.kind_at(address).is_none() || self.has_vfork_child(process) {
             return;
         }
+
         let Process { memory, breakpoints, .. } = &mut self.processes[process];
         if let Ok(former) = memory.read(address)
             && former != BREAKPOINT
@@ -298,6 +370,7 @@ impl Tracer {
         let index = breakpoints.iter().position(|other| other.address == address)?;
         let breakpoint = breakpoints.swap_remove(index);
         if memory.read(address).is_ok_and(|present| present == BREAKPOINT) {
+            // The write fails only if the process has been killed.
             memory.write(address, &breakpoint.former).ok();
         }
         Some(breakpoint)
@@ -310,7 +383,7 @@ impl Tracer {
         }
     }
 
-    /// Handles a `SIGTRAP`. If the thread hit a breakpoint, removes it and returns it.
+    /// Handles a `SIGTRAP`. If the thread hit a breakpoint, removes and returns it, and rewinds the thread to it.
     pub(super) fn on_trap(&mut self, thread: ThreadId) -> io::Result<Option<Breakpoint>> {
         let Thread { tid, process, .. } = self.threads[thread];
         let call = Call::none(tid)?;
@@ -321,47 +394,45 @@ impl Tracer {
     }
 
     /// Single-steps a thread that has hit a breakpoint, and then suspends it. The thread takes up to the breakpoint's
-    /// number of steps through known points.
+    /// number of steps through known points. Returns how to resume the thread, or `None` if its turn has ended.
     pub(super) fn step(&mut self, thread: ThreadId, breakpoint: Breakpoint) -> io::Result<Option<Resume>> {
         let Breakpoint { mut steps, planned, .. } = breakpoint;
         let Thread { tid, process, node, .. } = self.threads[thread];
         self.threads[thread].state = ThreadState::Running;
         let mut before = Call::none(tid)?;
+        // A plan names the very instruction at which to suspend the thread.
         if planned.is_some() {
             return Ok(self.suspend(thread, &before, planned));
         }
+
         loop {
             self.take_breakpoint(process, before.position());
             let Process { points, memory, .. } = &self.processes[process];
-            let kind = points.kind_at(before.position());
-            if kind == Some(Kind::Runtime) {
+            // Go's runtime is never preempted, because its other threads would spin meanwhile.
+            if points.kind_at(before.position()) == Some(Kind::Runtime) {
                 return Ok(Some(Resume::Continue));
             }
             if !before.is_at_plain_instruction(memory) {
                 break;
             }
-            // New code of the kinds that matter most is followed to its end.
-            let is_free = points.learn(before.position()) && kind != Some(Kind::Other);
-            if !is_free {
-                if steps == 0 || self.switches.steps_left <= 0 {
-                    break;
-                }
-                steps -= 1;
-            }
-            self.switches.steps_left -= 1;
+            let Some(remaining) = self.switches.charge_step(points, before.position(), steps) else { break };
+            steps = remaining;
+
             self.count_work(node, Work::Step);
             system::resume(tid, Until::NextInstruction, 0)?;
             let Some(status) = self.wait_for(thread)? else { return Ok(None) };
-            if !libc::WIFSTOPPED(status) || status >> 8 != libc::SIGTRAP {
+            if status != STEPPED {
                 // The thread has received a signal or exited.
                 return self.on_stop(thread, status);
             }
-            let (after, Process { points, memory, .. }) = (Call::none(tid)?, &self.processes[process]);
-            if let Some(address) = on_step(&before, &after, memory)?
-                && (points.kind_at(after.position()) == Some(Kind::Runtime)
-                    || !self.switches.rng.random_ratio(1, STEP_INTO_ONE_IN))
+
+            // To step over a call, let the thread run, and take the remaining steps when the function returns.
+            let after = Call::none(tid)?;
+            let Process { points, memory, .. } = &self.processes[process];
+            if let Some(return_address) = on_step(&before, &after, memory)?
+                && self.switches.sample_step_over(points.kind_at(after.position()))
             {
-                self.set_breakpoint(process, address, steps, None);
+                self.set_breakpoint(process, return_address, steps, None);
                 return Ok(Some(Resume::Continue));
             }
             before = after;
@@ -369,28 +440,29 @@ impl Tracer {
         Ok(self.suspend(thread, &before, None))
     }
 
-    /// Suspends a thread that is stopped with the registers `at`, unless its node has been held up enough.
-    fn suspend(&mut self, thread: ThreadId, at: &Call, planned: Option<Duration>) -> Option<Resume> {
+    /// Suspends a stopped thread for the `planned` time or a random one, and logs the switch. Returns how to resume the
+    /// thread instead if its node has been held up enough.
+    fn suspend(&mut self, thread: ThreadId, registers: &Call, planned: Option<Duration>) -> Option<Resume> {
         let Thread { process, node, .. } = self.threads[thread];
         if !self.switches.may_suspend(node, self.now) {
             return Some(Resume::Continue);
         }
         self.show(thread, |observer, stop| observer.on_switch(stop));
-        let rng = &mut self.switches.rng;
-        let wait = planned.unwrap_or_else(|| {
-            let end = MAX_SUSPENSION_NS >> rng.random_range(0..=MAX_HALVINGS);
-            Duration::from_nanos(rng.random_range(0..end))
-        });
-        let address = self.processes[process].points.in_file(at.position());
-        let switch = self.code_at(process, at.position()).map(|code| Switch { address, code, length: wait });
-        self.switches.log.extend(switch.map(|switch| (self.now, node, switch)));
-        let due = self.due(node, self.node_time(node) + wait);
+
+        let length = planned.unwrap_or_else(|| self.switches.sample_suspension());
+        if let Some(code) = self.code_at(process, registers.position()) {
+            let address = self.processes[process].points.in_file(registers.position());
+            self.switches.log.push((self.now, node, Switch { address, code, length }));
+        }
+
+        let due = self.due(node, self.node_time(node) + length);
         let state = &mut self.switches.nodes[node];
         state.threads = Threads::Preempted;
-        state.suspended += wait;
+        state.suspended += length;
         state.ends.push(due.at);
-        let (waiting, on_timeout) = (Waiting::Time, OnTimeout::Run);
-        self.park(thread, Parked { call: *at, waiting, due: Some(due), on_timeout, mask: None });
+        let parked =
+            Parked { call: *registers, waiting: Waiting::Time, due: Some(due), on_timeout: OnTimeout::Run, mask: None };
+        self.park(thread, parked);
         None
     }
 }

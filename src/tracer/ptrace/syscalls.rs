@@ -12,11 +12,12 @@ pub(super) use row::{Argument, CALL_WORK, Support, Syscall, Test, Trap};
 
 /// The rows of this architecture's system calls, indexed by number.
 static BY_NUMBER: LazyLock<Vec<Option<&Syscall>>> = LazyLock::new(|| {
-    let mut rows = Vec::new();
+    let mut rows: Vec<Option<&Syscall>> = Vec::new();
     for row in table::TABLE.iter().flat_map(|(_, rows)| *rows) {
         let Some(number) = row.signature.number().map(usize::from) else { continue };
         rows.resize(rows.len().max(number + 1), None);
-        assert!(rows[number].replace(row).is_none(), "two system calls have the number {number}");
+        assert!(rows[number].is_none(), "two system calls have the number {number}");
+        rows[number] = Some(row);
     }
     rows
 });
@@ -33,7 +34,10 @@ pub(super) fn by_number() -> &'static [Option<&'static Syscall>] {
 
 /// Returns the name of a system call, or a description with its number if it is unknown.
 pub(super) fn name(number: i64) -> String {
-    find(number).map_or_else(|| format!("system call {number}"), |row| row.signature.name.to_owned())
+    match find(number) {
+        Some(row) => row.signature.name.to_owned(),
+        None => format!("system call {number}"),
+    }
 }
 
 #[cfg(test)]
@@ -57,10 +61,13 @@ mod tests {
     fn bindings(arch: &str) -> Option<String> {
         let locked = include_str!("../../../Cargo.lock").split_once("name = \"linux-raw-sys\"\n");
         let version = locked.and_then(|(_, rest)| rest.split('"').nth(1)).expect("rustix depends on the crate");
-        let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
-        let home = home.or_else(|| Some(Path::new(&std::env::var_os("HOME")?).join(".cargo")))?;
+        let cargo_home = match std::env::var_os("CARGO_HOME") {
+            Some(folder) => PathBuf::from(folder),
+            None => Path::new(&std::env::var_os("HOME")?).join(".cargo"),
+        };
+
         let file = format!("linux-raw-sys-{version}/src/{arch}/general.rs");
-        let mut registries = home.join("registry/src").read_dir().ok()?.flatten();
+        let mut registries = cargo_home.join("registry/src").read_dir().ok()?.flatten();
         registries.find_map(|registry| std::fs::read_to_string(registry.path().join(&file)).ok())
     }
 

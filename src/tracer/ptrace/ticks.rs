@@ -44,9 +44,11 @@ impl Ticks {
     /// Starts the ticks for the current thread.
     pub(super) fn every_ms(interval_ms: u64) -> io::Result<Self> {
         system::interrupt_calls_on(signal())?;
-        let (pid, tid) = (rustix::process::getpid().as_raw_pid(), rustix::thread::gettid().as_raw_pid());
+        let pid = rustix::process::getpid().as_raw_pid();
+        let tid = rustix::thread::gettid().as_raw_pid();
         let (alive, closed) = mpsc::channel();
         let ticks = Self { shared: Arc::default(), taken: 0, _alive: alive };
+
         let shared = Arc::clone(&ticks.shared);
         std::thread::Builder::new().name("ticks".into()).spawn(move || {
             // Every ptrace stop would otherwise wake this thread.
@@ -68,7 +70,8 @@ impl Ticks {
         let waited = system::wait(tid, block);
         let mut shared = lock(&self.shared);
         shared.is_waiting = false;
-        if std::mem::take(&mut shared.was_signaled) {
+        if shared.was_signaled {
+            shared.was_signaled = false;
             // A signal that came too late for the wait may still be pending. This call delivers it.
             system::block_signal(signal(), false);
         }
@@ -83,7 +86,9 @@ impl Ticks {
     /// Returns whether there has been a tick since the previous call.
     pub(super) fn take(&mut self) -> bool {
         let count = self.count();
-        std::mem::replace(&mut self.taken, count) != count
+        let has_ticked = count != self.taken;
+        self.taken = count;
+        has_ticked
     }
 }
 

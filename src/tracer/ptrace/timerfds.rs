@@ -13,6 +13,7 @@ use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_gettime, tim
 use super::Tracer;
 use super::process::{Decision, ProcessId, Thread, ThreadId, find_descriptor};
 use super::registers::Call;
+use super::waits::TimeFormat;
 use crate::kernel::timers::{Notification, Timer, TimerId};
 
 /// A time in the past on every clock. A timerfd set to it becomes readable at the next timer interrupt.
@@ -28,25 +29,26 @@ impl Tracer {
     /// Handles `timerfd_settime` and `timerfd_gettime`.
     pub(super) fn timerfd_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let [fd, second, third, fourth, ..] = call.arguments;
-        let fd = fd as i32;
+        let fd = call.arguments[0] as i32;
         let Some(descriptor) = self.processes[process].descriptor(fd)? else { return Ok(Decision::Pass) };
         let Some(clock) = self.timer_clock(process, fd) else { return Ok(Decision::Pass) };
-        let known = self.timer_of(&descriptor);
-        let new = Timer::new(node, Notification::Readable { process, fd }, clock);
-        let timer = known.and_then(|id| self.timers.get(id)).unwrap_or(new);
+
+        // A timerfd gets its ID when it is first set. Until then it is disarmed.
+        let known_id = self.timer_of(&descriptor);
+        let disarmed = Timer::new(node, Notification::Readable { process, fd }, clock);
+        let timer = known_id.and_then(|id| self.timers.get(id)).unwrap_or(disarmed);
         if call.number == libc::SYS_timerfd_gettime {
-            self.write_times(process, second, &timer, 1)?;
+            let [_, setting_address, ..] = call.arguments;
+            self.write_timer_setting(process, setting_address, &timer, TimeFormat::Timespec)?;
             return Ok(Decision::Return(0));
         }
-        let set = self.read_times(thread, third, second, timer)?;
-        if fourth != 0 {
-            self.write_times(process, fourth, &timer, 1)?;
-        }
-        let id = known.unwrap_or_else(|| self.timers.new_descriptor());
+
+        let updated = self.exchange_timer_setting(thread, call, timer)?;
+        let id = known_id.unwrap_or_else(|| self.timers.new_descriptor());
+        // The real timer stores the ID, and stays unreadable until the simulated one expires.
         set_real(&descriptor, id, NEVER);
-        self.arm(id, set);
-        if set.due.is_some_and(|due| due <= self.node_time(node)) {
+        self.arm(id, updated);
+        if updated.due.is_some_and(|due| due <= self.node_time(node)) {
             self.fire_timers()?;
         }
         Ok(Decision::Return(0))
@@ -93,12 +95,13 @@ impl Tracer {
 }
 
 /// Sets the real timer behind a timerfd: to [`PAST`] to make it readable, or to [`NEVER`] to disarm it.
-fn set_real(descriptor: &OwnedFd, id: TimerId, at: Timespec) {
+fn set_real(descriptor: &OwnedFd, id: TimerId, expiration: Timespec) {
     let TimerId::Descriptor(identity) = id else { unreachable!("only timerfds have a real timer") };
+    // The interval is too long to elapse, and only stores the timer's ID.
     let interval = Timespec { tv_sec: FIRST_INTERVAL + i64::from(identity), tv_nsec: 0 };
-    let times = Itimerspec { it_interval: interval, it_value: at };
+    let times = Itimerspec { it_interval: interval, it_value: expiration };
     // If the file descriptor is no longer a timerfd, there is nothing to do.
-    if timerfd_settime(descriptor, TimerfdTimerFlags::ABSTIME, &times).is_ok() && at == PAST {
+    if timerfd_settime(descriptor, TimerfdTimerFlags::ABSTIME, &times).is_ok() && expiration == PAST {
         // The interrupt can be late, above all in a virtual machine. The simulated clock must not advance before it.
         let mut entries = [PollFd::new(descriptor, PollFlags::IN)];
         rustix::io::retry_on_intr(|| poll(&mut entries, Some(&MAX_INTERRUPT_DELAY))).ok();

@@ -2,11 +2,13 @@
 
 use std::io;
 
+use rustix::io::Errno;
+
 use super::process::{Decision, ProcessId, Thread, ThreadId};
 use super::registers::{Call, calls};
 use super::siginfo::SignalInfo;
 use super::system;
-use super::waits::microseconds;
+use super::waits::{TimeFormat, microseconds};
 use super::{Tracer, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
 use crate::kernel::timers::{Expired, Notification, Timer, TimerId};
@@ -14,6 +16,13 @@ use gossip_gloomers_runtime::time::Duration;
 
 /// `TFD_TIMER_ABSTIME` and `TIMER_ABSTIME`.
 const ABSOLUTE: u64 = 1;
+/// The offset of `it_value` in `struct itimerspec` and `struct itimerval`. It follows `it_interval`.
+const VALUE_OFFSET: u64 = std::mem::offset_of!(libc::itimerspec, it_value) as u64;
+/// The offsets of `sigev_signo`, `sigev_notify` and `sigev_notify_thread_id` in `struct sigevent`, which starts with
+/// `sigev_value`.
+const EVENT_SIGNAL_OFFSET: u64 = 8;
+const EVENT_NOTIFY_OFFSET: u64 = 12;
+const EVENT_THREAD_OFFSET: u64 = 16;
 
 impl Tracer {
     /// Expires the timers that are due.
@@ -29,8 +38,8 @@ impl Tracer {
     }
 
     /// Notifies a program that its timer has expired.
-    fn notify(&mut self, Expired { id, timer, before }: Expired) -> io::Result<()> {
-        let (process, thread, signal, value) = match timer.notification {
+    fn notify(&mut self, Expired { id, timer, before: unaccepted }: Expired) -> io::Result<()> {
+        let (process, virtual_tid, signal, value) = match timer.notification {
             Notification::Nothing => return Ok(()),
             Notification::Readable { .. } => {
                 self.make_readable(id);
@@ -38,18 +47,22 @@ impl Tracer {
             }
             Notification::Signal { process, thread, signal, value } => (process, thread, signal, value),
         };
+
         let info = if let TimerId::Posix(_, number) = id {
-            if before > 0 && self.is_pending(process, signal) {
+            // While an earlier signal of the timer is pending, an expiration only counts as an overrun.
+            if unaccepted > 0 && self.is_pending(process, signal) {
                 return Ok(());
             }
-            self.timers.on_signal(id, before);
+            self.timers.on_signal(id, unaccepted);
             SignalInfo::by_timer(number, value)
         } else {
             SignalInfo::by_kernel()
         };
-        let threads = self.processes[process].threads.iter().map(|thread| &self.threads[*thread]);
-        let target = threads.into_iter().find(|other| Some(other.virtual_tid) == thread).map(|other| other.tid);
-        let sent = system::send_signal(self.processes[process].pid, target, signal, &info.to_send(signal).0);
+
+        // Without a matching thread, the signal goes to the whole process.
+        let mut threads = self.processes[process].threads.iter().map(|thread| &self.threads[*thread]);
+        let tid = threads.find(|thread| Some(thread.virtual_tid) == virtual_tid).map(|thread| thread.tid);
+        let sent = system::send_signal(self.processes[process].pid, tid, signal, &info.to_send(signal));
         sent.or_else(ignore_no_such_thread)
     }
 
@@ -66,72 +79,85 @@ impl Tracer {
 
     /// Handles `alarm`, `setitimer` and `getitimer`.
     pub(super) fn alarm_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let Thread { process, node, .. } = self.threads[thread];
-        let [first, second, third, ..] = call.arguments;
-        let node_time = self.node_time(node);
-        let id = TimerId::Alarm(process);
-        let notification = Notification::Signal { process, thread: None, signal: libc::SIGALRM, value: 0 };
-        let new = Timer::new(node, notification, libc::CLOCK_MONOTONIC);
-        let timer = self.timers.get(id).unwrap_or(new);
-        let result = match call.number {
-            calls::SYS_alarm => {
-                let left = timer.left(node_time);
-                let due = (first as u32 != 0).then(|| node_time + Duration::from_secs(first & 0xffff_ffff));
-                self.arm(id, new.set(due, Duration::ZERO, false));
-                // Round to the nearest second, but never to zero, which would mean that no alarm was set.
-                let more = left.subsec_millis() >= 500 || left.as_secs() == 0 && !left.is_zero();
-                left.as_secs() + u64::from(more)
-            }
-            // CPU-time timers are never armed, because computation takes no virtual time.
-            libc::SYS_setitimer | libc::SYS_getitimer if first != 0 => {
-                let address = if call.number == libc::SYS_setitimer { third } else { second };
-                if address != 0 {
-                    self.processes[process].memory.write(address, &[0; 32])?;
-                }
-                0
-            }
-            libc::SYS_setitimer => {
-                if third != 0 {
-                    self.write_times(process, third, &timer, 1_000)?;
-                }
-                if second != 0 {
-                    let memory = &self.processes[process].memory;
-                    let duration = |at| memory.read_pair(at).map(|(seconds, micros)| microseconds(seconds, micros));
-                    let (interval, value) = (duration(second)?, duration(second + 16)?);
-                    let due = (!value.is_zero()).then(|| node_time + value);
-                    self.arm(id, new.set(due, interval, false));
-                }
-                0
-            }
-            _ => {
-                self.write_times(process, second, &timer, 1_000)?;
-                0
-            }
+        let process = self.threads[thread].process;
+        let (which, new_address, old_address) = match (call.number, call.arguments) {
+            (calls::SYS_alarm, [seconds, ..]) => return Ok(self.replace_alarm(process, seconds as u32)),
+            (libc::SYS_setitimer, [which, new, old, ..]) => (which, new, old),
+            (_, [which, current, ..]) => (which, 0, current),
         };
-        Ok(Decision::Return(result.cast_signed()))
+
+        // CPU-time timers are never armed, because computation takes no virtual time.
+        let memory = &self.processes[process].memory;
+        if which != libc::ITIMER_REAL as u64 {
+            if old_address != 0 {
+                memory.write(old_address, &[0; size_of::<libc::itimerval>()])?;
+            }
+            return Ok(Decision::Return(0));
+        }
+
+        // Only `setitimer` accepts null pointers.
+        if old_address != 0 || call.number == libc::SYS_getitimer {
+            self.write_timer_setting(process, old_address, &self.current_alarm(process), TimeFormat::Timeval)?;
+        }
+        if new_address != 0 {
+            let read_timeval =
+                |address| memory.read_pair(address).map(|(seconds, micros)| microseconds(seconds, micros));
+            let interval = read_timeval(new_address)?;
+            let delay = read_timeval(new_address + VALUE_OFFSET)?;
+            self.set_alarm(process, delay, interval);
+        }
+        Ok(Decision::Return(0))
+    }
+
+    /// Handles `alarm`, which returns the seconds that were left of the previous alarm.
+    fn replace_alarm(&mut self, process: ProcessId, seconds: u32) -> Decision {
+        let left = self.current_alarm(process).left(self.node_time(self.processes[process].node));
+        self.set_alarm(process, Duration::from_secs(seconds.into()), Duration::ZERO);
+
+        // Round to the nearest second, but never to zero, which would mean that no alarm was set.
+        let rounded = left.as_secs() + u64::from(left.subsec_millis() >= 500);
+        let seconds_left = if left.is_zero() { 0 } else { rounded.max(1) };
+        Decision::Return(seconds_left.cast_signed())
+    }
+
+    /// Returns the timer that `alarm` and `setitimer` share.
+    fn current_alarm(&self, process: ProcessId) -> Timer {
+        self.timers.get(TimerId::Alarm(process)).unwrap_or_else(|| self.disarmed_alarm(process))
+    }
+
+    fn disarmed_alarm(&self, process: ProcessId) -> Timer {
+        let notification = Notification::Signal { process, thread: None, signal: libc::SIGALRM, value: 0 };
+        Timer::new(self.processes[process].node, notification, libc::CLOCK_MONOTONIC)
+    }
+
+    /// Makes a process's alarm expire after `delay`. A delay of zero disarms it.
+    fn set_alarm(&mut self, process: ProcessId, delay: Duration, interval: Duration) {
+        let alarm = self.disarmed_alarm(process);
+        let due = if delay.is_zero() { None } else { Some(self.node_time(alarm.node) + delay) };
+        let is_absolute = false;
+        self.arm(TimerId::Alarm(process), alarm.set(due, interval, is_absolute));
     }
 
     /// Handles the system calls for POSIX timers.
     pub(super) fn timer_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let process = self.threads[thread].process;
-        let [first, second, third, fourth, ..] = call.arguments;
         if call.number == libc::SYS_timer_create {
             return self.make_timer(thread, call);
         }
-        let id = TimerId::Posix(process, first as i32);
-        let Some(timer) = self.timers.get(id) else {
-            return Ok(Decision::Return(-i64::from(libc::EINVAL)));
-        };
+
+        let process = self.threads[thread].process;
+        let id = TimerId::Posix(process, call.arguments[0] as i32);
+        let Some(timer) = self.timers.get(id) else { return Ok(Decision::failure(Errno::INVAL)) };
         match call.number {
             libc::SYS_timer_settime => {
-                let set = self.read_times(thread, third, second, timer)?;
-                if fourth != 0 {
-                    self.write_times(process, fourth, &timer, 1)?;
-                }
-                self.arm(id, set);
+                let updated = self.exchange_timer_setting(thread, call, timer)?;
+                self.arm(id, updated);
             }
-            libc::SYS_timer_gettime => self.write_times(process, second, &timer, 1)?,
+            libc::SYS_timer_gettime => {
+                let [_, setting_address, ..] = call.arguments;
+                self.write_timer_setting(process, setting_address, &timer, TimeFormat::Timespec)?;
+            }
             libc::SYS_timer_getoverrun => return Ok(Decision::Return(timer.overrun.into())),
+            // The call is `timer_delete`.
             _ => self.timers.forget(id),
         }
         Ok(Decision::Return(0))
@@ -140,51 +166,72 @@ impl Tracer {
     /// Handles `timer_create`.
     fn make_timer(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let [clock, event, place, ..] = call.arguments;
-        let Some(number) = self.timers.free_posix_id(process) else {
-            return Ok(Decision::Return(-i64::from(libc::EAGAIN)));
-        };
-        let memory = &self.processes[process].memory;
-        let (value, signal, kind, target) = if event == 0 {
-            (number.cast_unsigned().into(), libc::SIGALRM, libc::SIGEV_SIGNAL, 0)
+        let [clock, event_address, id_address, ..] = call.arguments;
+        let Some(id) = self.timers.free_posix_id(process) else { return Ok(Decision::failure(Errno::AGAIN)) };
+        let notification = if event_address == 0 {
+            // This is the default that timer_create(2) specifies.
+            Notification::Signal { process, thread: None, signal: libc::SIGALRM, value: id.cast_unsigned().into() }
         } else {
-            let field = |at| memory.read_u32(event + at).map(u32::cast_signed);
-            (memory.read_u64(event)?, field(8)?, field(12)?, field(16)?)
+            self.read_sigevent(process, event_address)?
         };
-        let thread = (kind == libc::SIGEV_THREAD_ID).then_some(target);
-        let notification = match kind {
-            libc::SIGEV_NONE => Notification::Nothing,
-            _ => Notification::Signal { process, thread, signal, value },
-        };
-        memory.write(place, &number.to_ne_bytes())?;
-        self.arm(TimerId::Posix(process, number), Timer::new(node, notification, clock as i32));
+
+        self.processes[process].memory.write(id_address, &id.to_ne_bytes())?;
+        self.arm(TimerId::Posix(process, id), Timer::new(node, notification, clock as i32));
         Ok(Decision::Return(0))
     }
 
-    /// Reads an `itimerspec` from the tracee, and returns `timer` with that setting.
-    pub(super) fn read_times(&self, thread: ThreadId, at: u64, flags: u64, timer: Timer) -> io::Result<Timer> {
-        let process = self.threads[thread].process;
-        let (seconds, nanos) = self.processes[process].memory.read_pair(at)?;
-        let interval = Duration::new(seconds.try_into().unwrap_or(0), nanos.try_into().unwrap_or(0));
-        let is_off = self.processes[process].memory.read_pair(at + 16)? == (0, 0);
-        let due = if is_off {
-            None
-        } else if flags & ABSOLUTE == 0 {
-            self.read_relative_time(thread, at + 16)?
-        } else {
-            self.read_absolute_time(thread, at + 16, timer.clock)?
-        };
-        Ok(timer.set(due, interval, flags & ABSOLUTE != 0))
+    /// Reads a `struct sigevent` from the tracee.
+    fn read_sigevent(&self, process: ProcessId, address: u64) -> io::Result<Notification> {
+        let memory = &self.processes[process].memory;
+        let value = memory.read_u64(address)?;
+        let signal = memory.read_u32(address + EVENT_SIGNAL_OFFSET)?.cast_signed();
+        let method = memory.read_u32(address + EVENT_NOTIFY_OFFSET)?.cast_signed();
+        let virtual_tid = memory.read_u32(address + EVENT_THREAD_OFFSET)?.cast_signed();
+
+        Ok(match method {
+            libc::SIGEV_NONE => Notification::Nothing,
+            libc::SIGEV_THREAD_ID => Notification::Signal { process, thread: Some(virtual_tid), signal, value },
+            _ => Notification::Signal { process, thread: None, signal, value },
+        })
     }
 
-    /// Writes a timer's interval and remaining time to the tracee. Fractions of a second are in units of `unit`
-    /// nanoseconds.
-    pub(super) fn write_times(&self, process: ProcessId, at: u64, timer: &Timer, unit: u32) -> io::Result<()> {
+    /// Returns `timer` with the setting that `timer_settime` or `timerfd_settime` passes. Writes the old setting to the
+    /// tracee if the call asks for it.
+    pub(super) fn exchange_timer_setting(&self, thread: ThreadId, call: &Call, timer: Timer) -> io::Result<Timer> {
+        let [_, flags, new_address, old_address, ..] = call.arguments;
+        let process = self.threads[thread].process;
+        let memory = &self.processes[process].memory;
+        let (seconds, nanos) = memory.read_pair(new_address)?;
+        let interval = Duration::new(seconds.try_into().unwrap_or(0), nanos.try_into().unwrap_or(0));
+
+        let value_address = new_address + VALUE_OFFSET;
+        let disarms = memory.read_pair(value_address)? == (0, 0);
+        let is_absolute = flags & ABSOLUTE != 0;
+        let due = if disarms {
+            None
+        } else if is_absolute {
+            self.read_absolute_time(thread, value_address, timer.clock)?
+        } else {
+            self.read_relative_time(thread, value_address)?
+        };
+
+        if old_address != 0 {
+            self.write_timer_setting(process, old_address, &timer, TimeFormat::Timespec)?;
+        }
+        Ok(timer.set(due, interval, is_absolute))
+    }
+
+    /// Writes a timer's interval and remaining time to the tracee.
+    pub(super) fn write_timer_setting(
+        &self,
+        process: ProcessId,
+        address: u64,
+        timer: &Timer,
+        format: TimeFormat,
+    ) -> io::Result<()> {
         let memory = &self.processes[process].memory;
         let left = timer.left(self.node_time(timer.node));
-        for (at, time) in [(at, timer.interval), (at + 16, left)] {
-            memory.write_pair(at, (time.as_secs().cast_signed(), (time.subsec_nanos() / unit).into()))?;
-        }
-        Ok(())
+        memory.write_pair(address, format.encode(timer.interval))?;
+        memory.write_pair(address + VALUE_OFFSET, format.encode(left))
     }
 }

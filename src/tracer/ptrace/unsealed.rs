@@ -15,6 +15,31 @@ enum Gap {
     Ipc,
 }
 
+impl Gap {
+    /// Describes how a node has used this gap on a file, and the consequence.
+    fn describe(self, node: &str, path: &Path) -> String {
+        let path = path.display();
+        match self {
+            Self::Leak => format!(
+                "{node} changed {path} or opened it for writing. That path is not private to this test, so one \
+                 test can affect the next"
+            ),
+            Self::Borrowing => format!(
+                "{node} moved {path} into the test's own files. That path is not private to this test, so the \
+                 original is put back when the test ends, with the suffix .kept-N if its name has been taken"
+            ),
+            Self::Inheritance => format!(
+                "{node} changed its copy of {path} or opened it for writing. That file existed before this test, \
+                 so its old contents can affect the result"
+            ),
+            Self::Ipc => format!(
+                "{node} used System V IPC. Namespaces are unavailable here, so all nodes and tests share those \
+                 objects, and they outlive the test; `ipcs` lists them"
+            ),
+        }
+    }
+}
+
 /// The node that first used each gap, and the first files that were affected, up to one more than can be named.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Unsealed(BTreeMap<Gap, (String, Vec<PathBuf>)>);
@@ -47,28 +72,10 @@ impl Unsealed {
         }
     }
 
-    /// Returns one note for each gap.
+    /// Returns one note for each gap. It describes the first file, and lists the others.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|(gap, (node, paths))| {
-            let path = paths[0].display();
-            let note = match gap {
-                Gap::Leak => format!(
-                    "{node} changed {path} or opened it for writing. That path is not private to this test, so one \
-                     test can affect the next"
-                ),
-                Gap::Borrowing => format!(
-                    "{node} moved {path} into the test's own files. That path is not private to this test, so the \
-                     original is put back when the test ends, with the suffix .kept-N if its name has been taken"
-                ),
-                Gap::Inheritance => format!(
-                    "{node} changed its copy of {path} or opened it for writing. That file existed before this test, \
-                     so its old contents can affect the result"
-                ),
-                Gap::Ipc => format!(
-                    "{node} used System V IPC. Namespaces are unavailable here, so all nodes and tests share those \
-                     objects, and they outlive the test; `ipcs` lists them"
-                ),
-            };
+            let note = gap.describe(node, &paths[0]);
             let others: Vec<_> = paths.iter().take(MAX_NAMED_FILES).skip(1).map(|it| it.to_string_lossy()).collect();
             let more = if paths.len() > MAX_NAMED_FILES { " and more" } else { "" };
             if others.is_empty() { note } else { format!("{note}. The same applies to {}{more}", others.join(", ")) }

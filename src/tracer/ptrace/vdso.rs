@@ -16,6 +16,10 @@ pub(super) const AT_SYSINFO_EHDR: u64 = 33;
 pub(super) const AT_ENTRY: u64 = 9;
 /// The size of the counter page in bytes.
 pub(super) const PAGE: u64 = 4096;
+/// The alignment of the code that is added to the vDSO.
+const CODE_ALIGNMENT: usize = 64;
+/// The size of the time table, which holds a `timespec` each for the wall clock and the monotonic clock.
+const TABLE_BYTES: usize = 32;
 
 /// The location of the table from which a process's patched vDSO reads the time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,40 +59,58 @@ pub(super) struct Patches {
 /// differs from a tracee's only in its address.
 pub(super) static PATCHES: LazyLock<Option<Patches>> = LazyLock::new(patches);
 
-fn patches() -> Option<Patches> {
+/// Copies the tracer's own vDSO, up to the end of its last page.
+fn read_own_vdso() -> Option<Vec<u8>> {
     let auxiliary = std::fs::read("/proc/self/auxv").ok()?;
     let start = auxiliary_entry(&auxiliary, AT_SYSINFO_EHDR)?;
+
+    // The line has the form `START-END ... [vdso]`.
     let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
     let range = maps.lines().find(|line| line.ends_with("[vdso]"))?.split(' ').next()?;
-    let end = u64::from_str_radix(range.split_once('-')?.1, 16).ok()?;
+    let (_, end_hex) = range.split_once('-')?;
+    let end = u64::from_str_radix(end_hex, 16).ok()?;
+
     let mut image = vec![0; usize::try_from(end - start).ok()?];
     let memory = std::fs::File::open("/proc/self/mem").ok()?;
     memory.read_exact_at(&mut image, start).ok()?;
+    Some(image)
+}
+
+/// Computes [`PATCHES`]. Returns `None` if the vDSO is unreadable or has no room for the new code.
+fn patches() -> Option<Patches> {
+    let image = read_own_vdso()?;
     let symbols = Symbols::parse(image.as_slice())?;
-    let symbol = |name| symbols.find(name).map(|symbol| symbol.offset);
-    // The padding between the end of the ELF image and the end of its last page is free for new code.
-    let used = image.iter().rposition(|byte| *byte != 0)? + 1;
-    let place = used.next_multiple_of(64);
-    let code = read_clock();
-    let table = place + code.len();
-    let prologue = table + 32;
-    if prologue + PROLOGUE.len() > image.len() {
+
+    // The padding between the end of the ELF image and the end of its last page is free. It gets the code that reads
+    // the clock, the time table and the prologue, in this order.
+    let used_bytes = image.iter().rposition(|byte| *byte != 0)? + 1;
+    let clock_code = read_clock();
+    let clock_offset = used_bytes.next_multiple_of(CODE_ALIGNMENT);
+    let table_offset = clock_offset + clock_code.len();
+    let prologue_offset = table_offset + TABLE_BYTES;
+    if prologue_offset + PROLOGUE.len() > image.len() {
         return None;
     }
-    let [read_clock, table, prologue] = [place, table, prologue].map(|place| place as u64);
-    let mut writes = vec![(read_clock, code), (prologue, PROLOGUE.to_vec())];
-    for (name, function) in FUNCTIONS {
-        let Some(at) = symbol(name) else { continue };
-        let code = function.code(i32::try_from(at).ok()?, i32::try_from(place).ok()?);
-        writes.push((at, code));
+
+    let mut writes = vec![(clock_offset as u64, clock_code), (prologue_offset as u64, PROLOGUE.to_vec())];
+    for (name, replacement) in FUNCTIONS {
+        let Some(symbol) = symbols.find(name) else { continue };
+        let code = replacement.code(i32::try_from(symbol.offset).ok()?, i32::try_from(clock_offset).ok()?);
+        writes.push((symbol.offset, code));
     }
-    Some(Patches { writes, read_clock, table, prologue, get_cpu: symbol("__vdso_getcpu") })
+    Some(Patches {
+        writes,
+        read_clock: clock_offset as u64,
+        table: table_offset as u64,
+        prologue: prologue_offset as u64,
+        get_cpu: symbols.find("__vdso_getcpu").map(|symbol| symbol.offset),
+    })
 }
 
 /// Returns the value for the key `wanted` in the contents of `/proc/PID/auxv`.
 pub(super) fn auxiliary_entry(vector: &[u8], wanted: u64) -> Option<u64> {
-    let mut numbers =
-        vector.chunks_exact(8).map(|bytes| u64::from_ne_bytes(bytes.try_into().expect("each chunk has 8 bytes")));
+    let (words, _) = vector.as_chunks();
+    let mut numbers = words.iter().copied().map(u64::from_ne_bytes);
     while let (Some(key), Some(value)) = (numbers.next(), numbers.next()) {
         if key == wanted {
             return Some(value);

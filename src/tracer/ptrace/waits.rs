@@ -16,94 +16,125 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 const MAX_SELECTED: usize = 1024;
 /// `TIMER_ABSTIME`.
 const ABSOLUTE: u64 = 1;
+/// The index of the timeout among the arguments of `select` and `pselect6`.
+const SELECT_TIMEOUT_ARGUMENT: usize = 4;
+/// The maximum number of entries that are read for `poll`.
+const MAX_POLLED: u64 = 1 << 20;
+/// The size of `struct pollfd`.
+const POLLFD_BYTES: usize = size_of::<libc::pollfd>();
+
+/// A struct of the kernel that holds seconds and a fraction of a second.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum TimeFormat {
+    Timespec,
+    Timeval,
+}
+
+impl TimeFormat {
+    /// Returns the struct's two fields for a duration.
+    pub(super) fn encode(self, duration: Duration) -> (i64, i64) {
+        let fraction = match self {
+            Self::Timespec => duration.subsec_nanos(),
+            Self::Timeval => duration.subsec_micros(),
+        };
+        (duration.as_secs().cast_signed(), fraction.into())
+    }
+}
 
 impl Tracer {
+    /// Handles `epoll_wait`, `epoll_pwait` and `epoll_pwait2`.
     pub(super) fn epoll_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let [descriptor, _, max_events, timeout, mask, _] = call.arguments;
+        let [fd, _, max_events, timeout, mask_argument, _] = call.arguments;
         let process = self.threads[thread].process;
         let due = if call.number == libc::SYS_epoll_pwait2 {
             self.read_relative_time(thread, timeout)?
         } else {
             self.after_ms(thread, timeout)
         };
-        let mask = if call.number == calls::SYS_epoll_wait { 0 } else { mask };
-        match self.processes[process].shared_descriptor(descriptor as i32)? {
-            // The arguments are invalid, so let the kernel report the error.
-            None => Ok(Decision::Pass),
-            Some(_) if max_events as i32 <= 0 => Ok(Decision::Pass),
-            Some(descriptor) => {
-                let wanted = vec![(descriptor, PollFlags::IN)];
-                self.wait_for_descriptors(thread, wanted, due, OnTimeout::Return(0), mask)
-            }
+        let mask_address = if call.number == calls::SYS_epoll_wait { 0 } else { mask_argument };
+
+        // If the arguments are invalid, let the kernel report the error.
+        let Some(epoll) = self.processes[process].shared_descriptor(fd as i32)? else { return Ok(Decision::Pass) };
+        if max_events as i32 <= 0 {
+            return Ok(Decision::Pass);
         }
+        self.wait_for_descriptors(thread, vec![(epoll, PollFlags::IN)], due, OnTimeout::Return(0), mask_address)
     }
 
+    /// Handles `poll` and `ppoll`.
     pub(super) fn poll_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let [entries, count, timeout, mask, ..] = call.arguments;
-        let (due, mask) = if call.number == calls::SYS_poll {
-            (self.after_ms(thread, timeout), 0)
-        } else {
-            (self.read_relative_time(thread, timeout)?, mask)
-        };
+        let [entries, count, timeout, mask_argument, ..] = call.arguments;
+        let is_plain_poll = call.number == calls::SYS_poll;
+        let due =
+            if is_plain_poll { self.after_ms(thread, timeout) } else { self.read_relative_time(thread, timeout)? };
+        let mask_address = if is_plain_poll { 0 } else { mask_argument };
+
         let process = &self.processes[self.threads[thread].process];
-        let mut bytes = vec![0; count.min(1 << 20) as usize * 8];
-        process.memory.read_into(entries, &mut bytes)?;
+        let mut pollfds = vec![[0; POLLFD_BYTES]; count.min(MAX_POLLED) as usize];
+        process.memory.read_into(entries, pollfds.as_flattened_mut())?;
+
         let mut wanted = Vec::new();
-        for entry in bytes.chunks_exact(8) {
-            let fd = i32::from_ne_bytes([entry[0], entry[1], entry[2], entry[3]]);
-            let events = u16::from_ne_bytes([entry[4], entry[5]]);
-            if fd >= 0 {
-                // A closed file descriptor also counts as an event (`POLLNVAL`).
-                let Some(descriptor) = process.shared_descriptor(fd)? else { return Ok(Decision::Pass) };
-                wanted.push((descriptor, PollFlags::from_bits_retain(events)));
-            }
+        // The kernel ignores entries with a negative file descriptor.
+        for (fd, events) in pollfds.into_iter().map(decode_pollfd).filter(|(fd, _)| *fd >= 0) {
+            // A closed file descriptor also counts as an event (`POLLNVAL`).
+            let Some(descriptor) = process.shared_descriptor(fd)? else { return Ok(Decision::Pass) };
+            wanted.push((descriptor, events));
         }
-        self.wait_for_descriptors(thread, wanted, due, OnTimeout::NoEvents { entries, count }, mask)
+        self.wait_for_descriptors(thread, wanted, due, OnTimeout::NoEvents { entries, count }, mask_address)
     }
 
+    /// Handles `select` and `pselect6`.
     pub(super) fn select_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let [count, reads, writes, errors, _, mask] = call.arguments;
+        let [count, reads, writes, errors, _, mask_argument] = call.arguments;
         let count = (count as usize).min(MAX_SELECTED);
         let process = &self.processes[self.threads[thread].process];
         let due = self.timeout_of(thread, call)?;
-        let has_mask = call.number == libc::SYS_pselect6 && mask != 0;
-        let mask = if has_mask { process.memory.read_u64(mask)? } else { 0 };
-        let bytes = count.div_ceil(64) * 8;
+        // The last argument of `pselect6` points to a struct that starts with the address of the signal mask.
+        let has_mask = call.number == libc::SYS_pselect6 && mask_argument != 0;
+        let mask_address = if has_mask { process.memory.read_u64(mask_argument)? } else { 0 };
+
+        // An `fd_set` has one bit for each file descriptor, in whole words.
+        let set_bytes = count.div_ceil(u64::BITS as usize) * size_of::<u64>();
         let mut wanted = Vec::new();
-        for (set, flags) in [(reads, PollFlags::IN), (writes, PollFlags::OUT), (errors, PollFlags::PRI)] {
-            let mut bits = vec![0; if set == 0 { 0 } else { bytes }];
-            process.memory.read_into(set, &mut bits)?;
-            for fd in (0..count).filter(|fd| bits.get(fd / 8).is_some_and(|b| b >> (fd % 8) & 1 == 1)) {
+        for (address, events) in [(reads, PollFlags::IN), (writes, PollFlags::OUT), (errors, PollFlags::PRI)] {
+            let mut set = vec![0; if address == 0 { 0 } else { set_bytes }];
+            process.memory.read_into(address, &mut set)?;
+            for fd in (0..count).filter(|fd| is_in_fd_set(&set, *fd)) {
                 let fd = i32::try_from(fd).expect("the count is at most `MAX_SELECTED`");
+                // Let the kernel report a closed file descriptor.
                 let Some(descriptor) = process.shared_descriptor(fd)? else { return Ok(Decision::Pass) };
-                wanted.push((descriptor, flags));
+                wanted.push((descriptor, events));
             }
         }
-        let sets = [reads, writes, errors];
-        self.wait_for_descriptors(thread, wanted, due, OnTimeout::NoneSelected { sets, bytes }, mask)
+
+        let on_timeout = OnTimeout::NoneSelected { sets: [reads, writes, errors], bytes: set_bytes };
+        self.wait_for_descriptors(thread, wanted, due, on_timeout, mask_address)
     }
 
     /// Parks a thread until a file descriptor is ready, unless one already is or the call is nonblocking.
+    /// `mask_address` points to the signal mask that applies during the wait, or is 0.
     fn wait_for_descriptors(
         &mut self,
         thread: ThreadId,
         wanted: Vec<PollEvent>,
         due: Option<Time>,
         on_timeout: OnTimeout,
-        mask: u64,
+        mask_address: u64,
     ) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         self.exchange_at_once()?;
         let blocking = due.map_or(Blocking::Forever, Blocking::Until);
         let outcome = descriptors::call(self.is_ready(thread, &wanted)?, blocking, self.node_time(node));
-        let has_mask = mask != 0 && outcome != WaitOutcome::Runs;
-        let mask = if has_mask { Some(self.processes[process].memory.read_u64(mask)?) } else { None };
+
+        let has_mask = mask_address != 0 && outcome != WaitOutcome::Runs;
+        let mask = if has_mask { Some(self.processes[process].memory.read_u64(mask_address)?) } else { None };
         // The call's mask may unblock a signal that is already pending.
         self.nodes[node].signaled |= has_mask;
         Ok(self.decide_wait(thread, outcome, Waiting::Descriptors(wanted, DescriptorKind::Other), on_timeout, mask))
     }
 
-    /// Converts the model's outcome for a call on file descriptors into a decision.
+    /// Converts the model's outcome for a call on file descriptors into a decision. A thread that polls in vain backs
+    /// off, and any other outcome resets its backoff.
     pub(super) fn decide_wait(
         &mut self,
         thread: ThreadId,
@@ -124,7 +155,7 @@ impl Tracer {
     /// Returns the deadline of a `select` or `pselect6` call, if it has a timeout.
     pub(super) fn timeout_of(&self, thread: ThreadId, call: &Call) -> io::Result<Option<Time>> {
         let Thread { process, node, .. } = self.threads[thread];
-        match call.arguments[4] {
+        match call.arguments[SELECT_TIMEOUT_ARGUMENT] {
             0 => Ok(None),
             timeout if call.number == calls::SYS_select => {
                 let (seconds, micros) = self.processes[process].memory.read_pair(timeout)?;
@@ -137,13 +168,13 @@ impl Tracer {
     /// Writes the remaining time back to the timeout argument of `select` or `pselect6`.
     pub(super) fn write_remaining(&self, thread: ThreadId, call: &Call, due: Time) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
-        let (address, unit) = (call.arguments[4], if call.number == calls::SYS_select { 1_000 } else { 1 });
+        let address = call.arguments[SELECT_TIMEOUT_ARGUMENT];
         if address == 0 {
             return Ok(());
         }
         let left = due.since(self.node_time(node));
-        let fraction = i64::from(left.subsec_nanos() / unit);
-        self.processes[process].memory.write_pair(address, (left.as_secs().cast_signed(), fraction))
+        let format = if call.number == calls::SYS_select { TimeFormat::Timeval } else { TimeFormat::Timespec };
+        self.processes[process].memory.write_pair(address, format.encode(left))
     }
 
     /// Returns the deadline for a timeout in milliseconds, or `None` if the timeout is negative and therefore infinite.
@@ -158,32 +189,31 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         let is_alone = self.nodes[node].processes.len() == 1 && self.processes[process].threads.len() == 1;
         let is_quiet = !self.nodes[node].reads_signals && self.network.is_idle() && self.untracked.is_empty();
-        self.last_polled = (is_alone && is_quiet).then_some(thread);
+        self.last_polled = if is_alone && is_quiet { Some(thread) } else { None };
     }
 
     /// Continues a node's parked calls whose file descriptors are ready, and returns whether there were any.
     pub(super) fn recheck_descriptors(&mut self, node: usize, wake_reason: WakeReason) -> io::Result<bool> {
-        let (mut ready, mut any) = (Vec::new(), false);
+        let mut ready = Vec::new();
+        let mut has_continued = false;
         for thread in self.threads_of(node) {
-            any |= self.continue_events_call(thread)?;
+            has_continued |= self.continue_events_call(thread)?;
             if self.continue_operation(thread)? {
                 // The data that has moved may be the event for which an earlier thread waits.
                 self.nodes[node].wake_reason.add(WakeReason::Activity);
-                any = true;
+                has_continued = true;
             }
-            if let ThreadState::Parked(Parked { waiting: Waiting::Descriptors(wanted, kind), .. }) =
-                &self.threads[thread].state
-                && wake_reason.affects(*kind)
-                && self.last_polled != Some(thread)
-                && self.is_ready(thread, wanted)?
-            {
+            if self.has_become_ready(thread, wake_reason)? {
                 ready.push(thread);
             }
         }
+
         for thread in &ready {
             self.run_readable(*thread)?;
         }
-        // The data on stdin stays there until a thread runs, however many threads the node has.
+
+        // A sole reader of stdin needs no second poll before its turn. The data on stdin stays there until a thread
+        // runs, however many threads the node has.
         if let [thread] = ready[..]
             && let Some(Parked { waiting: Waiting::Descriptors(_, DescriptorKind::Input), .. }) =
                 self.threads[thread].woken
@@ -191,7 +221,15 @@ impl Tracer {
         {
             self.last_polled = Some(thread);
         }
-        Ok(any || !ready.is_empty())
+        Ok(has_continued || !ready.is_empty())
+    }
+
+    /// Returns whether a thread is parked on a file descriptor that is now ready. Polls only if that may have changed.
+    fn has_become_ready(&self, thread: ThreadId, wake_reason: WakeReason) -> io::Result<bool> {
+        let ThreadState::Parked(parked) = &self.threads[thread].state else { return Ok(false) };
+        let Waiting::Descriptors(wanted, kind) = &parked.waiting else { return Ok(false) };
+        let may_have_changed = wake_reason.affects(*kind) && self.last_polled != Some(thread);
+        Ok(may_have_changed && self.is_ready(thread, wanted)?)
     }
 
     /// Handles `nanosleep` and `clock_nanosleep`.
@@ -199,17 +237,33 @@ impl Tracer {
         let node = self.threads[thread].node;
         let due = if call.number == libc::SYS_nanosleep {
             self.read_relative_time(thread, call.arguments[0])?
-        } else if call.arguments[1] & ABSOLUTE == 0 {
-            self.read_relative_time(thread, call.arguments[2])?
         } else {
-            self.read_absolute_time(thread, call.arguments[2], call.arguments[0] as i32)?
+            let [clock, flags, time_address, ..] = call.arguments;
+            if flags & ABSOLUTE == 0 {
+                self.read_relative_time(thread, time_address)?
+            } else {
+                self.read_absolute_time(thread, time_address, clock as i32)?
+            }
         };
+
+        // A sleep that takes no time counts as polling.
         if due.is_some_and(|due| due <= self.node_time(node)) {
             return Ok(self.back_off(thread, FREE_POLLS, Decision::Return(0)));
         }
         self.reset_backoff(thread);
         Ok(Decision::Park(Waiting::Time, due, OnTimeout::Return(0), None))
     }
+}
+
+/// Returns the fields `fd` and `events` of a `struct pollfd`, which ends with two bytes for `revents`.
+fn decode_pollfd(bytes: [u8; POLLFD_BYTES]) -> (i32, PollFlags) {
+    let [fd @ .., events_0, events_1, _, _] = bytes;
+    (i32::from_ne_bytes(fd), PollFlags::from_bits_retain(u16::from_ne_bytes([events_0, events_1])))
+}
+
+/// Like `FD_ISSET`. A file descriptor beyond the end of the set is not in it.
+fn is_in_fd_set(set: &[u8], fd: usize) -> bool {
+    set.get(fd / 8).is_some_and(|byte| byte & (1 << (fd % 8)) != 0)
 }
 
 /// Returns whether a call sleeps until an absolute wall-clock time.

@@ -4,7 +4,7 @@ use std::io;
 
 use libc::pid_t;
 
-use super::{Function, Registers};
+use super::{EXAMINED_CODE_BYTES, Function, Registers};
 use crate::ptrace::memory::Memory;
 use crate::ptrace::system;
 
@@ -39,6 +39,12 @@ pub(super) const ARGUMENTS: [usize; 6] = [0, 1, 2, 3, 4, 5];
 pub(super) const RESULT: usize = 0;
 pub(super) const STACK_POINTER: usize = 31;
 pub(super) const INSTRUCTION_POINTER: usize = 32;
+/// The indices in `user_regs_struct` of the scratch register x16, and of x30, which holds the return address.
+const SCRATCH_REGISTER: usize = 16;
+const LINK_REGISTER: usize = 30;
+
+/// The length of every instruction.
+const INSTRUCTION_BYTES: u64 = 4;
 
 /// The register set that holds only the system call number (`NT_ARM_SYSTEM_CALL`). The kernel reads 32 bits of it.
 const CALL_NUMBER: usize = 0x404;
@@ -70,7 +76,7 @@ pub(in crate::ptrace) const PROLOGUE: [u8; 32] = [
 /// Makes a newly executed program start with the [`PROLOGUE`] at `address`.
 pub(in crate::ptrace) fn start_at_prologue(tid: pid_t, address: u64) -> io::Result<()> {
     let mut registers: Registers = system::registers(tid)?;
-    registers[16] = registers[INSTRUCTION_POINTER];
+    registers[SCRATCH_REGISTER] = registers[INSTRUCTION_POINTER];
     registers[INSTRUCTION_POINTER] = address;
     system::set_registers(tid, &registers)
 }
@@ -104,7 +110,7 @@ pub(in crate::ptrace) const AFTER_BREAKPOINT: u64 = 0;
 pub(in crate::ptrace) const RETURN: [u8; 4] = 0xd65f_03c0_u32.to_le_bytes();
 
 /// Returns whether the next instruction can safely be single-stepped, which is always the case on ARM64.
-pub(super) fn can_step(_: [u8; 5]) -> bool {
+pub(super) fn can_step(_: [u8; EXAMINED_CODE_BYTES]) -> bool {
     true
 }
 
@@ -116,8 +122,10 @@ pub(super) fn hide_step(_: &Registers, _: &Registers, _: &Memory) -> io::Result<
 
 /// Returns the return address in x30 if the instruction between `before` and `after` was a function call.
 pub(super) fn return_address(before: &Registers, after: &Registers, _: &Memory) -> Option<u64> {
-    let next = before[INSTRUCTION_POINTER].wrapping_add(4);
-    (after[30] == next && before[30] != next && after[INSTRUCTION_POINTER] != next).then_some(next)
+    let next = before[INSTRUCTION_POINTER].wrapping_add(INSTRUCTION_BYTES);
+    let has_linked = after[LINK_REGISTER] == next && before[LINK_REGISTER] != next;
+    let has_jumped = after[INSTRUCTION_POINTER] != next;
+    if has_linked && has_jumped { Some(next) } else { None }
 }
 
 /// An instruction that reads the cycle counter or its frequency into a register. Register 31 is the zero register.
@@ -132,15 +140,23 @@ pub(in crate::ptrace) enum CycleCounter {
 
 /// The reported counter frequency in hertz, at which one cycle is one nanosecond.
 const FREQUENCY: u64 = 1_000_000_000;
+/// The encodings of `mrs x0` for `cntvct_el0`, `cntvctss_el0` and `cntfrq_el0`.
+const MRS_CNTVCT: u32 = 0xd53b_e040;
+const MRS_CNTVCTSS: u32 = 0xd53b_e0c0;
+const MRS_CNTFRQ: u32 = 0xd53b_e000;
+/// The bits of `mrs` that hold the destination register.
+const DESTINATION_MASK: u32 = 31;
+/// The destination that discards the value.
+const ZERO_REGISTER: usize = 31;
 
 impl CycleCounter {
     /// Decodes the instruction at `address`, if it reads the cycle counter or its frequency.
     pub(in crate::ptrace) fn at(memory: &Memory, address: u64) -> Option<Self> {
         let instruction = memory.read_u32(address).ok()?;
-        let register = (instruction & 31) as usize;
-        match instruction & !31 {
-            0xd53b_e040 | 0xd53b_e0c0 => Some(Self::Count(register)),
-            0xd53b_e000 => Some(Self::Frequency(register)),
+        let register = (instruction & DESTINATION_MASK) as usize;
+        match instruction & !DESTINATION_MASK {
+            MRS_CNTVCT | MRS_CNTVCTSS => Some(Self::Count(register)),
+            MRS_CNTFRQ => Some(Self::Frequency(register)),
             _ => None,
         }
     }
@@ -151,10 +167,10 @@ impl CycleCounter {
             Self::Count(register) => (register, cycles),
             Self::Frequency(register) => (register, FREQUENCY),
         };
-        if register < 31 {
+        if register != ZERO_REGISTER {
             registers[register] = value;
         }
-        registers[INSTRUCTION_POINTER] += 4;
+        registers[INSTRUCTION_POINTER] += INSTRUCTION_BYTES;
     }
 }
 
@@ -162,6 +178,15 @@ impl CycleCounter {
 const BEGIN: u32 = 0xd503_245f;
 const RET: u32 = u32::from_le_bytes(RETURN);
 const NOP: u32 = 0xd503_201f;
+const SVC: u32 = u32::from_le_bytes(SYSTEM_CALL);
+/// `b`, and the bits that hold its distance.
+const BRANCH: u32 = 0x1400_0000;
+const BRANCH_DISTANCE_MASK: u32 = 0x03ff_ffff;
+/// `mov w8, #0`, and the position of its constant.
+const MOV_W8: u32 = 0x5280_0008;
+const MOV_CONSTANT_SHIFT: u32 = 5;
+/// `mov x0, #-ENOSYS`.
+const MOV_X0_ENOSYS: u32 = 0x9280_04a0;
 
 /// The common tail of [`read_clock`] and [`budgeted`]. It copies the time of clock w0 from the table at x3 to the
 /// address in x1, and is followed by the system call fallback.
@@ -234,18 +259,18 @@ pub(in crate::ptrace) const FUNCTIONS: [(&str, Function); 4] = [
 ];
 
 impl Function {
-    /// Returns the replacement code for a function at offset `at`, given the offset of [`read_clock`].
-    pub(in crate::ptrace) fn code(self, at: i32, read_clock: i32) -> Vec<u8> {
+    /// Returns the replacement code for a function at `offset`, given the offset of [`read_clock`].
+    pub(in crate::ptrace) fn code(self, offset: i32, read_clock: i32) -> Vec<u8> {
         match self {
-            // `b`, with a 26-bit offset counted in instructions.
+            // The distance is counted in instructions, from the branch, which comes one instruction after `offset`.
             Self::ReadClock => {
-                let distance = ((read_clock - at - 4) >> 2).cast_unsigned();
-                code(&[BEGIN, 0x1400_0000 | distance & 0x03ff_ffff])
+                let distance = (((read_clock - offset) >> INSTRUCTION_BYTES.ilog2()) - 1).cast_unsigned();
+                code(&[BEGIN, BRANCH | (distance & BRANCH_DISTANCE_MASK)])
             }
             // mov w8, number; svc #0; ret
-            Self::System(number) => code(&[BEGIN, 0x5280_0008 | u32::from(number) << 5, 0xd400_0001, RET]),
+            Self::System(number) => code(&[BEGIN, MOV_W8 | (u32::from(number) << MOV_CONSTANT_SHIFT), SVC, RET]),
             // mov x0, -ENOSYS; ret
-            Self::Missing => code(&[BEGIN, 0x9280_04a0, RET]),
+            Self::Missing => code(&[BEGIN, MOV_X0_ENOSYS, RET]),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::io;
 
 use libc::pid_t;
 
-use super::{Function, Registers};
+use super::{EXAMINED_CODE_BYTES, Function, Registers};
 use crate::ptrace::memory::Memory;
 
 pub(in crate::ptrace) use libc as calls;
@@ -15,6 +15,13 @@ pub(in crate::ptrace) const ARCHITECTURE: u32 = 0xc000_003e;
 pub(in crate::ptrace) const CLONE_CHILD_TID: usize = 3;
 
 /// Register indices in `user_regs_struct`.
+const R15: usize = 0;
+const R14: usize = 1;
+const R13: usize = 2;
+const R12: usize = 3;
+const RBP: usize = 4;
+const RBX: usize = 5;
+const R11: usize = 6;
 const R10: usize = 7;
 const R8: usize = 9;
 const R9: usize = 8;
@@ -71,6 +78,46 @@ pub(in crate::ptrace) const GETRANDOM_STUB: &[u8] = &[
 /// The resume flag (RF), which suppresses the hardware breakpoint on the next instruction. It is set whenever a thread
 /// stops at such a breakpoint.
 const RESUME_FLAG: u64 = 0x1_0000;
+/// The flags CF, PF, AF, ZF, SF and OF, and CF alone.
+const ARITHMETIC_FLAGS: u64 = 0x8d5;
+const CARRY_FLAG: u64 = 1;
+
+/// The opcode of `RDRAND` and `RDSEED`. It is followed by a ModR/M byte.
+const RANDOM_OPCODE: [u8; 2] = [0x0f, 0xc7];
+/// The lowest ModR/M byte with which that opcode means one of these instructions.
+const MIN_RANDOM_MODRM: u8 = 0xf0;
+/// The bits of a ModR/M byte that select one of eight registers.
+const MODRM_REGISTER_MASK: u8 = 7;
+/// The prefix that selects a 16-bit operand.
+const OPERAND_SIZE_PREFIX: u8 = 0x66;
+/// The range of the REX prefixes. The first one has no effect here.
+const REX: u8 = 0x40;
+const LAST_REX: u8 = 0x4f;
+/// The REX prefixes that select the registers r8 to r15 (B), a 64-bit operand (W), and both.
+const REX_B: u8 = 0x41;
+const REX_W: u8 = 0x48;
+const REX_WB: u8 = REX_W | REX_B;
+/// The opcodes of `call` and `jmp` with a 32-bit displacement, and the length of that `jmp`.
+const CALL_OPCODE: u8 = 0xe8;
+const JUMP_OPCODE: u8 = 0xe9;
+const JUMP_LENGTH: i32 = 5;
+/// The opcode of `mov eax` with a 32-bit constant.
+const MOV_EAX_OPCODE: u8 = 0xb8;
+const NOP: u8 = 0x90;
+/// The number of bytes by which a push moves the stack pointer.
+const STACK_SLOT_BYTES: u64 = 8;
+
+/// Returns whether the bytes at `offset` look like the displacement of a call or a jump to a place within `code`.
+fn is_displacement(code: &[u8], offset: usize) -> bool {
+    let (before, rest) = code.split_at(offset);
+    // The opcodes from `0f 80` to `0f 8f` are the conditional jumps.
+    if !matches!(before, [.., CALL_OPCODE | JUMP_OPCODE] | [.., 0x0f, 0x80..=0x8f]) {
+        return false;
+    }
+    let Some(displacement) = rest.first_chunk().copied().map(i32::from_le_bytes) else { return false };
+    let next_instruction = offset + size_of::<i32>();
+    next_instruction.checked_add_signed(displacement as isize).is_some_and(|target| target < code.len())
+}
 
 /// `RDRAND` or `RDSEED`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,40 +132,58 @@ impl RandomInstruction {
     /// Returns the offsets in `code` at which such an instruction may start. If a match has a prefix byte, the second
     /// offset is the alternative start in case that byte belongs to the previous instruction.
     pub(in crate::ptrace) fn find(code: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
-        // The same bytes often occur in the displacement of a call or jump.
-        let leads_into_code = |at: usize| {
-            let distance = code[at..].first_chunk().map(|bytes| i32::from_le_bytes(*bytes) as isize);
-            distance.and_then(|distance| (at + 4).checked_add_signed(distance)).is_some_and(|to| to < code.len())
-        };
-        memchr::memmem::find_iter(code, &[0x0f, 0xc7]).filter_map(move |at| match code[..at] {
-            _ if code.get(at + 2).is_none_or(|operand| *operand < 0xf0) => None,
-            [.., 0xe8 | 0xe9] | [.., 0x0f, 0x80..=0x8f] if leads_into_code(at) => None,
-            [.., 0x66, 0x41] => Some((at - 2, Some(at - 1))),
-            [.., 0x41 | 0x48 | 0x49 | 0x66] => Some((at - 1, Some(at))),
-            _ => Some((at, None)),
+        memchr::memmem::find_iter(code, &RANDOM_OPCODE).filter_map(move |offset| {
+            let modrm = *code.get(offset + RANDOM_OPCODE.len())?;
+            // The same bytes often occur in the displacement of a call or jump.
+            if modrm < MIN_RANDOM_MODRM || is_displacement(code, offset) {
+                return None;
+            }
+
+            let prefix_length = match code[..offset] {
+                [.., OPERAND_SIZE_PREFIX, REX_B] => 2,
+                [.., OPERAND_SIZE_PREFIX | REX_B | REX_W | REX_WB] => 1,
+                _ => return Some((offset, None)),
+            };
+            let start = offset - prefix_length;
+            Some((start, Some(start + 1)))
         })
     }
 
     /// Decodes the instruction at the start of `bytes`, if it is `RDRAND` or `RDSEED`.
-    pub(in crate::ptrace) fn decode(bytes: [u8; 5]) -> Option<Self> {
+    pub(in crate::ptrace) fn decode(bytes: [u8; EXAMINED_CODE_BYTES]) -> Option<Self> {
         /// Maps the register numbers in an instruction's encoding to indices in `user_regs_struct`.
-        const INDICES: [usize; 16] = [RAX, RCX, RDX, 5, RSP, 4, RSI, RDI, R8, R9, R10, 6, 3, 2, 1, 0];
-        let (bits, rest) = bytes.strip_prefix(&[0x66]).map_or((32, &bytes[..]), |rest| (16, rest));
-        let (extension, rest) = if rest[0] >> 4 == 4 { (rest[0], &rest[1..]) } else { (0, rest) };
-        let [0x0f, 0xc7, operand @ 0xf0..=0xff, ..] = *rest else { return None };
+        const INDICES: [usize; 16] = [RAX, RCX, RDX, RBX, RSP, RBP, RSI, RDI, R8, R9, R10, R11, R12, R13, R14, R15];
+
+        // Two optional prefixes precede the opcode and the ModR/M byte.
+        let (default_bits, rest) = match bytes.as_slice() {
+            [OPERAND_SIZE_PREFIX, rest @ ..] => (16, rest),
+            rest => (32, rest),
+        };
+        let (rex, rest) = match rest {
+            [rex @ REX..=LAST_REX, rest @ ..] => (*rex, rest),
+            _ => (REX, rest),
+        };
+        let (&modrm, following) = rest.strip_prefix(&RANDOM_OPCODE)?.split_first()?;
+        if modrm < MIN_RANDOM_MODRM {
+            return None;
+        }
+
+        // REX.B selects r8 to r15.
+        let first_register = if rex & REX_B == REX_B { 8 } else { 0 };
         Some(Self {
-            register: INDICES[usize::from((extension & 1) << 3 | operand & 7)],
-            bits: if extension & 8 == 0 { bits } else { 64 },
-            length: (bytes.len() - rest.len() + 3) as u64,
+            register: INDICES[first_register + usize::from(modrm & MODRM_REGISTER_MASK)],
+            bits: if rex & REX_W == REX_W { 64 } else { default_bits },
+            length: (bytes.len() - following.len()) as u64,
         })
     }
 
     /// Writes `number` to the destination register, and sets the carry flag to indicate success.
     pub(super) fn emulate(self, registers: &mut Registers, number: u64) {
-        const ARITHMETIC: u64 = 0x8d5;
-        let kept = if self.bits == 16 { registers[self.register] & !0xffff } else { 0 };
-        registers[self.register] = kept | number >> (64 - self.bits);
-        registers[FLAGS] = registers[FLAGS] & !(ARITHMETIC | RESUME_FLAG) | 1;
+        // Only a 16-bit write keeps the upper part of a register.
+        let kept = if self.bits == 16 { registers[self.register] & !u64::from(u16::MAX) } else { 0 };
+        registers[self.register] = kept | (number >> (u64::BITS - self.bits));
+        registers[FLAGS] &= !(ARITHMETIC_FLAGS | RESUME_FLAG);
+        registers[FLAGS] |= CARRY_FLAG;
         registers[RIP] += self.length;
     }
 }
@@ -143,14 +208,14 @@ const POP_FLAGS: [u8; 1] = [0x9d];
 
 /// Returns whether the next instruction can safely be single-stepped. `popf` cannot, and a random number instruction
 /// must hit its hardware breakpoint instead.
-pub(super) fn can_step(code: [u8; 5]) -> bool {
+pub(super) fn can_step(code: [u8; EXAMINED_CODE_BYTES]) -> bool {
     !code.starts_with(&POP_FLAGS) && RandomInstruction::decode(code).is_none()
 }
 
 /// Clears the trap flag from the flags that a stepped `pushf` saved. Otherwise the program would trap again when it
 /// restores them.
 pub(super) fn hide_step(before: &Registers, after: &Registers, memory: &Memory) -> io::Result<()> {
-    if after[RSP] == before[RSP].wrapping_sub(8) && memory.read(before[RIP])? == PUSH_FLAGS {
+    if after[RSP] == before[RSP].wrapping_sub(STACK_SLOT_BYTES) && memory.read(before[RIP])? == PUSH_FLAGS {
         let flags = memory.read_u64(after[RSP])? & !TRAP_FLAG;
         memory.write(after[RSP], &flags.to_ne_bytes())?;
     }
@@ -159,11 +224,13 @@ pub(super) fn hide_step(before: &Registers, after: &Registers, memory: &Memory) 
 
 /// Returns the return address if the instruction between `before` and `after` was a function call.
 pub(super) fn return_address(before: &Registers, after: &Registers, memory: &Memory) -> Option<u64> {
-    if after[RSP] != before[RSP].wrapping_sub(8) {
+    if after[RSP] != before[RSP].wrapping_sub(STACK_SLOT_BYTES) {
         return None;
     }
     let pushed = memory.read_u64(after[RSP]).ok()?;
-    (1..=MAX_CALL_LENGTH).contains(&pushed.wrapping_sub(before[RIP])).then_some(pushed)
+    // A call pushes the address of the instruction that follows it.
+    let distance = pushed.wrapping_sub(before[RIP]);
+    if (1..=MAX_CALL_LENGTH).contains(&distance) { Some(pushed) } else { None }
 }
 
 /// An instruction that reads the cycle counter.
@@ -175,12 +242,16 @@ pub(in crate::ptrace) enum CycleCounter {
     Rdtscp,
 }
 
+/// The encodings of these instructions.
+const RDTSC: [u8; 2] = [0x0f, 0x31];
+const RDTSCP: [u8; 3] = [0x0f, 0x01, 0xf9];
+
 impl CycleCounter {
     /// Decodes the instruction at `address`, if it reads the cycle counter.
     pub(in crate::ptrace) fn at(memory: &Memory, address: u64) -> Option<Self> {
-        match memory.read::<2>(address).ok()? {
-            [0x0f, 0x31] => Some(Self::Rdtsc),
-            [0x0f, 0x01] if memory.read::<3>(address).ok()?[2] == 0xf9 => Some(Self::Rdtscp),
+        match memory.read(address).ok()? {
+            RDTSC => Some(Self::Rdtsc),
+            start if RDTSCP.starts_with(&start) && memory.read(address).ok()? == RDTSCP => Some(Self::Rdtscp),
             _ => None,
         }
     }
@@ -188,13 +259,14 @@ impl CycleCounter {
     /// Applies the instruction's effect to `registers`.
     pub(super) fn emulate(self, registers: &mut Registers, cycles: u64) {
         registers[FLAGS] &= !RESUME_FLAG;
-        registers[RAX] = cycles & 0xffff_ffff;
-        registers[RDX] = cycles >> 32;
+        // The result goes to edx:eax.
+        registers[RAX] = cycles & u64::from(u32::MAX);
+        registers[RDX] = cycles >> u32::BITS;
         match self {
-            Self::Rdtsc => registers[RIP] += 2,
+            Self::Rdtsc => registers[RIP] += RDTSC.len() as u64,
             Self::Rdtscp => {
-                registers[RIP] += 3;
-                registers[RCX] = 0;
+                registers[RIP] += RDTSCP.len() as u64;
+                registers[RCX] = 0; // the CPU ID
             }
         }
     }
@@ -231,29 +303,32 @@ pub(in crate::ptrace) fn read_clock() -> Vec<u8> {
         0x73, 0x25, // jnc system
         0x48, 0x8d, 0x05, 0x32, 0x00, 0x00, 0x00, // lea rax, [table]
     ];
-    [&begin, COPY_TIME, &[0x90; 12]].concat()
+    // The padding puts the table at the distance that `lea` expects.
+    [&begin, COPY_TIME, &[NOP; 12]].concat()
 }
 
 /// The vDSO functions and their replacements.
 pub(in crate::ptrace) const FUNCTIONS: [(&str, Function); 6] = [
     ("__vdso_clock_gettime", Function::ReadClock),
-    ("__vdso_gettimeofday", Function::System(96)),
-    ("__vdso_time", Function::System(201)),
-    ("__vdso_clock_getres", Function::System(229)),
-    ("__vdso_getcpu", Function::System(309)),
+    ("__vdso_gettimeofday", Function::System(libc::SYS_gettimeofday as u16)),
+    ("__vdso_time", Function::System(libc::SYS_time as u16)),
+    ("__vdso_clock_getres", Function::System(libc::SYS_clock_getres as u16)),
+    ("__vdso_getcpu", Function::System(libc::SYS_getcpu as u16)),
     ("__vdso_getrandom", Function::Missing),
 ];
 
 impl Function {
-    /// Returns the replacement code for a function at offset `at`, given the offset of [`read_clock`].
-    pub(in crate::ptrace) fn code(self, at: i32, read_clock: i32) -> Vec<u8> {
+    /// Returns the replacement code for a function at `offset`, given the offset of [`read_clock`].
+    pub(in crate::ptrace) fn code(self, offset: i32, read_clock: i32) -> Vec<u8> {
         match self {
             // jmp
-            Self::ReadClock => [&[0xe9][..], &(read_clock - at - 5).to_le_bytes()].concat(),
+            Self::ReadClock => [&[JUMP_OPCODE][..], &(read_clock - offset - JUMP_LENGTH).to_le_bytes()].concat(),
             // mov eax, number; syscall; ret
-            Self::System(number) => [&[0xb8][..], &u32::from(number).to_le_bytes(), &[0x0f, 0x05, 0xc3]].concat(),
+            Self::System(number) => {
+                [&[MOV_EAX_OPCODE][..], &u32::from(number).to_le_bytes(), &SYSTEM_CALL, &RETURN].concat()
+            }
             // mov eax, -ENOSYS; ret
-            Self::Missing => [&[0xb8][..], &(-libc::ENOSYS).to_le_bytes(), &[0xc3]].concat(),
+            Self::Missing => [&[MOV_EAX_OPCODE][..], &(-libc::ENOSYS).to_le_bytes(), &RETURN].concat(),
         }
     }
 }
@@ -300,4 +375,23 @@ pub(in crate::ptrace) fn budgeted(page: u64) -> Vec<u8> {
         ],
     ];
     parts.concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefixes_select_the_register_and_the_width_of_a_random_instruction() {
+        for (bytes, register, bits, length) in [
+            ([0x0f, 0xc7, 0xf3, NOP, NOP], RBX, 32, 3),
+            ([0x48, 0x0f, 0xc7, 0xf8, NOP], RAX, 64, 4),
+            ([0x49, 0x0f, 0xc7, 0xf7, NOP], R15, 64, 4),
+            ([0x66, 0x41, 0x0f, 0xc7, 0xf1], R9, 16, 5),
+        ] {
+            assert_eq!(RandomInstruction::decode(bytes), Some(RandomInstruction { register, bits, length }));
+            assert!(matches!(RandomInstruction::find(&bytes).next(), Some((0, _))));
+        }
+        assert_eq!(RandomInstruction::decode([0x0f, 0xc7, 0x08, NOP, NOP]), None, "cmpxchg8b");
+    }
 }

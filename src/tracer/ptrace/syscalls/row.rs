@@ -142,7 +142,8 @@ pub(super) const fn call(name: &'static str, x86_64: u16, aarch64: u16, argument
 impl Signature {
     /// Returns the call's number on this architecture.
     pub(super) fn number(&self) -> Option<u16> {
-        Some(if cfg!(target_arch = "x86_64") { self.x86_64 } else { self.aarch64 }).filter(|number| *number != NONE)
+        let number = if cfg!(target_arch = "x86_64") { self.x86_64 } else { self.aarch64 };
+        if number == NONE { None } else { Some(number) }
     }
 
     const fn with(self, support: Support, trap: Trap, remark: &'static str) -> Syscall {

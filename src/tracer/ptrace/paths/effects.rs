@@ -1,0 +1,123 @@
+//! Prepares for the effect of a call on its resolved paths, and decides what to do when the call returns.
+
+use std::path::PathBuf;
+
+use rustix::io::Errno;
+
+use crate::ptrace::Tracer;
+use crate::ptrace::file_calls::FollowUp;
+use crate::ptrace::host_changes::can_reach_other_runs;
+use crate::ptrace::names::Change;
+use crate::ptrace::path_calls::{Effect, rename_flags};
+use crate::ptrace::registers::Call;
+use crate::ptrace::resolved::Resolved;
+use crate::ptrace::sandbox::exists;
+
+/// Returns whether opening a file with these flags may change it.
+pub(super) const fn writes(flags: i32) -> bool {
+    flags & (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) != libc::O_RDONLY
+}
+
+impl Tracer {
+    /// Returns what to do when a call with this effect returns, or the error with which the call must fail.
+    pub(super) fn prepare_effect(
+        &mut self,
+        node: usize,
+        call: &Call,
+        effect: Effect,
+        flags: i32,
+        paths: &[Resolved],
+    ) -> Result<Option<FollowUp>, Errno> {
+        let last = paths.last().expect("the call has a path");
+        match effect {
+            Effect::Describes(buffer) => {
+                return Ok(self.describe_file(call, buffer, last.private.as_deref(), last.unnamed.clone()));
+            }
+            Effect::DescribesVolume => return Ok(Some(Self::describe_volume(call, last.private.as_deref()))),
+            Effect::ReadsLink | Effect::Other => return Ok(None),
+            // `O_TMPFILE` creates a file without a name, and leaves the path unchanged.
+            Effect::Opens(_) if !writes(flags) || flags & libc::O_TMPFILE == libc::O_TMPFILE => return Ok(None),
+            Effect::Opens(_)
+            | Effect::Creates
+            | Effect::Links
+            | Effect::Removes
+            | Effect::Renames
+            | Effect::Truncates
+            | Effect::ChangesAttributes => {}
+        }
+
+        // The call changes something. A change to a file of the host is a leak.
+        let leaks = self.leaks_of(effect, paths);
+        match self.prepare_change(node, call, effect, flags, paths)? {
+            None if leaks.is_empty() => Ok(None),
+            None => Ok(Some(FollowUp::ReportLeaks(leaks))),
+            // The node's disk needs the follow-up, so the leaks are reported even if the call then fails.
+            Some(follow_up) => {
+                self.report_leaks(node, leaks);
+                Ok(Some(follow_up))
+            }
+        }
+    }
+
+    /// Like [`Tracer::prepare_effect`], for the part of a call that changes the run's own files.
+    fn prepare_change(
+        &mut self,
+        node: usize,
+        call: &Call,
+        effect: Effect,
+        flags: i32,
+        paths: &[Resolved],
+    ) -> Result<Option<FollowUp>, Errno> {
+        if effect == Effect::ChangesAttributes {
+            return Ok(None);
+        }
+        let target = paths.last().expect("the call has a path");
+        let Some(private) = target.private.clone() else { return Ok(None) };
+        // A change to a file that existed before the run is at most reported.
+        if target.is_inherited {
+            if can_reach_other_runs(&target.path) {
+                return Ok(Some(FollowUp::ReportInherited(target.path.clone())));
+            }
+            return Ok(None);
+        }
+
+        let is_new = !exists(&self.sandbox.for_tracer(&private));
+        let change = match effect {
+            Effect::Opens(_) if is_new && flags & libc::O_CREAT != 0 => Change::Create(private),
+            Effect::Opens(_) if !is_new && flags & libc::O_TRUNC != 0 => {
+                return self.prepare_truncation(node, &private, 0);
+            }
+            Effect::Truncates => {
+                let [_, length, ..] = call.arguments;
+                return self.prepare_truncation(node, &private, length);
+            }
+            Effect::Creates | Effect::Links if is_new => Change::Create(private),
+            Effect::Removes if !is_new => Change::Remove(private),
+            Effect::Renames => {
+                let Some(change) = self.change_by_rename(call, &paths[0], target, private) else { return Ok(None) };
+                change
+            }
+            Effect::Opens(_)
+            | Effect::Creates
+            | Effect::Links
+            | Effect::Removes
+            | Effect::ChangesAttributes
+            | Effect::Describes(_)
+            | Effect::DescribesVolume
+            | Effect::ReadsLink
+            | Effect::Other => return Ok(None),
+        };
+        self.prepare_name_change(node, change)
+    }
+
+    /// Describes a rename to `target`, whose private path is `to`. Returns `None` if the call changes nothing, or if
+    /// the source is a file of the host.
+    fn change_by_rename(&self, call: &Call, source: &Resolved, target: &Resolved, to: PathBuf) -> Option<Change> {
+        if self.is_same_file(source, target) {
+            return None;
+        }
+        let from = source.private.clone()?;
+        let is_exchange = rename_flags(call) & libc::RENAME_EXCHANGE != 0;
+        Some(if is_exchange { Change::Exchange(from, to) } else { Change::Rename(from, to) })
+    }
+}
