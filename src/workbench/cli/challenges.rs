@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
-use gossip_gloomers_simulator::config::options::{self, Command, Group};
+use gossip_gloomers_simulator::config::options::{self, Command, Group, Overrides};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use names::UnknownChallenge;
@@ -80,6 +80,12 @@ pub(super) struct ChallengesArguments {
     files: ReportFiles,
 }
 
+impl ChallengesArguments {
+    const fn table_format(&self) -> TableFormat {
+        if self.markdown { TableFormat::Markdown } else { TableFormat::Text }
+    }
+}
+
 /// One user's programs, or the built-in nodes if `programs` is `None`.
 struct Submission {
     name: String,
@@ -102,68 +108,122 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
         // Errors are plain text even with --markdown; the exit status tells the caller that no table was printed.
         Err(rejection) => return reject(&rejection, output),
     };
-    runner.interrupts = (runner.real || plan.has_programs()).then(SignalHandlers::new).transpose()?;
-    json_lines::clear(arguments.files.json.json_file.as_deref());
-    let (mut runs, is_class) = (Vec::new(), plan.submissions.len() > 1);
-    let mut run = |challenge: &Challenge, submission: &Submission, output: &Output<'_>| {
-        let of = if is_class { format!(" of {}", submission.name) } else { String::new() };
-        let activity = Activity::begin(format!("running challenge {}{of}", challenge.name));
-        // A line of progress would break the unfinished row, whose cells already show the progress.
-        let _activity =
-            if is_class && output.screen != Screen::Redirected { activity.shown_by(|_| {}) } else { activity };
-        runner.run(challenge, submission.programs.as_ref(), output).inspect(|run| runs.push(run.clone()))
-    };
-    let format = if arguments.markdown { TableFormat::Markdown } else { TableFormat::Text };
-    let mut unseen = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
-    if arguments.json {
-        plan.print_table(&mut run, format, &mut unseen)?;
-    } else {
-        plan.print_table(&mut run, format, output)?;
+    let starts_processes = runner.real || plan.has_programs();
+    if starts_processes {
+        runner.interrupts = Some(SignalHandlers::new()?);
     }
+    json_lines::clear(arguments.files.json.json_file.as_deref());
+
+    let format = arguments.table_format();
+    let runs = if arguments.json {
+        let mut discarded = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
+        plan.run(&runner, format, &mut discarded)?
+    } else {
+        plan.run(&runner, format, output)?
+    };
     if runs.iter().any(|run| run.status() == INTERRUPTED) {
         return Ok(INTERRUPTED);
     }
-    let errors = plan.export(&runs, runner.seed, arguments, output)?;
+
+    let write_errors = plan.export(&runs, runner.seed, arguments, output)?;
     if arguments.json {
-        errors.iter().for_each(warn);
+        write_errors.iter().for_each(warn);
     } else {
-        write_notes(&errors, format, output)?;
+        write_notes(&write_errors, format, output)?;
     }
-    Ok(if errors.is_empty() { runs.iter().map(ChallengeRun::status).fold(VALID, u8::max) } else { BROKEN })
+    let worst_status = runs.iter().map(ChallengeRun::status).max().unwrap_or(VALID);
+    Ok(if write_errors.is_empty() { worst_status } else { BROKEN })
 }
 
-/// Validates the arguments. The runner has no signal handlers yet.
+/// Validates the arguments, and prints any notes on them to stderr. The runner has no signal handlers yet.
 fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Rejection> {
     let mut reader = OptionReader::of(&arguments.config);
-    let given = reader.table(&arguments.table, TestConfig { seed: 1, virtual_time: true, ..TestConfig::default() });
+    let defaults = TestConfig { seed: 1, virtual_time: true, ..TestConfig::default() };
+    let given = reader.table(&arguments.table, defaults);
     reader.ranges(&given);
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
-    let mut real = !given.test.virtual_time;
-    let mut words = Vec::new();
-    for option in options::all().filter(|option| !matches!(option.name, "seed" | "real" | "virtual-time")) {
-        let Some(text) = given.text(option.name) else { continue };
-        // Preemption slows a node down, so it applies only to a second test, in which no limits count.
-        words.extend(option.words(text.to_owned()).into_iter().filter(|_| option.name != "processors"));
-        reader.errors.extend(real.then(|| format!("--{} cannot be used with --real", option.name)));
-    }
+    let options = forwarded_options(&given, &mut reader.errors);
     reader.check()?;
-    let submissions = submissions(arguments).map_err(Rejection::error)?;
-    let plan = Plan { submissions, challenges: chosen(&arguments.only).map_err(Rejection::error)? };
+
+    let plan = Plan {
+        submissions: submissions(arguments).map_err(Rejection::error)?,
+        challenges: chosen(&arguments.only).map_err(Rejection::error)?,
+    };
     if !plan.has_programs() {
         given.notes(&given.test).iter().for_each(warn);
     }
-    real = is_real_time(&given, plan.has_programs());
+    let real = is_real_time(&given, plan.has_programs());
     if !real && plan.has_programs() {
         can_trace().map_err(Rejection::error)?;
     }
-    let (seed, store) = (given.test.seed, arguments.common.store());
-    let processors = given.has("processors").then_some(given.test.processors);
-    Ok((plan, ChallengeRunner { seed, real, processors, options: words, check_timeout, store, interrupts: None }))
+
+    let runner = ChallengeRunner {
+        seed: given.test.seed,
+        real,
+        processors: if given.has("processors") { Some(given.test.processors) } else { None },
+        options,
+        check_timeout,
+        store: arguments.common.store(),
+        interrupts: None,
+    };
+    Ok((plan, runner))
+}
+
+/// Returns the `given` options as arguments for every test, apart from the seed and the clock, which the runner sets.
+/// They all need virtual time, so with `--real` each one adds to the `errors`.
+fn forwarded_options(given: &Overrides, errors: &mut Vec<String>) -> Vec<String> {
+    let mut words = Vec::new();
+    for option in options::all().filter(|option| !matches!(option.name, "seed" | "real" | "virtual-time")) {
+        let Some(text) = given.text(option.name) else { continue };
+        if !given.test.virtual_time {
+            errors.push(format!("--{} cannot be used with --real", option.name));
+        }
+        // Preemption slows a node down, so it applies only to a second test, in which no limits count.
+        if option.name != "processors" {
+            words.extend(option.words(text.to_owned()));
+        }
+    }
+    words
 }
 
 impl Plan {
     fn has_programs(&self) -> bool {
         self.submissions.iter().any(|submission| submission.programs.is_some())
+    }
+
+    const fn is_class(&self) -> bool {
+        self.submissions.len() > 1
+    }
+
+    /// Runs the challenges, and prints each result in the table as soon as it is known. Returns the runs row by row.
+    fn run(
+        &self,
+        runner: &ChallengeRunner,
+        format: TableFormat,
+        output: &mut Output<'_>,
+    ) -> io::Result<Vec<ChallengeRun>> {
+        let mut runs = Vec::new();
+        let mut run_and_keep = |challenge: &Challenge, submission: &Submission, output: &Output<'_>| {
+            let _activity = self.begin_activity(challenge, submission, output.screen);
+            let run = runner.run(challenge, submission.programs.as_ref(), output)?;
+            runs.push(run.clone());
+            Ok(run)
+        };
+        self.print_table(&mut run_and_keep, format, output)?;
+        Ok(runs)
+    }
+
+    /// Announces that a challenge is running, until the result is dropped.
+    fn begin_activity(&self, challenge: &Challenge, submission: &Submission, screen: Screen) -> Activity {
+        if !self.is_class() {
+            return Activity::begin(format!("running challenge {}", challenge.name));
+        }
+        let activity = Activity::begin(format!("running challenge {} of {}", challenge.name, submission.name));
+        match screen {
+            Screen::Redirected => activity,
+            // A line of progress would break the unfinished row, whose cells already show the progress.
+            Screen::Terminal { .. } => activity.shown_by(|_| {}),
+        }
     }
 
     /// Prints the table. It ends early at a challenge that was interrupted.
@@ -183,69 +243,102 @@ impl Plan {
         arguments: &ChallengesArguments,
         output: &mut Output<'_>,
     ) -> io::Result<Vec<String>> {
-        let (files, mut suites, mut lines) = (&arguments.files, Vec::new(), Vec::new());
-        for (Submission { name, .. }, runs) in self.submissions.iter().zip(runs.chunks(self.challenges.len())) {
-            let cases = runs.iter().cloned().map(ChallengeRun::into_case).collect();
-            let warnings = runs.iter().flat_map(ChallengeRun::warning_lines).collect();
-            suites.push(Suite { name: name.clone(), seed: Some(seed), seconds: None, cases, output: warnings });
-            lines.extend(runs.iter().map(|run| run.to_json((self.submissions.len() > 1).then_some(name))));
+        let mut suites = Vec::new();
+        let mut json = Vec::new();
+        let rows = runs.chunks(self.challenges.len());
+        for (submission, row) in self.submissions.iter().zip(rows) {
+            suites.push(junit_suite(submission, row, seed));
+            let name = if self.is_class() { Some(submission.name.as_str()) } else { None };
+            json.extend(row.iter().map(|run| run.to_json(name)));
         }
+        let section = self.markdown_section(runs, output.store)?;
+
         if arguments.json {
-            writeln!(output.writer, "{}", lines.join("\n"))?;
+            writeln!(output.writer, "{}", json.join("\n"))?;
         }
-        let (mut table, mut runs) = (Vec::new(), runs.iter().cloned());
-        let mut buffer = Output { writer: &mut table, screen: Screen::Redirected, store: output.store };
-        let mut stored = |_: &Challenge, _: &Submission, _: &Output<'_>| Ok(runs.next().expect("every challenge ran"));
-        self.print_table(&mut stored, TableFormat::Markdown, &mut buffer)?;
-        let section = || format!("### gloomers challenges\n\n{}\n", String::from_utf8_lossy(&table));
+        let files = &arguments.files;
         let errors = [
-            json_lines::append(files.json.json_file.as_deref(), || lines.join("\n")),
-            markdown::write(files.markdown_file.as_deref(), section),
+            json_lines::append(files.json.json_file.as_deref(), || json.join("\n")),
+            markdown::write(files.markdown_file.as_deref(), || section),
             junit::write(&suites, files.junit.as_deref()),
         ];
         Ok(errors.into_iter().flatten().collect())
+    }
+
+    /// Formats the table of the finished `runs` for a job summary.
+    fn markdown_section(&self, runs: &[ChallengeRun], store: &Path) -> io::Result<String> {
+        // The table asks for the results in the order in which they were run.
+        let mut runs = runs.iter().cloned();
+        let mut next_run =
+            |_: &Challenge, _: &Submission, _: &Output<'_>| Ok(runs.next().expect("every challenge ran"));
+
+        let mut table = Vec::new();
+        let mut output = Output { writer: &mut table, screen: Screen::Redirected, store };
+        self.print_table(&mut next_run, TableFormat::Markdown, &mut output)?;
+        Ok(format!("### gloomers challenges\n\n{}\n", String::from_utf8_lossy(&table)))
+    }
+}
+
+fn junit_suite(submission: &Submission, runs: &[ChallengeRun], seed: u64) -> Suite {
+    Suite {
+        name: submission.name.clone(),
+        seed: Some(seed),
+        seconds: None,
+        cases: runs.iter().cloned().map(ChallengeRun::into_case).collect(),
+        output: runs.iter().flat_map(ChallengeRun::warning_lines).collect(),
     }
 }
 
 /// Finds the programs to test.
 fn submissions(arguments: &ChallengesArguments) -> Result<Vec<Submission>, ProgramsError> {
-    let submission = |programs| vec![Submission { name: "gloomers.challenges".to_owned(), programs }];
-    match (&*arguments.bin_dir, &arguments.manifest) {
-        ([], None) => Ok(submission(None)),
-        ([], Some(file)) => Ok(submission(Some(Programs::from_manifest(file)?))),
-        ([folder], _) => Ok(submission(Some(Programs::in_folder(folder)?.non_empty()?))),
-        (folders, _) => {
-            let names = distinct_parts(folders).into_iter();
-            let submission =
-                |(name, folder): (_, &PathBuf)| Ok(Submission { name, programs: Some(Programs::in_folder(folder)?) });
-            names.zip(folders).map(submission).collect()
-        }
+    let programs = match (arguments.bin_dir.as_slice(), &arguments.manifest) {
+        ([], None) => None,
+        ([], Some(file)) => Some(Programs::from_manifest(file)?),
+        ([folder], _) => Some(Programs::in_folder(folder)?.non_empty()?),
+        (folders, _) => return class_submissions(folders),
+    };
+    Ok(vec![Submission { name: "gloomers.challenges".to_owned(), programs }])
+}
+
+/// Returns a submission for each folder, even if the folder has no programs.
+fn class_submissions(folders: &[PathBuf]) -> Result<Vec<Submission>, ProgramsError> {
+    let mut submissions = Vec::new();
+    for (folder, name) in folders.iter().zip(distinct_parts(folders)) {
+        submissions.push(Submission { name, programs: Some(Programs::in_folder(folder)?) });
     }
+    Ok(submissions)
 }
 
 /// Strips the common parent folder from the paths.
 fn distinct_parts(paths: &[PathBuf]) -> Vec<String> {
-    let folder = |path: &Path| path.parent().map(Path::to_owned).unwrap_or_default();
-    let mut common = folder(&paths[0]);
-    while !paths.iter().all(|path| folder(path).starts_with(&common)) {
+    let parents: Vec<&Path> = paths.iter().map(|path| path.parent().unwrap_or(Path::new(""))).collect();
+    let mut common = parents[0].to_owned();
+    while !parents.iter().all(|parent| parent.starts_with(&common)) {
         common.pop();
     }
-    let own = |path: &PathBuf| path.strip_prefix(&common).unwrap_or(path).components().collect::<PathBuf>();
-    paths.iter().map(|path| own(path).display().to_string()).collect()
-}
 
-/// Returns the challenges that match any of `names`, or all challenges if `names` is empty.
-fn chosen(names: &[String]) -> Result<Vec<&'static Challenge>, UnknownChallenge> {
-    let unknown = names.iter().find(|name| !ALL.iter().any(|challenge| names::names(challenge).contains(name)));
-    if let Some(name) = unknown {
-        return Err(UnknownChallenge(name.clone()));
+    let mut names = Vec::new();
+    for path in paths {
+        // Collecting the components removes a trailing slash.
+        let distinct: PathBuf = path.strip_prefix(&common).unwrap_or(path).components().collect();
+        names.push(distinct.display().to_string());
     }
-    let is_chosen =
-        |challenge: &&Challenge| names.is_empty() || names::names(challenge).iter().any(|name| names.contains(name));
-    Ok(ALL.iter().filter(is_chosen).collect())
+    names
 }
 
-/// Prints a table with one row per challenge.
+/// Returns the challenges that match any of the `requested` names, or all challenges if there are no names.
+fn chosen(requested: &[String]) -> Result<Vec<&'static Challenge>, UnknownChallenge> {
+    if requested.is_empty() {
+        return Ok(ALL.iter().collect());
+    }
+    if let Some(unknown) = requested.iter().find(|name| names::first_match(name).is_none()) {
+        return Err(UnknownChallenge(unknown.clone()));
+    }
+    let is_requested = |challenge: &&Challenge| names::names(challenge).iter().any(|name| requested.contains(name));
+    Ok(ALL.iter().filter(is_requested).collect())
+}
+
+/// Prints a table with one row per challenge, followed by notes and a total. It ends early after an interruption.
 fn print_challenge_table(
     results: &mut Results<'_>,
     submission: &Submission,
@@ -255,35 +348,50 @@ fn print_challenge_table(
 ) -> io::Result<()> {
     let table = Table(format);
     write!(output.writer, "{}", table.header())?;
-    let (mut met, mut missing, mut notes) = (0, 0, Vec::new());
+
+    let mut runs = Vec::new();
+    let mut notes = Vec::new();
     for challenge in challenges {
-        let attempt = results(challenge, submission, output)?;
-        let ChallengeRun { challenge, command, result, .. } = &attempt;
-        write!(output.writer, "{}", table.row(challenge, command, result.as_ref().map_err(NotRun::grade)))?;
+        let run = results(challenge, submission, output)?;
+        write!(output.writer, "{}", table.row(&run.challenge, &run.command, run.result_or_grade()))?;
         output.writer.flush()?;
-        match result {
-            Err(NotRun::Interrupted) => return write_notes(&notes, format, output),
-            Err(NotRun::Failed(why)) => notes.push(format!("{} did not finish: {why}", challenge.name)),
-            Err(NotRun::NoProgram) => missing += 1,
-            Ok(result) if challenge.is_met(result) => met += 1,
-            Ok(result) if format == TableFormat::Text => {
-                notes.push(format!("{} {}", challenge.name, result.against(challenge)));
-                notes.push(format!("  {}", attempt.replay));
-            }
-            // The Markdown table already contains the command that reproduces the failure.
-            Ok(_) => {}
+        if matches!(run.result, Err(NotRun::Interrupted)) {
+            return write_notes(&notes, format, output);
         }
-        notes.extend(attempt.warning_lines());
+        notes.extend(failure_notes(&run, format));
+        notes.extend(run.warning_lines());
+        runs.push(run);
     }
+
     write_notes(&notes, format, output)?;
     if format == TableFormat::Text {
-        let without = if missing > 0 { format!(", {missing} without a program") } else { String::new() };
-        writeln!(output.writer, "\n{met} of {} met{without}", challenges.len())?;
+        writeln!(output.writer, "\n{}", total(&runs))?;
     }
     write_unused(submission, format, output)
 }
 
-/// Prints a table with one row per submission and one column per challenge.
+/// Returns the lines that say why a challenge was not met, and how to reproduce that.
+fn failure_notes(run: &ChallengeRun, format: TableFormat) -> Vec<String> {
+    let ChallengeRun { challenge, result, replay, .. } = run;
+    match result {
+        Err(NotRun::Failed(why)) => vec![format!("{} did not finish: {why}", challenge.name)],
+        // The Markdown table already contains the command that reproduces the failure.
+        Ok(result) if !run.is_met() && format == TableFormat::Text => {
+            vec![format!("{} {}", challenge.name, result.against(challenge)), format!("  {replay}")]
+        }
+        Ok(_) | Err(NotRun::NoProgram | NotRun::Interrupted) => Vec::new(),
+    }
+}
+
+/// Returns a line such as `3 of 19 met, 15 without a program`.
+fn total(runs: &[ChallengeRun]) -> String {
+    let met = runs.iter().filter(|run| run.is_met()).count();
+    let missing = runs.iter().filter(|run| matches!(run.result, Err(NotRun::NoProgram))).count();
+    let missing_clause = if missing > 0 { format!(", {missing} without a program") } else { String::new() };
+    format!("{met} of {} met{missing_clause}", runs.len())
+}
+
+/// Prints a table with one row per submission and one column per challenge. It ends early after an interruption.
 fn print_class_table(
     results: &mut Results<'_>,
     submissions: &[Submission],
@@ -293,27 +401,30 @@ fn print_class_table(
 ) -> io::Result<()> {
     let table = ClassTable::new(format, submissions.iter().map(|submission| &*submission.name), challenges);
     write!(output.writer, "{}", table.header())?;
+
     let mut notes = Vec::new();
     for submission in submissions {
         write!(output.writer, "{}", table.name(&submission.name))?;
         let mut met = 0;
         for challenge in challenges {
+            // Show the unfinished row while the next challenge runs.
             output.writer.flush()?;
-            let attempt = results(challenge, submission, output)?;
-            let ChallengeRun { challenge, result, .. } = &attempt;
-            if let Err(NotRun::Interrupted) = result {
-                writeln!(output.writer)?;
-                return Ok(());
+            let run = results(challenge, submission, output)?;
+            match &run.result {
+                Err(NotRun::Interrupted) => return writeln!(output.writer),
+                Err(NotRun::Failed(why)) => {
+                    notes.push(format!("{}: {} did not finish: {why}", submission.name, challenge.name));
+                }
+                Ok(_) if run.is_met() => met += 1,
+                Ok(_) | Err(NotRun::NoProgram) => {}
             }
-            if let Err(NotRun::Failed(why)) = result {
-                notes.push(format!("{}: {} did not finish: {why}", submission.name, challenge.name));
-            }
-            notes.extend(attempt.warning_lines().map(|line| format!("{}: {line}", submission.name)));
-            write!(output.writer, "{}", table.cell(challenge, result.as_ref().map_err(NotRun::grade)))?;
-            met += usize::from(result.as_ref().is_ok_and(|result| challenge.is_met(result)));
+
+            notes.extend(run.warning_lines().map(|line| format!("{}: {line}", submission.name)));
+            write!(output.writer, "{}", table.cell(&run.challenge, run.result_or_grade()))?;
         }
         write!(output.writer, "{}", table.end(met))?;
     }
+
     write_notes(&notes, format, output)?;
     for submission in submissions {
         write_unused(submission, format, output)?;
@@ -323,8 +434,8 @@ fn print_class_table(
 
 /// Lists the files that matched no challenge, and explains how to name them.
 fn write_unused(submission: &Submission, format: TableFormat, output: &mut Output<'_>) -> io::Result<()> {
-    let unused = submission.programs.as_ref().and_then(Programs::unused);
-    unused.map_or(Ok(()), |unused| write_notes(&[unused, NAMING_HINT.to_owned()], format, output))
+    let Some(unused) = submission.programs.as_ref().and_then(Programs::unused) else { return Ok(()) };
+    write_notes(&[unused, NAMING_HINT.to_owned()], format, output)
 }
 
 /// Writes a paragraph below the table, unless `lines` is empty. Indented lines are commands and are not wrapped.
@@ -332,14 +443,14 @@ fn write_notes(lines: &[String], format: TableFormat, output: &mut Output<'_>) -
     if !lines.is_empty() {
         writeln!(output.writer)?;
     }
-    lines.iter().try_for_each(|line| {
+    for line in lines {
         let note = format.note(line);
-        if format == TableFormat::Text {
-            writeln!(output.writer, "{}", wrap_message(output.screen, &note))
-        } else {
-            writeln!(output.writer, "{note}")
+        match format {
+            TableFormat::Text => writeln!(output.writer, "{}", wrap_message(output.screen, &note))?,
+            TableFormat::Markdown => writeln!(output.writer, "{note}")?,
         }
-    })
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -16,6 +16,11 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 pub use class::ClassTable;
 pub use table::{Grade, Table, TableFormat};
 
+/// The conditions of the efficiency challenges, 3d and 3e.
+const EFFICIENCY_NODES: usize = 25;
+const EFFICIENCY_RATE: f64 = 100.0;
+const EFFICIENCY_LATENCY_MS: u64 = 100;
+
 /// One challenge.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[non_exhaustive]
@@ -61,7 +66,14 @@ pub struct ChallengeResult {
     /// A few words on why the run falls short of the challenge, unless the metrics or Maelstrom's verdict say that.
     pub shortcoming: Option<String>,
     /// The number of successful operations and the total, excluding operations that are not expected to succeed.
-    pub success_count: (usize, usize),
+    pub success_count: SuccessCount,
+}
+
+/// The number of operations that succeeded, out of a total.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SuccessCount {
+    pub ok: usize,
+    pub total: usize,
 }
 
 /// All challenges, in order.
@@ -165,8 +177,8 @@ impl Challenge {
         Self { arguments, ..self }
     }
 
-    const fn requirement(self, demand: &'static str) -> Self {
-        Self { requirement: demand, ..self }
+    const fn requirement(self, requirement: &'static str) -> Self {
+        Self { requirement, ..self }
     }
 
     const fn limits(self, msgs_per_op: f64, median_ms: Option<f64>, max_ms: Option<f64>) -> Self {
@@ -201,64 +213,77 @@ impl Challenge {
     }
 
     /// Returns whether a test has the same conditions as the [efficiency](Challenge::efficiency) challenges.
-    pub fn measures(options: &TestConfig) -> bool {
-        let at_rate = (options.rate - 100.0).abs() < f64::EPSILON;
-        let latency_ms = options.latency.mean_ms;
-        options.workload == WorkloadKind::Broadcast
-            && options.nodes.len() == 25
-            && latency_ms == 100
-            && at_rate
-            && options.scenario.plan().is_none()
+    pub fn measures(test: &TestConfig) -> bool {
+        test.workload == WorkloadKind::Broadcast
+            && test.nodes.len() == EFFICIENCY_NODES
+            && test.latency.mean_ms == EFFICIENCY_LATENCY_MS
+            && (test.rate - EFFICIENCY_RATE).abs() < f64::EPSILON
+            && test.scenario.plan().is_none()
     }
 
     /// Returns the limits that the judge applies to a test of this challenge. They hold only under the challenge's own
     /// load and network. The limits that we have set for the built-in nodes are not among them.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the published limits are whole")]
     pub fn limits_for(&self, test: &TestConfig) -> Option<ChallengeLimits> {
-        let (plain, length) = (TestConfig::default(), self.value("time-limit")?.parse().ok()?);
-        let has_own_load = test.time_limit.as_secs() >= length && test.concurrency == test.nodes.len();
-        let has_own_network = (test.latency.shape, test.delivery) == (plain.latency.shape, plain.delivery)
+        if !test.has_challenge_rules || !Self::measures(test) {
+            return None;
+        }
+
+        let time_limit_s = self.value("time-limit")?.parse().ok()?;
+        let has_same_load = test.time_limit.as_secs() >= time_limit_s && test.concurrency == test.nodes.len();
+        let defaults = TestConfig::default();
+        let has_same_network = test.latency.shape == defaults.latency.shape
+            && test.delivery == defaults.delivery
             && !test.has_faults()
             && matches!(test.jitter, Jitter::None | Jitter::Quiet)
             && test.processors == 1;
-        let Metrics { msgs_per_op, median_ms, max_ms } = self.limits;
-        let [msgs_per_op, median_ms, max_ms] = [msgs_per_op?, median_ms?, max_ms?].map(|limit| limit as u32);
-        let limits = ChallengeLimits { challenge: self.name, msgs_per_op, median_ms, max_ms };
-        (test.has_challenge_rules && Self::measures(test) && has_own_load && has_own_network).then_some(limits)
+        if !has_same_load || !has_same_network {
+            return None;
+        }
+
+        // Only the published limits have all three metrics.
+        Some(ChallengeLimits {
+            challenge: self.name,
+            msgs_per_op: self.limits.msgs_per_op? as u32,
+            median_ms: self.limits.median_ms? as u32,
+            max_ms: self.limits.max_ms? as u32,
+        })
     }
 
     /// Returns a note if the challenge has limits that do not apply to a test.
     pub fn note_on_limits(&self, test: &TestConfig) -> Option<String> {
-        (self.limits.max_ms.is_some() && test.limits.is_none()).then(|| {
-            let name = self.name;
-            let command = format!("gloomers test --challenge {name}");
-            format!("the limits of {name} are checked only under its own load and network, as in `{command}`")
-        })
+        if !self.has_published_limits() || test.limits.is_some() {
+            return None;
+        }
+        let name = self.name;
+        let command = format!("gloomers test --challenge {name}");
+        Some(format!("the limits of {name} are checked only under its own load and network, as in `{command}`"))
+    }
+
+    /// Returns whether the limits come from Gossip Glomers. The limits that we have added do not cover latency.
+    const fn has_published_limits(&self) -> bool {
+        self.limits.max_ms.is_some()
     }
 
     /// Returns the broadcast challenges that limit both messages per operation and latency.
     pub fn efficiency() -> impl Iterator<Item = &'static Self> {
-        ALL.iter().filter(|challenge| challenge.limits.max_ms.is_some())
+        ALL.iter().filter(|challenge| challenge.has_published_limits())
     }
 
     /// Returns the challenge as it applies to users' programs: only the published limits and `--challenge-rules` count.
     pub fn published(&self) -> Self {
-        let limits = if self.limits.max_ms.is_some() {
-            self.limits
-        } else {
-            Metrics { msgs_per_op: None, median_ms: None, max_ms: None }
-        };
+        let limits = if self.has_published_limits() { self.limits } else { Metrics::default() };
         Self { arguments: "", limits, strict: false, ..*self }
     }
 
     /// Returns whether an attempt is valid, complete and within the limits. In a strict challenge, every operation must
     /// also have succeeded.
     pub fn is_met(&self, attempt: &ChallengeResult) -> bool {
-        let (ok, count) = attempt.success_count;
+        let SuccessCount { ok, total } = attempt.success_count;
         attempt.grade == Grade::Met
             && attempt.metrics.meet(&self.limits)
             && attempt.shortcoming.is_none()
-            && (ok == count || !self.strict)
+            && (ok == total || !self.strict)
     }
 }
 
@@ -272,6 +297,40 @@ impl ChallengeResult {
     /// Collects what the table shows about a run.
     pub fn of(challenge: &Challenge, assessment: &Assessment) -> Self {
         let results = &assessment.results;
+        let GradeReasons { grade, shown_check, shortcoming } = GradeReasons::of(challenge, assessment);
+        // The finding and the warnings do not repeat what is already shown.
+        let finding = shown_check.map(CheckOutcome::reason).filter(|reason| Some(reason) != shortcoming.as_ref());
+        let warnings =
+            assessment.strict_findings.iter().chain(&assessment.advice).filter(|it| Some(*it) != shown_check);
+
+        let counts: Vec<OutcomeCounts> = results.stats.expected_to_succeed().map(|(_, counts)| counts).collect();
+        Self {
+            grade,
+            passes_maelstrom: results.maelstrom_verdict() == Some(Verdict::True),
+            finding,
+            warnings: warnings.map(CheckOutcome::reason).collect(),
+            metrics: Metrics::of(results),
+            shortcoming,
+            success_count: SuccessCount {
+                ok: counts.iter().map(|it| it.ok).sum(),
+                total: counts.iter().map(|it| it.all()).sum(),
+            },
+        }
+    }
+}
+
+/// The judge's grade of a run, and the reasons that the table gives for it.
+struct GradeReasons<'a> {
+    grade: Grade,
+    /// The check whose finding explains the grade.
+    shown_check: Option<&'a CheckOutcome>,
+    /// See [`ChallengeResult::shortcoming`].
+    shortcoming: Option<String>,
+}
+
+impl<'a> GradeReasons<'a> {
+    /// Grades a run, and picks its most serious shortcoming.
+    fn of(challenge: &Challenge, assessment: &'a Assessment) -> Self {
         // The judge sets a limit aside if the workbench was too late with its deliveries to measure it.
         let unmeasured_limit = assessment.set_aside().find(|it| it.check == Check::Limits);
         let (grade, deciding_check) = match assessment.standing() {
@@ -286,8 +345,10 @@ impl ChallengeResult {
         // If the run was cut short, the checkers' findings may be an artifact of that.
         let cut_short = assessment.not_passed_if_strict().into_iter().find(|it| it.check == Check::Completed);
         let shown_check = cut_short.or(deciding_check);
+
         // The challenges do not limit throughput, so only the built-in nodes have to keep up with the rate.
-        let is_too_slow = challenge.strict && results.extended.iter().any(|it| it.throughput.shortfall().is_some());
+        let is_too_slow = challenge.strict
+            && assessment.results.extended.as_ref().is_some_and(|it| it.throughput.shortfall().is_some());
         let shortcoming = if grade == Grade::Missed || cut_short.is_some() {
             shown_check.map(CheckOutcome::summary)
         } else if unmeasured_limit.is_some() {
@@ -297,18 +358,6 @@ impl ChallengeResult {
         } else {
             None
         };
-
-        let warnings =
-            assessment.strict_findings.iter().chain(&assessment.advice).filter(|it| Some(*it) != shown_check);
-        let counts: Vec<OutcomeCounts> = results.stats.expected_to_succeed().map(|(_, counts)| counts).collect();
-        Self {
-            grade,
-            passes_maelstrom: results.maelstrom_verdict() == Some(Verdict::True),
-            finding: shown_check.map(CheckOutcome::reason).filter(|reason| Some(reason) != shortcoming.as_ref()),
-            warnings: warnings.map(CheckOutcome::reason).collect(),
-            metrics: Metrics::of(results),
-            shortcoming,
-            success_count: (counts.iter().map(|it| it.ok).sum(), counts.iter().map(|it| it.all()).sum()),
-        }
+        Self { grade, shown_check, shortcoming }
     }
 }

@@ -60,31 +60,33 @@ pub(super) struct UnknownChallenge(pub(super) String);
 
 /// Returns the workload of a challenge, which is the value of its `-w` option.
 fn workload(challenge: &Challenge) -> &'static str {
-    challenge.options.split_whitespace().skip_while(|word| *word != "-w").nth(1).unwrap_or_default()
+    challenge.value("workload").unwrap_or_default()
 }
 
 /// Returns the program names that match a challenge, most specific first.
 pub(super) fn names(challenge: &Challenge) -> Vec<String> {
-    let own = challenge.name.replace(", ", "-").replace(' ', "-");
-    let mut names = vec![own.clone()];
     let workload = workload(challenge);
-    let base = challenge.name.split(',').next().unwrap_or_default();
-    for general in [base, base.trim_end_matches(char::is_alphabetic)] {
-        let is_of = |other: &&Challenge| other.name.starts_with(general) && self::workload(other) == workload;
+    // For `5c, far`, these are `5c` and `5`.
+    let without_variant = challenge.name.split(',').next().unwrap_or_default();
+    let number = without_variant.trim_end_matches(char::is_alphabetic);
+
+    let mut names = vec![challenge.id()];
+    for prefix in [without_variant, number] {
         // If challenges with the same number use different workloads, the number matches only those that use the first
         // challenge's workload.
-        if ALL.iter().find(|other| other.name.starts_with(general)).is_some_and(|first| is_of(&first)) {
-            names.push(general.to_owned());
+        let first_with_prefix = ALL.iter().find(|other| other.name.starts_with(prefix));
+        if first_with_prefix.map(self::workload) == Some(workload) {
+            names.push(prefix.to_owned());
         }
     }
     names.push(workload.to_owned());
-    names.extend(short(workload).map(str::to_owned));
+    names.extend(tutorial_name(workload).map(str::to_owned));
     names.dedup();
     names
 }
 
 /// Returns the tutorial's name for a workload's program, if it differs from the workload's name.
-fn short(workload: &str) -> Option<&'static str> {
+fn tutorial_name(workload: &str) -> Option<&'static str> {
     match workload {
         "g-counter" => Some("counter"),
         "txn-rw-register" => Some("txn"),
@@ -94,65 +96,98 @@ fn short(workload: &str) -> Option<&'static str> {
 
 /// Returns the names to list in an error message: first the challenges, then the workloads.
 fn all_names() -> Vec<&'static str> {
-    let own = ALL.iter().map(|challenge| challenge.name).filter(|name| !name.contains(','));
+    let challenges = ALL.iter().map(|challenge| challenge.name).filter(|name| !name.contains(','));
     let mut workloads: Vec<_> = ALL.iter().map(workload).collect();
     workloads.dedup();
-    own.chain(workloads).collect()
+    challenges.chain(workloads).collect()
 }
 
-/// Returns the challenges that a name matches.
-fn of(name: &str) -> impl Iterator<Item = &'static Challenge> {
-    ALL.iter().filter(move |challenge| names(challenge).iter().any(|other| other == name))
+/// Returns the first challenge that a name matches.
+pub(super) fn first_match(name: &str) -> Option<&'static Challenge> {
+    ALL.iter().find(|challenge| names(challenge).iter().any(|other| other == name))
 }
 
 /// Determines which challenge or workload a program name refers to.
 pub(super) fn read(name: &str) -> Result<ParsedName, NameError> {
-    let own = name.strip_prefix("maelstrom-").unwrap_or(name);
-    if of(own).next().is_some() {
-        return Ok(ParsedName { name: own.to_owned(), unknown: 0 });
+    let unprefixed = name.strip_prefix("maelstrom-").unwrap_or(name);
+    if first_match(unprefixed).is_some() {
+        return Ok(ParsedName { name: unprefixed.to_owned(), unknown: 0 });
     }
-    let is_of = |list: &str, word: &String| list.split(' ').any(|known| known == word);
-    let (mut codes, mut workloads, mut others) = (Vec::new(), Vec::new(), Vec::new());
-    for word in words(name) {
-        if let Some((_, workload)) = WORKLOADS.iter().find(|(known, _)| *known == word) {
-            workloads.push(*workload);
-        } else if word.starts_with(|first: char| first.is_ascii_digit()) {
-            codes.push(word.trim_start_matches('0').to_owned());
-        } else if !is_of(FILLERS, &word) {
-            others.push(word);
-        }
-    }
-    codes.dedup();
-    workloads.dedup();
-    let unknown = others.iter().filter(|word| codes.is_empty() || !is_of(TITLES, word)).count();
-    match (&*codes, &*workloads) {
-        ([], [workload]) if unknown == 0 => Ok(ParsedName { name: (*workload).to_owned(), unknown }),
-        ([code], []) if of(code).next().is_some() && unknown == 0 => Ok(ParsedName { name: code.clone(), unknown }),
+
+    let NameWords { codes, workloads, unknown } = NameWords::classify(name);
+    let matched_name = match (codes.as_slice(), workloads.as_slice()) {
+        ([], [workload]) if unknown == 0 => (*workload).to_owned(),
+        ([code], []) if unknown == 0 && first_match(code).is_some() => code.clone(),
         // If the number and the workload agree, unknown words are tolerated.
-        ([code], [workload]) => match of(code).next().map(self::workload) {
-            Some(other) if other == *workload => Ok(ParsedName { name: code.clone(), unknown }),
-            Some(workload) => Err(NameError::WrongWorkload { code: code.clone(), workload }),
-            None => Err(NameError::NoSuchChallenge(code.clone())),
-        },
-        _ => Err(NameError::Unrecognized),
+        ([code], [named_workload]) => {
+            let challenge = first_match(code).ok_or_else(|| NameError::NoSuchChallenge(code.clone()))?;
+            if workload(challenge) != *named_workload {
+                return Err(NameError::WrongWorkload { code: code.clone(), workload: workload(challenge) });
+            }
+            code.clone()
+        }
+        _ => return Err(NameError::Unrecognized),
+    };
+    Ok(ParsedName { name: matched_name, unknown })
+}
+
+/// The words of a program name, by their meaning.
+struct NameWords {
+    /// The words that start with a digit, such as `3d`, without leading zeros.
+    codes: Vec<String>,
+    workloads: Vec<&'static str>,
+    /// The number of unrecognized words.
+    unknown: usize,
+}
+
+impl NameWords {
+    /// Sorts the words of `name`. Ignores [`FILLERS`], and also [`TITLES`] if the name has a challenge's code.
+    fn classify(name: &str) -> Self {
+        let mut codes = Vec::new();
+        let mut workloads = Vec::new();
+        let mut unknown_words = Vec::new();
+        for word in words(name) {
+            if let Some((_, workload)) = WORKLOADS.iter().find(|(known, _)| *known == word) {
+                workloads.push(*workload);
+            } else if word.starts_with(|first: char| first.is_ascii_digit()) {
+                codes.push(word.trim_start_matches('0').to_owned());
+            } else if !has_word(FILLERS, &word) {
+                unknown_words.push(word);
+            }
+        }
+
+        // Successive words may mean the same, as in `kafka-log`.
+        codes.dedup();
+        workloads.dedup();
+        if !codes.is_empty() {
+            unknown_words.retain(|word| !has_word(TITLES, word));
+        }
+        Self { codes, workloads, unknown: unknown_words.len() }
     }
+}
+
+fn has_word(list: &str, word: &str) -> bool {
+    list.split(' ').any(|listed| listed == word)
 }
 
 /// Splits a name into lowercase words. For example, `challenge3b_UniqueIds` has four words.
 fn words(name: &str) -> Vec<String> {
-    let (mut words, mut last) = (vec![String::new()], '-');
-    for letter in name.chars() {
-        let begins = letter.is_ascii_digit() && !last.is_ascii_digit() || letter.is_uppercase() && last.is_lowercase();
-        if !letter.is_alphanumeric() || begins {
-            words.push(String::new());
+    let mut spaced = String::new();
+    let mut previous = ' ';
+    for character in name.chars() {
+        let starts_number = character.is_ascii_digit() && !previous.is_ascii_digit();
+        let starts_capitalized_word = character.is_uppercase() && previous.is_lowercase();
+        if starts_number || starts_capitalized_word {
+            spaced.push(' ');
         }
-        if letter.is_alphanumeric() {
-            words.last_mut().expect("the list starts with one word").extend(letter.to_lowercase());
+        if character.is_alphanumeric() {
+            spaced.extend(character.to_lowercase());
+        } else {
+            spaced.push(' ');
         }
-        last = letter;
+        previous = character;
     }
-    words.retain(|word| !word.is_empty());
-    words
+    spaced.split_whitespace().map(str::to_owned).collect()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! If several programs match a challenge, the one with the most specific name wins.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,7 @@ use gossip_gloomers_checker::text_file;
 use gossip_gloomers_simulator::workload::topology::Topology;
 use rustix::fs::{Access, access};
 
-use super::names::{self, NameError, UnknownChallenge, names};
+use super::names::{self, NameError, ParsedName, UnknownChallenge, names};
 use crate::report::challenges::Challenge;
 
 /// The maximum number of unused files that are listed by name.
@@ -62,6 +63,52 @@ pub(super) struct Program {
     pub(super) topology: Option<String>,
 }
 
+impl Program {
+    /// Parses `[--topology T] COMMAND LINE` from a manifest in `folder`.
+    fn parse(command: &str, folder: &Path) -> Result<Self, ManifestError> {
+        let mut words = words(command)?.into_iter().peekable();
+        let mut topology = None;
+        if words.next_if_eq("--topology").is_some() {
+            let name = words.next().unwrap_or_default();
+            if !Topology::ALL.iter().any(|(known, _)| *known == name) {
+                return Err(ManifestError::UnknownTopology(name));
+            }
+            topology = Some(name);
+        }
+
+        let mut resolved = words.map(|word| resolve_relative(word, folder));
+        let bin = resolved.next().ok_or(ManifestError::MissingCommand)?;
+        Ok(Self { bin: find_in_path(bin.into()), arguments: resolved.collect(), topology })
+    }
+}
+
+/// A file that may be the program for a challenge.
+struct ProgramFile {
+    path: PathBuf,
+    parsed_name: Result<ParsedName, NameError>,
+}
+
+/// Lists the files in `folder` that are not hidden, in order of preference.
+fn program_files(folder: &Path) -> io::Result<Vec<ProgramFile>> {
+    let mut files = Vec::new();
+    for entry in folder.read_dir()? {
+        let path = entry?.path();
+        if !path.is_file() || file_name(&path).starts_with('.') {
+            continue;
+        }
+        if let Some(stem) = path.file_stem().and_then(OsStr::to_str) {
+            files.push(ProgramFile { parsed_name: names::read(stem), path });
+        }
+    }
+
+    // Prefer executables, then names with fewer unknown words: `broadcast` wins over `broadcast.d` and `broadcast-old`.
+    files.sort_by_cached_key(|file| {
+        let unknown_words = file.parsed_name.as_ref().map_or(0, |parsed| parsed.unknown);
+        (!is_executable(&file.path), unknown_words, file.path.clone())
+    });
+    Ok(files)
+}
+
 /// A set of programs, keyed by the challenge or workload name that each one matches.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Programs {
@@ -75,47 +122,45 @@ pub(super) struct Programs {
 impl Programs {
     /// Finds the programs in a folder. The result may be empty.
     pub(super) fn in_folder(folder: &Path) -> Result<Self, ProgramsError> {
-        let unreadable = |source| ProgramsError::Unreadable { path: folder.to_owned(), source };
-        let entries = folder.read_dir().map_err(unreadable)?;
-        let paths: Result<Vec<_>, _> = entries.map(|entry| entry.map(|entry| entry.path())).collect();
-        let files = paths.map_err(unreadable)?.into_iter().filter(|path| path.is_file());
-        let read = files.filter_map(|path| Some((names::read(path.file_stem()?.to_str()?), path)));
-        let mut files: Vec<_> = read.filter(|(_, path)| !file_name(path).starts_with('.')).collect();
-        // When several files match the same name, prefer executables, then names with fewer unknown words: `broadcast`
-        // wins over `broadcast.d` and `broadcast-old`.
-        files.sort_by_cached_key(|(parsed, path)| {
-            let unknown = parsed.as_ref().map_or(0, |parsed| parsed.unknown);
-            (access(path, Access::EXEC_OK).is_err(), unknown, path.clone())
-        });
-        let mut programs = Self { folder: folder.to_owned(), ..Self::default() };
-        for (parsed, bin) in files {
-            let why = match parsed.map(|parsed| (programs.named.get(&parsed.name), parsed.name)) {
-                Ok((None, name)) => {
-                    programs.named.insert(name, Program { bin, arguments: Vec::new(), topology: None });
-                    continue;
+        let files =
+            program_files(folder).map_err(|source| ProgramsError::Unreadable { path: folder.to_owned(), source })?;
+
+        let mut named: BTreeMap<String, Program> = BTreeMap::new();
+        let mut unused = Vec::new();
+        for ProgramFile { path, parsed_name } in files {
+            let file = file_name(&path);
+            match parsed_name {
+                Ok(ParsedName { name, .. }) => {
+                    // The files come in order of preference, so the first match wins.
+                    if let Some(preferred) = named.get(&name) {
+                        unused.push(format!("{file} ({name} uses {})", file_name(&preferred.bin)));
+                    } else {
+                        named.insert(name, Program { bin: path, arguments: Vec::new(), topology: None });
+                    }
                 }
-                Ok((Some(other), name)) => format!(" ({name} uses {})", file_name(&other.bin)),
-                Err(NameError::Unrecognized) => String::new(),
-                Err(error) => format!(" ({error})"),
-            };
-            programs.unused.push(file_name(&bin) + &why);
+                Err(NameError::Unrecognized) => unused.push(file),
+                Err(error) => unused.push(format!("{file} ({error})")),
+            }
         }
-        programs.unused.sort_unstable();
-        Ok(programs)
+        unused.sort_unstable();
+        Ok(Self { named, folder: folder.to_owned(), unused })
     }
 
     /// Returns a sentence that lists the unused files, or `None` if all files are used.
     pub(super) fn unused(&self) -> Option<String> {
-        let (shown, others) = self.unused.split_at(self.unused.len().min(MAX_LISTED));
-        let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        let line = format!("Unused files in {}: {}{others}.", self.folder.display(), shown.join(", "));
-        (!shown.is_empty()).then(|| one_line(&line).into_owned())
+        if self.unused.is_empty() {
+            return None;
+        }
+        let (shown, omitted) = self.unused.split_at(self.unused.len().min(MAX_LISTED));
+        let and_more = if omitted.is_empty() { String::new() } else { format!(" and {} more", omitted.len()) };
+        let line = format!("Unused files in {}: {}{and_more}.", self.folder.display(), shown.join(", "));
+        Some(one_line(&line).into_owned())
     }
 
     /// Returns `self`, or an error if the folder contains no program for any challenge.
     pub(super) fn non_empty(self) -> Result<Self, ProgramsError> {
         if self.named.is_empty() {
-            let unused = self.unused().map_or_else(String::new, |unused| format!("\n{unused}"));
+            let unused = self.unused().map(|sentence| format!("\n{sentence}")).unwrap_or_default();
             return Err(ProgramsError::NoMatch { folder: self.folder, unused });
         }
         Ok(self)
@@ -127,33 +172,36 @@ impl Programs {
         let text =
             text_file::read(file).map_err(|source| ProgramsError::Unreadable { path: file.to_owned(), source })?;
         let folder = file.parent().unwrap_or(Path::new(""));
-        let mut programs = BTreeMap::new();
+
+        let mut programs = Self::default();
         for (index, line) in text.lines().enumerate() {
             let line = line.trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
             let invalid = |source| ProgramsError::InvalidLine { path: file.to_owned(), line: index + 1, source };
-            let (name, command) = line.split_once('=').ok_or_else(|| invalid(ManifestError::MissingEquals))?;
-            let name = name.trim().trim_matches('"');
-            let unknown = |_| invalid(ManifestError::UnknownChallenge(UnknownChallenge(name.to_owned())));
-            let known = names::read(name).map_err(unknown)?.name;
-            let mut words = words(command.trim()).map_err(invalid)?.into_iter().peekable();
-            let topology = words.next_if(|word| word == "--topology").map(|_| words.next().unwrap_or_default());
-            if let Some(name) = topology.as_ref().filter(|name| Topology::ALL.iter().all(|(known, _)| known != name)) {
-                return Err(invalid(ManifestError::UnknownTopology(name.clone())));
-            }
-            let mut words = words.map(|word| resolve_relative(word, folder));
-            let bin = words.next().ok_or_else(|| invalid(ManifestError::MissingCommand))?;
-            let program = Program { bin: find_in_path(bin.into()), arguments: words.collect(), topology };
-            if programs.insert(known, program).is_some() {
-                return Err(invalid(ManifestError::Duplicate(name.to_owned())));
-            }
+            programs.add_manifest_line(line, folder).map_err(invalid)?;
         }
-        if programs.is_empty() {
+
+        if programs.named.is_empty() {
             return Err(ProgramsError::EmptyManifest(file.to_owned()));
         }
-        Ok(Self { named: programs, ..Self::default() })
+        Ok(programs)
+    }
+
+    /// Adds the program of a line `NAME = COMMAND` of a manifest in `folder`.
+    fn add_manifest_line(&mut self, line: &str, folder: &Path) -> Result<(), ManifestError> {
+        let (name, command) = line.split_once('=').ok_or(ManifestError::MissingEquals)?;
+        let name = name.trim().trim_matches('"');
+        let Ok(parsed) = names::read(name) else {
+            return Err(ManifestError::UnknownChallenge(UnknownChallenge(name.to_owned())));
+        };
+
+        let program = Program::parse(command.trim(), folder)?;
+        match self.named.insert(parsed.name, program) {
+            Some(_) => Err(ManifestError::Duplicate(name.to_owned())),
+            None => Ok(()),
+        }
     }
 
     /// Returns the program for a challenge, if there is one.
@@ -162,26 +210,33 @@ impl Programs {
     }
 }
 
+fn is_executable(path: &Path) -> bool {
+    access(path, Access::EXEC_OK).is_ok()
+}
+
 fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Splits a command line at whitespace, except inside quotes.
 fn words(line: &str) -> Result<Vec<String>, ManifestError> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None, None);
-    for letter in line.chars() {
-        match quote {
-            Some(end) if letter == end => quote = None,
-            None if letter == '"' || letter == '\'' => {
-                quote = Some(letter);
-                word.get_or_insert_with(String::new);
+    let mut words = Vec::new();
+    // This is `None` between words. An empty pair of quotes is an empty word.
+    let mut word: Option<String> = None;
+    let mut characters = line.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            quote @ ('"' | '\'') => {
+                let (quoted, rest) = characters.as_str().split_once(quote).ok_or(ManifestError::UnterminatedQuote)?;
+                word.get_or_insert_default().push_str(quoted);
+                characters = rest.chars();
             }
-            None if letter.is_whitespace() => words.extend(word.take()),
-            Some(_) | None => word.get_or_insert_with(String::new).push(letter),
+            _ if character.is_whitespace() => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(character),
         }
     }
     words.extend(word);
-    if quote.is_some() { Err(ManifestError::UnterminatedQuote) } else { Ok(words) }
+    Ok(words)
 }
 
 /// Returns the absolute path of `word` if it names a file relative to `folder`, and otherwise `word` itself.
@@ -198,7 +253,7 @@ fn find_in_path(bin: PathBuf) -> PathBuf {
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut files = std::env::split_paths(&path).map(|folder| folder.join(&bin));
-    files.find(|file| file.is_file() && access(file, Access::EXEC_OK).is_ok()).unwrap_or(bin)
+    files.find(|file| file.is_file() && is_executable(file)).unwrap_or(bin)
 }
 
 #[cfg(test)]
@@ -289,6 +344,11 @@ mod tests {
             (&other.bin, &*other.arguments),
             (&here.join("my node"), &["--name".to_owned(), "a b".to_owned()][..])
         );
+    }
+
+    #[test]
+    fn quotes_may_be_empty_nested_or_part_of_a_word() {
+        assert_eq!(words(r#"''  "it's" a'b c'd"#).expect("the quotes are closed"), ["", "it's", "ab cd"]);
     }
 
     #[test]

@@ -5,16 +5,15 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_checker::quote::shell_word;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::{Halt, Threads};
 use gossip_gloomers_simulator::config::options::TestCommand;
 use gossip_gloomers_simulator::judge::{Judgement, judge};
-use gossip_gloomers_simulator::runner::{HostResources, Remark, TestConfig, TestError, Unwatched, execute};
+use gossip_gloomers_simulator::runner::{HostResources, Outcome, Remark, TestConfig, TestError, Unwatched, execute};
 
 use super::programs::{Program, Programs};
-use crate::cli::options::TestOptions;
+use crate::cli::options::{Rejection, TestOptions};
 use crate::cli::output::warn;
 use crate::cli::test::completion::complete;
 use crate::cli::{Output, phases, supervisor};
@@ -22,7 +21,9 @@ use crate::exit_status::{BROKEN, INTERRUPTED, INVALID, VALID};
 use crate::report::challenges::{Challenge, ChallengeResult, Grade};
 use crate::report::junit::{Case, CaseResult, FailureDetails};
 use crate::report::options::RunPath;
+use crate::report::run_report::RunReport;
 use crate::report::screen::Screen;
+use crate::report::store::RunFolder;
 use crate::report::{computing, render};
 use crate::time_limit::time_limit;
 
@@ -72,7 +73,7 @@ pub(super) enum NotRun {
 
 impl NotRun {
     /// Returns the grade to show in the table.
-    pub(super) const fn grade(&self) -> Grade {
+    const fn grade(&self) -> Grade {
         match self {
             Self::NoProgram => Grade::NoProgram,
             Self::Interrupted | Self::Failed(_) => Grade::NotRun,
@@ -91,6 +92,15 @@ impl ChallengeRun {
         }
     }
 
+    pub(super) fn is_met(&self) -> bool {
+        self.result.as_ref().is_ok_and(|result| self.challenge.is_met(result))
+    }
+
+    /// Returns the result, or the grade that a table shows in its place.
+    pub(super) fn result_or_grade(&self) -> Result<&ChallengeResult, Grade> {
+        self.result.as_ref().map_err(NotRun::grade)
+    }
+
     /// Returns the findings that do not affect the grade.
     fn warnings(&self) -> &[String] {
         self.result.as_ref().map_or(&[], |result| &result.warnings)
@@ -104,21 +114,23 @@ impl ChallengeRun {
     /// Formats the result as one line of JSON. `submission` names the folder of the programs, if there are several.
     pub(super) fn to_json(&self, submission: Option<&str>) -> String {
         let Self { challenge, replay, result, .. } = self;
-        let (grade, _) = Grade::of(challenge, result.as_ref().map_err(NotRun::grade)).name_and_mark();
+        let grade = Grade::of(challenge, self.result_or_grade());
         let reason = match result {
-            Ok(result) => (!challenge.is_met(result)).then(|| result.against(challenge)),
+            Ok(result) if !challenge.is_met(result) => Some(result.against(challenge)),
             Err(NotRun::Failed(why)) => Some(why.clone()),
-            Err(NotRun::NoProgram | NotRun::Interrupted) => None,
+            Ok(_) | Err(NotRun::NoProgram | NotRun::Interrupted) => None,
         };
+        let command = if matches!(result, Err(NotRun::NoProgram)) { None } else { Some(replay) };
+
         let line = serde_json::json!({
             "challenge": challenge.name,
             "submission": submission,
-            "result": grade,
+            "result": grade.name(),
             "reason": reason,
             "warnings": self.warnings(),
             "measured": result.as_ref().ok().map(|result| result.metrics),
             "limits": challenge.limits,
-            "command": (!matches!(result, Err(NotRun::NoProgram))).then_some(replay),
+            "command": command,
         });
         line.to_string()
     }
@@ -140,43 +152,49 @@ impl ChallengeRun {
 
 impl ChallengeRunner {
     /// Runs a challenge against the matching program, or against the built-in node if `programs` is `None`. A program
-    /// with several threads that meets the challenge is tested again with preemption.
+    /// with several threads that meets the challenge is tested again with preemption, and misses the challenge if it
+    /// fails there.
     pub(super) fn run(
         &self,
         challenge: &Challenge,
         programs: Option<&Programs>,
         output: &Output<'_>,
     ) -> io::Result<ChallengeRun> {
-        let first = self.run_test(challenge, programs, 1, output)?;
+        let plain = self.run_test(challenge, programs, 1, output)?;
+        let Ok(plain_result) = &plain.result else { return Ok(plain) };
         let processors = self.processors.unwrap_or(PROCESSORS);
-        let can_preempt = first.threads != Threads::Single && processors > 1;
-        let result = match &first.result {
-            Ok(result) if can_preempt && first.challenge.is_met(result) => result.clone(),
-            Ok(_) | Err(_) => return Ok(first),
-        };
-        let second = self.run_test(challenge, programs, processors, output)?;
-        let why = match &second.result {
-            Err(NotRun::NoProgram | NotRun::Interrupted) => return Ok(second),
-            Err(NotRun::Failed(why)) => why.clone(),
+        let can_preempt = plain.threads != Threads::Single && processors > 1;
+        if !can_preempt || !plain.challenge.is_met(plain_result) {
+            return Ok(plain);
+        }
+
+        let preempted = self.run_test(challenge, programs, processors, output)?;
+        let why = match &preempted.result {
+            Err(NotRun::NoProgram | NotRun::Interrupted) => return Ok(preempted),
             Ok(ChallengeResult { grade: Grade::Met, .. }) => {
-                if second.threads == Threads::NotPreempted {
+                if preempted.threads == Threads::NotPreempted {
                     warn(format_args!("Challenge {}: {}.", challenge.name, Remark::NoPreemptionPoint));
                 }
-                return Ok(first);
+                return Ok(plain);
             }
+            Err(NotRun::Failed(why)) => why,
             Ok(ChallengeResult { finding, shortcoming, .. }) => {
-                finding.as_ref().or(shortcoming.as_ref()).expect("only a missed limit has no description").clone()
+                finding.as_ref().or(shortcoming.as_ref()).expect("no limits apply, so the failure has a description")
             }
         };
-        let finding = Some(format!("with --processors {processors}, {why}"));
-        let shortcoming = Some("fails when preempted".to_owned());
-        Ok(ChallengeRun {
-            result: Ok(ChallengeResult { grade: Grade::Missed, finding, shortcoming, ..result }),
-            ..second
-        })
+
+        // Preemption slows the nodes, so the metrics come from the plain test. The command replays the failed test.
+        let missed = ChallengeResult {
+            grade: Grade::Missed,
+            finding: Some(format!("with --processors {processors}, {why}")),
+            shortcoming: Some("fails when preempted".to_owned()),
+            ..plain_result.clone()
+        };
+        Ok(ChallengeRun { result: Ok(missed), ..preempted })
     }
 
-    /// Runs one test of a challenge, in which programs see this many `processors`.
+    /// Runs one test of a challenge, in which programs see this many `processors`. Without `programs`, it tests the
+    /// built-in nodes, which must meet more than the published rules.
     fn run_test(
         &self,
         challenge: &Challenge,
@@ -185,62 +203,115 @@ impl ChallengeRunner {
         output: &Output<'_>,
     ) -> io::Result<ChallengeRun> {
         let challenge = if programs.is_some() { challenge.published() } else { *challenge };
-        let program = programs.map(|programs| programs.of(&challenge));
-        let words = self.words(&challenge, program.flatten(), processors);
-        let command = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
-        let mut attempt = ChallengeRun {
+        let program = programs.and_then(|programs| programs.of(&challenge));
+        let words = self.words(&challenge, program, processors);
+        if programs.is_some() && program.is_none() {
+            return Ok(self.not_started(challenge, words, NotRun::NoProgram));
+        }
+        let options = match self.test_options(&challenge, program, &words) {
+            Ok(options) => options,
+            Err(rejection) => return Ok(self.not_started(challenge, words, NotRun::Failed(rejection.to_string()))),
+        };
+
+        let replay = self.replay(options.config.command(None));
+        let ChallengeTest { result, printed, threads } = match &self.interrupts {
+            None => ChallengeTest::without_report(run_without_files(&challenge, &options.config, self.check_timeout)),
+            Some(interrupts) => run_as_test(&challenge, options, interrupts, output)?,
+        };
+        Ok(ChallengeRun { challenge, command: shell_line(&words), replay, result, printed, threads })
+    }
+
+    /// Describes a challenge whose test, with the arguments `words`, could not be started.
+    fn not_started(&self, challenge: Challenge, words: Vec<String>, reason: NotRun) -> ChallengeRun {
+        ChallengeRun {
             challenge,
-            replay: TestCommand::new(words.clone()).with_store(self.store.as_deref()).to_string(),
-            command,
-            result: Err(NotRun::NoProgram),
+            command: shell_line(&words),
+            replay: self.replay(TestCommand::new(words)),
+            result: Err(reason),
             printed: String::new(),
             threads: Threads::Single,
-        };
-        if matches!(program, Some(None)) {
-            return Ok(attempt);
         }
-        // For built-in nodes, the table shows commands that Maelstrom also accepts, so `words` omits these options.
-        let implied = ["--virtual-time".to_owned(), "--seed".to_owned(), self.seed.to_string()];
-        let implied = implied.into_iter().filter(|_| self.interrupts.is_none());
-        let mut options = match TestOptions::parse(implied.chain(words).map(OsString::from)) {
-            Ok(options) => options,
-            Err(rejection) => {
-                return Ok(ChallengeRun { result: Err(NotRun::Failed(rejection.to_string())), ..attempt });
-            }
-        };
-        options.report.check_timeout = self.check_timeout.unwrap_or(options.report.check_timeout);
+    }
+
+    fn replay(&self, command: TestCommand) -> String {
+        command.with_store(self.store.as_deref()).to_string()
+    }
+
+    /// Parses the arguments that [`Self::words`] returned, and applies the rules of the challenge.
+    fn test_options(
+        &self,
+        challenge: &Challenge,
+        program: Option<&Program>,
+        words: &[String],
+    ) -> Result<TestOptions, Rejection> {
+        let mut arguments = Vec::new();
+        let is_in_process = self.interrupts.is_none();
+        if is_in_process {
+            // For built-in nodes, the table shows commands that Maelstrom also accepts, so `words` omits these options.
+            arguments.extend(["--virtual-time".to_owned(), "--seed".to_owned(), self.seed.to_string()]);
+        }
+        arguments.extend_from_slice(words);
+        let mut options = TestOptions::parse(arguments.into_iter().map(OsString::from))?;
+
+        if let Some(timeout) = self.check_timeout {
+            options.report.check_timeout = timeout;
+        }
         options.report.store.clone_from(&self.store);
-        options.config.has_challenge_rules = programs.is_some();
+
+        // The limits depend on `has_challenge_rules`, so that is set first.
+        options.config.has_challenge_rules = program.is_some();
         options.config.limits = challenge.limits_for(&options.config);
         options.config.rules.is_strict = challenge.strict;
-        let config = options.config.clone();
-        attempt.result = match &self.interrupts {
-            None => run_without_files(&challenge, &config, self.check_timeout),
-            Some(interrupts) => run_as_test(&mut attempt, options, interrupts, output)?,
-        };
-        Ok(ChallengeRun { replay: config.command(None).with_store(self.store.as_deref()).to_string(), ..attempt })
+        Ok(options)
     }
 
     /// Returns the `gloomers test` arguments that run a challenge, against `program` if one is given.
     fn words(&self, challenge: &Challenge, program: Option<&Program>, processors: u32) -> Vec<String> {
         let mut words: Vec<_> = challenge.options.split_whitespace().map(str::to_owned).collect();
-        let mut arguments: Vec<_> = challenge.arguments.split_whitespace().map(str::to_owned).collect();
+        // The command for built-in nodes in virtual time has no seed, so that Maelstrom accepts it too.
         if self.real || program.is_some() {
             words.extend(["--seed".to_owned(), self.seed.to_string()]);
         }
         if let Some(program) = program {
             words.extend(["--bin".to_owned(), program.bin.to_string_lossy().into_owned()]);
-            words.extend((!self.real).then(|| "--virtual-time".to_owned()));
-            words.extend(program.topology.iter().flat_map(|name| ["--topology".to_owned(), name.clone()]));
-            arguments.extend_from_slice(&program.arguments);
+            if !self.real {
+                words.push("--virtual-time".to_owned());
+            }
+            if let Some(topology) = &program.topology {
+                words.extend(["--topology".to_owned(), topology.clone()]);
+            }
         }
         words.extend_from_slice(&self.options);
         if processors > 1 {
             words.extend(["--processors".to_owned(), processors.to_string()]);
         }
-        words.extend((!arguments.is_empty()).then(|| "--".to_owned()));
-        words.extend(arguments);
+
+        let mut node_arguments: Vec<_> = challenge.arguments.split_whitespace().map(str::to_owned).collect();
+        if let Some(program) = program {
+            node_arguments.extend_from_slice(&program.arguments);
+        }
+        if !node_arguments.is_empty() {
+            words.push("--".to_owned());
+            words.extend(node_arguments);
+        }
         words
+    }
+}
+
+fn shell_line(words: &[String]) -> String {
+    words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ")
+}
+
+/// The fields of a [`ChallengeRun`] that running its test yields.
+struct ChallengeTest {
+    result: Result<ChallengeResult, NotRun>,
+    printed: String,
+    threads: Threads,
+}
+
+impl ChallengeTest {
+    const fn without_report(result: Result<ChallengeResult, NotRun>) -> Self {
+        Self { result, printed: String::new(), threads: Threads::Single }
     }
 }
 
@@ -252,62 +323,85 @@ fn run_without_files(
 ) -> Result<ChallengeResult, NotRun> {
     let outcome = execute(config, &HostResources::default(), &mut Unwatched)
         .map_err(|error| NotRun::Failed(error.to_string()))?;
-    match judge(&outcome, config, check_timeout.map_or_else(SearchBudget::default, time_limit)) {
+    let budget = check_timeout.map(time_limit).unwrap_or_default();
+    match judge(&outcome, config, budget) {
         Judgement::Checked(assessment) => Ok(ChallengeResult::of(challenge, &assessment)),
         Judgement::Broken { failure, .. } => Err(NotRun::Failed(failure.description)),
     }
 }
 
-/// Runs a challenge exactly as `gloomers test` does, including writing a run folder. Stores the report and the
-/// use of threads in `attempt`.
+/// Runs a challenge exactly as `gloomers test` does, including writing a run folder.
 fn run_as_test(
-    attempt: &mut ChallengeRun,
+    challenge: &Challenge,
     mut options: TestOptions,
     interrupts: &SignalHandlers,
     output: &Output<'_>,
-) -> io::Result<Result<ChallengeResult, NotRun>> {
+) -> io::Result<ChallengeTest> {
+    let not_run = |reason| Ok(ChallengeTest::without_report(Err(reason)));
     // Ctrl-C may have cut short the diagnosis of the previous challenge.
     if interrupts::is_raised() {
-        return Ok(Err(NotRun::Interrupted));
+        return not_run(NotRun::Interrupted);
     }
+    if let Err(why) = options.config.executable() {
+        return not_run(NotRun::Failed(why.to_string()));
+    }
+
     // The table already shows progress and failures.
     options.quiet = true;
     // A search would delay the other challenges. The command that is printed for a failure performs it.
     options.experiments = 0;
+    // The next challenge moves the `latest` link.
     options.report.run_path = RunPath::Folder;
-    if let Err(why) = options.config.executable() {
-        return Ok(Err(NotRun::Failed(why.to_string())));
+
+    let store = phases::create_store(output, &options.config);
+    match phases::run(&options, &store, interrupts) {
+        Ok(outcome) => finish_test(challenge, &options, outcome, store, interrupts),
+        Err(TestError::Halt(Halt::Interrupted)) => not_run(NotRun::Interrupted),
+        Err(failure) => not_run(NotRun::Failed(failure.to_string())),
     }
-    let mut store = phases::create_store(output, &options.config);
-    let outcome = match phases::run(&options, &store, interrupts) {
-        Ok(outcome) => outcome,
-        Err(TestError::Halt(Halt::Interrupted)) => return Ok(Err(NotRun::Interrupted)),
-        Err(failure) => return Ok(Err(NotRun::Failed(failure.to_string()))),
-    };
-    attempt.threads = outcome.threads;
-    let missing_before = store.write_errors().len();
+}
+
+/// Stores, judges and explains the `outcome` of a challenge. The report is returned, and warnings go to stderr.
+fn finish_test(
+    challenge: &Challenge,
+    options: &TestOptions,
+    outcome: Outcome,
+    mut store: RunFolder,
+    interrupts: &SignalHandlers,
+) -> io::Result<ChallengeTest> {
+    let earlier_errors = store.write_errors().len();
     let test = phases::record(&options.config, outcome, &mut store);
     let mut judgement = phases::judge(&test, &options.report);
-    let _caught = supervisor::protect_results(interrupts);
-    // No limits count in the test with preemption.
-    if test.config.processors == 1
-        && let Some(warning) = computing::warning(test.config, &test.outcome, &judgement, "add --real")
-    {
-        warn(format_args!("Challenge {}: {warning}", attempt.challenge.name));
+    let _signal_guard = supervisor::protect_results(interrupts);
+
+    // The warning is about latency limits, which do not count in the test with preemption.
+    let is_preempted = test.config.processors != 1;
+    if !is_preempted && let Some(warning) = computing::warning(test.config, &test.outcome, &judgement, "add --real") {
+        warn(format_args!("Challenge {}: {warning}", challenge.name));
     }
+
     let mut printed = render::header(&test, &judgement, &options.report, Screen::Redirected).into_bytes();
-    let report = complete(&test, &mut judgement, &options, &mut store, &|_, _| {});
+    let report = complete(&test, &mut judgement, options, &mut store, &|_, _| {});
     report.render(&options.report, &store, &mut printed, Screen::Redirected)?;
-    attempt.printed = String::from_utf8_lossy(&printed).into_owned();
-    for why in &store.write_errors()[missing_before..] {
-        warn(why);
+    for error in &store.write_errors()[earlier_errors..] {
+        warn(error);
     }
-    Ok(match (report.status(), report.judgement.assessment()) {
-        (INTERRUPTED, _) => Err(NotRun::Interrupted),
-        (_, None) => {
-            let crashes = report.broken.expect("a test without a verdict has a description of its crashes");
-            Err(NotRun::Failed(format!("{crashes}; see {}", store.folder().display())))
-        }
-        (_, Some(assessment)) => Ok(ChallengeResult::of(&attempt.challenge, assessment)),
+
+    Ok(ChallengeTest {
+        result: grade_report(challenge, &report, &store),
+        printed: String::from_utf8_lossy(&printed).into_owned(),
+        threads: test.outcome.threads,
     })
+}
+
+/// Grades a finished test, unless it was interrupted or its nodes crashed.
+fn grade_report(challenge: &Challenge, report: &RunReport<'_>, store: &RunFolder) -> Result<ChallengeResult, NotRun> {
+    if report.status() == INTERRUPTED {
+        return Err(NotRun::Interrupted);
+    }
+    let Some(assessment) = report.judgement.assessment() else {
+        let crashes = report.broken.as_ref().expect("a test without a verdict has a description of its crashes");
+        return Err(NotRun::Failed(format!("{crashes}; see {}", store.folder().display())));
+    };
+    Ok(ChallengeResult::of(challenge, assessment))
 }

@@ -8,9 +8,9 @@ use crate::report::markdown::escape;
 /// The title of the first column.
 const TITLE: &str = "programs";
 
-/// The width of the longest cell, `invalid`. `LAST_WIDTH` is the width of the last column, as in `19 of 19`.
+/// The width of the longest cell, `invalid`. `LAST_WIDTH` is the width of the last column, with its margin.
 const CELL_WIDTH: usize = 7;
-const LAST_WIDTH: usize = 8;
+const LAST_WIDTH: usize = "  19 of 19".len();
 
 /// The assumed terminal width. A wider table uses single-character marks instead of words.
 const MAX_WIDTH: usize = 80;
@@ -29,18 +29,20 @@ enum Cells {
 pub struct ClassTable {
     cells: Cells,
     /// The width of the first column.
-    names: usize,
+    name_width: usize,
     challenges: Vec<&'static str>,
 }
 
 impl ClassTable {
-    /// Creates a table with one row for each name.
+    /// Creates a table with one row for each name. A text table uses marks if words would make it too wide.
     pub fn new<'a>(format: TableFormat, names: impl Iterator<Item = &'a str>, challenges: &[&Challenge]) -> Self {
-        let names = names.map(|name| one_line(name).chars().count()).chain([TITLE.len()]).max().unwrap_or_default();
+        let name_width = names.map(|name| one_line(name).chars().count()).fold(TITLE.len(), usize::max);
         let cells = if format == TableFormat::Markdown { Cells::Markdown } else { Cells::Words };
-        let mut table = Self { cells, names, challenges: challenges.iter().map(|challenge| challenge.name).collect() };
-        let width: usize = table.challenges.iter().map(|name| table.padded(name, name).len()).sum();
-        if cells == Cells::Words && names + width + 2 + LAST_WIDTH > MAX_WIDTH {
+        let challenges = challenges.iter().map(|challenge| challenge.name).collect();
+        let mut table = Self { cells, name_width, challenges };
+
+        let width = name_width + table.title_cells().len() + LAST_WIDTH;
+        if cells == Cells::Words && width > MAX_WIDTH {
             table.cells = Cells::Marks;
         }
         table
@@ -48,26 +50,41 @@ impl ClassTable {
 
     /// Formats the header.
     pub fn header(&self) -> String {
-        let titles = |part: fn(&'static str) -> &'static str| {
-            self.challenges.iter().map(|name| self.padded(part(name), name)).collect::<String>()
-        };
-        let line = format!("{}{}{}", self.name(TITLE), titles(|name| name), self.last("met"));
+        let titles = format!("{}{}{}", self.name(TITLE), self.title_cells(), self.last("met"));
         match self.cells {
-            Cells::Words => line,
-            Cells::Markdown => format!("{line}{}|\n", "|---".repeat(self.challenges.len() + 2)),
-            Cells::Marks => {
-                let legend = Grade::ALL.map(Grade::name_and_mark).map(|(name, mark)| format!("{mark} {name}"));
-                let (first, second) = (titles(|name| parts(name)[0]), titles(|name| parts(name)[1]));
-                let (above, below) = (self.name(TITLE) + &first + &self.last("met"), self.name("") + &second);
-                format!("{}\n\n{above}{}\n", legend.join(", "), below.trim_end())
+            Cells::Words => titles,
+            Cells::Markdown => {
+                // The challenges stand between the column of names and the column of totals.
+                let columns = self.challenges.len() + 2;
+                format!("{titles}{}|\n", "|---".repeat(columns))
             }
+            Cells::Marks => self.narrow_header(),
         }
+    }
+
+    fn title_cells(&self) -> String {
+        self.challenges.iter().map(|name| self.padded(name, name)).collect()
+    }
+
+    /// Formats the legend of the marks, and a header with each challenge above its variant.
+    fn narrow_header(&self) -> String {
+        let legend = Grade::ALL.map(|grade| format!("{} {}", grade.mark(), grade.name())).join(", ");
+
+        let mut upper = self.name(TITLE);
+        let mut lower = self.name("");
+        for name in &self.challenges {
+            let NarrowTitle { challenge, variant } = NarrowTitle::of(name);
+            upper += &self.padded(challenge, name);
+            lower += &self.padded(variant, name);
+        }
+        upper += &self.last("met");
+        format!("{legend}\n\n{upper}{}\n", lower.trim_end())
     }
 
     /// Formats the first cell of a row.
     pub fn name(&self, name: &str) -> String {
         match self.cells {
-            Cells::Words | Cells::Marks => format!("{:<width$}", one_line(name), width = self.names),
+            Cells::Words | Cells::Marks => format!("{:<width$}", one_line(name), width = self.name_width),
             Cells::Markdown => format!("| {} ", escape(name)),
         }
     }
@@ -75,7 +92,7 @@ impl ClassTable {
     /// Formats the cell for an attempt. If there was no attempt, `attempt` holds the grade to show.
     pub fn cell(&self, challenge: &Challenge, attempt: Result<&ChallengeResult, Grade>) -> String {
         let grade = Grade::of(challenge, attempt);
-        self.padded(if self.cells == Cells::Marks { grade.name_and_mark().1 } else { grade.word() }, challenge.name)
+        self.padded(if self.cells == Cells::Marks { grade.mark() } else { grade.word() }, challenge.name)
     }
 
     /// Formats the last cell of a row, which counts the challenges that were met.
@@ -90,28 +107,38 @@ impl ClassTable {
         }
     }
 
+    /// Formats `text` as a cell of the column that has this `title`.
     fn padded(&self, text: &str, title: &str) -> String {
         match self.cells {
             Cells::Words => format!("  {text:<width$}", width = title.len().max(CELL_WIDTH)),
             Cells::Marks => {
-                format!(" {text:<width$}", width = parts(title).map(str::len).into_iter().max().unwrap_or(1))
+                let NarrowTitle { challenge, variant } = NarrowTitle::of(title);
+                format!(" {text:<width$}", width = challenge.len().max(variant.len()))
             }
             Cells::Markdown => format!("| {text} "),
         }
     }
 }
 
-/// Splits a name into the challenge and the first word of its variant: `4, both ways` becomes `4` and `both`.
-fn parts(name: &str) -> [&str; 2] {
-    let (challenge, variant) = name.split_once(", ").unwrap_or((name, ""));
-    [challenge, variant.split(' ').next().unwrap_or_default()]
+/// The two lines of a column's title in a table of marks.
+struct NarrowTitle<'a> {
+    challenge: &'a str,
+    variant: &'a str,
+}
+
+impl<'a> NarrowTitle<'a> {
+    /// Splits a name into the challenge and the first word of its variant: `4, both ways` becomes `4` and `both`.
+    fn of(name: &'a str) -> Self {
+        let (challenge, variant) = name.split_once(", ").unwrap_or((name, ""));
+        Self { challenge, variant: variant.split(' ').next().unwrap_or_default() }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use gossip_gloomers_simulator::judge::metrics::Metrics;
 
-    use super::super::ALL;
+    use super::super::{ALL, SuccessCount};
     use super::*;
 
     fn table(format: TableFormat) -> String {
@@ -126,7 +153,7 @@ mod tests {
                 warnings: Vec::new(),
                 metrics,
                 shortcoming: None,
-                success_count: (5, 5),
+                success_count: SuccessCount { ok: 5, total: 5 },
             }
         };
         let table = ClassTable::new(format, ["ada", "benjamin"].into_iter(), &challenges);

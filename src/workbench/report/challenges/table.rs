@@ -3,7 +3,7 @@
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 
-use super::{Challenge, ChallengeResult, Published};
+use super::{Challenge, ChallengeResult, Published, SuccessCount};
 use crate::report::markdown::{code_in_cell, escape};
 
 /// The format of the table.
@@ -43,14 +43,26 @@ impl Table {
 
     /// Formats the row of a challenge that `command` runs. If there was no attempt, `attempt` holds the grade to show.
     pub fn row(self, challenge: &Challenge, command: &str, attempt: Result<&ChallengeResult, Grade>) -> String {
-        let (limit, measured) = (limit(challenge), attempt.map(measured).unwrap_or_default());
-        if self.0 == TableFormat::Text {
-            let [limit, measured] = [limit, measured].map(|text| text.replace(" / ", "/"));
-            return aligned([challenge.name, Grade::of(challenge, attempt).word(), &limit, &measured]);
+        let limit = limit(challenge);
+        let measured = attempt.map(measured).unwrap_or_default();
+        match self.0 {
+            TableFormat::Text => {
+                let grade = Grade::of(challenge, attempt).word();
+                // The columns have no room for the spaces between the two latencies.
+                aligned([challenge.name, grade, &limit.replace(" / ", "/"), &measured.replace(" / ", "/")])
+            }
+            TableFormat::Markdown => {
+                let verdict = match attempt {
+                    Ok(result) => verdict(challenge, result),
+                    Err(grade) => grade.name(),
+                };
+                let best = match challenge.best {
+                    Some(Published { metrics, source }) => format!("[{metrics}]({source})"),
+                    None => String::new(),
+                };
+                markdown(&[challenge.name, &code_in_cell(command), verdict, &limit, &measured, &best])
+            }
         }
-        let verdict = attempt.map_or_else(|grade| grade.name_and_mark().0, |attempt| verdict(challenge, attempt));
-        let best = challenge.best.map(|Published { metrics, source }| format!("[{metrics}]({source})"));
-        markdown(&[challenge.name, &code_in_cell(command), verdict, &limit, &measured, &best.unwrap_or_default()])
     }
 }
 
@@ -94,34 +106,45 @@ impl Grade {
         }
     }
 
-    /// Returns the grade's name and its single-character mark for narrow tables.
-    pub const fn name_and_mark(self) -> (&'static str, &'static str) {
+    /// Returns the grade in words.
+    pub const fn name(self) -> &'static str {
         match self {
-            Self::Met => ("met", "+"),
-            Self::Missed => ("missed", "o"),
-            Self::Invalid => ("invalid", "x"),
-            Self::Unknown => ("unknown", "?"),
-            Self::NoProgram => ("no program", "-"),
-            Self::NotRun => ("not run", "!"),
+            Self::Met => "met",
+            Self::Missed => "missed",
+            Self::Invalid => "invalid",
+            Self::Unknown => "unknown",
+            Self::NoProgram => "no program",
+            Self::NotRun => "not run",
+        }
+    }
+
+    /// Returns the single character that stands for the grade in narrow tables.
+    pub(super) const fn mark(self) -> &'static str {
+        match self {
+            Self::Met => "+",
+            Self::Missed => "o",
+            Self::Invalid => "x",
+            Self::Unknown => "?",
+            Self::NoProgram => "-",
+            Self::NotRun => "!",
         }
     }
 
     /// Returns the text for a table cell, which is at most seven characters long.
     pub(super) fn word(self) -> &'static str {
-        let (name, mark) = self.name_and_mark();
-        if self == Self::NoProgram { mark } else { name }
+        if self == Self::NoProgram { self.mark() } else { self.name() }
     }
 }
 
 /// Describes the verdict and whether the limits were met.
 pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'static str {
-    let limited = challenge.limits != Metrics::default();
+    let has_limits = challenge.limits != Metrics::default();
     let grade = Grade::of(challenge, Ok(attempt));
     match grade {
-        Grade::Met if limited => "valid, met",
+        Grade::Met if has_limits => "valid, met",
         Grade::Met => "valid",
         Grade::Missed if attempt.passes_maelstrom => "valid, missed",
-        Grade::Missed | Grade::Invalid | Grade::Unknown | Grade::NoProgram | Grade::NotRun => grade.name_and_mark().0,
+        Grade::Missed | Grade::Invalid | Grade::Unknown | Grade::NoProgram | Grade::NotRun => grade.name(),
     }
 }
 
@@ -138,17 +161,29 @@ fn limit(challenge: &Challenge) -> String {
 
 /// Formats the metrics. Adds the number of successful operations if there are no metrics or if some operations failed.
 fn measured(attempt: &ChallengeResult) -> String {
-    let ChallengeResult { metrics: found, success_count: (ok, count), .. } = attempt;
-    let costs = found.msgs_per_op.is_some_and(|cost| cost > 0.0) || found.median_ms.is_some();
-    let metrics = costs.then(|| format_metrics(found));
-    let answered = (!costs || ok < count).then(|| format!("{ok} of {count} ok"));
-    metrics.into_iter().chain(answered).chain(attempt.shortcoming.clone()).collect::<Vec<_>>().join(", ")
+    let ChallengeResult { metrics, success_count: SuccessCount { ok, total }, shortcoming, .. } = attempt;
+    let has_metrics = metrics.msgs_per_op.is_some_and(|cost| cost > 0.0) || metrics.median_ms.is_some();
+
+    let mut parts = Vec::new();
+    if has_metrics {
+        parts.push(format_metrics(metrics));
+    }
+    if !has_metrics || ok < total {
+        parts.push(format!("{ok} of {total} ok"));
+    }
+    parts.extend(shortcoming.clone());
+    parts.join(", ")
 }
 
 fn format_metrics(Metrics { msgs_per_op, median_ms, max_ms }: &Metrics) -> String {
-    let cost = msgs_per_op.map(|cost| format!("{cost} msgs/op"));
-    let latency = median_ms.zip(*max_ms).map(|(median, max)| format!("{median} / {max} ms"));
-    cost.into_iter().chain(latency).collect::<Vec<_>>().join(", ")
+    let mut parts = Vec::new();
+    if let Some(cost) = msgs_per_op {
+        parts.push(format!("{cost} msgs/op"));
+    }
+    if let (Some(median), Some(max)) = (median_ms, max_ms) {
+        parts.push(format!("{median} / {max} ms"));
+    }
+    parts.join(", ")
 }
 
 #[cfg(test)]
@@ -165,7 +200,7 @@ mod tests {
             warnings: Vec::new(),
             metrics,
             shortcoming: None,
-            success_count: (53, 53),
+            success_count: SuccessCount { ok: 53, total: 53 },
         }
     }
 
@@ -186,8 +221,11 @@ mod tests {
                         | [7.75 msgs/op, 333 / 533 ms](https://github.com/";
         assert!(row.starts_with(expected) && row.ends_with(") |\n"), "{row}");
         assert!(line_of(table, challenge("3d"), Ok(&attempt(30.0))).contains("| valid, missed |"));
-        let incomplete =
-            line_of(table, challenge("3d"), Ok(&ChallengeResult { success_count: (52, 53), ..attempt(1.138) }));
+        let incomplete = line_of(
+            table,
+            challenge("3d"),
+            Ok(&ChallengeResult { success_count: SuccessCount { ok: 52, total: 53 }, ..attempt(1.138) }),
+        );
         assert!(
             incomplete.contains("| valid, missed |") && incomplete.contains("459 ms, 52 of 53 ok |"),
             "{incomplete}"
@@ -206,7 +244,7 @@ mod tests {
             line_of(
                 table,
                 challenge("1"),
-                Ok(&ChallengeResult { metrics: none, success_count: (ok, 53), ..attempt(0.0) }),
+                Ok(&ChallengeResult { metrics: none, success_count: SuccessCount { ok, total: 53 }, ..attempt(0.0) }),
             )
         };
         assert!(echoed(53).ends_with("| valid | every request succeeds | 53 of 53 ok | |\n"), "{}", echoed(53));
