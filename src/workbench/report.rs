@@ -70,6 +70,11 @@ impl<'a> Run<'a> {
     }
 }
 
+/// Returns the noun in which the size of a plan is counted.
+fn plan_unit(config: &TestConfig) -> &'static str {
+    if config.guarantees().obeys_generator { "operation" } else { "turn" }
+}
+
 #[cfg(test)]
 mod agreement;
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Checks over all combinations of results that the formats of a verdict agree, and say only true things of Maelstrom.
 
+use std::fmt;
+
 use gossip_gloomers_checker::check::{AnomalyKind, Verdict};
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, CheckResult, EarlyEnd, Excuse, Standard};
 use serde_json::{Value as Json, json};
@@ -12,15 +14,38 @@ use super::tests::{FixedReport, results};
 /// One check of each class: Maelstrom's, one that always counts, a strict one, and a caveat.
 const CHECKS: [Check; 4] = [Check::Workload, Check::Facts, Check::Converged, Check::Progress];
 
-/// Returns each result, with the verdict of the checker that had it.
-fn all_results() -> [(CheckResult, Verdict); 5] {
+fn all_results() -> [CheckResult; 5] {
     [
-        (CheckResult::Passed, Verdict::True),
-        (CheckResult::Failed, Verdict::False),
-        (CheckResult::Undecided, Verdict::Unknown),
-        (CheckResult::Excused(Excuse::Recovered("a kill".to_owned())), Verdict::False),
-        (CheckResult::Excused(Excuse::Disturbed("a kill".to_owned())), Verdict::False),
+        CheckResult::Passed,
+        CheckResult::Failed,
+        CheckResult::Undecided,
+        CheckResult::Excused(Excuse::Recovered("a kill".to_owned())),
+        CheckResult::Excused(Excuse::Disturbed("a kill".to_owned())),
     ]
+}
+
+/// Returns every way to give a result to each of the `checks`.
+fn all_combinations(checks: &[Check]) -> Vec<Vec<CheckOutcome>> {
+    let Some((last_check, earlier_checks)) = checks.split_last() else { return vec![Vec::new()] };
+    let mut combinations = Vec::new();
+    for earlier_outcomes in all_combinations(earlier_checks) {
+        for result in all_results() {
+            let mut outcomes = earlier_outcomes.clone();
+            outcomes.push(outcome(*last_check, result));
+            combinations.push(outcomes);
+        }
+    }
+    combinations
+}
+
+/// Returns the verdict of the workload's checker, before any excuse.
+fn workload_verdict(outcomes: &[CheckOutcome]) -> Verdict {
+    let workload = outcomes.iter().find(|it| it.check == Check::Workload).expect("the workload is checked");
+    match workload.result {
+        CheckResult::Passed => Verdict::True,
+        CheckResult::Undecided => Verdict::Unknown,
+        CheckResult::Failed | CheckResult::Excused(_) => Verdict::False,
+    }
 }
 
 fn outcome(check: Check, result: CheckResult) -> CheckOutcome {
@@ -34,66 +59,143 @@ fn outcome(check: Check, result: CheckResult) -> CheckOutcome {
     }
 }
 
+/// How the history of a test came about.
+#[derive(Clone, Copy, PartialEq)]
+enum HistoryOrigin {
+    /// The test ran to its end, as it would in Maelstrom.
+    AsInMaelstrom,
+    /// Maelstrom would have recorded another history.
+    UnlikeMaelstrom,
+    EndedEarly(EarlyEnd),
+}
+
 #[test]
 fn the_words_the_status_the_json_and_junit_never_contradict_each_other() {
-    let ends = [None, Some(EarlyEnd::Interrupted), Some(EarlyEnd::Stopped), Some(EarlyEnd::Aborted)];
-    for combination in 0..5_usize.pow(4) {
-        let chosen = [1, 5, 25, 125].map(|place| all_results()[combination / place % 5].clone());
+    let origins = [
+        HistoryOrigin::AsInMaelstrom,
+        HistoryOrigin::UnlikeMaelstrom,
+        HistoryOrigin::EndedEarly(EarlyEnd::Interrupted),
+        HistoryOrigin::EndedEarly(EarlyEnd::Stopped),
+        HistoryOrigin::EndedEarly(EarlyEnd::Aborted),
+    ];
+    for outcomes in all_combinations(&CHECKS) {
         for standard in [Standard::Maelstrom, Standard::Plan, Standard::Challenge, Standard::Strict] {
-            for (early_end, has_other_history) in ends.map(|end| (end, false)).into_iter().chain([(None, true)]) {
-                let mut all: Vec<_> =
-                    CHECKS.iter().zip(&chosen).map(|(check, it)| outcome(*check, it.0.clone())).collect();
-                all.push(outcome(Check::Completed, Verdict::from(early_end.is_none()).into()));
-                let mut results = results(FixedReport { verdict: chosen[0].1, ..FixedReport::default() });
-                results.has_other_history = has_other_history;
-                let maelstrom = (!has_other_history && early_end.is_none()).then_some(chosen[0].1);
-                assert_agreement(&Assessment::new(results, all.clone(), standard, early_end), &all, maelstrom);
+            for origin in origins {
+                let rendered = RenderedVerdict::new(outcomes.clone(), standard, origin);
+                rendered.assert_formats_agree();
+                rendered.assert_claims_about_maelstrom_hold();
+                rendered.assert_no_failure_is_hidden();
             }
         }
     }
 }
 
-/// `maelstrom` is the verdict that Maelstrom would give, if that is known.
-fn assert_agreement(assessment: &Assessment, all: &[CheckOutcome], maelstrom: Option<Verdict>) {
-    let heading = summary(assessment, &SummaryContext::default(), Screen::Redirected).header;
-    let heading = heading[heading.find("verdict  ").expect("a summary has a verdict")..].to_owned();
-    let text = heading + &closing(assessment, false, Screen::Redirected);
-    let word = text.split_whitespace().nth(1).expect("the verdict");
-    let last = text.lines().last().expect("the closing line");
-    let valid = serde_json::from_str::<Json>(&assessment.to_edn().to_json()).expect("JSON")["valid"].take();
-    let suite = Suite::of_checks(String::new(), Some(assessment), assessment.early_end.map(|_| "cut short"), &[]);
-    let (status, standard) = (assessment.conclusion().exit_status, assessment.standard);
-    let context = || format!("{standard:?}, status {status}, valid {valid}, {all:?}:\n{text}");
+/// An assessment, with its inputs and its reports.
+struct RenderedVerdict {
+    outcomes: Vec<CheckOutcome>,
+    /// The verdict that Maelstrom would give, if that is known.
+    maelstrom_verdict: Option<Verdict>,
+    assessment: Assessment,
+    text: String,
+    suite: Suite,
+}
 
-    let (expected, closing_start) = match (status, assessment.early_end, word) {
-        (0, None, "valid") => (Verdict::True, "Everything looks good!"),
-        (0, None, "stalled") if standard == Standard::Maelstrom => (Verdict::True, ""),
-        (1, None, "invalid") => (Verdict::False, "Analysis invalid!"),
-        (2, None, "unknown") => (Verdict::Unknown, "Errors occurred"),
-        (2 | 255, Some(_), "invalid") => (Verdict::False, ""),
-        (130, Some(_), "none") => (Verdict::Unknown, "Interrupted"),
-        (2 | 255, Some(_), "unknown" | "inconclusive") => (Verdict::Unknown, ""),
-        _ => panic!("{}", context()),
-    };
-    assert!(last.starts_with(closing_start) && last.contains("looks good") == (word == "valid"), "{}", context());
-    let as_json = if expected == Verdict::Unknown { json!("unknown") } else { json!(expected == Verdict::True) };
-    assert_eq!((&valid, suite.verdict()), (&as_json, expected), "{}", context());
-    assert_eq!(assessment.failure().is_some(), word == "invalid", "{}", context());
+impl RenderedVerdict {
+    /// Assesses and renders a test whose checks had these `outcomes`.
+    fn new(mut outcomes: Vec<CheckOutcome>, standard: Standard, origin: HistoryOrigin) -> Self {
+        let early_end = match origin {
+            HistoryOrigin::EndedEarly(end) => Some(end),
+            HistoryOrigin::AsInMaelstrom | HistoryOrigin::UnlikeMaelstrom => None,
+        };
+        outcomes.push(outcome(Check::Completed, Verdict::from(early_end.is_none()).into()));
 
-    for claimed in [Verdict::True, Verdict::False, Verdict::Unknown] {
-        let says_passed = claimed == Verdict::True && text.contains("Maelstrom's rules pass");
-        let is_claimed = says_passed || text.contains(&format!("({} under Maelstrom's rules", claimed.word()));
-        assert!(!is_claimed || maelstrom == Some(claimed), "{}", context());
+        let verdict = workload_verdict(&outcomes);
+        let mut results = results(FixedReport { verdict, ..FixedReport::default() });
+        results.has_other_history = origin == HistoryOrigin::UnlikeMaelstrom;
+        let assessment = Assessment::new(results, outcomes.clone(), standard, early_end);
+
+        Self {
+            outcomes,
+            maelstrom_verdict: if origin == HistoryOrigin::AsInMaelstrom { Some(verdict) } else { None },
+            text: printed_verdict(&assessment),
+            suite: Suite::of_checks(String::new(), Some(&assessment), assessment.early_end.map(|_| "cut short"), &[]),
+            assessment,
+        }
     }
-    for outcome in all.iter().filter(|outcome| outcome.result != CheckResult::Passed) {
-        let case = suite.cases.iter().find(|case| case.name == outcome.check.name());
-        assert!(!case.is_some_and(|case| matches!(case.result, CaseResult::Passed)), "{}", context());
-        let is_optional = matches!(
-            (standard, outcome.check),
-            (Standard::Maelstrom, Check::Converged | Check::Progress)
-                | (Standard::Plan | Standard::Challenge, Check::Converged)
-        );
-        let has_recovered = matches!(outcome.result, CheckResult::Excused(Excuse::Recovered(_)));
-        assert!(status != 0 || is_optional || has_recovered, "{}", context());
+
+    /// Asserts that the exit status, the printed words, the JSON and the `JUnit` suite give the same verdict.
+    fn assert_formats_agree(&self) {
+        let Self { assessment, text, suite, .. } = self;
+        let status = assessment.conclusion().exit_status;
+        let word = text.split_whitespace().nth(1).expect("the verdict follows its label");
+        // The statuses are literals, because scripts rely on these numbers.
+        let (expected, closing_start) = match (status, assessment.early_end, word) {
+            (0, None, "valid") => (Verdict::True, "Everything looks good!"),
+            (0, None, "stalled") if assessment.standard == Standard::Maelstrom => (Verdict::True, ""),
+            (1, None, "invalid") => (Verdict::False, "Analysis invalid!"),
+            (2, None, "unknown") => (Verdict::Unknown, "Errors occurred"),
+            (2 | 255, Some(_), "invalid") => (Verdict::False, ""),
+            (130, Some(_), "none") => (Verdict::Unknown, "Interrupted"),
+            (2 | 255, Some(_), "unknown" | "inconclusive") => (Verdict::Unknown, ""),
+            _ => panic!("{self}"),
+        };
+
+        let closing_line = text.lines().last().expect("the closing line");
+        assert!(closing_line.starts_with(closing_start), "{self}");
+        assert_eq!(closing_line.contains("looks good"), word == "valid", "{self}");
+
+        let json: Json = serde_json::from_str(&assessment.to_edn().to_json()).expect("JSON");
+        let expected_json = match expected {
+            Verdict::True => json!(true),
+            Verdict::False => json!(false),
+            Verdict::Unknown => json!("unknown"),
+        };
+        assert_eq!(json["valid"], expected_json, "{self}");
+        assert_eq!(suite.verdict(), expected, "{self}");
+        assert_eq!(assessment.failure().is_some(), word == "invalid", "{self}");
     }
+
+    fn assert_claims_about_maelstrom_hold(&self) {
+        if self.text.contains("Maelstrom's rules pass") {
+            assert_eq!(self.maelstrom_verdict, Some(Verdict::True), "{self}");
+        }
+        for claimed in [Verdict::True, Verdict::False, Verdict::Unknown] {
+            if self.text.contains(&format!("({} under Maelstrom's rules", claimed.word())) {
+                assert_eq!(self.maelstrom_verdict, Some(claimed), "{self}");
+            }
+        }
+    }
+
+    /// Asserts that a check that did not pass is no passed `JUnit` case, and that it causes a nonzero exit status
+    /// unless it is optional or the nodes recovered.
+    fn assert_no_failure_is_hidden(&self) {
+        let status = self.assessment.conclusion().exit_status;
+        for outcome in self.outcomes.iter().filter(|outcome| outcome.result != CheckResult::Passed) {
+            if let Some(case) = self.suite.cases.iter().find(|case| case.name == outcome.check.name()) {
+                assert!(!matches!(case.result, CaseResult::Passed), "{self}");
+            }
+
+            let is_optional = matches!(
+                (self.assessment.standard, outcome.check),
+                (Standard::Maelstrom, Check::Converged | Check::Progress)
+                    | (Standard::Plan | Standard::Challenge, Check::Converged)
+            );
+            let has_recovered = matches!(outcome.result, CheckResult::Excused(Excuse::Recovered(_)));
+            assert!(status != 0 || is_optional || has_recovered, "{self}");
+        }
+    }
+}
+
+impl fmt::Display for RenderedVerdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { outcomes, assessment, text, .. } = self;
+        write!(f, "{:?}, status {}, {outcomes:?}:\n{text}", assessment.standard, assessment.conclusion().exit_status)
+    }
+}
+
+/// Returns the printed report from its verdict to its closing line.
+fn printed_verdict(assessment: &Assessment) -> String {
+    let header = summary(assessment, &SummaryContext::default(), Screen::Redirected).header;
+    let start = header.find("verdict  ").expect("a summary has a verdict");
+    header[start..].to_owned() + &closing(assessment, false, Screen::Redirected)
 }

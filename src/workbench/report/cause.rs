@@ -1,23 +1,24 @@
 //! Renders the minimal plan of a failure as an explanation, as a results entry and as a file that reproduces it.
 
 use std::fs;
-use std::io::Write as _;
+use std::io::{self, Write};
 use std::path::Path;
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_diagnosis::explain::words::counted;
+use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_diagnosis::explain::{Explanation, ExplanationStep, ReportLine, Topic};
 use gossip_gloomers_diagnosis::limits::EarlyStop;
 use gossip_gloomers_diagnosis::shrink::{Reproduction, Shrunk};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::TestCommand;
-use gossip_gloomers_simulator::nemesis::{ActiveFaults, FaultTransition};
+use gossip_gloomers_simulator::nemesis::{ActiveFaults, Fault, FaultTransition};
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::network::{MessageFault, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{Scenario, ScenarioAction, ScenarioStep, format_duration};
 use serde_json::Value as Json;
 
+use super::plan_unit;
 use super::regression::RegressionOffer;
 use super::store::RunFolder;
 
@@ -50,51 +51,90 @@ pub fn explain(shrunk: &Shrunk, store: &mut RunFolder) -> ExplainedPlan {
     let can_be_run = Scenario::parse(&toml, &config.nodes).is_ok();
     let command = if can_be_run { Some(command) } else { None };
     let explanation = Explanation { command: command.as_ref().map(TestCommand::to_string), ..explanation(shrunk) };
-    store.write(PLAN, |file| {
-        let summary = Explanation { steps: Vec::new(), ..explanation.clone() };
-        let text = ReportLine::texts(&summary.lines(usize::MAX)).join("\n");
-        text.lines().try_for_each(|line| writeln!(file, "# {}", line.trim_start()))?;
-        write!(file, "\n{toml}")
-    });
+
+    store.write(PLAN, |file| write_plan(file, &explanation, &toml));
     store.write(EXPLANATION, |file| Ok(serde_json::to_writer(file, &explanation)?));
     ExplainedPlan { explanation, command }
 }
 
+/// Writes a plan below a comment that has its explanation, without the list of steps.
+fn write_plan(mut file: impl Write, explanation: &Explanation, toml: &str) -> io::Result<()> {
+    let summary = Explanation { steps: Vec::new(), ..explanation.clone() };
+    let comment = ReportLine::texts(&summary.lines(usize::MAX)).join("\n");
+    for line in comment.lines() {
+        writeln!(file, "# {}", line.trim_start())?;
+    }
+    write!(file, "\n{toml}")
+}
+
 /// A fault of a plan, with the step that starts it and the step that ends it, if there is one.
-struct PlannedFault<'a>(&'a ScenarioStep, Option<&'a ScenarioStep>);
+struct PlannedFault<'a> {
+    start: &'a ScenarioStep,
+    end: Option<&'a ScenarioStep>,
+}
+
+impl PlannedFault<'_> {
+    fn to_edn(&self) -> Value {
+        let mut description = describe(self.start);
+        let mut steps = vec![self.start];
+        if let Some(end) = self.end {
+            description = format!("{description} (until {:.2} s)", end.at.as_secs_f64());
+            steps.push(end);
+        }
+        Value::record([
+            ("what", Value::str(description)),
+            ("steps", Value::Vector(steps.into_iter().map(step_to_edn).collect())),
+        ])
+    }
+}
+
+fn step_to_edn(step: &ScenarioStep) -> Value {
+    Value::record([("at", Value::str(format_duration(step.at))), ("do", Value::str(step.text.as_str()))])
+}
 
 /// Returns the faults and the choices of a plan, in order.
 fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
-    let (steps, mut faults) = (scenario.steps(), Vec::new());
-    for (index, step) in steps.iter().enumerate().filter(|(_, step)| step.action.is_fault()) {
-        let ScenarioAction::Fault(start) = &step.action else {
-            faults.push(PlannedFault(step, None));
-            continue;
-        };
-        let FaultTransition::Begins(fault) = start.transition else { continue };
-        let mut active = ActiveFaults::default();
-        active.apply(start);
-        let end = steps[index..].iter().find(|later| {
-            if let ScenarioAction::Fault(action) = &later.action
-                && active.has_any_ended_by(action)
-            {
-                active.apply(action);
-            }
-            !active.has(fault.family())
-        });
-        faults.push(PlannedFault(step, end));
+    let steps = scenario.steps();
+    let mut faults = Vec::new();
+    for (index, step) in steps.iter().enumerate() {
+        if let ScenarioAction::Fault(action) = &step.action {
+            let FaultTransition::Begins(fault) = action.transition else { continue };
+            let mut active = ActiveFaults::default();
+            active.apply(action);
+            faults.push(PlannedFault { start: step, end: ending_step(fault, active, &steps[index..]) });
+        } else if step.action.is_fault() {
+            // The other kinds, such as a lost message, consist of a single step.
+            faults.push(PlannedFault { start: step, end: None });
+        }
     }
     faults
+}
+
+/// Returns the first of `steps` after which `fault` is no longer `active`. Steps that end nothing are ignored.
+fn ending_step(fault: Fault, mut active: ActiveFaults, steps: &[ScenarioStep]) -> Option<&ScenarioStep> {
+    for step in steps {
+        if let ScenarioAction::Fault(action) = &step.action
+            && active.has_any_ended_by(action)
+        {
+            active.apply(action);
+        }
+        if !active.has(fault.family()) {
+            return Some(step);
+        }
+    }
+    None
 }
 
 /// Describes the options with which a test has random faults in addition to the steps of its plan.
 fn random_faults(minimal: &Reproduction) -> Vec<String> {
     let config = &minimal.config;
     let TestConfig { jitter, processors, loss, duplication, late, latency, power_loss, .. } = *config;
-    let has_switches = config.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Preempt { .. }));
-    let all = [
+    let has_planned_switches =
+        config.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Preempt { .. }));
+
+    let candidates = [
         (jitter != Jitter::None, "messages and system calls take a random time".to_owned()),
-        (processors > 1 && !has_switches, "threads are switched in the middle of their code".to_owned()),
+        (processors > 1 && !has_planned_switches, "threads are switched in the middle of their code".to_owned()),
         (minimal.follows_cut, "a minority is cut off after the plan".to_owned()),
         (power_loss, "each kill is a power failure, which can undo unsynced writes".to_owned()),
         (loss > 0.0, format!("traffic between servers is dropped with probability {loss}")),
@@ -102,7 +142,7 @@ fn random_faults(minimal: &Reproduction) -> Vec<String> {
         (late > 0.0, format!("messages between servers are postponed with probability {late}")),
         (latency.shape != Shape::Constant, "the latency varies at random".to_owned()),
     ];
-    all.into_iter().filter_map(|(applies, description)| applies.then_some(description)).collect()
+    candidates.into_iter().filter(|(applies, _)| *applies).map(|(_, description)| description).collect()
 }
 
 /// Returns the text of a step, with an explanation if its action is not obvious.
@@ -127,38 +167,70 @@ fn describe(step: &ScenarioStep) -> String {
 
 /// Describes the plan and lists its steps.
 pub fn explanation(shrunk: &Shrunk) -> Explanation {
-    let config = &shrunk.minimal.config;
-    let (faults, random) = (faults(&config.scenario).len(), random_faults(&shrunk.minimal));
-    let unit = if config.guarantees().obeys_generator { "operation" } else { "turn" };
-    let (operations, nodes) = (counted(config.scenario.operations(), unit), counted(config.nodes.len(), "node"));
-    let faults_clause = match faults {
-        0 if config.has_faults() || shrunk.minimal.follows_cut => String::new(),
+    let minimal = &shrunk.minimal;
+    let scenario = &minimal.config.scenario;
+    let fault_count = faults(scenario).len();
+    let random_faults = random_faults(minimal);
+
+    let mut steps = listed_steps(minimal, fault_count);
+    let omitted = scenario.steps().len() - steps.len();
+    if omitted > 0 {
+        steps.push(ExplanationStep::remark(format!("{PLAN} has {}.", counted(omitted, "more step"))));
+    }
+    for description in &random_faults {
+        steps.push(ExplanationStep::remark(format!("In addition, {description}.")));
+    }
+    steps.extend(search_remarks(shrunk).into_iter().map(ExplanationStep::remark));
+
+    let needs_no_fault = fault_count == 0 && random_faults.is_empty();
+    Explanation::new(Topic::Cause { needs_no_fault }, title(minimal, fault_count), steps)
+}
+
+/// States the size of a plan that has `fault_count` faults.
+fn title(minimal: &Reproduction, fault_count: usize) -> String {
+    let config = &minimal.config;
+    let operations = counted(config.scenario.operations(), plan_unit(config));
+    let nodes = counted(config.nodes.len(), "node");
+    let has_unplanned_faults = config.has_faults() || minimal.follows_cut;
+    let faults_clause = match fault_count {
+        0 if has_unplanned_faults => String::new(),
         0 => " and no injected fault".to_owned(),
         count => format!(" and {}", counted(count, "fault")),
     };
-    let title = format!("this plan reproduces the failure, with {operations}{faults_clause} on {nodes}.");
-    let step = |(index, step): (usize, &ScenarioStep)| {
-        // A step may wait for many seconds, as it does for a final read.
-        let at = shrunk.minimal.stale_times.get(&index).unwrap_or(&step.at);
-        ExplanationStep::remark(describe(step)).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX))
-    };
-    let lists_operations = faults == 0 || config.scenario.operations() <= MAX_OPERATIONS_BESIDE_FAULTS;
-    let listed =
-        config.scenario.steps().iter().enumerate().filter(|(_, it)| lists_operations || !it.action.is_operation());
-    let mut steps: Vec<_> = listed.take(MAX_STEPS).map(step).collect();
-    steps.sort_by_key(|step| step.time_us);
-    let omitted = config.scenario.steps().len() - steps.len();
-    let rest = || format!("{PLAN} has {}.", counted(omitted, "more step"));
-    let mut remarks = Vec::from_iter((omitted > 0).then(rest));
-    remarks.extend(random.iter().map(|description| format!("In addition, {description}.")));
-    remarks.extend(shrunk.latency_threshold.map(|[passes, fails]| {
+    format!("this plan reproduces the failure, with {operations}{faults_clause} on {nodes}.")
+}
+
+/// Returns up to [`MAX_STEPS`] steps of a plan, in order of time. Omits the operations if they would bury the faults.
+fn listed_steps(minimal: &Reproduction, fault_count: usize) -> Vec<ExplanationStep> {
+    let scenario = &minimal.config.scenario;
+    let lists_operations = fault_count == 0 || scenario.operations() <= MAX_OPERATIONS_BESIDE_FAULTS;
+    let candidates =
+        scenario.steps().iter().enumerate().filter(|(_, step)| lists_operations || !step.action.is_operation());
+
+    let mut listed = Vec::new();
+    for (index, step) in candidates.take(MAX_STEPS) {
+        // A `stale` step may wait many seconds for its request, such as a final read, so it gets the request's time.
+        let time = minimal.stale_times.get(&index).unwrap_or(&step.at);
+        let time_us = i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
+        listed.push(ExplanationStep::remark(describe(step)).at(time_us));
+    }
+    listed.sort_by_key(|step| step.time_us);
+    listed
+}
+
+/// Says which latency the failure needs, and why the plan may not be the smallest.
+fn search_remarks(shrunk: &Shrunk) -> Vec<String> {
+    let mut remarks = Vec::new();
+    if let Some([passes, fails]) = shrunk.latency_threshold {
         let round_trip = format!("a round trip of {} ms", 2 * fails);
-        format!("This test passes with a latency of {passes} ms and fails with {fails} ms ({round_trip}).")
-    }));
-    remarks.extend((!shrunk.is_reduced).then(|| format!("The search kept most of the {unit}s.")));
+        remarks
+            .push(format!("This test passes with a latency of {passes} ms and fails with {fails} ms ({round_trip})."));
+    }
+    if !shrunk.is_reduced {
+        remarks.push(format!("The search kept most of the {}s.", plan_unit(&shrunk.minimal.config)));
+    }
     remarks.extend(describe_early_stop(shrunk));
-    steps.extend(remarks.into_iter().map(ExplanationStep::remark));
-    Explanation::new(Topic::Cause { needs_no_fault: faults == 0 && random.is_empty() }, title, steps)
+    remarks
 }
 
 /// Says why the search ended before it had finished.
@@ -183,39 +255,45 @@ pub fn to_edn(
     regression: &RegressionOffer,
 ) -> Value {
     let scenario = &minimal.config.scenario;
-    let step = |step: &ScenarioStep| {
-        Value::record([("at", Value::str(format_duration(step.at))), ("do", Value::str(step.text.as_str()))])
-    };
-    let need = |PlannedFault(start, end): PlannedFault<'_>| {
-        let until = end.map(|end| format!(" (until {:.2} s)", end.at.as_secs_f64())).unwrap_or_default();
-        let steps = Value::Vector(std::iter::once(start).chain(end).map(step).collect());
-        Value::record([("what", Value::str(describe(start) + &until)), ("steps", steps)])
-    };
-    let length = Duration::from_secs(scenario.steps().last().map_or(0, |step| step.at.as_secs()) + 1);
-    let entries = [
-        ("needs", Value::Vector(faults(scenario).into_iter().map(need).collect())),
+    // The time limit is the first whole second after the last step.
+    let last_step_s = scenario.steps().last().map_or(0, |step| step.at.as_secs());
+    let time_limit = Duration::from_secs(last_step_s + 1);
+
+    let mut entries = vec![
+        ("needs", Value::Vector(faults(scenario).iter().map(PlannedFault::to_edn).collect())),
         ("smallest", (early_stop.is_none() && *is_reduced).into()),
-        ("time-limit", Value::str(format_duration(length))),
+        ("time-limit", Value::str(format_duration(time_limit))),
         ("runs", Value::count(*runs)),
         ("finished", early_stop.is_none().into()),
         ("command", Value::str(command)),
         ("regression", regression.to_edn()),
-        ("plan", Value::Vector(scenario.steps().iter().map(step).collect())),
+        ("plan", Value::Vector(scenario.steps().iter().map(step_to_edn).collect())),
     ];
-    let lists = [("machine-faults", random_faults(minimal)), ("operations", minimal.summaries.clone())];
-    let lists = lists.into_iter().filter(|(_, all)| !all.is_empty()).map(|(key, all)| (key, Value::lines(all)));
-    Value::record(entries.into_iter().chain(lists))
+
+    let machine_faults = random_faults(minimal);
+    if !machine_faults.is_empty() {
+        entries.push(("machine-faults", Value::lines(machine_faults)));
+    }
+    if !minimal.summaries.is_empty() {
+        entries.push(("operations", Value::lines(minimal.summaries.clone())));
+    }
+    Value::record(entries)
 }
 
 /// Reads the explanation of the cause from a run's folder. Returns `None` if no experiments were run.
 pub fn stored(run: &Path) -> Option<Explanation> {
-    let stored: Json = serde_json::from_slice(&fs::read(run.join(EXPLANATION)).ok()?).ok()?;
-    let text = |text: &Json| text.as_str().map(str::to_owned);
-    let step = |step: &Json| {
-        Some(ExplanationStep { time_us: step["time_us"].as_i64(), ..ExplanationStep::remark(text(&step["sentence"])?) })
-    };
-    let steps = stored["steps"].as_array()?.iter().map(step).collect::<Option<_>>()?;
+    let bytes = fs::read(run.join(EXPLANATION)).ok()?;
+    let stored: Json = serde_json::from_slice(&bytes).ok()?;
+
+    let mut steps = Vec::new();
+    for step in stored["steps"].as_array()? {
+        let sentence = step["sentence"].as_str()?.to_owned();
+        steps.push(ExplanationStep { time_us: step["time_us"].as_i64(), ..ExplanationStep::remark(sentence) });
+    }
+
+    let title = stored["title"].as_str()?.to_owned();
+    let command = stored["command"].as_str().map(str::to_owned);
     // Earlier releases did not store `needs_no_fault`, so a missing key counts as false.
     let topic = Topic::Cause { needs_no_fault: stored["needs_no_fault"] == true };
-    Some(Explanation { command: text(&stored["command"]), ..Explanation::new(topic, text(&stored["title"])?, steps) })
+    Some(Explanation { command, ..Explanation::new(topic, title, steps) })
 }

@@ -16,25 +16,34 @@ const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A shorter backlog may be the noise of the measurement, or the warm-up of an interpreter.
 const MIN_BACKLOG: Duration = Duration::from_millis(100);
 
-/// Returns the warning for a test, if it needs one. `remedy` says how to run the test in real time.
+/// Returns a warning if a node computed for so long that the latencies are in doubt. `remedy` says
+/// how to run the test in real time.
 pub fn warning(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, remedy: &str) -> Option<String> {
-    // Other tests have no limits on latency, and cannot run in real time.
-    let HostBacklog { host: node, behind: backlog } =
-        outcome.longest_backlog.filter(|_| config.guarantees().speaks_maelstrom)?;
+    // Only Maelstrom's tests have limits on latency, and can run in real time.
+    if !config.guarantees().speaks_maelstrom {
+        return None;
+    }
     // The CPU time includes the spinning of threads that waited for a preempted thread, which no real run would have.
     if config.processors > 1 && !outcome.extended.is_exact {
         return None;
     }
-    let metrics = judgement.assessment().filter(|_| Challenge::measures(config)).map(|it| Metrics::of(&it.results));
-    (backlog >= tolerated_backlog(metrics)).then(|| {
-        format!(
-            "Computing takes no virtual time, so the latencies of this test are in doubt: {} used so much CPU time \
-             that it would fall about {:.1} s behind on this machine. To check in real time, {remedy}{}.",
-            config.hosts()[node],
-            backlog.as_secs_f64(),
-            if has_virtual_options(config) { ", and leave out the options that need virtual time" } else { "" },
-        )
-    })
+
+    let HostBacklog { host, behind } = outcome.longest_backlog?;
+    let challenge_metrics = match judgement.assessment() {
+        Some(assessment) if Challenge::measures(config) => Some(Metrics::of(&assessment.results)),
+        _ => None,
+    };
+    if behind < tolerated_backlog(challenge_metrics) {
+        return None;
+    }
+
+    Some(format!(
+        "Computing takes no virtual time, so the latencies of this test are in doubt: {} used so much CPU time \
+         that it would fall about {:.1} s behind on this machine. To check in real time, {remedy}{}.",
+        config.hosts()[host],
+        behind.as_secs_f64(),
+        if has_virtual_options(config) { ", and leave out the options that need virtual time" } else { "" },
+    ))
 }
 
 /// Returns whether a test has options that are refused in real time.
@@ -43,14 +52,19 @@ fn has_virtual_options(config: &TestConfig) -> bool {
     !TestConfig { virtual_time: false, jitter, ..config.clone() }.problems().is_empty()
 }
 
-/// Returns the backlog from which a limit is in doubt. `metrics` are given if the challenges' limits apply.
+/// Returns the backlog from which a limit is in doubt: the smallest margin to the latency limit of a challenge that is
+/// met, or else the clients' timeout. `metrics` are given if the challenges' limits apply.
 fn tolerated_backlog(metrics: Option<Metrics>) -> Duration {
-    let margins = metrics.iter().flat_map(|metrics| {
-        let met = Challenge::efficiency().map(|challenge| challenge.limits).filter(|limits| metrics.meet(limits));
-        met.flat_map(|limits| [limits.median_ms.zip(metrics.median_ms), limits.max_ms.zip(metrics.max_ms)])
-    });
-    let margins = margins.flatten().map(|(limit, measured)| Duration::from_secs_f64((limit - measured) / 1e3));
-    margins.fold(SHORTEST_TIMEOUT, Duration::min).max(MIN_BACKLOG)
+    let Some(metrics) = metrics else { return SHORTEST_TIMEOUT };
+    let mut smallest_margin = SHORTEST_TIMEOUT;
+    for Challenge { limits, .. } in Challenge::efficiency().filter(|challenge| metrics.meet(&challenge.limits)) {
+        for latency in [(limits.median_ms, metrics.median_ms), (limits.max_ms, metrics.max_ms)] {
+            let (Some(limit_ms), Some(measured_ms)) = latency else { continue };
+            let margin = Duration::from_secs_f64((limit_ms - measured_ms) / 1e3);
+            smallest_margin = smallest_margin.min(margin);
+        }
+    }
+    smallest_margin.max(MIN_BACKLOG)
 }
 
 #[cfg(test)]

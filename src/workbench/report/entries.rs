@@ -30,15 +30,24 @@ pub(super) fn put(path: &Path, draft: &mut String, entry: impl FnOnce(u64) -> St
         // A file system without locks is still safe for one process at a time.
         retry_on_intr(|| flock(&file, FlockOperation::LockExclusive)).ok();
     }
-    let old = if draft.is_empty() { Vec::new() } else { fs::read(path)? };
-    let Some(start) = memchr::memmem::rfind(&old, draft.as_bytes()).filter(|_| !draft.is_empty()) else {
-        *draft = entry(file.metadata()?.len());
-        return write_whole(path, || file.write_all(draft.as_bytes()));
-    };
-    let later = &old[start + draft.len()..];
-    *draft = entry((start + later.len()) as u64);
-    let tail = [draft.as_bytes(), later].concat();
-    write_whole(path, || file.set_len(start as u64).and_then(|()| file.write_all(&tail)))
+
+    if !draft.is_empty() {
+        let contents = fs::read(path)?;
+        if let Some(draft_start) = memchr::memmem::rfind(&contents, draft.as_bytes()) {
+            let later_entries = &contents[draft_start + draft.len()..];
+            let size_without_draft = contents.len() - draft.len();
+            *draft = entry(size_without_draft as u64);
+            let tail = [draft.as_bytes(), later_entries].concat();
+            return write_whole(path, || {
+                // The file is in append mode, so the write continues where the file was truncated.
+                file.set_len(draft_start as u64)?;
+                file.write_all(&tail)
+            });
+        }
+    }
+
+    *draft = entry(file.metadata()?.len());
+    write_whole(path, || file.write_all(draft.as_bytes()))
 }
 
 #[cfg(test)]

@@ -11,7 +11,11 @@ use super::entries;
 /// [`append`], which meets it again.
 pub fn clear(file: Option<&Path>) {
     // Opening and closing a pipe would end its reader's input.
-    file.filter(|file| file.is_file()).map(File::create);
+    if let Some(file) = file
+        && file.is_file()
+    {
+        File::create(file).ok();
+    }
 }
 
 /// Appends a line to `file`, if given. Returns an error message on failure.
@@ -21,6 +25,7 @@ pub fn append(file: Option<&Path>, json: impl FnOnce() -> String) -> Option<Stri
 
 /// Like [`append`], but the line takes the place of `draft`, and is stored there.
 pub(super) fn replace(file: Option<&Path>, draft: &mut String, json: impl FnOnce() -> String) -> Option<String> {
-    let error = entries::put(file?, draft, |_| Filter::default().apply(&json()) + "\n").err()?;
-    Some(format!("cannot write {}: {error}", file?.display()))
+    let file = file?;
+    let error = entries::put(file, draft, |_| Filter::default().apply(&json()) + "\n").err()?;
+    Some(format!("cannot write {}: {error}", file.display()))
 }

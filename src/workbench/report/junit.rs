@@ -1,13 +1,13 @@
 //! Writes `JUnit` XML for CI systems. Each check of a run, or each challenge, becomes a test case.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::fs;
 use std::mem::take;
 use std::path::Path;
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::quote::truncate_chars;
-use gossip_gloomers_simulator::judge::Assessment;
+use gossip_gloomers_simulator::judge::{Assessment, CheckOutcome};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use crate::report::entries;
@@ -87,27 +87,28 @@ impl Suite {
         broken: Option<&str>,
         explained: &[String],
     ) -> Self {
-        let mut explained = [&[String::new()], explained].concat().join("\n");
-        let checks = assessment.into_iter().flat_map(|it| it.conclusion().cases).map(|(outcome, verdict)| {
-            let mut details = |message| {
-                let text = format!("{message}\nSee {}.{}", outcome.look_at.join(", "), take(&mut explained));
-                FailureDetails { message, text }
-            };
+        // The first case that did not pass takes the explanation, and leaves an empty text for the other cases.
+        let mut explanation: String = explained.iter().flat_map(|line| ["\n", line]).collect();
+        let checks = assessment.map(|it| it.conclusion().cases).unwrap_or_default();
+
+        let mut cases = Vec::new();
+        for (outcome, verdict) in checks {
             let result = match verdict {
                 Some(Verdict::True) => CaseResult::Passed,
-                Some(Verdict::Unknown) => CaseResult::Undecided(details(outcome.reason())),
-                Some(Verdict::False) => CaseResult::Failed(details(outcome.reason())),
+                Some(Verdict::Unknown) => CaseResult::Undecided(failure_details(outcome, &take(&mut explanation))),
+                Some(Verdict::False) => CaseResult::Failed(failure_details(outcome, &take(&mut explanation))),
                 None => CaseResult::Skipped(outcome.reason()),
             };
-            Case { name: outcome.check.name().to_owned(), result }
-        });
-        let mut cases: Vec<_> = checks.collect();
-        cases.extend(broken.map(|why| {
-            let reason = FailureDetails { message: why.to_owned(), text: format!("{why}{explained}") };
-            Case { name: "run".to_owned(), result: CaseResult::Undecided(reason) }
-        }));
-        let is_attached = broken.is_some() || explained.is_empty();
-        let output = if is_attached { Vec::new() } else { vec![explained] };
+            cases.push(Case { name: outcome.check.name().to_owned(), result });
+        }
+
+        let mut output = Vec::new();
+        if let Some(why) = broken {
+            let details = FailureDetails { message: why.to_owned(), text: format!("{why}{explanation}") };
+            cases.push(Case { name: "run".to_owned(), result: CaseResult::Undecided(details) });
+        } else if !explanation.is_empty() {
+            output.push(explanation);
+        }
         Self { name, seed: None, seconds: None, cases, output }
     }
 
@@ -122,15 +123,24 @@ impl Suite {
 
     /// Counts the suite's cases by result.
     fn counts(&self) -> Counts {
-        let count = |is: fn(&CaseResult) -> bool| self.cases.iter().filter(|case| is(&case.result)).count();
-        Counts {
-            tests: self.cases.len(),
-            failures: count(|result| matches!(result, CaseResult::Failed(_))),
-            errors: count(|result| matches!(result, CaseResult::Undecided(_))),
-            skipped: count(|result| matches!(result, CaseResult::Skipped(_))),
-            seconds: self.seconds,
+        let mut counts = Counts { tests: self.cases.len(), seconds: self.seconds, ..Counts::default() };
+        for case in &self.cases {
+            match case.result {
+                CaseResult::Passed => {}
+                CaseResult::Failed(_) => counts.failures += 1,
+                CaseResult::Undecided(_) => counts.errors += 1,
+                CaseResult::Skipped(_) => counts.skipped += 1,
+            }
         }
+        counts
     }
+}
+
+/// Describes a check that did not pass. `explanation` is empty or starts with a newline.
+fn failure_details(outcome: &CheckOutcome, explanation: &str) -> FailureDetails {
+    let message = outcome.reason();
+    let text = format!("{message}\nSee {}.{explanation}", outcome.look_at.join(", "));
+    FailureDetails { message, text }
 }
 
 /// The totals of one or more suites.
@@ -150,7 +160,10 @@ impl Counts {
             failures: self.failures + other.failures,
             errors: self.errors + other.errors,
             skipped: self.skipped + other.skipped,
-            seconds: self.seconds.into_iter().chain(other.seconds).reduce(|a, b| a + b),
+            seconds: match (self.seconds, other.seconds) {
+                (Some(left), Some(right)) => Some(left + right),
+                (left, right) => left.or(right),
+            },
         }
     }
 
@@ -164,55 +177,62 @@ impl Counts {
 
 /// Writes the suites to `file`, if given, replacing any existing file. Returns an error message on failure.
 pub fn write(suites: &[Suite], file: Option<&Path>) -> Option<String> {
-    let (file, text) = (file?, document(suites));
+    let file = file?;
+    let text = document(suites);
     let error = entries::write_whole(file, || fs::write(file, text)).err()?;
     Some(format!("cannot write {}: {error}", file.display()))
 }
 
 fn document(suites: &[Suite]) -> String {
-    let all = suites.iter().map(Suite::counts).fold(Counts::default(), Counts::plus);
-    let mut text = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites {}>\n", all.attributes());
+    let totals = suites.iter().map(Suite::counts).fold(Counts::default(), Counts::plus);
+    let mut text = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites {}>\n", totals.attributes());
     for suite in suites {
-        let (name, counts, seed) = (Escaped(&suite.name), suite.counts(), suite.seed);
-        let (skipped, counts) = (counts.skipped, counts.attributes());
-        let property = seed.map(|seed| format!("<property name=\"seed\" value=\"{seed}\"/>"));
-        let properties = format!("<properties>{}</properties>", property.unwrap_or_default());
-        writeln!(text, "<testsuite name=\"{name}\" {counts} skipped=\"{skipped}\">\n{properties}")
-            .expect("writing to a String cannot fail");
-        for case in &suite.cases {
-            write_case(&mut text, &name, case);
-        }
-        if !suite.output.is_empty() {
-            let output = truncate_chars(&suite.output.join("\n"), MAX_TEXT);
-            writeln!(text, "<system-out>{}</system-out>", Escaped(&output)).expect("writing to a String cannot fail");
-        }
-        text.push_str("</testsuite>\n");
+        write_suite(&mut text, suite).expect("writing to a String cannot fail");
     }
     text + "</testsuites>\n"
 }
 
-fn write_case(document: &mut String, class: &Escaped<'_>, Case { name, result }: &Case) {
-    let inner = |element: &str, FailureDetails { message, text }: &FailureDetails| {
-        let (message, text) = (truncate_chars(message, MAX_MESSAGE), truncate_chars(text, MAX_TEXT));
-        format!("<{element} message=\"{}\">{}</{element}>", Escaped(&message), Escaped(&text))
-    };
-    let inner = match result {
-        CaseResult::Passed => None,
-        CaseResult::Skipped(why) => Some(format!("<skipped message=\"{}\"/>", Escaped(why))),
-        CaseResult::Failed(reason) => Some(inner("failure", reason)),
-        CaseResult::Undecided(reason) => Some(inner("error", reason)),
-    };
-    let opened = format!("<testcase classname=\"{class}\" name=\"{}\"", Escaped(name));
-    match inner {
-        None => writeln!(document, "{opened}/>"),
-        Some(inner) => writeln!(document, "{opened}>{inner}</testcase>"),
+fn write_suite(document: &mut String, suite: &Suite) -> fmt::Result {
+    let name = Escaped(&suite.name);
+    let counts = suite.counts();
+    writeln!(document, "<testsuite name=\"{name}\" {} skipped=\"{}\">", counts.attributes(), counts.skipped)?;
+
+    write!(document, "<properties>")?;
+    if let Some(seed) = suite.seed {
+        write!(document, "<property name=\"seed\" value=\"{seed}\"/>")?;
     }
-    .expect("writing to a String cannot fail");
+    writeln!(document, "</properties>")?;
+
+    for case in &suite.cases {
+        write_case(document, name, case)?;
+    }
+    if !suite.output.is_empty() {
+        let output = truncate_chars(&suite.output.join("\n"), MAX_TEXT);
+        writeln!(document, "<system-out>{}</system-out>", Escaped(&output))?;
+    }
+    writeln!(document, "</testsuite>")
+}
+
+fn write_case(document: &mut String, class: Escaped<'_>, case: &Case) -> fmt::Result {
+    let attributes = format!("classname=\"{class}\" name=\"{}\"", Escaped(&case.name));
+    let child = match &case.result {
+        CaseResult::Passed => return writeln!(document, "<testcase {attributes}/>"),
+        CaseResult::Skipped(why) => format!("<skipped message=\"{}\"/>", Escaped(why)),
+        CaseResult::Failed(details) => details_element("failure", details),
+        CaseResult::Undecided(details) => details_element("error", details),
+    };
+    writeln!(document, "<testcase {attributes}>{child}</testcase>")
+}
+
+fn details_element(tag: &str, details: &FailureDetails) -> String {
+    let message = truncate_chars(&details.message, MAX_MESSAGE);
+    let text = truncate_chars(&details.text, MAX_TEXT);
+    format!("<{tag} message=\"{}\">{}</{tag}>", Escaped(&message), Escaped(&text))
 }
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_simulator::judge::{Check, CheckOutcome, Standard};
+    use gossip_gloomers_simulator::judge::{Check, Standard};
     use gossip_gloomers_simulator::workload::WorkloadKind;
 
     use super::*;
@@ -308,6 +328,24 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;See report.html.&#10;n
         ("system-out", &[], &[], &[]),
     ];
 
+    /// Panics unless `attributes`, a text such as `a="1" b="2"`, suits the element `name`.
+    fn check_attributes(name: &str, attributes: &str) {
+        let (_, _, required, optional) = ELEMENTS.iter().find(|(element, ..)| *element == name).expect("known");
+        let mut present = Vec::new();
+        let mut parts = attributes.split_terminator('"');
+        while let Some(assignment) = parts.next() {
+            let attribute = assignment.trim().trim_end_matches('=');
+            let value = parts.next().expect("an attribute has a value");
+            assert!(required.contains(&attribute) || optional.contains(&attribute), "{name} has {attribute}");
+            let is_time = value.split_once('.').is_some_and(|(_, fraction)| fraction.len() <= 3);
+            assert!(attribute != "time" || is_time, "{value} is not a valid time");
+            present.push(attribute);
+        }
+        for needed in *required {
+            assert!(present.contains(needed), "{name} has no {needed}");
+        }
+    }
+
     /// Panics unless the document is well-formed and conforms to [`ELEMENTS`].
     fn check_schema(document: &str) {
         let is_legal = |c: char| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..);
@@ -322,23 +360,15 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;See report.html.&#10;n
                 continue;
             }
             let (name, attributes) = tag.trim_end_matches('/').split_once(' ').unwrap_or((tag, ""));
-            let parent = open.last().map(|parent| ELEMENTS.iter().find(|row| row.0 == *parent).expect("known").1);
-            assert!(
-                parent.map_or(name == "testsuites", |may_contain| may_contain.contains(&name)),
-                "{name} in {open:?}"
-            );
-            let (_, _, required, optional) = ELEMENTS.iter().find(|row| row.0 == name).expect("known");
-            let attributes: Vec<_> = attributes.split_terminator('"').collect();
-            let attributes: Vec<_> =
-                attributes.chunks(2).map(|pair| (pair[0].trim().trim_end_matches('='), pair[1])).collect();
-            for (attribute, value) in &attributes {
-                assert!(required.contains(attribute) || optional.contains(attribute), "{name} has {attribute}");
-                let is_time = value.split_once('.').is_some_and(|(_, fraction)| fraction.len() <= 3);
-                assert!(*attribute != "time" || is_time, "{value} is not a valid time");
-            }
-            for needed in *required {
-                assert!(attributes.iter().any(|(attribute, _)| attribute == needed), "{name} has no {needed}");
-            }
+            let allowed_here = match open.last() {
+                Some(parent) => {
+                    let (_, children, ..) = ELEMENTS.iter().find(|(element, ..)| element == parent).expect("known");
+                    *children
+                }
+                None => &["testsuites"],
+            };
+            assert!(allowed_here.contains(&name), "{name} in {open:?}");
+            check_attributes(name, attributes);
             if !tag.ends_with('/') {
                 open.push(name);
             }

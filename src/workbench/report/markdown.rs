@@ -26,6 +26,8 @@ const MAX_LINE: usize = 400;
 const MAX_CODE_LINE: usize = 4_000;
 /// The maximum number of explanation lines. Several nodes may have crashed, each with a long stack trace.
 const MAX_LINES: usize = 60;
+/// The number of lines that are kept at the end of a long explanation, where the command and its introduction are.
+const LAST_LINES: usize = 2;
 
 const INFALLIBLE: &str = "writing to a String cannot fail";
 
@@ -50,56 +52,65 @@ impl RunSummary<'_> {
 
     /// Like [`Self::write`], but the summary takes the place of `draft`, and is stored there.
     pub(super) fn replace(&self, file: Option<&Path>, draft: &mut String) -> Option<String> {
-        let error = entries::put(file?, draft, |size| fitting(&self.text(), size).to_owned()).err()?;
-        Some(format!("cannot write {}: {error}", file?.display()))
+        let file = file?;
+        let error = entries::put(file, draft, |size| fitting(&self.text(), size).to_owned()).err()?;
+        Some(format!("cannot write {}: {error}", file.display()))
     }
 
     fn text(&self) -> String {
         let Self { config, assessment, broken, explained } = *self;
-        let (workload, nodes, seed) = (config.workload.name(), config.nodes.len(), config.seed);
-        let nodes = counted(nodes, "node");
-        section(&format!("{workload}, {nodes}, seed {seed}"), assessment, broken, explained)
+        let nodes = counted(config.nodes.len(), "node");
+        let title = format!("{}, {nodes}, seed {}", config.workload.name(), config.seed);
+        section(&title, assessment, broken, explained)
     }
 }
 
 /// Appends a section to `file`, if given. Returns an error message on failure.
 pub fn write(file: Option<&Path>, section: impl FnOnce() -> String) -> Option<String> {
-    let error = append(file?, &section()).err()?;
-    Some(format!("cannot write {}: {error}", file?.display()))
+    let file = file?;
+    let error = append(file, &section()).err()?;
+    Some(format!("cannot write {}: {error}", file.display()))
 }
 
 /// Formats the verdict on a history. `title` is Markdown, and the other arguments are those of a [`RunSummary`].
 pub fn section(title: &str, assessment: Option<&Assessment>, broken: Option<&str>, explained: &[String]) -> String {
-    let failed = assessment.iter().flat_map(|assessment| assessment.not_passed().chain(&assessment.strict_findings));
     let verdict = assessment.map_or("no verdict", |it| it.conclusion().word);
-    let mark = match assessment.filter(|assessment| assessment.verdict == Verdict::True) {
+    let mark = match assessment {
+        None | Some(Assessment { verdict: Verdict::False | Verdict::Unknown, .. }) => "❌",
         Some(assessment) if assessment.is_valid() => "✅",
         Some(_) => "⚠️",
-        None => "❌",
     };
     let mut text = format!("### {mark} {title}: {verdict}\n\n");
+
     if let Some(why) = broken {
         writeln!(text, "{}\n", escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
     }
     if let Some(assessment) = assessment {
         text.push_str(&table(&assessment.results));
-    }
-    for outcome in failed {
-        let (check, why) = (outcome.check, &outcome.reason());
-        writeln!(text, "- **{}**: {}", check.name(), escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
+        for outcome in assessment.not_passed().chain(&assessment.strict_findings) {
+            let reason = escape(&truncate_chars(&outcome.reason(), MAX_LINE));
+            writeln!(text, "- **{}**: {reason}", outcome.check.name()).expect(INFALLIBLE);
+        }
     }
     if !explained.is_empty() {
         text.push('\n');
-        let mut lines: Vec<_> = explained.iter().map(|line| truncate_chars(line, MAX_CODE_LINE)).collect();
-        if lines.len() > MAX_LINES {
-            // The last two lines are kept, because they may be the command that reproduces the failure.
-            let omitted = MAX_LINES - 3..lines.len() - 2;
-            lines.splice(omitted.clone(), [format!("… {} lines omitted", omitted.len())]);
-        }
-        text.push_str(&code("text", lines.join("\n").trim()));
+        text.push_str(&explanation_block(explained));
     }
     text.push('\n');
     text
+}
+
+/// Formats an explanation as a code block of at most [`MAX_LINES`] lines, which ends with the [`LAST_LINES`].
+fn explanation_block(explained: &[String]) -> String {
+    let mut lines: Vec<_> = explained.iter().map(|line| truncate_chars(line, MAX_CODE_LINE)).collect();
+    if lines.len() > MAX_LINES {
+        // The note about the omission takes one line.
+        let first_lines = MAX_LINES - LAST_LINES - 1;
+        let omitted = first_lines..lines.len() - LAST_LINES;
+        let note = format!("… {} lines omitted", omitted.len());
+        lines.splice(omitted, [note]);
+    }
+    code("text", lines.join("\n").trim())
 }
 
 /// Formats the measurements of a run as a table.
@@ -112,7 +123,12 @@ fn table(results: &Results) -> String {
         ("median stable latency (ms)", median_ms),
         ("max stable latency (ms)", max_ms),
     ];
-    columns.extend(measured.into_iter().filter_map(|(name, number)| Some((name, number?.to_string()))));
+    for (name, number) in measured {
+        if let Some(number) = number {
+            columns.push((name, number.to_string()));
+        }
+    }
+
     let (names, cells): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
     format!("| {} |\n|{}\n| {} |\n\n", names.join(" | "), "--:|".repeat(names.len()), cells.join(" | "))
 }
@@ -126,7 +142,7 @@ pub fn append(path: &Path, section: &str) -> io::Result<()> {
 /// Returns the part of a section that fits into a summary file of `size` bytes.
 fn fitting(section: &str, size: u64) -> &str {
     let size_after = |text: &str| size + text.len() as u64;
-    let heading = section.find("\n\n").map_or(section, |end| &section[..end + 2]);
+    let heading = section.split_inclusive("\n\n").next().unwrap_or_default();
     if size_after(section) <= MAX_DETAILED {
         section
     } else if size_after(heading) <= MAX_SUMMARY {
@@ -141,22 +157,37 @@ pub fn escape(text: &str) -> String {
     let text = text.replace(['\n', '\r'], " ");
     // Leading whitespace would start a code block.
     let text = one_line(text.trim_start());
+
     let mut escaped = String::new();
-    let first_word = text.split([' ', '\t']).next().unwrap_or_default();
-    let digits = first_word.len() - first_word.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    for (at, c) in text.char_indices() {
-        let is_list_marker = at > 0 && at == digits && at + 1 == first_word.len();
-        let is_markup = match c {
-            '\\' | '`' | '*' | '_' | '[' | ']' | '<' | '>' | '|' | '~' | '#' | '&' | '$' => true,
-            '-' | '+' | '=' => at == 0,
-            ')' => is_list_marker,
-            '.' => is_list_marker || text[..at].ends_with("www"),
-            ':' => at == 0 || text[at..].starts_with("://"),
-            _ => false,
-        };
-        escaped.extend(is_markup.then_some('\\').into_iter().chain([c]));
+    for (position, character) in text.char_indices() {
+        let before = &text[..position];
+        let after = &text[position + character.len_utf8()..];
+        if is_markup(before, character, after) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
     }
     escaped
+}
+
+/// Returns whether Markdown may interpret `character`, given the text `before` and `after` it on its line.
+fn is_markup(before: &str, character: char, after: &str) -> bool {
+    match character {
+        '\\' | '`' | '*' | '_' | '[' | ']' | '<' | '>' | '|' | '~' | '#' | '&' | '$' => true,
+        // At the start of a line, these begin a list, underline a heading or align a table column.
+        '-' | '+' | '=' | ':' if before.is_empty() => true,
+        '.' | ')' if is_list_number(before, after) => true,
+        // `www.` and `://` start automatic links.
+        '.' => before.ends_with("www"),
+        ':' => after.starts_with("//"),
+        _ => false,
+    }
+}
+
+/// Returns whether a `.` or `)` between these parts of a line would number a list item, as in `12. a`.
+fn is_list_number(before: &str, after: &str) -> bool {
+    let ends_word = after.is_empty() || after.starts_with([' ', '\t']);
+    ends_word && !before.is_empty() && before.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Formats a code block whose fence is longer than any run of backticks in `text`.
@@ -169,7 +200,9 @@ pub fn code(language: &str, text: &str) -> String {
 /// Formats inline code for a table cell, where an unescaped `|` would end the cell even between backticks.
 pub fn code_in_cell(text: &str) -> String {
     let backticks = longest_backtick_run(text);
-    let (fence, space) = ("`".repeat(backticks + 1), if backticks > 0 { " " } else { "" });
+    let fence = "`".repeat(backticks + 1);
+    // A space keeps a backtick at either end of the text apart from the fence.
+    let space = if backticks > 0 { " " } else { "" };
     format!("{fence}{space}{}{space}{fence}", one_line(text).replace('|', "\\|"))
 }
 
@@ -219,6 +252,13 @@ mod tests {
         ] {
             assert_eq!(escape(text), escaped);
         }
+    }
+
+    #[test]
+    fn a_long_explanation_keeps_its_first_and_last_lines() {
+        let lines: Vec<_> = (1..=100).map(|number| number.to_string()).collect();
+        let block = explanation_block(&lines);
+        assert!(block.ends_with("\n57\n… 41 lines omitted\n99\n100\n```\n"), "{block}");
     }
 
     #[test]

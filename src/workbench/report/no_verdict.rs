@@ -26,15 +26,20 @@ pub fn report_broken(
     let suite = Suite::of_run(config, None, None, Some(why), details);
     let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
     let json = error_to_edn(why, signature, None, None, None).to_json();
-    let written = [
+
+    let write_errors = [
         json_lines::append(report.json_file.as_deref(), || json.clone()),
         junit::write(&[suite], report.junit.as_deref()),
         markdown.write(report.markdown.as_deref()),
     ];
-    for error in written.into_iter().flatten() {
+    for error in write_errors.into_iter().flatten() {
         terminal::print_stderr_line(Screen::Redirected.wrap(&error, 2));
     }
-    if report.json { writeln!(out, "{json}") } else { Ok(()) }
+
+    if report.json {
+        writeln!(out, "{json}")?;
+    }
+    Ok(())
 }
 
 /// Returns the JSON document for a history that cannot be checked.
@@ -50,17 +55,21 @@ pub(super) fn error_to_edn(
     assertions: Option<AssertionsReport>,
     facts: Option<FactsReport>,
 ) -> Value {
-    let extension = signature.map(|signature| {
-        let cause = cause.map(|cause| ("cause", cause));
-        ("gloomers", Value::record(cause.into_iter().chain([("signature", signature.to_edn())])))
-    });
-    let assertions = assertions.map(|report| (Check::Assertions.name(), report.to_edn()));
-    let facts = facts.map(|report| (Check::Facts.name(), report.to_edn()));
-    Value::record(
-        [("valid?", Value::Nil), ("error", Value::str(why))]
-            .into_iter()
-            .chain(assertions)
-            .chain(facts)
-            .chain(extension),
-    )
+    let mut entries = vec![("valid?", Value::Nil), ("error", Value::str(why))];
+    if let Some(assertions) = assertions {
+        entries.push((Check::Assertions.name(), assertions.to_edn()));
+    }
+    if let Some(facts) = facts {
+        entries.push((Check::Facts.name(), facts.to_edn()));
+    }
+
+    if let Some(signature) = signature {
+        let mut extension = Vec::new();
+        if let Some(cause) = cause {
+            extension.push(("cause", cause));
+        }
+        extension.push(("signature", signature.to_edn()));
+        entries.push(("gloomers", Value::record(extension)));
+    }
+    Value::record(entries)
 }

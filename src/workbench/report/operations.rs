@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{History, OpKind, Process};
+use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
 
 /// The maximum number of operations to draw without sampling. In a larger run, the first [`ALWAYS_DRAWN`] are drawn,
 /// followed by one operation for each combination of name, outcome and cell of a time-latency grid. Quantiles and rates
@@ -68,23 +68,30 @@ pub(super) struct Windows<T> {
 }
 
 impl<'a> Operations<'a> {
+    /// Collects the clients' operations. An operation that never completed is indeterminate, and lasts until the end of
+    /// the history.
     pub(super) fn of(history: &'a History) -> Self {
-        let end_us = history.ops().last().map_or(0, |op| op.time / 1000);
-        let mut names: Vec<&str> = Vec::new();
+        let end_us = history.ops().last().map_or(0, time_us);
+        let mut names = Vec::new();
         let mut points = Vec::with_capacity(history.ops().len() / 2);
-        for (begun, ended) in history.pairs() {
-            let name = names.iter().position(|name| *name == begun.f).unwrap_or_else(|| {
-                names.push(&begun.f);
-                names.len() - 1
-            });
-            let kind = ended.map_or(OpKind::Info, |op| op.kind);
+        for (invocation, completion) in history.pairs() {
+            let name = intern(&mut names, &invocation.f);
+            let kind = completion.map_or(OpKind::Info, |op| op.kind);
             let outcome = OUTCOMES.iter().position(|outcome| *outcome == kind).expect("a completion has an outcome");
-            let Process::Client(process) = begun.process else { continue };
-            let start_us = begun.time / 1000;
-            let took_us = ended.map_or(end_us, |op| op.time / 1000) - start_us;
-            let (value, error) = ended.map_or((&begun.value, None), |op| (&op.value, op.error.as_ref()));
-            let (begun, ended) = (begun.index, ended.map(|op| op.index));
-            points.push(Point { name, outcome, start_us, took_us, begun, ended, process, value, error });
+            let Process::Client(process) = invocation.process else { continue };
+
+            let start_us = time_us(invocation);
+            points.push(Point {
+                name,
+                outcome,
+                start_us,
+                took_us: completion.map_or(end_us, time_us) - start_us,
+                begun: invocation.index,
+                ended: completion.map(|op| op.index),
+                process,
+                value: &completion.unwrap_or(invocation).value,
+                error: completion.and_then(|op| op.error.as_ref()),
+            });
         }
         Self { names, points, end_us }
     }
@@ -94,26 +101,28 @@ impl<'a> Operations<'a> {
         if self.points.len() <= MAX_DRAWN {
             return self.points.iter().collect();
         }
-        let mut taken = HashSet::new();
-        let column = |point: &Point<'_>| point.start_us.saturating_mul(COLUMNS) / self.end_us.max(1);
-        let cell = |point: &Point<'_>| (point.name, point.outcome, column(point), row(point.took_us));
-        let (first, rest) = self.points.split_at(ALWAYS_DRAWN);
-        first.iter().chain(rest.iter().filter(|point| taken.insert(cell(point)))).collect()
+
+        let (always_drawn, sampled) = self.points.split_at(ALWAYS_DRAWN);
+        let mut drawn: Vec<_> = always_drawn.iter().collect();
+        let mut occupied_cells = HashSet::new();
+        for point in sampled {
+            let column = point.start_us.saturating_mul(COLUMNS) / self.end_us.max(1);
+            let cell = (point.name, point.outcome, column, row(point.took_us));
+            if occupied_cells.insert(cell) {
+                drawn.push(point);
+            }
+        }
+        drawn
     }
 
     /// Returns the latency [`QUANTILES`] of the operations invoked in each window, or `None` for an empty window.
     pub(super) fn quantiles(&self) -> Windows<Option<[i64; QUANTILES.len()]>> {
         let window_us = self.window_us();
-        let mut values = vec![Vec::new(); self.windows()];
+        let mut latencies = vec![Vec::new(); self.windows()];
         for point in &self.points {
-            values[index(point.start_us / window_us)].push(point.took_us);
+            latencies[index(point.start_us / window_us)].push(point.took_us);
         }
-        let of = |mut took: Vec<i64>| {
-            took.sort_unstable();
-            let last = took.len().checked_sub(1)?;
-            Some(QUANTILES.map(|quantile| took[last.min(quantile_index(took.len(), quantile))]))
-        };
-        Windows { window_us, values: values.into_iter().map(of).collect() }
+        Windows { window_us, values: latencies.into_iter().map(latency_quantiles).collect() }
     }
 
     /// Returns the completions per second in each window, by name and outcome.
@@ -121,20 +130,43 @@ impl<'a> Operations<'a> {
         let window_us = self.window_us();
         let mut values = vec![vec![[0.0; OUTCOMES.len()]; self.names.len()]; self.windows()];
         for point in &self.points {
-            let window = index((point.start_us + point.took_us) / window_us).min(values.len() - 1);
+            let completed_us = point.start_us + point.took_us;
+            let window = index(completed_us / window_us).min(values.len() - 1);
             values[window][point.name][point.outcome] += 1.0 / seconds(window_us);
         }
         Windows { window_us, values }
     }
 
+    /// Returns the length of a window: a round one if possible; see [`MAX_WINDOWS`].
     fn window_us(&self) -> i64 {
-        let fits = |length_ms: &i64| self.end_us / (length_ms * 1000) < MAX_WINDOWS;
-        WINDOW_LENGTHS_MS.into_iter().find(fits).unwrap_or(self.end_us / MAX_WINDOWS / 1000 + 1) * 1000
+        let min_length_ms = self.end_us / MAX_WINDOWS / 1000 + 1;
+        let round_length_ms = WINDOW_LENGTHS_MS.into_iter().find(|length_ms| *length_ms >= min_length_ms);
+        round_length_ms.unwrap_or(min_length_ms) * 1000
     }
 
     fn windows(&self) -> usize {
         index(self.end_us / self.window_us()) + 1
     }
+}
+
+const fn time_us(op: &Op) -> i64 {
+    op.time / 1000
+}
+
+/// Returns the index of `name` in `names`, to which it is appended if it is new.
+fn intern<'a>(names: &mut Vec<&'a str>, name: &'a str) -> usize {
+    if let Some(index) = names.iter().position(|known| *known == name) {
+        return index;
+    }
+    names.push(name);
+    names.len() - 1
+}
+
+/// Returns the [`QUANTILES`] of the latencies, unless there are no latencies.
+fn latency_quantiles(mut latencies: Vec<i64>) -> Option<[i64; QUANTILES.len()]> {
+    latencies.sort_unstable();
+    let last_index = latencies.len().checked_sub(1)?;
+    Some(QUANTILES.map(|quantile| latencies[quantile_index(latencies.len(), quantile).min(last_index)]))
 }
 
 /// Returns the grid row for a latency. The latency axis is logarithmic.

@@ -15,20 +15,21 @@ use std::io::{self, Write};
 use gossip_gloomers_checker::check::set_full;
 use gossip_gloomers_checker::edn::{Value, abridged};
 use gossip_gloomers_checker::quote::truncate_chars;
-use gossip_gloomers_diagnosis::explain::words::counted;
+use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_diagnosis::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan, Topic};
 use gossip_gloomers_diagnosis::trace::OpMessages;
 use gossip_gloomers_simulator::judge::Assessment;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::nemesis::{Fault, FaultSpan, HistoryPoint};
+use gossip_gloomers_simulator::nemesis::{Fault, HistoryPoint};
 use gossip_gloomers_simulator::network::{CrashRecord, DeliveryMode, Endpoint, Journal, Shape, Stderr};
+use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::services::Services;
 use messages::MessageColumns;
 use opening::{Opening, verbatim_texts};
 use serde::Serialize;
 
-use super::Run;
-use super::operations::{OUTCOMES, Operations, QUANTILES, Windows};
+use super::operations::{OUTCOMES, Operations, Point, QUANTILES, Windows};
+use super::{Run, plan_unit};
 use crate::report::challenges::Challenge;
 
 /// The maximum number of characters shown for an operation's value.
@@ -110,7 +111,7 @@ struct Page<'a> {
     op_messages: &'a BTreeMap<u64, OpMessages>,
     quantiles: Quantiles,
     rates: Windows<Vec<[f64; OUTCOMES.len()]>>,
-    faults: Vec<(&'static str, String, i64, i64)>,
+    faults: Vec<FaultBand>,
     cuts: Vec<NamedPartition<'a>>,
     outages: Vec<Outage>,
     /// The stable latency of each set element. `stale_values` holds the elements in the same order.
@@ -123,6 +124,9 @@ struct Page<'a> {
     /// The ID and thread of each client that performs operations.
     threads: &'a [(usize, usize)],
 }
+
+/// The name, target, start and end of a fault, which the page's scripts read as an array. Times are in microseconds.
+type FaultBand = (&'static str, String, i64, i64);
 
 /// A partition with its display name.
 #[derive(Serialize)]
@@ -176,15 +180,18 @@ struct NodeStderr<'a> {
 
 /// Collects the stderr output of all nodes.
 fn node_stderr(journal: &Journal) -> Vec<NodeStderr<'_>> {
-    let all = journal.stderr().iter().map(|(node, Stderr { text, times, left, .. })| {
-        let mut last = 0;
-        let after_us = times.iter().map(|at| {
-            let us = journal.us(*at);
-            us - std::mem::replace(&mut last, us)
-        });
-        NodeStderr { node, after_us: after_us.collect(), text, left: *left }
-    });
-    all.collect()
+    let mut outputs = Vec::new();
+    for (node, Stderr { text, times, left, .. }) in journal.stderr() {
+        let mut after_us = Vec::with_capacity(times.len());
+        let mut previous_us = 0;
+        for time in times {
+            let time_us = journal.us(*time);
+            after_us.push(time_us - previous_us);
+            previous_us = time_us;
+        }
+        outputs.push(NodeStderr { node, after_us, text, left: *left });
+    }
+    outputs
 }
 
 /// The compressed parts of the page. Compression is the slow part of writing the page, so it is a separate step that
@@ -216,89 +223,120 @@ pub(super) fn write(
     compressed: &CompressedParts,
     files: &[String],
     minimal: Option<&str>,
-    mut file: impl Write,
+    file: impl Write,
 ) -> io::Result<()> {
-    let Run { outcome, assessment, config, remarks, findings, op_messages, next_step } = *run;
-    let operations = Operations::of(outcome.recorded_history());
-    let lanes = lanes(run);
-    let faults_by_node = Faults::of(outcome.recorded_history());
-    let last_us = outcome.recorded_history().ops().last().map_or(0, |op| op.time / 1000);
-    let band = |(fault, spans): (Fault, &[FaultSpan])| {
-        let to_us = spans.iter().map(|span| span.over().map_or(last_us, HistoryPoint::us)).fold(0, i64::max);
-        (fault.name(), spans[0].target.clone(), spans[0].start.us(), to_us)
-    };
-    let (staleness_ms, stale_values) = staleness(run);
-    let unit = if config.guarantees().obeys_generator { "operation" } else { "turn" };
-    let routine = routine_exceptions(run);
-    let page = Page {
-        workload: config.workload.name(),
-        verdict: assessment.map_or("none", |it| it.conclusion().word),
-        remarks,
-        explanations: findings.for_page(),
-        opening: Opening::of(findings).filter(|opening| !routine.contains(&opening.index)),
-        verbatim: verbatim_texts(findings, &outcome.journal),
-        causes: findings.groups(),
-        routine,
-        unexplained: findings.omitted,
-        next_step: next_step.map(|step| [step.introduction.as_str(), step.command.as_str()]),
-        files,
-        setting: setting(run),
-        planned: config.scenario.plan().map(|_| counted(config.scenario.operations(), unit)),
-        results: assessment.map(|assessment| abridged(&assessment.to_edn())),
-        challenges: Challenge::efficiency().map(|challenge| (challenge.name, challenge.limits)).collect(),
-        challenged: Challenge::measures(config),
-        end_us: operations.end_us,
-        main_us: main_us(run),
-        clients: config.concurrency,
-        nodes: config.nodes.len(),
-        operations: drawn(&operations),
-        op_messages,
-        quantiles: Quantiles { levels: QUANTILES, windows: operations.quantiles() },
-        rates: operations.rates(),
-        faults: faults_by_node.spans.injections().map(band).collect(),
-        cuts: faults_by_node.partitions.iter().map(|cut| NamedPartition { name: cut.name(), cut }).collect(),
-        outages: faults_by_node.outages.iter().cloned().chain(deaths(&outcome.journal)).collect(),
-        staleness_ms,
-        stale_values,
-        links: links(&outcome.journal, &lanes),
-        threads: outcome.journal.threads(),
-        lanes: lanes.into_iter().map(|(_, name)| name).collect(),
-    };
-    let data = serde_json::to_string(&page)?;
-    let (head, rest) = TEMPLATE.split_once("/*style*/").expect("the template has a placeholder for the style");
-    let (body, rest) = rest.split_once("/*data*/").expect("the template has a placeholder for the data");
-    let (between, rest) = rest.split_once("/*messages*/").expect("the template has a placeholder for the messages");
-    let (before_bodies, rest) = rest.split_once("/*bodies*/").expect("the template has a placeholder for the bodies");
-    let (before_lists, rest) = rest.split_once("/*lists*/").expect("the template has a placeholder for the lists");
-    let (before_stderr, rest) = rest.split_once("/*stderr*/").expect("the template has a placeholder for stderr");
-    let (before_minimal, rest) = rest.split_once("/*minimal*/").expect("the template has a placeholder for a run");
-    let (end, tail) = rest.split_once("/*script*/").expect("the template has a placeholder for the script");
-    for part in [head, STYLE, body] {
-        file.write_all(part.as_bytes())?;
-    }
+    let history = run.outcome.recorded_history();
+    let operations = Operations::of(history);
+    let faults = Faults::of(history);
+    let data = serde_json::to_string(&Page::new(run, &operations, &faults, files))?;
+
+    let mut template = TemplateWriter { unwritten: TEMPLATE, file };
+    template.fill("/*style*/", &[STYLE])?;
     // Inside a script element, only `<` can start markup. In JSON, `<` occurs only in strings, where it can be escaped.
-    for (index, part) in data.split('<').enumerate() {
-        if index > 0 {
-            file.write_all(b"\\u003c")?;
+    template.fill("/*data*/", &[&data.replace('<', "\\u003c")])?;
+    template.fill("/*messages*/", &[&compressed.messages])?;
+    template.fill("/*bodies*/", &[&compressed.bodies])?;
+    template.fill("/*lists*/", &[&compressed.lists])?;
+    template.fill("/*stderr*/", &[&compressed.stderr])?;
+    template.fill("/*minimal*/", &[minimal.and_then(data_elements).unwrap_or_default()])?;
+    template.fill("/*script*/", &SCRIPTS)?;
+    template.finish()
+}
+
+/// Copies a template to a file. The placeholders must be filled in the order in which they occur.
+struct TemplateWriter<W> {
+    unwritten: &'static str,
+    file: W,
+}
+
+impl<W: Write> TemplateWriter<W> {
+    /// Writes the template up to `placeholder`, and `texts` in its place.
+    fn fill(&mut self, placeholder: &str, texts: &[&str]) -> io::Result<()> {
+        let (before, after) = self.unwritten.split_once(placeholder).expect("the template has the placeholder");
+        self.unwritten = after;
+        self.file.write_all(before.as_bytes())?;
+        for text in texts {
+            self.file.write_all(text.as_bytes())?;
         }
-        file.write_all(part.as_bytes())?;
+        Ok(())
     }
-    let CompressedParts { messages, bodies, lists, stderr } = compressed;
-    let parts = [messages, bodies, lists, stderr, minimal.and_then(data_elements).unwrap_or_default()];
-    for (before, part) in [between, before_bodies, before_lists, before_stderr, before_minimal].into_iter().zip(parts) {
-        file.write_all(before.as_bytes())?;
-        file.write_all(part.as_bytes())?;
+
+    fn finish(mut self) -> io::Result<()> {
+        self.file.write_all(self.unwritten.as_bytes())
     }
-    file.write_all(end.as_bytes())?;
-    for script in SCRIPTS {
-        file.write_all(script.as_bytes())?;
+}
+
+impl<'a> Page<'a> {
+    /// Collects the data that the page's scripts read. `operations` and `faults` come from the history of `run`.
+    fn new(run: &Run<'a>, operations: &'a Operations<'a>, faults: &'a Faults, files: &'a [String]) -> Self {
+        let Run { outcome, assessment, config, remarks, findings, op_messages, next_step } = *run;
+        let lanes = lanes(run);
+        let (staleness_ms, stale_values) = staleness(run);
+        let routine = routine_exceptions(run);
+        // The page does not open with a routine exception.
+        let opening = Opening::of(findings).filter(|opening| !routine.contains(&opening.index));
+
+        Self {
+            workload: config.workload.name(),
+            verdict: assessment.map_or("none", |it| it.conclusion().word),
+            remarks,
+            explanations: findings.for_page(),
+            opening,
+            verbatim: verbatim_texts(findings, &outcome.journal),
+            causes: findings.groups(),
+            routine,
+            unexplained: findings.omitted,
+            next_step: next_step.map(|step| [step.introduction.as_str(), step.command.as_str()]),
+            files,
+            setting: setting(run),
+            planned: plan_size(config),
+            results: assessment.map(|assessment| abridged(&assessment.to_edn())),
+            challenges: Challenge::efficiency().map(|challenge| (challenge.name, challenge.limits)).collect(),
+            challenged: Challenge::measures(config),
+            end_us: operations.end_us,
+            main_us: main_us(run),
+            clients: config.concurrency,
+            nodes: config.nodes.len(),
+            operations: operation_columns(operations),
+            op_messages,
+            quantiles: Quantiles { levels: QUANTILES, windows: operations.quantiles() },
+            rates: operations.rates(),
+            faults: fault_bands(faults, operations.end_us),
+            cuts: faults.partitions.iter().map(|cut| NamedPartition { name: cut.name(), cut }).collect(),
+            outages: faults.outages.iter().cloned().chain(deaths(&outcome.journal)).collect(),
+            staleness_ms,
+            stale_values,
+            links: links(&outcome.journal, &lanes),
+            threads: outcome.journal.threads(),
+            lanes: lanes.into_iter().map(|(_, name)| name).collect(),
+        }
     }
-    file.write_all(tail.as_bytes())
+}
+
+/// Returns a text such as "1 operation" if the test has a plan.
+fn plan_size(config: &TestConfig) -> Option<String> {
+    config.scenario.plan()?;
+    Some(counted(config.scenario.operations(), plan_unit(config)))
+}
+
+/// Returns a band for each injected fault. A fault that never ended lasts until `history_end_us`.
+fn fault_bands(faults: &Faults, history_end_us: i64) -> Vec<FaultBand> {
+    let mut bands = Vec::new();
+    for (fault, spans) in faults.spans.injections() {
+        // The spans of one injection start together, but may end separately.
+        let first = &spans[0];
+        let end_times_us = spans.iter().map(|span| span.over().map_or(history_end_us, HistoryPoint::us));
+        let end_us = end_times_us.fold(0, i64::max);
+        bands.push((fault.name(), first.target.clone(), first.start.us(), end_us));
+    }
+    bands
 }
 
 /// Returns the elements of a page that hold the data of its own run.
 fn data_elements(page: &str) -> Option<&str> {
-    page.get(page.find(r#"<script type="application/json" id="data">"#)?..page.find(r#"<template id="minimal-run">"#)?)
+    let start = page.find(r#"<script type="application/json" id="data">"#)?;
+    let end = page.find(r#"<template id="minimal-run">"#)?;
+    page.get(start..end)
 }
 
 /// Returns the indices of the exceptions that had no visible effect, if the run is valid or has another finding.
@@ -306,12 +344,15 @@ fn data_elements(page: &str) -> Option<&str> {
 /// Servers log exceptions whenever a peer is unreachable. In a Maelstrom node that failed its test, an exception stays
 /// a finding, because it may have ended the thread that gossips.
 fn routine_exceptions(run: &Run<'_>) -> Vec<usize> {
-    let all = &run.findings.explanations;
+    let explanations = &run.findings.explanations;
     let is_valid = run.assessment.is_some_and(Assessment::is_valid);
     let has_servers = !run.config.guarantees().speaks_maelstrom || !run.outcome.journal.transfers().is_empty();
-    let has_other_finding = all.iter().any(|it| it.topic != Topic::Exception && !it.topic.is_cause());
-    let are_routine = is_valid || has_servers && has_other_finding;
-    (0..all.len()).filter(|index| are_routine && all[*index].topic == Topic::Exception).collect()
+    let has_other_finding = explanations.iter().any(|it| it.topic != Topic::Exception && !it.topic.is_cause());
+    let are_routine = is_valid || (has_servers && has_other_finding);
+    if !are_routine {
+        return Vec::new();
+    }
+    (0..explanations.len()).filter(|index| explanations[*index].topic == Topic::Exception).collect()
 }
 
 /// Returns an outage for each crashed node, so that the page draws it like a killed node.
@@ -319,7 +360,8 @@ fn deaths(journal: &Journal) -> impl Iterator<Item = Outage> {
     journal.crashes().iter().map(|CrashRecord { at, node, .. }| Outage::new(node, OutageKind::Killed, journal.us(*at)))
 }
 
-fn drawn<'a>(operations: &'a Operations<'a>) -> OperationColumns<'a> {
+/// Arranges the operations that the page draws in columns.
+fn operation_columns<'a>(operations: &'a Operations<'a>) -> OperationColumns<'a> {
     let points = operations.drawn();
     OperationColumns {
         total: operations.points.len(),
@@ -332,13 +374,14 @@ fn drawn<'a>(operations: &'a Operations<'a>) -> OperationColumns<'a> {
         start_us: points.iter().map(|point| point.start_us).collect(),
         took_us: points.iter().map(|point| point.took_us).collect(),
         process: points.iter().map(|point| point.process).collect(),
-        value: points
-            .iter()
-            .map(|point| match point.error {
-                Some(error) => format!("{} {}", brief(point.value), brief(error)),
-                None => brief(point.value),
-            })
-            .collect(),
+        value: points.iter().map(|point| value_and_error(point)).collect(),
+    }
+}
+
+fn value_and_error(point: &Point<'_>) -> String {
+    match point.error {
+        Some(error) => format!("{} {}", brief(point.value), brief(error)),
+        None => brief(point.value),
     }
 }
 
@@ -355,32 +398,46 @@ pub(super) fn brief(value: &Value) -> String {
 
 /// Returns the stable latencies of a set's elements, and the elements. Both are empty for other workloads.
 fn staleness(run: &Run<'_>) -> (Vec<i64>, Vec<String>) {
-    let all = set_full::stable_elements(&run.outcome.history);
-    let shown = all.len().min(MAX_LATENCIES);
-    let evenly = (0..shown).map(|index| &all[index * (all.len() - 1) / (shown - 1).max(1)]);
-    evenly.map(|element| (element.latency_ms, element.value.to_json())).unzip()
+    let elements = set_full::stable_elements(&run.outcome.history);
+    let sample_size = elements.len().min(MAX_LATENCIES);
+
+    // The sample is evenly spaced, and includes the first and the last element.
+    let last_index = elements.len().saturating_sub(1);
+    let intervals = sample_size.saturating_sub(1).max(1);
+    let sample = (0..sample_size).map(|step| &elements[step * last_index / intervals]);
+    sample.map(|element| (element.latency_ms, element.value.to_json())).unzip()
 }
 
 /// Returns the end of the main phase, after which faults are healed and the final reads happen.
 fn main_us(run: &Run<'_>) -> Option<i64> {
-    let lasted = run.outcome.extended.throughput.duration.as_nanos() / 1_000;
+    let lasted = run.outcome.extended.throughput.duration.as_micros();
     i64::try_from(lasted).ok().filter(|us| *us > 0)
 }
 
 /// Returns the lanes and their names: the clients, the nodes, and the services that were used.
 fn lanes<'a>(run: &Run<'a>) -> Vec<(Endpoint, &'a str)> {
     let nodes = &run.config.nodes;
-    let is_used = |lane: Endpoint| run.outcome.journal.links().any(|link| link.from == lane || link.to == lane);
-    let receivers = nodes.iter().map(String::as_str).chain(Services::NAMES).enumerate();
-    let receivers = receivers.filter(|(index, _)| *index < nodes.len() || is_used(Endpoint::Receiver(*index)));
-    std::iter::once((Endpoint::Clients, CLIENTS))
-        .chain(receivers.map(|(index, name)| (Endpoint::Receiver(index), name)))
-        .collect()
+    let journal = &run.outcome.journal;
+    let receiver_names = nodes.iter().map(String::as_str).chain(Services::NAMES);
+
+    let mut lanes = vec![(Endpoint::Clients, CLIENTS)];
+    for (index, name) in receiver_names.enumerate() {
+        let endpoint = Endpoint::Receiver(index);
+        let is_node = index < nodes.len();
+        if is_node || journal.links().any(|link| link.from == endpoint || link.to == endpoint) {
+            lanes.push((endpoint, name));
+        }
+    }
+    lanes
 }
 
+/// Counts the messages between each pair of lanes, and keeps the [`MAX_LINKS`] busiest pairs.
 fn links(journal: &Journal, lanes: &[(Endpoint, &str)]) -> Links {
-    let lanes: HashMap<Endpoint, usize> = lanes.iter().enumerate().map(|(lane, (end, _))| (*end, lane)).collect();
-    let mut cells: Vec<_> = journal.links().map(|link| (lanes[&link.from], lanes[&link.to], link.messages)).collect();
+    let lane_of: HashMap<Endpoint, usize> =
+        lanes.iter().enumerate().map(|(lane, (endpoint, _))| (*endpoint, lane)).collect();
+    let mut cells: Vec<_> =
+        journal.links().map(|link| (lane_of[&link.from], lane_of[&link.to], link.messages)).collect();
+
     let total = cells.len();
     if total > MAX_LINKS {
         cells.sort_unstable_by_key(|(from, to, count)| (std::cmp::Reverse(*count), *from, *to));
@@ -392,12 +449,6 @@ fn links(journal: &Journal, lanes: &[(Endpoint, &str)]) -> Links {
 /// Returns the configuration as name-value pairs. Rarely used options appear only if they differ from their defaults.
 fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
     let config = run.config;
-    let latency = match (config.latency.mean_ms, config.latency.shape) {
-        (0, _) => "none".to_owned(),
-        (mean, Shape::Constant) => format!("{mean} ms"),
-        (mean, Shape::Uniform) => format!("{mean} ms, uniform"),
-        (mean, Shape::Exponential) => format!("{mean} ms, exponential"),
-    };
     let mut setting = vec![("nodes", config.nodes.len().to_string()), ("clients", config.concurrency.to_string())];
     if config.scenario.plan().is_none() {
         setting.extend([
@@ -406,11 +457,19 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
             ("main phase", run.outcome.extended.throughput.describe()),
         ]);
     }
+
+    let latency = match (config.latency.mean_ms, config.latency.shape) {
+        (0, _) => "none".to_owned(),
+        (mean, Shape::Constant) => format!("{mean} ms"),
+        (mean, Shape::Uniform) => format!("{mean} ms, uniform"),
+        (mean, Shape::Exponential) => format!("{mean} ms, exponential"),
+    };
     setting.push(("latency", latency));
+
     if !config.nemesis.is_empty() {
         let faults: Vec<_> = config.nemesis.iter().copied().map(Fault::name).collect();
-        let every = config.nemesis_interval.as_secs_f64();
-        setting.push(("faults", format!("{}, every {every} s", faults.join(", "))));
+        let interval = config.nemesis_interval.as_secs_f64();
+        setting.push(("faults", format!("{}, every {interval} s", faults.join(", "))));
     }
     for (name, probability) in [("loss", config.loss), ("duplication", config.duplication), ("late", config.late)] {
         if probability > 0.0 {
@@ -423,6 +482,7 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
     if !config.arguments.is_empty() {
         setting.push(("node arguments", config.arguments.join(" ")));
     }
+
     let clock = if config.virtual_time { "virtual" } else { "real" };
     setting.extend([("time", clock.to_owned()), ("seed", config.seed.to_string())]);
     setting

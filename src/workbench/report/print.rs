@@ -13,6 +13,9 @@ use super::summary::Footer;
 /// The end of a report, from its finding on, must fit into the 24 rows of a small terminal, above the shell's prompt.
 const MAX_LAST_ROWS: usize = 23;
 
+/// The indentation of the continuation lines of a title.
+const TITLE_INDENT: usize = 4;
+
 /// Prints the full results map.
 pub fn print_results(out: &mut dyn Write, results: &Value) -> io::Result<()> {
     // Strings in the results may contain color codes, which a color terminal's own filter would let through.
@@ -36,6 +39,7 @@ pub fn print_ending(
         }
         return writeln!(out, "{}{folder}{page}\n{closing}", wrap_lines(screen, &lines));
     };
+
     print_lines(out, screen, context)?;
     if !folder.is_empty() {
         write!(out, "\n{folder}")?;
@@ -44,7 +48,14 @@ pub fn print_ending(
 
     let last_screen = screen.or_small_terminal();
     let last_lines = format!("{}{page}\n{closing}\n", wrap_lines(last_screen, next_step));
-    let ending = |finding: &Explanation| wrap_lines(last_screen, &paragraph(finding, usize::MAX)) + &last_lines;
+    print_finding(out, screen, finding, &last_lines)
+}
+
+/// Prints a finding, followed by `last_lines`. If they need more than [`MAX_LAST_ROWS`] together, the details of the
+/// finding come first, so that its gist stays on the screen.
+fn print_finding(out: &mut dyn Write, screen: Screen, finding: &Explanation, last_lines: &str) -> io::Result<()> {
+    let last_screen = screen.or_small_terminal();
+    let ending = |finding: &Explanation| wrap_lines(last_screen, &paragraph(finding, usize::MAX)) + last_lines;
     let fits = |finding: &Explanation| last_screen.rows(ending(finding).trim_start()) <= MAX_LAST_ROWS;
     if fits(finding) {
         return write!(out, "{}", ending(finding));
@@ -72,7 +83,7 @@ fn wrap_lines(screen: Screen, lines: &[ReportLine]) -> String {
 fn wrap_line(screen: Screen, line: &ReportLine) -> String {
     match line {
         ReportLine::Blank => String::new(),
-        ReportLine::Title(text) => screen.wrap(text, 4),
+        ReportLine::Title(text) => screen.wrap(text, TITLE_INDENT),
         ReportLine::Step(text) => wrap_step(screen, text),
         ReportLine::Command(text) | ReportLine::Row(text) => text.clone(),
     }
@@ -82,15 +93,16 @@ fn wrap_line(screen: Screen, line: &ReportLine) -> String {
 fn wrap_step(screen: Screen, step: &str) -> String {
     let indent = explain::text::INDENT;
     let wrapped = screen.wrap(step, indent);
-    match step.trim_start().split_once(SOURCE_SEPARATOR) {
-        Some((_, source)) if wrapped.contains('\n') => {
-            let (place, source) =
-                (&step[..step.len() - source.len()], format!("{:indent$}{SOURCE_SEPARATOR}{source}", ""));
-            let source = screen.wrap(&source, indent + SOURCE_SEPARATOR.len());
-            format!("{}\n{source}", screen.wrap(place.trim_end(), indent))
-        }
-        _ => wrapped,
+    let fits_on_one_line = !wrapped.contains('\n');
+    if fits_on_one_line {
+        return wrapped;
     }
+    let Some((_, source)) = step.trim_start().split_once(SOURCE_SEPARATOR) else { return wrapped };
+
+    let place = step.strip_suffix(source).expect("the source ends the step").trim_end();
+    let source_line = format!("{:indent$}{SOURCE_SEPARATOR}{source}", "");
+    let source_indent = indent + SOURCE_SEPARATOR.len();
+    format!("{}\n{}", screen.wrap(place, indent), screen.wrap(&source_line, source_indent))
 }
 
 #[cfg(test)]

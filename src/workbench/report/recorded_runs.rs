@@ -1,5 +1,6 @@
 //! Compares the judge with real Maelstrom, using histories and results that Jepsen recorded.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use gossip_gloomers_checker::check::linearizable::{self, KeyOutcome};
@@ -13,9 +14,9 @@ use gossip_gloomers_simulator::workload::{WorkloadKind, shape};
 use test_support::recordings::{Run, runs};
 
 fn options(run: &Run) -> CheckerOptions {
-    let total = run.option("--availability") == Some("total");
+    let is_total = run.option("--availability") == Some("total");
     CheckerOptions {
-        availability: total.then_some(Availability::Total),
+        availability: if is_total { Some(Availability::Total) } else { None },
         consistency_models: run.option("--consistency-models").map(str::to_owned).into_iter().collect(),
         ..CheckerOptions::default()
     }
@@ -59,28 +60,35 @@ fn the_start_of_a_recorded_history_fails_only_if_the_whole_history_does() {
     let mut settled = 0;
     for Recorded { run, history, .. } in &*RECORDED {
         for is_strict in [false, true] {
-            let verdict = |history: &History, is_partial| {
-                let options = CheckerOptions { is_partial, ..options(run) };
-                let rules = StoredRules { is_strict, ..StoredRules::default() };
-                judge_stored(kind(run), history, &options, None, &rules).assessment.verdict
-            };
-            let (mut length, mut has_failed) = (1, false);
-            while length < history.ops().len().min(2_000) {
-                let early = verdict(&history.ops()[..length].iter().cloned().collect(), true);
-                has_failed |= early == Verdict::False;
-                assert_eq!(
-                    early,
-                    if has_failed { Verdict::False } else { Verdict::Unknown },
-                    "{} {length}",
-                    run.name()
-                );
-                length += 1 + length / 4;
-            }
-            assert!(!has_failed || verdict(history, false) == Verdict::False, "{}", run.name());
-            settled += usize::from(has_failed);
+            let rules = StoredRules { is_strict, ..StoredRules::default() };
+            let early_verdicts = verdicts_of_prefixes(run, history, &rules);
+            // The verdict is unknown until a prefix fails. All longer prefixes then fail too.
+            let Some(first_decided) = early_verdicts.iter().position(|it| *it != Verdict::Unknown) else { continue };
+            let stays_failed = early_verdicts[first_decided..].iter().all(|it| *it == Verdict::False);
+            assert!(stays_failed, "{}: {early_verdicts:?}", run.name());
+
+            let whole = judge_stored(kind(run), history, &options(run), None, &rules);
+            assert_eq!(whole.assessment.verdict, Verdict::False, "{}", run.name());
+            settled += 1;
         }
     }
     assert!(settled >= 6, "only {settled} verdicts were settled early");
+}
+
+/// The bound on the number of entries in a prefix that is judged.
+const MAX_PREFIX: usize = 2_000;
+
+/// Judges prefixes of a history as partial histories. Each prefix is about a quarter longer than the previous one.
+fn verdicts_of_prefixes(run: &Run, history: &History, rules: &StoredRules) -> Vec<Verdict> {
+    let options = CheckerOptions { is_partial: true, ..options(run) };
+    let mut verdicts = Vec::new();
+    let mut length = 1;
+    while length < history.ops().len().min(MAX_PREFIX) {
+        let prefix: History = history.ops()[..length].iter().cloned().collect();
+        verdicts.push(judge_stored(kind(run), &prefix, &options, None, rules).assessment.verdict);
+        length += 1 + length / 4;
+    }
+    verdicts
 }
 
 /// No lin-kv recording is invalid, so this test derives invalid histories from those that Knossos accepted. Two
@@ -94,6 +102,7 @@ fn a_recorded_register_history_with_one_outdated_read_is_rejected_at_that_read()
             let mut ops = history.ops().to_vec();
             ops[position].value = outdated;
             let index = ops[position].index;
+
             let report = linearizable::check(&ops.into_iter().collect(), &Value::Nil, &SearchBudget::default());
             let violations = report.expect("well formed").keys.into_iter().filter_map(|key| {
                 if let KeyOutcome::Violation(violation) = key.outcome { Some(violation.op.index) } else { None }
@@ -111,25 +120,58 @@ const MAX_OUTDATED: usize = 10;
 /// Finds the reads during which the register's value was certain. Returns the position of each read, with an older
 /// value that differs from the value it returned.
 fn outdated_reads(history: &History) -> Vec<(usize, Value)> {
-    let ops = history.ops();
-    let key = |op: &Op| op.value.items().and_then(|mut pair| pair.next()).map(std::borrow::Cow::into_owned);
     let reads: Vec<_> = history.client_ops().filter(|(_, op)| op.f == "read" && op.kind == OpKind::Ok).collect();
-    let outdated = |&(end, read): &(usize, &Op)| {
-        let begin = history.partner(end)?;
-        let mut earlier = reads.iter().rev().filter(|(at, op)| *at < begin && key(op) == key(read));
-        let (previous, _) = earlier.next().filter(|(_, op)| op.value == read.value)?;
-        let since = u64::try_from(history.partner(*previous)?).ok()?;
-        let may_change = |(write, done): (&Op, Option<&Op>)| {
-            let is_over = done.is_some_and(|it| it.kind == OpKind::Fail || it.kind == OpKind::Ok && it.index < since);
-            write.f != "read" && key(write) == key(read) && write.index < ops[end].index && !is_over
-        };
-        let has_value = |op: &Op| op.value.items().is_some_and(|mut pair| pair.all(|part| !part.is_nil()));
-        let (_, old) = earlier.find(|(_, op)| op.value != read.value && has_value(op))?;
-        (has_value(read) && !history.pairs().any(may_change)).then(|| (end, old.value.clone()))
-    };
-    reads.iter().filter_map(outdated).collect()
+    let mut outdated = Vec::new();
+    for &(position, _) in &reads {
+        if let Some(value) = outdated_value(history, &reads, position) {
+            outdated.push((position, value));
+        }
+    }
+    outdated
 }
 
+/// Returns an older value that the read which completes at `position` cannot have returned. `reads` holds the
+/// completions of all successful reads, with their positions.
+fn outdated_value(history: &History, reads: &[(usize, &Op)], position: usize) -> Option<Value> {
+    let read = &history.ops()[position];
+    let invoked_at = history.partner(position)?;
+    let mut earlier_reads =
+        reads.iter().rev().filter(|(completed_at, op)| *completed_at < invoked_at && key_of(op) == key_of(read));
+
+    // The value is certain if the previous read returned it too, and no write overlaps the two reads.
+    let (previous_position, previous_read) = earlier_reads.next()?;
+    if previous_read.value != read.value || !has_value(read) {
+        return None;
+    }
+    let previous_start = u64::try_from(history.partner(*previous_position)?).ok()?;
+    if may_have_changed(history, previous_start, read) {
+        return None;
+    }
+
+    let (_, older_read) = earlier_reads.find(|(_, op)| op.value != read.value && has_value(op))?;
+    Some(older_read.value.clone())
+}
+
+/// Returns whether a write to the key of `read` may have taken effect between the index `since` and that read's end.
+fn may_have_changed(history: &History, since: u64, read: &Op) -> bool {
+    let mut writes = history.pairs().filter(|(op, _)| op.f != "read" && key_of(op) == key_of(read));
+    writes.any(|(invocation, completion)| {
+        let has_failed = completion.is_some_and(|it| it.kind == OpKind::Fail);
+        let has_succeeded_before = completion.is_some_and(|it| it.kind == OpKind::Ok && it.index < since);
+        invocation.index < read.index && !has_failed && !has_succeeded_before
+    })
+}
+
+/// Returns the key of a lin-kv operation, whose value is a pair of a key and a value.
+fn key_of(op: &Op) -> Option<Value> {
+    op.value.items()?.next().map(Cow::into_owned)
+}
+
+fn has_value(read: &Op) -> bool {
+    read.value.items().is_some_and(|mut pair| pair.all(|part| !part.is_nil()))
+}
+
+/// Reads the message counts from Maelstrom's results.
 fn counts(results: &Value) -> Counts {
     let traffic = |group: &str| {
         let count = |key: &str| {
@@ -141,8 +183,10 @@ fn counts(results: &Value) -> Counts {
     Counts { all: traffic("all"), clients: traffic("clients"), servers: traffic("servers") }
 }
 
+/// Asserts that two results are equal, apart from our `:gloomers` entries. Maps are compared key by key, so that a
+/// failure names the path to the difference.
 fn assert_same(ours: &Value, theirs: &Value, context: &str) {
-    let ours = &without_ours(ours);
+    let ours = &without_extension(ours);
     if let (Some(our_entries), Some(their_entries)) = (ours.entries(), theirs.entries()) {
         let keys = |entries: &[(Value, Value)]| {
             let mut keys: Vec<_> = entries.iter().map(|(key, _)| key.to_string()).collect();
@@ -181,7 +225,7 @@ fn gloomers_check_agrees_with_maelstrom_and_recognizes_all_fields_of_every_recor
 }
 
 /// Removes the `:gloomers` entry from a map.
-fn without_ours(value: &Value) -> Value {
+fn without_extension(value: &Value) -> Value {
     let Some(entries) = value.entries() else { return value.clone() };
     let theirs = entries.iter().filter(|(key, _)| key.as_keyword() != Some("gloomers"));
     Value::Map(theirs.cloned().collect())
@@ -200,57 +244,64 @@ fn our_anomalies_equal_those_of_maelstrom() {
     for Recorded { run, history, results } in RECORDED.iter().filter(|it| it.run.workload().starts_with("txn-")) {
         let context = run.name();
         let theirs = results.get("workload").expect("recorded");
-        let ours =
-            judge_history(kind(run), history, &options(run), Some(&counts(results)), Standard::Maelstrom).results;
-        assert_eq!(ours.verdict(), Verdict::from(!run.is_invalid()), "{context}");
-        let ours = without_ours(&ours.workload.to_edn());
-        let (Some(our_anomalies), Some(their_anomalies)) = (ours.get("anomalies"), theirs.get("anomalies")) else {
-            assert_same(&ours, theirs, &context);
-            continue;
-        };
-        if their_anomalies.is_nil() {
-            assert_same(&ours, theirs, &context);
-            continue;
+        let assessment = judge_history(kind(run), history, &options(run), Some(&counts(results)), Standard::Maelstrom);
+        assert_eq!(assessment.results.verdict(), Verdict::from(!run.is_invalid()), "{context}");
+
+        let ours = without_extension(&assessment.results.workload.to_edn());
+        match (ours.get("anomalies"), theirs.get("anomalies")) {
+            (Some(our_anomalies), Some(their_anomalies)) if !their_anomalies.is_nil() => {
+                for key in ["valid?", "not", "also-not"] {
+                    let our_entry = ours.get(key).expect("present");
+                    let their_entry = theirs.get(key).expect("recorded");
+                    assert_same(our_entry, their_entry, &format!("{context} {key}"));
+                }
+                assert_equivalent_anomalies(our_anomalies, their_anomalies, &context);
+            }
+            _ => assert_same(&ours, theirs, &context),
         }
-        for key in ["valid?", "not", "also-not"] {
-            assert_same(
-                ours.get(key).expect("present"),
-                theirs.get(key).expect("recorded"),
-                &format!("{context} {key}"),
-            );
-        }
-        // Maelstrom stops searching a strongly connected component for a class of cycles after one second, or when the
-        // first cycle it finds belongs to another class. It then reports milder classes for that component, but the
-        // number of components with cycles is the same.
-        let gave_up = their_anomalies.get("cycle-search-timeout").is_some();
-        let is_cycle = |name: &str| name.starts_with("G0") || name.starts_with("G-") || name.starts_with("G2");
-        let count = |anomalies: &Value| {
-            let cycles = anomalies.entries().into_iter().flatten().filter(|(name, _)| is_cycle(&name.to_string()[1..]));
-            cycles.map(|(_, cases)| cases.items().map_or(0, |cases| cases.len())).sum::<usize>()
-        };
-        assert_eq!(count(our_anomalies), count(their_anomalies), "{context}");
-        let others = |anomalies: &Value| {
-            let names = anomalies.entries().into_iter().flatten().map(|(name, _)| name.to_string());
-            let mut names: Vec<_> =
-                names.filter(|name| !is_cycle(&name[1..]) && name != ":cycle-search-timeout").collect();
-            names.sort();
-            names
-        };
-        assert_eq!(others(our_anomalies), others(their_anomalies), "{context}");
-        for (name, _) in our_anomalies.entries().into_iter().flatten() {
-            assert!(gave_up || their_anomalies.entry(name).is_some(), "{context}: {name}");
-        }
-        assert_eq!(
-            sorted(our_anomalies.get("lost-update")),
-            sorted(their_anomalies.get("lost-update")),
-            "{context} lost-update"
-        );
-        let keys = |anomalies: &Value| {
-            let orders = anomalies.get("incompatible-order").and_then(Value::items).into_iter().flatten();
-            sorted(Some(&Value::List(orders.filter_map(|case| case.get("key").cloned()).collect())))
-        };
-        assert_eq!(keys(our_anomalies), keys(their_anomalies), "{context} incompatible-order");
     }
+}
+
+/// Compares two maps from the names of anomalies to their cases.
+///
+/// Maelstrom stops searching a strongly connected component for a class of cycles after one second, or when the first
+/// cycle it finds belongs to another class. It then reports milder classes for that component, but the number of
+/// components with cycles is the same.
+fn assert_equivalent_anomalies(ours: &Value, theirs: &Value, context: &str) {
+    assert_eq!(cycle_count(ours), cycle_count(theirs), "{context}");
+    assert_eq!(other_anomalies(ours), other_anomalies(theirs), "{context}");
+    if theirs.get("cycle-search-timeout").is_none() {
+        for (name, _) in ours.entries().unwrap_or_default() {
+            assert!(theirs.entry(name).is_some(), "{context}: {name}");
+        }
+    }
+
+    assert_eq!(sorted(ours.get("lost-update")), sorted(theirs.get("lost-update")), "{context} lost-update");
+    assert_eq!(incompatible_keys(ours), incompatible_keys(theirs), "{context} incompatible-order");
+}
+
+fn is_cycle(keyword: &str) -> bool {
+    [":G0", ":G-", ":G2"].iter().any(|prefix| keyword.starts_with(prefix))
+}
+
+fn cycle_count(anomalies: &Value) -> usize {
+    let cycles = anomalies.entries().unwrap_or_default().iter().filter(|(name, _)| is_cycle(&name.to_string()));
+    cycles.map(|(_, cases)| cases.items().map_or(0, |cases| cases.len())).sum()
+}
+
+/// Returns the sorted names of the anomalies that [`cycle_count`] does not cover.
+fn other_anomalies(anomalies: &Value) -> Vec<String> {
+    let mut names: Vec<_> = anomalies.entries().unwrap_or_default().iter().map(|(name, _)| name.to_string()).collect();
+    names.retain(|name| !is_cycle(name) && name != ":cycle-search-timeout");
+    names.sort();
+    names
+}
+
+/// Returns the sorted keys of the `incompatible-order` anomalies.
+fn incompatible_keys(anomalies: &Value) -> Vec<String> {
+    let Some(cases) = anomalies.get("incompatible-order").and_then(Value::items) else { return Vec::new() };
+    let keys = Value::List(cases.filter_map(|case| case.get("key").cloned()).collect());
+    sorted(Some(&keys))
 }
 
 #[test]
@@ -270,8 +321,9 @@ fn statistics_of_every_workload_equal_those_of_maelstrom() {
         let ours =
             judge_history(kind(run), history, &options(run), Some(&counts(theirs)), Standard::Maelstrom).to_edn();
         for part in ["perf", "timeline", "exceptions", "stats", "availability", "net"] {
-            let (ours, theirs) = (ours.get(part).expect("present"), theirs.get(part).expect("recorded"));
-            assert_same(ours, theirs, &format!("{} {part}", run.name()));
+            let our_part = ours.get(part).expect("present");
+            let their_part = theirs.get(part).expect("recorded");
+            assert_same(our_part, their_part, &format!("{} {part}", run.name()));
         }
     }
 }

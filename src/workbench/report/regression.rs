@@ -29,7 +29,7 @@ pub struct RegressionOffer {
 impl RegressionOffer {
     /// Makes an offer whose command sets the `known` kinds aside, so that it passes once the new bug is fixed.
     pub fn of(regression: &Regression, store: &Path, KnownKinds(known): &KnownKinds) -> Self {
-        let why = match regression {
+        match regression {
             Regression::Reliable(test, SeedTally { runs, hits }) => {
                 let toml = test.to_toml();
                 let command = test.config.regress_command(&shared_path(store, REGRESSION_TEST, &toml), known);
@@ -38,14 +38,19 @@ impl RegressionOffer {
                      seeds failed):",
                     test.repetitions
                 );
-                return Self { summary, command: Some(command), text: Some(toml) };
+                Self { summary, command: Some(command), text: Some(toml) }
             }
-            Regression::Unreliable(SeedTally { runs: 0, .. }) => "the minimal test has no failed check".to_owned(),
+            Regression::Unreliable(SeedTally { runs: 0, .. }) => {
+                Self::without_test("the minimal test has no failed check")
+            }
             Regression::Unreliable(SeedTally { runs, hits }) => {
-                format!("the failure showed in {hits} of {runs} runs with other seeds")
+                Self::without_test(&format!("the failure showed in {hits} of {runs} runs with other seeds"))
             }
-            Regression::Unchecked => "the search was stopped".to_owned(),
-        };
+            Regression::Unchecked => Self::without_test("the search was stopped"),
+        }
+    }
+
+    fn without_test(why: &str) -> Self {
         let summary = format!(
             "No reliable regression test could be made, because {why}. A changed program may pass the plan and still \
              have the bug."
@@ -65,7 +70,9 @@ impl RegressionOffer {
 
     /// Returns the entry of the results map.
     pub fn to_edn(&self) -> Value {
-        let command = self.command.as_deref().map(|command| ("command", Value::str(command)));
-        Value::record([("reliable", self.command.is_some().into())].into_iter().chain(command))
+        match self.command.as_deref() {
+            Some(command) => Value::record([("reliable", true.into()), ("command", Value::str(command))]),
+            None => Value::record([("reliable", false.into())]),
+        }
     }
 }

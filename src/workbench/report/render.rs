@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
+use std::path::Path;
 
 use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_diagnosis::explain::ReportLine;
-use gossip_gloomers_diagnosis::explain::words::counted;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Conclusion, Judgement};
+use gossip_gloomers_simulator::judge::{Assessment, Check, Conclusion, Judgement};
 use gossip_gloomers_simulator::network::{Muted, TrailingText};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::virtual_time_obstacle;
@@ -23,7 +24,7 @@ use super::print::{print_ending, print_results};
 use super::run_report::{RunReport, cut_short, seconds};
 use super::screen::Screen;
 use super::store::RunFolder;
-use super::summary::{Summary, SummaryContext, closing, crash_summary, summary, warnings};
+use super::summary::{Footer, Summary, SummaryContext, closing, crash_summary, summary, warnings};
 use super::{NextStep, Run};
 
 /// A subset of the paths that `--json-file`, `--junit` and `--markdown-file` name.
@@ -33,6 +34,14 @@ pub enum Destinations {
     Files,
     /// Pipes, devices and links, which can take only one.
     Streams,
+}
+
+impl Destinations {
+    /// Returns `path` if it is among these destinations.
+    fn select(self, path: Option<&Path>) -> Option<&Path> {
+        let kind = if is_rewritable(path?) { Self::Files } else { Self::Streams };
+        if kind == self { path } else { None }
+    }
 }
 
 /// The entries that an earlier version of a report has added to the files that several tests share.
@@ -77,25 +86,47 @@ impl RunReport<'_> {
         });
     }
 
-    /// Writes the JSON, `JUnit` and Markdown files that were requested, and replaces the `drafts` in them.
+    /// Writes the JSON, `JUnit` and Markdown files that were requested, and replaces the `drafts` in them. Write
+    /// errors are recorded in `store`.
     pub fn export(&self, options: &ReportOptions, to: Destinations, drafts: &mut Drafts, store: &mut RunFolder) {
         let _activity = Activity::begin("writing the report");
-        let [json_file, junit_file, markdown_file] = [&options.json_file, &options.junit, &options.markdown]
-            .map(|path| path.as_deref().filter(|path| is_rewritable(path) == (to == Destinations::Files)));
-        let Self { outcome, config, .. } = self;
-        let (assessment, broken) = (self.judgement.assessment(), self.broken.as_deref());
+        let json_file = to.select(options.json_file.as_deref());
+        let junit_file = to.select(options.junit.as_deref());
+        let markdown_file = to.select(options.markdown.as_deref());
+
         let mut lines = self.explained.lines();
-        lines.extend(self.next_step.iter().flat_map(NextStep::lines));
+        if let Some(next_step) = &self.next_step {
+            lines.extend(next_step.lines());
+        }
         let explained = &ReportLine::texts(&lines);
-        let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), assessment, broken, explained);
-        suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(advisory_findings(it))));
-        let markdown = RunSummary { config, assessment, broken, explained };
+        let suite = self.junit_suite(explained);
+        let markdown = RunSummary {
+            config: self.config,
+            assessment: self.judgement.assessment(),
+            broken: self.broken.as_deref(),
+            explained,
+        };
+
         let errors = [
             json_lines::replace(json_file, &mut drafts.json, || self.edn.to_json()),
             junit::write(&[suite], junit_file),
             markdown.replace(markdown_file, &mut drafts.markdown),
         ];
-        errors.into_iter().flatten().for_each(|error| store.record_error(error));
+        for error in errors.into_iter().flatten() {
+            store.record_error(error);
+        }
+    }
+
+    /// Converts the checks to test cases. The errors of operations and the warnings become the suite's output.
+    fn junit_suite(&self, explained: &[String]) -> Suite {
+        let broken = self.broken.as_deref();
+        let Some(assessment) = self.judgement.assessment() else {
+            return Suite::of_run(self.config, None, None, broken, explained);
+        };
+        let mut suite = Suite::of_run(self.config, Some(seconds(self.outcome)), Some(assessment), broken, explained);
+        suite.output.extend(self.errors());
+        suite.output.extend(advisory_findings(assessment));
+        suite
     }
 
     /// Returns the errors that operations ended with. Expected errors are omitted if the test is valid.
@@ -108,31 +139,45 @@ impl RunReport<'_> {
     /// Returns the lines that the HTML report shows next to the verdict.
     fn html_remarks(&self) -> Vec<String> {
         let early_end = early_end(self.outcome).map(|when| format!("The test ended early {when}."));
+        let mut remarks = Vec::new();
         let Some(assessment) = self.judgement.assessment() else {
-            return self
-                .broken
-                .iter()
-                .map(|crashes| format!("{crashes}."))
-                .chain(early_end)
-                .chain(remarks_without_verdict(self.outcome))
-                .collect();
+            if let Some(crashes) = &self.broken {
+                remarks.push(format!("{crashes}."));
+            }
+            remarks.extend(early_end);
+            remarks.extend(remarks_without_verdict(self.outcome));
+            return remarks;
         };
+
         let extended = assessment.results.extended.as_ref().expect("a run has extended results");
-        let short = extended.throughput.shortfall().map(|why| format!("The test was shorter than requested: {why}."));
-        let is_listed_separately = |outcome: &&CheckOutcome| matches!(outcome.check, Check::Muted | Check::Unread);
-        let failed = assessment.not_passed().filter(|outcome| !is_listed_separately(outcome));
-        (self.broken.iter().cloned().chain(short).chain(early_end))
-            .chain(extended.muted.iter().map(Muted::in_words))
-            .chain(extended.trailing_text.iter().map(TrailingText::describe))
-            .chain(failed.map(|it| format!("{} check ({}): {}", it.check.name(), it.verdict().word(), it.reason())))
-            .chain(advisory_findings(assessment))
-            .chain(self.errors())
-            .chain(visible_remarks(&extended.remarks))
-            .collect()
+        remarks.extend(self.broken.clone());
+        if let Some(why) = extended.throughput.shortfall() {
+            remarks.push(format!("The test was shorter than requested: {why}."));
+        }
+        remarks.extend(early_end);
+
+        remarks.extend(extended.muted.iter().map(Muted::in_words));
+        remarks.extend(extended.trailing_text.iter().map(TrailingText::describe));
+        for failed in assessment.not_passed() {
+            let is_listed_above = matches!(failed.check, Check::Muted | Check::Unread);
+            if !is_listed_above {
+                remarks.push(format!(
+                    "{} check ({}): {}",
+                    failed.check.name(),
+                    failed.verdict().word(),
+                    failed.reason()
+                ));
+            }
+        }
+
+        remarks.extend(advisory_findings(assessment));
+        remarks.extend(self.errors());
+        remarks.extend(visible_remarks(&extended.remarks));
+        remarks
     }
 
-    /// Prints the human-readable report, without its [`header`].
-    fn print(&self, options: &ReportOptions, store: &RunFolder, out: &mut dyn Write, screen: Screen) -> io::Result<()> {
+    /// Returns the lines that name the run's files.
+    fn footer(&self, store: &RunFolder, screen: Screen) -> Footer {
         let Self { outcome, config, judgement, .. } = *self;
         let files = SummaryContext {
             folder: Some(store.folder().to_owned()),
@@ -140,7 +185,13 @@ impl RunReport<'_> {
             write_errors: store.write_errors().to_vec(),
             ..SummaryContext::default()
         };
-        let footer = summarize(config, outcome, judgement, &files, screen).footer;
+        summarize(config, outcome, judgement, &files, screen).footer
+    }
+
+    /// Prints the human-readable report, without its [`header`].
+    fn print(&self, options: &ReportOptions, store: &RunFolder, out: &mut dyn Write, screen: Screen) -> io::Result<()> {
+        let Self { config, judgement, .. } = *self;
+        let footer = self.footer(store, screen);
         let next_step: Vec<_> = self.next_step.iter().flat_map(NextStep::lines).collect();
         let Some(assessment) = judgement.assessment() else {
             let closing = if judgement.results().is_some() {
@@ -150,12 +201,13 @@ impl RunReport<'_> {
             };
             return print_ending(out, screen, &self.explained, &next_step, &footer, &screen.wrap(closing, 0));
         };
+
         let mut explained = self.explained.clone();
-        let may_need_fault = assessment.verdict == Verdict::False && !config.virtual_time && config.has_faults();
-        if may_need_fault && (!config.has_programs() || virtual_time_obstacle().is_none()) {
+        if assessment.verdict == Verdict::False && would_virtual_time_help(config) {
             let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
             explained.context.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
         }
+
         if options.verbose {
             print_results(out, &self.edn)?;
         }
@@ -164,13 +216,21 @@ impl RunReport<'_> {
     }
 }
 
+/// Returns whether a test with faults ran in real time, although this machine can run it in virtual time.
+fn would_virtual_time_help(config: &TestConfig) -> bool {
+    if config.virtual_time || !config.has_faults() {
+        return false;
+    }
+    !config.has_programs() || virtual_time_obstacle().is_none()
+}
+
 /// Returns the first part of a test's report, which has the figures and the verdict, and needs no diagnosis.
 pub fn header(test: &FinishedTest<'_>, judgement: &Judgement, options: &ReportOptions, screen: Screen) -> String {
     let FinishedTest { config, outcome, .. } = test;
     let facts = SummaryContext {
         cut_short: cut_short(outcome),
         early_end: early_end(outcome),
-        // The report of any other test has a command with the seed.
+        // The report of a test that is not valid already has a command with the seed.
         needs_seed: options.is_seed_random && judgement.assessment().is_some_and(Assessment::is_valid),
         faults: outcome.extended.effective_faults.clone(),
         // Under the rules of a challenge, a report shows only the limits that count.
@@ -208,10 +268,11 @@ fn remarks_without_verdict(outcome: &Outcome) -> impl Iterator<Item = String> {
 
 /// Describes the crashed nodes in a few words: "n2", "3 nodes" or "every node".
 fn crashed_nodes(config: &TestConfig, outcome: &Outcome) -> String {
-    let nodes: BTreeSet<&str> = outcome.crashes.iter().map(|crash| &*crash.node).collect();
-    match nodes.len() {
-        1 => nodes.into_iter().collect(),
-        count if nodes.iter().any(|name| !config.nodes.iter().any(|node| node == name)) => counted(count, "host"),
+    let crashed: BTreeSet<&str> = outcome.crashes.iter().map(|crash| &*crash.node).collect();
+    let are_all_nodes = crashed.iter().all(|name| config.nodes.iter().any(|node| node == name));
+    match crashed.len() {
+        1 => crashed.into_iter().collect(),
+        count if !are_all_nodes => counted(count, "host"),
         count if count == config.nodes.len() => "every node".to_owned(),
         count => counted(count, "node"),
     }

@@ -1,5 +1,6 @@
 //! Formats text for its destination: line wrapping everywhere, and colors and hyperlinks on a terminal.
 
+use std::fmt::Write as _;
 use std::path::Path;
 
 use gossip_gloomers_checker::quote::one_line;
@@ -74,13 +75,19 @@ impl Screen {
             Self::Terminal { width, .. } => width.min(MAX_WIDTH),
         };
         let (margin, text) = line.split_at(line.len() - line.trim_start().len());
-        let (mut wrapped, mut column) = (margin.to_owned(), margin.len());
-        for (index, word) in unbreakable_words(text).enumerate() {
+        let mut words = unbreakable_words(text).into_iter();
+        let first_word = words.next().unwrap_or_default();
+
+        let mut wrapped = format!("{margin}{first_word}");
+        let mut column = margin.len() + visible_width(first_word);
+        for word in words {
             let length = visible_width(word);
-            if index > 0 && (column + 1 + length <= width || column <= indent) {
+            let fits = column + 1 + length <= width;
+            let break_gains_room = column > indent;
+            if fits || !break_gains_room {
                 wrapped.push(' ');
                 column += 1;
-            } else if index > 0 {
+            } else {
                 wrapped.push('\n');
                 wrapped.extend(std::iter::repeat_n(' ', indent));
                 column = indent;
@@ -114,13 +121,23 @@ impl Screen {
         let text = one_line(&text);
         let Self::Terminal { colors: true, .. } = self else { return text.to_string() };
         let Ok(absolute) = std::path::absolute(path) else { return text.to_string() };
-        let is_url_safe = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
-        let bytes = absolute.as_os_str().as_encoded_bytes().iter();
-        let url: String = bytes
-            .map(|&byte| if is_url_safe(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-            .collect();
+        let url = percent_encode(&absolute);
+        // OSC 8 starts a hyperlink, and OSC 8 without a URL ends it.
         format!("\x1b]8;;file://{url}\x1b\\{text}\x1b]8;;\x1b\\")
     }
+}
+
+/// Encodes a path for a `file:` URL.
+fn percent_encode(path: &Path) -> String {
+    let mut url = String::new();
+    for &byte in path.as_os_str().as_encoded_bytes() {
+        if byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte) {
+            url.push(char::from(byte));
+        } else {
+            write!(url, "%{byte:02X}").expect("writing to a String cannot fail");
+        }
+    }
+    url
 }
 
 /// Indents all lines of `message` except the first, so that none can be mistaken for a line of the report.
@@ -132,20 +149,33 @@ pub fn hanging_indent(message: &str) -> String {
 }
 
 /// Splits `text` at each space, except between a pair of backticks and between a number and its time unit.
-fn unbreakable_words(text: &str) -> impl Iterator<Item = &str> {
-    let (mut backticks_left, mut is_quoted) = (text.matches('`').count(), false);
-    let mut position = 0;
-    text.split(move |c: char| {
-        let (before, after) = (&text[..position], &text[position + c.len_utf8()..]);
-        position += c.len_utf8();
-        if c == '`' {
-            backticks_left -= 1;
+fn unbreakable_words(text: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    let mut word_start = 0;
+    let mut is_quoted = false;
+    for (position, character) in text.char_indices() {
+        let next_position = position + character.len_utf8();
+        let before = &text[..position];
+        let after = &text[next_position..];
+        match character {
+            '`' if is_quoted => is_quoted = false,
             // A backtick without a partner, as in a node's output, quotes nothing.
-            is_quoted = !is_quoted && backticks_left > 0;
+            '`' => is_quoted = after.contains('`'),
+            ' ' if !is_quoted && !are_number_and_unit(before, after) => {
+                words.push(&text[word_start..position]);
+                word_start = next_position;
+            }
+            _ => {}
         }
-        let is_unit = || matches!(after.split(|c: char| !c.is_alphanumeric()).next(), Some("s" | "ms"));
-        c == ' ' && !is_quoted && !(before.ends_with(|c: char| c.is_ascii_digit()) && is_unit())
-    })
+    }
+    words.push(&text[word_start..]);
+    words
+}
+
+/// Returns whether `before` ends with a number and `after` starts with a time unit.
+fn are_number_and_unit(before: &str, after: &str) -> bool {
+    let next_word = after.split(|c: char| !c.is_alphanumeric()).next();
+    before.ends_with(|c: char| c.is_ascii_digit()) && matches!(next_word, Some("s" | "ms"))
 }
 
 /// Returns the number of characters in `text`, not counting the escape sequences of colors and hyperlinks.
@@ -154,7 +184,8 @@ fn visible_width(text: &str) -> usize {
     let mut rest = text;
     while let Some((visible, sequence)) = rest.split_once('\x1b') {
         width += visible.chars().count();
-        let terminator = if sequence.starts_with(']') { "\x1b\\" } else { "m" };
+        let is_hyperlink = sequence.starts_with(']');
+        let terminator = if is_hyperlink { "\x1b\\" } else { "m" };
         rest = sequence.split_once(terminator).map_or("", |(_, after)| after);
     }
     width + rest.chars().count()

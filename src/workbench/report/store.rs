@@ -23,6 +23,7 @@ use index::IndexRow;
 use thiserror::Error;
 use tz::{DateTime, TimeZone};
 
+use super::options::RunPath;
 use super::{Run, page};
 
 /// The folder that holds all runs unless `--store` names another, relative to the current directory.
@@ -50,6 +51,8 @@ const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 /// The maximum number of later timestamps to try when several runs start in the same millisecond.
 const MAX_COLLISIONS: u32 = 100;
+
+const NANOS_PER_MILLI: u32 = 1_000_000;
 
 /// The folder of one run.
 #[derive(Debug)]
@@ -90,9 +93,10 @@ impl RunFolder {
         Self::create_at(root, workload, &now())
     }
 
+    /// Like [`Self::create`], for a run that starts at `start`. A failure is kept for [`Self::write_errors`].
     fn create_at(root: &Path, workload: &str, start: &DateTime) -> Self {
         let runs = root.join(workload);
-        let (folder, missing) = match create_unique_folder(&runs, start) {
+        let (folder, write_errors) = match create_unique_folder(&runs, start) {
             Ok(folder) => (folder, WriteErrors::Files(Vec::new())),
             Err(error) => (runs.join(folder_name(start)), WriteErrors::Folder(format!("no files were saved: {error}"))),
         };
@@ -101,7 +105,7 @@ impl RunFolder {
             workload: workload.to_owned(),
             folder,
             is_nested: false,
-            write_errors: missing,
+            write_errors,
             journal: None,
             compressed: None,
         };
@@ -118,10 +122,9 @@ impl RunFolder {
             WriteErrors::Folder(why) => WriteErrors::Folder(why.clone()),
             WriteErrors::Files(_) => WriteErrors::Files(Vec::new()),
         };
-        let (root, workload) = (self.root.clone(), self.workload.clone());
         let mut nested = Self {
-            root,
-            workload,
+            root: self.root.clone(),
+            workload: self.workload.clone(),
             folder: self.path(name),
             is_nested: true,
             write_errors,
@@ -137,18 +140,19 @@ impl RunFolder {
     pub fn write_errors(&self) -> &[String] {
         match &self.write_errors {
             WriteErrors::Folder(why) => std::slice::from_ref(why),
-            WriteErrors::Files(missing) => missing,
+            WriteErrors::Files(errors) => errors,
         }
     }
 
     /// Records a write error, unless an earlier attempt at the same file had it too.
     pub fn record_error(&mut self, why: String) {
         match &mut self.write_errors {
-            WriteErrors::Files(missing) if !missing.contains(&why) => missing.push(why),
+            WriteErrors::Files(errors) if !errors.contains(&why) => errors.push(why),
             WriteErrors::Files(_) | WriteErrors::Folder(_) => {}
         }
     }
 
+    /// Calls `act` and records its error. Does nothing if the run's folder could not be created.
     fn attempt(&mut self, act: impl FnOnce(&Self) -> Result<(), RunFolderError>) {
         if let WriteErrors::Files(_) = self.write_errors
             && let Err(error) = act(self)
@@ -162,10 +166,12 @@ impl RunFolder {
         &self.folder
     }
 
-    /// Returns the path of the link to the most recently finished run.
-    #[must_use]
-    pub fn latest(&self) -> PathBuf {
-        self.root.join("latest")
+    /// Returns the path by which a report refers to this run.
+    pub(super) fn run_path(&self, kind: RunPath) -> PathBuf {
+        match kind {
+            RunPath::Latest => self.root.join("latest"),
+            RunPath::Folder => self.folder.clone(),
+        }
     }
 
     /// Returns the path of a file in the run's folder.
@@ -191,18 +197,29 @@ impl RunFolder {
             }
         }
         if !self.is_nested {
-            self.update_link("latest");
-            self.update_link(&format!("{}/latest", self.workload));
-            let saved = self.write_errors().is_empty().then(|| self.folder.clone());
-            shutdown::set_history(saved.map_or(HistoryState::Absent, HistoryState::Saved));
+            self.mark_as_finished();
         }
-        is_long.then(|| {
-            format!(
-                "the history is compressed because its reads contain {listed} elements. Use zstdcat to view \
-                 history.edn{COMPRESSED} and history.txt{COMPRESSED}; `gloomers check` reads history.edn{COMPRESSED} \
-                 directly"
-            )
-        })
+
+        if !is_long {
+            return None;
+        }
+        Some(format!(
+            "the history is compressed because its reads contain {listed} elements. Use zstdcat to view \
+             history.edn{COMPRESSED} and history.txt{COMPRESSED}; `gloomers check` reads history.edn{COMPRESSED} \
+             directly"
+        ))
+    }
+
+    /// Points both `latest` links at this run, and tells the shutdown handler whether the history was saved.
+    fn mark_as_finished(&mut self) {
+        self.update_link("latest");
+        self.update_link(&format!("{}/latest", self.workload));
+        let state = if self.write_errors().is_empty() {
+            HistoryState::Saved(self.folder.clone())
+        } else {
+            HistoryState::Absent
+        };
+        shutdown::set_history(state);
     }
 
     /// Writes [`WHOLE_HISTORY`].
@@ -239,15 +256,15 @@ impl RunFolder {
     /// Compresses and writes the journal on a background thread, because that takes as long as writing everything else.
     /// [`Self::write_html_report`] joins the thread.
     pub fn write_journal(&mut self, text: io::Result<Vec<u8>>) {
-        if let WriteErrors::Files(_) = self.write_errors {
-            let path = self.path(explain::file::FILE_NAME);
-            let write = move || write_atomically(&path, |file| file.write_all(&explain::file::compress(&text?)));
-            match thread::Builder::new().spawn(write) {
-                Ok(writing) => self.journal = Some(writing),
-                Err(error) => {
-                    self.record_error(error_for("write", &self.path(explain::file::FILE_NAME))(error).to_string());
-                }
-            }
+        if matches!(self.write_errors, WriteErrors::Folder(_)) {
+            return;
+        }
+        let path = self.path(explain::file::FILE_NAME);
+        let to_write_error = error_for("write", &path);
+        let write = move || write_atomically(&path, |file| file.write_all(&explain::file::compress(&text?)));
+        match thread::Builder::new().spawn(write) {
+            Ok(writer) => self.journal = Some(writer),
+            Err(error) => self.record_error(to_write_error(error).to_string()),
         }
     }
 
@@ -262,19 +279,31 @@ impl RunFolder {
 
     /// Writes the HTML report and adds the run to the index of all runs.
     pub fn write_html_report(&mut self, run: &Run<'_>) {
-        let compressed = self.compressed.take().map_or_else(|| page::CompressedParts::of(run), Ok);
+        let compressed = match self.compressed.take() {
+            Some(cached) => Ok(cached),
+            None => page::CompressedParts::of(run),
+        };
         // Wait for the journal, because the page links to it only if it was written successfully.
         if let Some(writing) = self.journal.take() {
             self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
+
         let files = self.files(&run.config.hosts());
         let minimal = fs::read_to_string(self.path(MINIMAL_TEST).join("report.html")).ok();
-        let mut kept = None;
-        self.write("report.html", |file| page::write(run, kept.insert(compressed?), &files, minimal.as_deref(), file));
-        self.compressed = kept;
-        if self.is_nested {
-            return;
+        match compressed {
+            Ok(compressed) => {
+                self.write("report.html", |file| page::write(run, &compressed, &files, minimal.as_deref(), file));
+                self.compressed = Some(compressed);
+            }
+            Err(error) => self.record_error(error_for("write", &self.path("report.html"))(error).to_string()),
         }
+
+        if !self.is_nested {
+            self.add_to_index(run);
+        }
+    }
+
+    fn add_to_index(&mut self, run: &Run<'_>) {
         self.write(index::ROW, |file| Ok(serde_json::to_writer(file, &IndexRow::of(run))?));
         self.attempt(|store| {
             index::update(&store.root, &store.folder).map_err(error_for("write", &store.root.join("index.html")))
@@ -289,8 +318,13 @@ impl RunFolder {
             if link.symlink_metadata().is_ok_and(|file| file.is_file()) {
                 return Err(error_for("replace", &link)(io::Error::other("it is a file, not a link of gloomers")));
             }
-            let start = store.folder.file_name().unwrap_or_default();
-            let target = if name.contains('/') { start.into() } else { Path::new(&store.workload).join(start) };
+
+            // The target is relative to the folder that holds the link.
+            let run_name = store.folder.file_name().unwrap_or_default();
+            let is_in_workload_folder = name.contains('/');
+            let target =
+                if is_in_workload_folder { run_name.into() } else { Path::new(&store.workload).join(run_name) };
+
             let temporary = store.folder.join(".link");
             symlink(&target, &temporary).map_err(error_for("create", &temporary))?;
             fs::rename(&temporary, &link).map_err(error_for("replace", &link))
@@ -301,7 +335,9 @@ impl RunFolder {
 impl Drop for RunFolder {
     fn drop(&mut self) {
         // The thread is still running if no HTML report was written.
-        self.journal.take().map(JoinHandle::join);
+        if let Some(writer) = self.journal.take() {
+            writer.join().ok();
+        }
     }
 }
 
@@ -318,55 +354,57 @@ fn write_atomically(
         file.flush()?;
         fs::rename(&temporary, path)
     };
+
+    // A shutdown during the write removes the marked file.
     shutdown::mark(&temporary);
     let written = write();
     shutdown::unmark(&temporary);
-    written.map_err(|error| {
+    if written.is_err() {
         fs::remove_file(&temporary).ok();
-        error_for("write", path)(error)
-    })
+    }
+    written.map_err(error_for("write", path))
 }
 
-/// Creates a uniquely named folder in `runs` for a run that starts at `start`.
+/// Creates a folder in `runs` that is named after `start`, or after a later millisecond if that name is taken.
 fn create_unique_folder(runs: &Path, start: &DateTime) -> Result<PathBuf, RunFolderError> {
     fs::create_dir_all(runs).map_err(error_for("create", runs))?;
-    let mut folder = runs.join(folder_name(start));
-    let mut created = fs::create_dir(&folder);
-    for later_ms in 1..=MAX_COLLISIONS {
-        if !created.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
-            break;
+    let mut delay_ms = 0;
+    loop {
+        let time_ns = start.total_nanoseconds() + i128::from(delay_ms * NANOS_PER_MILLI);
+        let time = DateTime::from_total_nanoseconds_and_local(time_ns, *start.local_time_type()).unwrap_or(*start);
+        let folder = runs.join(folder_name(&time));
+        match fs::create_dir(&folder) {
+            Ok(()) => return Ok(folder),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && delay_ms < MAX_COLLISIONS => delay_ms += 1,
+            Err(error) => return Err(error_for("create", &folder)(error)),
         }
-        let later_ns = start.total_nanoseconds() + i128::from(later_ms) * 1_000_000;
-        let later = DateTime::from_total_nanoseconds_and_local(later_ns, *start.local_time_type());
-        folder = runs.join(folder_name(&later.unwrap_or(*start)));
-        created = fs::create_dir(&folder);
     }
-    created.map_err(error_for("create", &folder))?;
-    Ok(folder)
 }
 
-fn error_for(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RunFolderError {
+fn error_for(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RunFolderError + use<> {
     let path = path.to_owned();
     move |source| RunFolderError { action, path, source }
 }
 
 /// Returns the current local time, or UTC if the time zone is unknown.
 fn now() -> DateTime {
-    let local = env::var("TZ").map_or_else(|_| TimeZone::local(), |zone| TimeZone::from_posix_tz(&zone));
+    let local = match env::var("TZ") {
+        Ok(zone) => TimeZone::from_posix_tz(&zone),
+        Err(_) => TimeZone::local(),
+    };
     let zone = local.unwrap_or_else(|_| TimeZone::utc());
     DateTime::now(zone.as_ref()).expect("the system time is within the supported range")
 }
 
 /// Returns the name of a run's folder: the local start time with its UTC offset.
 fn folder_name(start: &DateTime) -> String {
-    let (date, ms) = (
-        (start.year() * 100 + i32::from(start.month())) * 100 + i32::from(start.month_day()),
-        start.nanoseconds() / 1_000_000,
-    );
+    let date = format!("{:04}{:02}{:02}", start.year(), start.month(), start.month_day());
+    let time = format!("{:02}{:02}{:02}", start.hour(), start.minute(), start.second());
+    let ms = start.nanoseconds() / NANOS_PER_MILLI;
+
     let offset_min = start.local_time_type().ut_offset() / 60;
-    let offset = offset_min / 60 * 100 + offset_min % 60;
-    let (hour, minute, second) = (start.hour(), start.minute(), start.second());
-    format!("{date:08}T{hour:02}{minute:02}{second:02}.{ms:03}{offset:+05}")
+    let offset_hhmm = offset_min / 60 * 100 + offset_min % 60;
+    format!("{date}T{time}.{ms:03}{offset_hhmm:+05}")
 }
 
 /// Returns the path in the store at `root` that [`share`] writes to.

@@ -29,6 +29,8 @@ pub fn write(config: &TestConfig, store: &mut RunFolder) {
     if !config.virtual_time || !config.has_programs() {
         return;
     }
+
+    // The scenario has a file of its own, so the arguments leave it out.
     let resolved = config.resolved().unwrap_or_else(|_| config.clone());
     let arguments = TestConfig { scenario: Scenario::default(), ..resolved }.to_arguments(None);
     store.write(FILE_NAME, |file| Ok(serde_json::to_writer(file, &TestFile { version: Version, arguments })?));
@@ -39,7 +41,10 @@ pub fn write(config: &TestConfig, store: &mut RunFolder) {
 
 /// Returns the arguments of `gloomers test` that repeat the run in `folder`.
 pub fn arguments(folder: &Path) -> io::Result<Vec<String>> {
-    let TestFile { arguments, .. } = serde_json::from_str(&text_file::read(folder.join(FILE_NAME))?)?;
-    let scenario = Some(folder.join(SCENARIO)).filter(|file| file.exists());
-    Ok(scenario.map(|file| format!("--scenario={}", file.display())).into_iter().chain(arguments).collect())
+    let TestFile { mut arguments, .. } = serde_json::from_str(&text_file::read(folder.join(FILE_NAME))?)?;
+    let scenario = folder.join(SCENARIO);
+    if scenario.exists() {
+        arguments.insert(0, format!("--scenario={}", scenario.display()));
+    }
+    Ok(arguments)
 }

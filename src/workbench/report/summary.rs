@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::stats::OutcomeCounts;
+use gossip_gloomers_checker::check::{Quantiles, Verdict};
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Conclusion, Standard};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Conclusion, Results, Standard};
 use gossip_gloomers_simulator::network::Muted;
-use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, LatenessMs, Throughput};
+use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, ExtendedResults, LatenessMs, Throughput};
 
 use crate::report::challenges::Challenge;
 use crate::report::screen::{Color, Screen};
@@ -56,6 +56,7 @@ pub struct Footer {
 }
 
 impl Footer {
+    /// Names the run's folder, the files in it to `look_at`, the page, and the files that are missing.
     fn of(facts: &SummaryContext, look_at: &[&str], screen: Screen) -> Self {
         // Paths are not wrapped, because they may contain spaces.
         let mut folder = SummaryText::new(screen);
@@ -79,44 +80,38 @@ impl Footer {
 
 /// The width of the label column.
 const LABEL_WIDTH: usize = 16;
+/// The indentation of the continuation lines of an alarm.
+const ALARM_INDENT: usize = 4;
 
 /// Summarizes a run whose history was checked.
 pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) -> Summary {
     let mut verdict = SummaryText::new(screen);
-    if let Some(cut_short) = &facts.cut_short {
-        verdict.alarm("!!! CUT SHORT", &[cut_short]);
-    }
-    // In a failed test, the explanations already report the muted nodes.
-    if assessment.not_passed().next().is_none() {
-        for muted in assessment.results.extended.iter().flat_map(|extended| &extended.muted) {
-            verdict.muted(muted);
-        }
-    }
+    verdict.alarms(assessment, facts);
     verdict.verdict(assessment, facts);
 
     let mut details = SummaryText::new(screen);
     details.figures(assessment, facts);
-    if assessment.verdict != Verdict::False {
-        for outcome in assessment.set_aside() {
-            details.line("set aside", &format!("{} check: {}", outcome.check.name(), outcome.brief()));
-        }
-    } else if assessment.early_end.is_none() {
-        let has_own_lines = |check| matches!(check, Check::Flood | Check::Converged | Check::Muted | Check::Unread);
-        for warning in assessment.strict_findings.iter().filter(|it| !has_own_lines(it.check)) {
-            details.line("also found", &warning.brief());
-        }
-    }
+    details.secondary_findings(assessment);
     details.notes(facts);
-    let mut look_at: Vec<&str> = Vec::new();
-    for file in assessment.not_passed().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
-        // The HTML report has its own line.
-        if !look_at.contains(&&**file) && file != "report.html" {
-            look_at.push(file);
-        }
-    }
+
     let is_verdict_first = assessment.is_valid() || facts.cut_short.is_some();
     let header = if is_verdict_first { verdict.text + &details.text } else { details.text + &verdict.text };
-    Summary { header, footer: Footer::of(facts, &look_at, screen) }
+    Summary { header, footer: Footer::of(facts, &files_to_look_at(assessment), screen) }
+}
+
+/// Returns the files that the failed checks and the caveat point to, without duplicates.
+fn files_to_look_at(assessment: &Assessment) -> Vec<&str> {
+    let mut files: Vec<&str> = Vec::new();
+    for outcome in assessment.not_passed().chain(assessment.caveat()) {
+        for file in &outcome.look_at {
+            let file: &str = file;
+            // The HTML report has its own line.
+            if file != "report.html" && !files.contains(&file) {
+                files.push(file);
+            }
+        }
+    }
+    files
 }
 
 /// Summarizes a run that has no verdict because nodes crashed. `nodes` describes them, as in "n2" or "3 nodes".
@@ -133,19 +128,26 @@ pub fn warnings(assessment: &Assessment) -> Vec<String> {
     warnings_by_check(assessment).into_iter().map(|(_, sentence)| sentence).collect()
 }
 
+/// Returns the [`warnings`], each with the check that it comes from.
 fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
-    let others = assessment.strict_findings.iter().filter(|warning| Some(*warning) != assessment.caveat());
-    let sentence = |warning: &CheckOutcome| {
-        if assessment.verdict == Verdict::False {
-            return format!("also found: {}", warning.brief());
+    let mut warnings = Vec::new();
+    for finding in &assessment.strict_findings {
+        if assessment.caveat() == Some(finding) {
+            continue;
         }
-        // These findings are the reason why Maelstrom has no verdict, so it does not ignore them.
-        let is_reason = warning.check == Check::Evidence && assessment.verdict == Verdict::Unknown;
-        let maelstrom = if is_reason { "" } else { "Maelstrom ignores this, but " };
-        format!("{}; {maelstrom}--strict would fail the test", warning.brief())
-    };
-    let mut warnings: Vec<_> = others.map(|warning| (warning.check, sentence(warning))).collect();
-    // Any other verdict already tells the reader that something is wrong.
+        let brief = finding.brief();
+        let sentence = match assessment.verdict {
+            Verdict::False => format!("also found: {brief}"),
+            // This finding is the reason why Maelstrom has no verdict, so Maelstrom does not ignore it.
+            Verdict::Unknown if finding.check == Check::Evidence => format!("{brief}; --strict would fail the test"),
+            Verdict::Unknown | Verdict::True => {
+                format!("{brief}; Maelstrom ignores this, but --strict would fail the test")
+            }
+        };
+        warnings.push((finding.check, sentence));
+    }
+
+    // Only a valid test gets advice. Any other verdict already tells the reader that something is wrong.
     if assessment.is_valid() {
         warnings.extend(assessment.advice.iter().map(|advice| (advice.check, advice.why.clone())));
     }
@@ -155,10 +157,14 @@ fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
 /// Formats the [`warnings`] as labeled lines, apart from a flood, which is printed with the verdict. An invalid test
 /// needs no warning, so its [`summary`] lists these findings.
 pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
+    if assessment.verdict == Verdict::False {
+        return String::new();
+    }
     let mut lines = SummaryText::new(screen);
-    let is_needed = |(check, _): &(Check, String)| *check != Check::Flood && assessment.verdict != Verdict::False;
-    for (_, warning) in warnings_by_check(assessment).into_iter().filter(is_needed) {
-        lines.painted("warning", &screen.paint(Color::Yellow, &warning));
+    for (check, warning) in warnings_by_check(assessment) {
+        if check != Check::Flood {
+            lines.painted("warning", &screen.paint(Color::Yellow, &warning));
+        }
     }
     lines.text
 }
@@ -166,19 +172,21 @@ pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
 /// Formats the end of a report: the warnings, followed by the closing line. `is_challenge` is set if the test has the
 /// options of the efficiency challenges.
 pub fn closing(assessment: &Assessment, is_challenge: bool, screen: Screen) -> String {
+    let closing_line = assessment.conclusion().closing_line;
     // The report of a run that was cut short already starts with a warning that its findings are unreliable.
-    let mut above = SummaryText::new(screen);
-    if assessment.early_end.is_none() && !assessment.results.is_partial {
-        above.text = warning_lines(assessment, screen);
-        let metrics = Metrics::of(&assessment.results);
-        // The challenges share their options, so a solution to one of them may miss the other.
-        if is_challenge && !Challenge::efficiency().any(|challenge| metrics.meet(&challenge.limits)) {
-            let names: Vec<_> = Challenge::efficiency().map(|challenge| challenge.name).collect();
-            let missed = format!("not met: this run meets the limits of neither {}", names.join(" nor "));
-            above.painted("challenges", &screen.paint(Color::Red, &missed));
-        }
+    if assessment.early_end.is_some() || assessment.results.is_partial {
+        return closing_line;
     }
-    above.text + &assessment.conclusion().closing_line
+
+    let mut warnings = SummaryText { text: warning_lines(assessment, screen), screen };
+    let metrics = Metrics::of(&assessment.results);
+    // The challenges share their options, so a solution to one of them may miss the other.
+    if is_challenge && !Challenge::efficiency().any(|challenge| metrics.meet(&challenge.limits)) {
+        let names: Vec<_> = Challenge::efficiency().map(|challenge| challenge.name).collect();
+        let missed = format!("not met: this run meets the limits of neither {}", names.join(" nor "));
+        warnings.painted("challenges", &screen.paint(Color::Red, &missed));
+    }
+    warnings.text + &closing_line
 }
 
 struct SummaryText {
@@ -210,15 +218,45 @@ impl SummaryText {
         for (index, line) in lines.iter().enumerate() {
             let line = one_line(line);
             let line = if index == 0 { format!("{heading}: {line}") } else { line.into_owned() };
-            self.push(&self.screen.wrap_painted(&line, 4));
+            self.push(&self.screen.wrap_painted(&line, ALARM_INDENT));
         }
         self.push("");
     }
 
     fn muted(&mut self, Muted { node, reason, line, .. }: &Muted) {
-        let (printed, line) = (format!("it printed {reason}:"), format!("    {line}"));
-        let lines = [&*printed, &*line, "All of its later output was ignored."];
+        let introduction = format!("it printed {reason}:");
+        let quotation = format!("    {line}");
+        let lines = [introduction.as_str(), quotation.as_str(), "All of its later output was ignored."];
         self.alarm(&format!("!!! NODE {node} WAS MUTED"), &lines);
+    }
+
+    /// Adds an alarm if the test was cut short, and one for each muted node.
+    fn alarms(&mut self, assessment: &Assessment, facts: &SummaryContext) {
+        if let Some(cut_short) = &facts.cut_short {
+            self.alarm("!!! CUT SHORT", &[cut_short]);
+        }
+        // In a failed test, the explanations already report the muted nodes.
+        let has_passed = assessment.not_passed().next().is_none();
+        if has_passed && let Some(extended) = &assessment.results.extended {
+            for muted in &extended.muted {
+                self.muted(muted);
+            }
+        }
+    }
+
+    /// Adds the findings that did not determine the verdict. An invalid test that ran to its end lists what the strict
+    /// checks found, and a test that is not invalid lists the checks that were set aside.
+    fn secondary_findings(&mut self, assessment: &Assessment) {
+        if assessment.verdict != Verdict::False {
+            for outcome in assessment.set_aside() {
+                self.line("set aside", &format!("{} check: {}", outcome.check.name(), outcome.brief()));
+            }
+        } else if assessment.early_end.is_none() {
+            let has_own_lines = |check| matches!(check, Check::Flood | Check::Converged | Check::Muted | Check::Unread);
+            for warning in assessment.strict_findings.iter().filter(|it| !has_own_lines(it.check)) {
+                self.line("also found", &warning.brief());
+            }
+        }
     }
 
     /// Adds the verdict, followed by the finding of each check that determined it.
@@ -230,58 +268,57 @@ impl SummaryText {
         };
         let Conclusion { word, qualifier, .. } = assessment.conclusion();
         self.painted("verdict", &format!("{}{qualifier}", self.screen.paint(color, word)));
-        let has_strict_option =
-            assessment.standard == Standard::Strict && assessment.results.clients().speaks_maelstrom;
-        let is_new = |outcome: &&CheckOutcome| outcome.check != Check::Completed || facts.cut_short.is_none();
-        for outcome in assessment.not_passed().filter(is_new) {
-            let finding = if outcome.why.is_empty() { outcome.verdict().word().to_owned() } else { outcome.brief() };
-            let source = if outcome.check.is_strict() && has_strict_option {
-                "--strict".to_owned()
-            } else {
-                format!("{} check", outcome.check.name())
-            };
-            self.line("", &format!("{source}: {finding}"));
+
+        // The alarm above the verdict already says that the test was cut short.
+        let has_alarm = |outcome: &CheckOutcome| outcome.check == Check::Completed && facts.cut_short.is_some();
+        for outcome in assessment.not_passed() {
+            if !has_alarm(outcome) {
+                self.failed_check(assessment, outcome);
+            }
         }
-        if let Some(caveat) = assessment.caveat().filter(is_new) {
+        if let Some(caveat) = assessment.caveat()
+            && !has_alarm(caveat)
+        {
             self.line("", &caveat.why);
         }
-        // A flood is the likely cause of the other findings, and its explanation takes long.
-        let floods =
-            assessment.strict_findings.iter().filter(|it| it.check == Check::Flood && Some(*it) != assessment.caveat());
-        floods.for_each(|flood| self.line("", &format!("also flooded: {}", flood.why)));
+
+        // A flood is the likely cause of the other findings, so it is named here, before its slow explanation is ready.
+        for finding in &assessment.strict_findings {
+            if finding.check == Check::Flood && assessment.caveat() != Some(finding) {
+                self.line("", &format!("also flooded: {}", finding.why));
+            }
+        }
+    }
+
+    /// Adds the finding of a check that did not pass. A check that counts only due to `--strict` is labeled so.
+    fn failed_check(&mut self, assessment: &Assessment, outcome: &CheckOutcome) {
+        let has_strict_option =
+            assessment.standard == Standard::Strict && assessment.results.clients().speaks_maelstrom;
+        let source = if outcome.check.is_strict() && has_strict_option {
+            "--strict".to_owned()
+        } else {
+            format!("{} check", outcome.check.name())
+        };
+        let finding = if outcome.why.is_empty() { outcome.verdict().word().to_owned() } else { outcome.brief() };
+        self.line("", &format!("{source}: {finding}"));
     }
 
     /// Adds the measurements of a run and the remarks on it.
     fn figures(&mut self, assessment: &Assessment, facts: &SummaryContext) {
         let results = &assessment.results;
-        let extended = results.extended.as_ref();
-        if let Some(extended) = extended {
+        if let Some(extended) = &results.extended {
             self.main_phase(&extended.throughput);
         }
         self.faults(facts);
-        let OutcomeCounts { ok, fail, info } = results.stats.total;
-        self.line("operations", &format!("{ok} ok, {fail} fail, {info} info (outcome unknown)"));
-        for error in extended.into_iter().flat_map(|extended| extended.errors.iter()) {
-            // The finding of the stats check already lists the errors of operations that never succeeded.
-            if results.stats.never_succeeded().all(|(f, _)| f != error.f) {
-                self.line("", &error.to_string());
-            }
-        }
-        for unread in extended.into_iter().flat_map(|extended| &extended.trailing_text) {
-            self.line("unread output", &unread.describe());
-        }
-        let metrics = Metrics::of(results);
+        self.operations(results);
         if let Some(latencies) = results.workload.stable_latencies() {
-            let quantiles = latencies.iter().filter(|(level, _)| *level > 0.0).map(|(level, ms)| match level {
-                0.5 => format!("{ms} ms median"),
-                1.0 => format!("{ms} ms max"),
-                _ => format!("{ms} ms p{:.0}", level * 100.0),
-            });
-            self.line("stable latency", &quantiles.collect::<Vec<_>>().join(", "));
+            self.stable_latencies(latencies);
         }
+
+        let metrics = Metrics::of(results);
         // Servers that do not speak Maelstrom's protocol usually have their own sockets, whose traffic is not counted.
-        if let Some(msgs_per_op) =
-            metrics.msgs_per_op.filter(|count| *count > 0.0 || results.clients().speaks_maelstrom)
+        if let Some(msgs_per_op) = metrics.msgs_per_op
+            && (msgs_per_op > 0.0 || results.clients().speaks_maelstrom)
         {
             self.line("server messages", &format!("{msgs_per_op} per operation"));
         }
@@ -290,8 +327,43 @@ impl SummaryText {
                 self.challenge(challenge, &metrics, assessment);
             }
         }
-        let Some(extended) = extended else { return };
-        self.convergence(extended.convergence.as_ref());
+
+        if let Some(extended) = &results.extended {
+            self.convergence(extended.convergence.as_ref());
+            self.remarks(extended, facts);
+        }
+    }
+
+    /// Adds the numbers of operations, their errors, and any output of the nodes that was not read.
+    fn operations(&mut self, results: &Results) {
+        let OutcomeCounts { ok, fail, info } = results.stats.total;
+        self.line("operations", &format!("{ok} ok, {fail} fail, {info} info (outcome unknown)"));
+
+        let Some(extended) = &results.extended else { return };
+        for error in extended.errors.iter() {
+            // The finding of the stats check already lists the errors of operations that never succeeded.
+            let is_listed = results.stats.never_succeeded().any(|(name, _)| name == error.f);
+            if !is_listed {
+                self.line("", &error.to_string());
+            }
+        }
+        for unread in &extended.trailing_text {
+            self.line("unread output", &unread.describe());
+        }
+    }
+
+    /// Adds the quantiles of the stable latency, apart from the minimum.
+    fn stable_latencies(&mut self, latencies: &Quantiles) {
+        let quantiles = latencies.iter().filter(|(level, _)| *level > 0.0).map(|(level, ms)| match level {
+            0.5 => format!("{ms} ms median"),
+            1.0 => format!("{ms} ms max"),
+            _ => format!("{ms} ms p{:.0}", level * 100.0),
+        });
+        self.line("stable latency", &quantiles.collect::<Vec<_>>().join(", "));
+    }
+
+    /// Adds how late the workbench delivered messages, how to replay the run, and the runner's remarks.
+    fn remarks(&mut self, extended: &ExtendedResults, facts: &SummaryContext) {
         let LatenessMs { mean, p99, max } = extended.lateness.in_ms();
         if max > 0.0 {
             self.line("delivery error", &format!("{mean} ms mean, {p99} ms p99, {max} ms max"));
@@ -338,31 +410,35 @@ impl SummaryText {
         self.painted("replicas", &text);
     }
 
+    /// Adds whether the run meets a challenge, with each metric beside its limit.
     fn challenge(&mut self, challenge: &Challenge, metrics: &Metrics, assessment: &Assessment) {
-        let parts = metrics.against(&challenge.limits).map(|(measured, limit, unit)| match measured {
+        let comparisons = metrics.against(&challenge.limits).map(|(measured, limit, unit)| match measured {
             Some(measured) if measured < limit => format!("{measured} < {limit}{unit}"),
             Some(measured) => self.screen.paint(Color::Red, &format!("{measured} ≥ {limit}{unit}")),
             None => self.screen.paint(Color::Red, &format!("? < {limit}{unit}")),
         });
-        let mut parts: Vec<_> = parts.collect();
-        // A run that misses the limits of one challenge may meet those of the other.
+        let mut parts: Vec<_> = comparisons.collect();
+
+        // A failed check of the limits does not count here, because it may be about another challenge.
         let is_valid = assessment.caveat().is_none() && assessment.not_passed().all(|it| it.check == Check::Limits);
-        let met = is_valid && metrics.meet(&challenge.limits);
-        if !is_valid && metrics.meet(&challenge.limits) {
+        let is_within_limits = metrics.meet(&challenge.limits);
+        if is_within_limits && !is_valid {
             parts.push(format!("but the verdict is {}", assessment.conclusion().word));
         }
-        let outcome =
-            if met { self.screen.paint(Color::Green, "met") } else { self.screen.paint(Color::Red, "not met") };
+
+        let outcome = if is_within_limits && is_valid {
+            self.screen.paint(Color::Green, "met")
+        } else {
+            self.screen.paint(Color::Red, "not met")
+        };
         self.painted(&format!("challenge {}", challenge.name), &format!("{outcome}: {}", parts.join(", ")));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_checker::check::Quantiles;
     use gossip_gloomers_checker::quote::quote;
     use gossip_gloomers_runtime::time::Duration;
-    use gossip_gloomers_simulator::judge::Results;
     use gossip_gloomers_simulator::judge::testing::assess_results;
     use gossip_gloomers_simulator::network::BadLine;
 

@@ -97,7 +97,8 @@ pub(super) fn results(report: FixedReport) -> Results {
 pub(super) fn undecided_results() -> Results {
     let lines = "{:index 0, :time 0, :type :invoke, :process 0, :f :cas, :value nil}
                  {:index 1, :time 5, :type :fail, :process 0, :f :cas, :value nil}";
-    let (history, options) = (lines.parse().expect("a history"), check::CheckerOptions::default());
+    let history = lines.parse().expect("a history");
+    let options = check::CheckerOptions::default();
     judge_history(WorkloadKind::LinKv, &history, &options, Some(&Counts::default()), Standard::Maelstrom).results
 }
 
@@ -214,7 +215,9 @@ fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&
     let mut store = RunFolder::create(root.path(), "g-set");
     let line = "-w g-set --node-count 2 --seed 7 --latency-dist uniform --latency 3";
     let config = &TestOptions::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line").config;
-    let (counts, journal) = (network.counts(), network.take_journal(Time::from_millis(2)));
+
+    let counts = network.counts();
+    let journal = network.take_journal(Time::from_millis(2));
     let outcome = &Outcome { history: history.parse().expect("a history"), counts, journal, ..Outcome::default() };
     let run = Run {
         outcome,
@@ -228,6 +231,7 @@ fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&
     store.write_html_report(&run);
     assert!(store.write_errors().is_empty(), "{:?}", store.write_errors());
     move |name| {
+        // The closure owns the folder, which is deleted when it is dropped.
         let _kept = &root;
         std::fs::read_to_string(store.path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
     }

@@ -5,6 +5,7 @@
 //! a delta from the previous repeated chunk's index. Neither character can occur in JSON.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::fmt::Write as _;
 
 const CHUNK_START: char = '\u{1}';
@@ -15,41 +16,59 @@ const MIN_CHUNKED_BYTES: usize = 8 << 10;
 /// On average, one comma in this many ends a chunk. The choice depends only on the text since the previous comma, so
 /// identical text is split identically wherever it occurs.
 const COMMAS_PER_CHUNK: u32 = 16;
+/// The multiplier of Fibonacci hashing: a prime near 2^32 divided by the golden ratio.
+const HASH_MULTIPLIER: u32 = 0x9e37_79b1;
 
 /// Writes bodies and remembers the chunks written so far.
 #[derive(Default)]
 pub(super) struct ChunkWriter<'a> {
     indices: HashMap<&'a str, usize>,
-    last: usize,
+    /// The index of the chunk that was repeated last.
+    last_repeated: usize,
 }
 
 impl<'a> ChunkWriter<'a> {
     /// Appends a body on a single line. Newlines in JSON are only whitespace, so they become spaces.
     pub(super) fn write(&mut self, body: &'a str, out: &mut String) {
         if body.len() < MIN_CHUNKED_BYTES {
-            return out.push_str(&body.replace('\n', " "));
+            out.push_str(&body.replace('\n', " "));
+            return;
         }
-        let (mut start, mut end) = (0, 0);
-        for word in body.split_inclusive(',') {
-            end += word.len();
-            let hash = word.bytes().fold(0_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x9e37_79b1));
-            if hash <= u32::MAX / COMMAS_PER_CHUNK || end == body.len() {
-                self.write_chunk(&body[std::mem::replace(&mut start, end)..end], out);
+
+        let mut start = 0;
+        let mut end = 0;
+        for piece in body.split_inclusive(',') {
+            end += piece.len();
+            if ends_chunk(piece) || end == body.len() {
+                self.write_chunk(&body[start..end], out);
+                start = end;
             }
         }
     }
 
+    /// Appends the text of a new chunk, or a reference to a chunk that was written before.
     fn write_chunk(&mut self, chunk: &'a str, out: &mut String) {
         out.push(CHUNK_START);
-        let next = self.indices.len();
-        let index = *self.indices.entry(chunk).or_insert(next);
-        if index == next {
-            out.push_str(&chunk.replace('\n', " "));
-        } else {
-            let delta = index.cast_signed() - std::mem::replace(&mut self.last, index).cast_signed();
-            write!(out, "{BACK_REFERENCE}{delta}").expect("writing to a String cannot fail");
+        let next_index = self.indices.len();
+        match self.indices.entry(chunk) {
+            Entry::Vacant(entry) => {
+                entry.insert(next_index);
+                out.push_str(&chunk.replace('\n', " "));
+            }
+            Entry::Occupied(entry) => {
+                let index = *entry.get();
+                let delta = index.cast_signed() - self.last_repeated.cast_signed();
+                self.last_repeated = index;
+                write!(out, "{BACK_REFERENCE}{delta}").expect("writing to a String cannot fail");
+            }
         }
     }
+}
+
+/// Returns whether a chunk ends after `piece`, the text from one comma to the next.
+fn ends_chunk(piece: &str) -> bool {
+    let hash = piece.bytes().fold(0_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(HASH_MULTIPLIER));
+    hash <= u32::MAX / COMMAS_PER_CHUNK
 }
 
 #[cfg(test)]

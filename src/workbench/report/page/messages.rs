@@ -5,7 +5,7 @@ use std::hash::Hash;
 
 use gossip_gloomers_checker::edn::{DeltaEncoder, Ints};
 use gossip_gloomers_checker::quote::truncate_chars;
-use gossip_gloomers_simulator::network::{Fate, MessageRecord};
+use gossip_gloomers_simulator::network::{Fate, Journal, MessageRecord};
 use gossip_gloomers_simulator::runner::Outcome;
 use serde::Serialize;
 
@@ -44,7 +44,7 @@ pub(super) struct MessageColumns<'a> {
 pub(super) struct LongList {
     /// The index of the message.
     message: usize,
-    /// The list's offset in the body, in UTF-16 code units because JavaScript indexes strings that way.
+    /// The list's offset in the body, in UTF-16 code units.
     at: usize,
     length: usize,
     is_sorted: bool,
@@ -66,58 +66,96 @@ impl<'a> MessageColumns<'a> {
         let mut records: Vec<&MessageRecord> =
             journal.records().iter().chain(journal.ignored_messages()).chain(journal.transfers()).collect();
         records.sort_by_key(|record| record.sent);
-        let mut messages = Self {
+
+        let mut columns = Self {
             total: outcome.counts.all.msg + journal.ignored_messages().len() + journal.transfers().len(),
             fates: Fate::ALL.iter().map(|fate| fate.name()).collect(),
             ..Self::default()
         };
-        let (mut names, mut types) = (Interner::default(), Interner::default());
-        let (mut last_id, mut last_sent) = (0, 0);
+        columns.add_headers(&records, journal);
+        columns.add_flights(&records, journal);
+        (columns, Bodies::of(&records))
+    }
+
+    /// Fills the columns of IDs, send times, endpoints and types, and the tables of names that they refer to.
+    fn add_headers(&mut self, records: &[&'a MessageRecord], journal: &Journal) {
+        let mut names = Interner::default();
+        let mut types = Interner::default();
+        let mut previous_id = 0;
+        let mut previous_sent_us = 0;
+        for record in records {
+            let id = record.id.cast_signed();
+            self.id.push(id - previous_id);
+            previous_id = id;
+
+            let sent_us = journal.us(record.sent);
+            self.sent_us.push(sent_us - previous_sent_us);
+            previous_sent_us = sent_us;
+
+            self.src.push(names.intern(&*record.src));
+            self.dest.push(names.intern(&*record.dest));
+            self.kind.push(types.intern(record.header.kind.as_deref().unwrap_or("?")));
+        }
+        self.names = names.values;
+        self.types = types.values.iter().map(|kind| truncate_chars(kind, MAX_VALUE_CHARS)).collect();
+    }
+
+    /// Fills the columns with the time in flight and the fate of each message, and of its duplicate.
+    fn add_flights(&mut self, records: &[&MessageRecord], journal: &Journal) {
         for (index, record) in records.iter().enumerate() {
-            let (id, sent) = (record.id.cast_signed(), journal.us(record.sent));
-            messages.id.push(id - last_id);
-            messages.sent_us.push(sent - last_sent);
-            (last_id, last_sent) = (id, sent);
-            messages.src.push(names.intern(&*record.src));
-            messages.dest.push(names.intern(&*record.dest));
-            messages.kind.push(types.intern(record.header.kind.as_deref().unwrap_or("?")));
-            let copy = |number: usize| match record.fates.get(number) {
-                Some((at, fate)) => (journal.us(*at) - sent, 1 + fate_index(*fate)),
-                None => (0, 0),
-            };
-            let (took, fate) = copy(0);
-            messages.took_us.push(took);
-            messages.fate.push(fate);
+            let original = EncodedFlight::of_copy(record, 0, journal);
+            self.took_us.push(original.took_us);
+            self.fate.push(original.fate);
             if record.is_duplicated {
-                let (took, fate) = copy(1);
-                messages.again.push((index, took, fate));
+                let duplicate = EncodedFlight::of_copy(record, 1, journal);
+                self.again.push((index, duplicate.took_us, duplicate.fate));
             }
         }
-        messages.names = names.all;
-        messages.types = types.all.iter().map(|kind| truncate_chars(kind, MAX_VALUE_CHARS)).collect();
-        (messages, Bodies::of(&records))
+    }
+}
+
+/// The time in flight and the fate of one copy of a message.
+struct EncodedFlight {
+    took_us: i64,
+    /// A 1-based index into [`Fate::ALL`].
+    fate: usize,
+}
+
+impl EncodedFlight {
+    const STILL_IN_FLIGHT: Self = Self { took_us: 0, fate: 0 };
+
+    fn of_copy(record: &MessageRecord, copy: usize, journal: &Journal) -> Self {
+        let Some(&(ended, fate)) = record.fates.get(copy) else { return Self::STILL_IN_FLIGHT };
+        Self { took_us: journal.us(ended) - journal.us(record.sent), fate: 1 + fate_index(fate) }
     }
 }
 
 impl Bodies {
+    /// Encodes the bodies. Long lists keep their order until [`MAX_ELEMENTS`] is reached, and are then sorted.
     fn of(records: &[&MessageRecord]) -> Self {
-        let (mut as_sent, mut sorted) = (DeltaEncoder::up_to(MAX_ELEMENTS), DeltaEncoder::up_to(MAX_ELEMENTS));
-        let (mut texts, mut lists, mut chunks) = (String::new(), Vec::new(), ChunkWriter::default());
-        for (message, record) in records.iter().enumerate() {
+        let mut original_encoder = DeltaEncoder::up_to(MAX_ELEMENTS);
+        let mut sorted_encoder = DeltaEncoder::up_to(MAX_ELEMENTS);
+        let mut chunks = ChunkWriter::default();
+
+        let mut texts = String::new();
+        let mut lists = Vec::new();
+        for (index, record) in records.iter().enumerate() {
             chunks.write(&record.body, &mut texts);
             texts.push('\n');
+
             let Some(array) = record.array.as_deref() else { continue };
             let list = array.list();
-            let at = array.offset();
-            let grown = as_sent.encode(&record.src, list);
-            let is_sorted = grown.is_none();
-            let grown = grown.or_else(|| sorted.encode(&record.src, &sorted_copy(list)));
+            let (delta, is_sorted) = match original_encoder.encode(&record.src, list) {
+                Some(delta) => (Some(delta), false),
+                None => (sorted_encoder.encode(&record.src, &sorted_copy(list)), true),
+            };
             lists.push(LongList {
-                message,
-                at: record.body[..at].encode_utf16().count(),
+                message: index,
+                // JavaScript indexes strings by UTF-16 code units.
+                at: record.body[..array.offset()].encode_utf16().count(),
                 length: list.len(),
                 is_sorted,
-                grown: grown.map(|delta| (delta.shared_len, joined(&delta.added))),
+                grown: delta.map(|delta| (delta.shared_len, joined(&delta.added))),
             });
         }
         Self { texts, lists }
@@ -133,7 +171,9 @@ fn sorted_copy(list: &Ints) -> Ints {
 fn joined(elements: &[i64]) -> String {
     let mut text = String::new();
     for (index, element) in elements.iter().enumerate() {
-        text.push_str(if index > 0 { "," } else { "" });
+        if index > 0 {
+            text.push(',');
+        }
         text.push_str(itoa::Buffer::new().format(*element));
     }
     text
@@ -145,21 +185,21 @@ fn fate_index(fate: Fate) -> usize {
 
 /// Assigns indices to distinct values in order of first occurrence.
 struct Interner<T> {
-    all: Vec<T>,
+    values: Vec<T>,
     indices: HashMap<T, usize>,
 }
 
 impl<T> Default for Interner<T> {
     fn default() -> Self {
-        Self { all: Vec::new(), indices: HashMap::new() }
+        Self { values: Vec::new(), indices: HashMap::new() }
     }
 }
 
 impl<T: Clone + Eq + Hash> Interner<T> {
     fn intern(&mut self, value: T) -> usize {
         *self.indices.entry(value).or_insert_with_key(|value| {
-            self.all.push(value.clone());
-            self.all.len() - 1
+            self.values.push(value.clone());
+            self.values.len() - 1
         })
     }
 }

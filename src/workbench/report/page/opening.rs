@@ -26,6 +26,7 @@ struct OpeningSite {
 }
 
 impl<'a> Opening<'a> {
+    /// Returns the opening for the first finding, if there is one.
     pub(super) fn of(findings: &'a Findings) -> Option<Self> {
         let index = findings.first_index()?;
         let finding = &findings.explanations[index];

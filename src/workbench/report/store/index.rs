@@ -7,6 +7,7 @@ use std::fmt::{self, Display, Write as _};
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
+use std::str::FromStr;
 
 use gossip_gloomers_simulator::judge::Results;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
@@ -15,11 +16,14 @@ use rustix::io::retry_on_intr;
 use serde::{Deserialize, Serialize};
 use tz::UtcDateTime;
 
+use super::NANOS_PER_MILLI;
 use crate::report::Run;
 use crate::report::escape::Escaped;
 
 /// The maximum number of runs in the list; the newest are kept.
 const MAX_RUNS: usize = 500;
+
+const NANOS_PER_MINUTE: i128 = 60_000_000_000;
 
 /// The part of [`HEAD`] by which the page of any release is recognized.
 const TITLE: &str = "<title>gloomers: runs</title>";
@@ -66,21 +70,27 @@ pub(super) fn update(root: &Path, folder: &Path) -> io::Result<()> {
     // On a file system without locks, one of two simultaneous runs may be missing from the page until the next run.
     let lock = File::open(root)?;
     retry_on_intr(|| flock(&lock, FlockOperation::LockExclusive)).ok();
-    let (temporary, index) = (folder.join(".index.html"), root.join("index.html"));
+
+    let index = root.join("index.html");
     if is_foreign(&index) {
         return Err(io::Error::other("gloomers did not write this page, so it is kept; choose another --store"));
     }
+    let temporary = folder.join(".index.html");
     fs::write(&temporary, page(root)?)?;
     fs::rename(&temporary, index)
 }
 
 /// Returns whether `index` is a page of the user's, which it may be in a folder that `--store` names.
 fn is_foreign(index: &Path) -> bool {
-    let text = index.is_file().then(|| fs::read(index).ok()).flatten().unwrap_or_default();
+    if !index.is_file() {
+        return false;
+    }
+    let Ok(text) = fs::read(index) else { return false };
     !text.is_empty() && memchr::memmem::find(&text, TITLE.as_bytes()).is_none()
 }
 
-fn page(root: &Path) -> io::Result<String> {
+/// Returns the runs in the store, newest first. Ties are ordered by workload and name.
+fn stored_runs(root: &Path) -> io::Result<Vec<IndexEntry>> {
     let mut entries = Vec::new();
     for workload in folders(root)? {
         // The store may share its folder with others that cannot be read.
@@ -90,7 +100,15 @@ fn page(root: &Path) -> io::Result<String> {
             }
         }
     }
-    entries.sort_unstable_by(|a, b| (b.start_ns, &a.workload, &a.name).cmp(&(a.start_ns, &b.workload, &b.name)));
+    entries.sort_unstable_by(|a, b| {
+        b.start_ns.cmp(&a.start_ns).then(a.workload.cmp(&b.workload)).then(a.name.cmp(&b.name))
+    });
+    Ok(entries)
+}
+
+/// Formats the page for the store at `root`.
+fn page(root: &Path) -> io::Result<String> {
+    let entries = stored_runs(root)?;
     let mut page = HEAD.to_owned();
     if entries.len() > MAX_RUNS {
         writeln!(page, "<p>Showing the newest {MAX_RUNS} of {} runs.</p>", entries.len())
@@ -104,26 +122,31 @@ fn page(root: &Path) -> io::Result<String> {
     Ok(page)
 }
 
+/// Appends the table row of a run. A run without a readable [`ROW`] file is shown as not finished.
 fn write_row(page: &mut String, root: &Path, IndexEntry { workload, name, .. }: &IndexEntry) -> fmt::Result {
     let folder = root.join(workload).join(name);
     let row = fs::read(folder.join(ROW)).ok().and_then(|text| serde_json::from_slice::<IndexRow>(&text).ok());
     let link = format!("./{}/{}/", Encoded(workload), Encoded(name));
     let report = if folder.join("report.html").exists() { "report.html" } else { "" };
-    let verdict = row.as_ref().map_or("not finished", |row| &row.verdict);
-    write!(
-        page,
-        "<tr><td><a href=\"{link}{report}\">{}</a></td><td>{}</td><td class=\"{2}\">{2}</td>",
-        Escaped(name),
-        Escaped(workload),
-        Escaped(verdict)
-    )?;
-    let counts = row.as_ref().and_then(|row| row.operations);
-    let counts = counts.map_or([None; 3], |counts| counts.map(Some)).map(Cell);
-    let Metrics { msgs_per_op, median_ms, max_ms } = row.as_ref().map(|row| row.metrics).unwrap_or_default();
-    let seed = Cell(row.as_ref().map(|row| row.seed));
-    let [ok, fail, info] = counts;
-    let [messages, median, max] = [msgs_per_op, median_ms, max_ms].map(Cell);
-    writeln!(page, "{ok}{fail}{info}{messages}{median}{max}{seed}<td><a href=\"{link}\">files</a></td></tr>")
+    let verdict = Escaped(row.as_ref().map_or("not finished", |row| &row.verdict));
+
+    write!(page, "<tr><td><a href=\"{link}{report}\">{}</a></td>", Escaped(name))?;
+    write!(page, "<td>{}</td><td class=\"{verdict}\">{verdict}</td>", Escaped(workload))?;
+    write_figures(page, row.as_ref())?;
+    writeln!(page, "<td><a href=\"{link}\">files</a></td></tr>")
+}
+
+/// Appends the cells for the operation counts, the metrics and the seed. A missing figure gets an empty cell.
+fn write_figures(page: &mut String, row: Option<&IndexRow>) -> fmt::Result {
+    let [ok, fail, info] = match row.and_then(|row| row.operations) {
+        Some(counts) => counts.map(Some),
+        None => [None; 3],
+    };
+    write!(page, "{}{}{}", Cell(ok), Cell(fail), Cell(info))?;
+
+    let Metrics { msgs_per_op, median_ms, max_ms } = row.map(|row| row.metrics).unwrap_or_default();
+    write!(page, "{}{}{}", Cell(msgs_per_op), Cell(median_ms), Cell(max_ms))?;
+    write!(page, "{}", Cell(row.map(|row| row.seed)))
 }
 
 /// A table cell with a number, empty if there is none.
@@ -150,23 +173,41 @@ impl Display for Encoded<'_> {
     }
 }
 
-/// Parses the name of a run's folder into nanoseconds since the Unix epoch. Returns `None` for any other name.
+/// Parses the name of a run's folder, such as `20251122T190605.042+0100`, into nanoseconds since the Unix epoch.
+/// Returns `None` for any other name.
 fn parse_start(name: &str) -> Option<i128> {
-    let number = |from: usize, count: usize| -> Option<u32> {
-        let digits = name.get(from..from + count)?;
-        digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
-    };
-    let part = |from| u8::try_from(number(from, 2)?).ok();
-    let separators = [name.get(8..9)?, name.get(15..16)?, name.get(19..20)?];
-    let sign = match separators {
-        ["T", ".", "+"] => 1,
-        ["T", ".", "-"] => -1,
+    let (year, rest) = split_digits(name, 4)?;
+    let (month, rest) = split_digits(rest, 2)?;
+    let (day, rest) = split_digits(rest, 2)?;
+    let (hour, rest) = split_digits(rest.strip_prefix('T')?, 2)?;
+    let (minute, rest) = split_digits(rest, 2)?;
+    let (second, rest) = split_digits(rest, 2)?;
+    let (ms, offset) = split_digits::<u32>(rest.strip_prefix('.')?, 3)?;
+
+    let local = UtcDateTime::new(year, month, day, hour, minute, second, ms * NANOS_PER_MILLI).ok()?;
+    Some(local.total_nanoseconds() - parse_offset_minutes(offset)? * NANOS_PER_MINUTE)
+}
+
+/// Parses an offset from UTC, such as `-0330`.
+fn parse_offset_minutes(offset: &str) -> Option<i128> {
+    let (sign, digits) = match offset.split_at_checked(1)? {
+        ("+", digits) => (1, digits),
+        ("-", digits) => (-1, digits),
         _ => return None,
     };
-    let (year, ms) = (i32::try_from(number(0, 4)?).ok()?, number(16, 3)?);
-    let local = UtcDateTime::new(year, part(4)?, part(6)?, part(9)?, part(11)?, part(13)?, ms * 1_000_000).ok()?;
-    let offset_s = sign * (i128::from(part(20)?) * 3600 + i128::from(part(22)?) * 60);
-    (name.len() == 24).then(|| local.total_nanoseconds() - offset_s * 1_000_000_000)
+    let (hours, rest) = split_digits::<i128>(digits, 2)?;
+    let (minutes, rest) = split_digits::<i128>(rest, 2)?;
+    if rest.is_empty() { Some(sign * (hours * 60 + minutes)) } else { None }
+}
+
+/// Parses exactly `count` digits at the start of `text`. Returns the number and the remaining text.
+fn split_digits<T: FromStr>(text: &str, count: usize) -> Option<(T, &str)> {
+    let (digits, rest) = text.split_at_checked(count)?;
+    // `parse` alone would accept a sign.
+    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    Some((digits.parse().ok()?, rest))
 }
 
 /// Returns the names of the subfolders of `folder`, excluding symbolic links.
