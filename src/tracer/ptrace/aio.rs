@@ -13,13 +13,14 @@ use rustix::io::Errno;
 
 use super::Tracer;
 use super::aio_layout::{
-    EVENT_BYTES, EVENT_REQUEST, EVENT_RESULT, FDATASYNC, FSYNC, READ, READ_VECTOR, Request, Ring, Submission, WRITE,
-    WRITE_VECTOR,
+    EVENT_BYTES, EVENT_REQUEST, EVENT_RESULT, FDATASYNC, FSYNC, READ, READ_VECTOR, Request, Ring, Submission,
+    SubmittedRequest, WRITE, WRITE_VECTOR,
 };
 use super::disk::{AioContext, Demand, Sync};
 use super::disk_writes::{WriteRequest, total_length, with_plain_access};
 use super::disks::OpenFile;
 use super::file_calls::DiskWork;
+use super::memory::{Memory, POINTER_BYTES};
 use super::process::{Decision, OnTimeout, Parked, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
 use crate::kernel::polling::FREE_POLLS;
@@ -36,8 +37,51 @@ fn is_valid(request: &Request, open: &OpenFile) -> bool {
     }
 }
 
+/// An event that has arrived in a ring.
+struct ArrivedEvent {
+    slot: u32,
+    /// The address of the event's request, unless the event is unreadable.
+    request: Option<u64>,
+}
+
+/// Returns the events that have arrived since a ring was in the state `before`, oldest first.
+fn events_since(before: Ring, memory: &Memory) -> Vec<ArrivedEvent> {
+    let Some(ring) = Ring::read(memory, before.address) else { return Vec::new() };
+    ring.slots_from(before.tail)
+        .map(|slot| ArrivedEvent { slot, request: memory.read_u64(ring.event(slot) + EVENT_REQUEST).ok() })
+        .collect()
+}
+
+/// Returns the signal mask of a call to `io_pgetevents`, if it has a readable one.
+fn signal_mask(call: &Call, memory: &Memory) -> Option<u64> {
+    let [.., sigset] = call.arguments;
+    if call.number == libc::SYS_io_getevents || sigset == 0 {
+        return None;
+    }
+    // `struct __aio_sigset` starts with a pointer to the mask.
+    let mask_address = memory.read_u64(sigset).ok()?;
+    memory.read_u64(mask_address).ok()
+}
+
+/// Fills a program's buffers from a file, in place of the kernel. Returns the number of bytes read.
+fn read_to_buffers(open: &OpenFile, offset: u64, memory: &Memory, buffers: &[(u64, u64)]) -> Result<u64, Errno> {
+    let available = open.status.len().saturating_sub(offset);
+    let count = total_length(buffers).min(available);
+    let mut bytes = vec![0; size(count)];
+    with_plain_access(&open.file, || open.file.read_exact_at(&mut bytes, offset)).map_err(|_| Errno::IO)?;
+
+    let mut remaining = &bytes[..];
+    for &(address, length) in buffers {
+        let (part, rest) = remaining.split_at(remaining.len().min(size(length)));
+        memory.write(address, part).map_err(|_| Errno::FAULT)?;
+        remaining = rest;
+    }
+    Ok(count)
+}
+
 impl Tracer {
-    /// Handles `io_submit`.
+    /// Handles `io_submit`. The kernel gets a stand-in for each valid request on a private file, and
+    /// [`Tracer::finish_submission`] carries out the original.
     pub(super) fn submit_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let [context, count, list, ..] = call.arguments;
@@ -45,23 +89,44 @@ impl Tracer {
         self.finish_reaped_syncs(node);
         let memory = &self.processes[process].memory;
         let Some(ring) = Ring::read(memory, context) else { return Ok(Decision::Pass) };
+
+        let requests = self.read_aio_requests(thread, list, count, ring)?;
+        for request in &requests {
+            if let Some(original) = request.simulated {
+                memory.write(request.address, &original.without_effect().0)?;
+            }
+        }
+        // Only `finish_submission` knows whether an accepted request concerns the node's folder.
+        let is_on_disk = false;
+        let follow_up = self.disk_follow_up(node, is_on_disk, DiskWork::Submit(Submission { ring, requests }));
+        Ok(self.follow_up(thread, follow_up))
+    }
+
+    /// Reads the requests behind the `count` pointers at `list`, but no more than the ring has slots.
+    fn read_aio_requests(
+        &self,
+        thread: ThreadId,
+        list: u64,
+        count: u64,
+        ring: Ring,
+    ) -> io::Result<Vec<SubmittedRequest>> {
+        let memory = &self.processes[self.threads[thread].process].memory;
+        // The count is a C `long`, so it may be negative.
+        let count = count.cast_signed().clamp(0, ring.slots.into()).cast_unsigned();
         let mut requests = Vec::new();
-        for index in 0..count.cast_signed().clamp(0, ring.slots.into()).cast_unsigned() {
+        for index in 0..count {
             // The kernel also stops at the first request that it cannot read.
-            let Ok(address) = memory.read_u64(list.wrapping_add(8 * index)) else { break };
+            let Ok(address) = memory.read_u64(list.wrapping_add(index * POINTER_BYTES)) else { break };
             let Ok(request) = memory.read(address).map(Request) else { break };
             let open = self.open_file(thread, request.fd())?;
             let is_simulated = open.is_some_and(|open| open.private.is_some() && is_valid(&request, &open));
-            requests.push((address, is_simulated.then_some(request)));
+            requests.push(SubmittedRequest { address, simulated: is_simulated.then_some(request) });
         }
-        for (address, request) in &requests {
-            request.map_or(Ok(()), |request| memory.write(*address, &request.without_effect().0))?;
-        }
-        Ok(self.follow_up(thread, self.disk_follow_up(node, false, DiskWork::Submit(Submission { ring, requests }))))
+        Ok(requests)
     }
 
-    /// Carries out the first `accepted` requests of a submission. Returns whether one of them writes to the node's
-    /// folder or syncs it.
+    /// Restores the requests of a submission in the program's memory, and carries out the first `accepted` ones.
+    /// Returns whether one of them writes to the node's folder or syncs it.
     pub(super) fn finish_submission(
         &mut self,
         thread: ThreadId,
@@ -69,21 +134,25 @@ impl Tracer {
         accepted: u64,
     ) -> io::Result<bool> {
         let Thread { process, node, .. } = self.threads[thread];
-        let (memory, context) = (&self.processes[process].memory, (process, ring.address));
-        for (address, request) in requests {
-            request.map_or(Ok(()), |request| memory.write(*address, &request.0))?;
+        let memory = &self.processes[process].memory;
+        for request in requests {
+            if let Some(Request(original)) = &request.simulated {
+                memory.write(request.address, original)?;
+            }
         }
-        let slots = Ring::read(memory, ring.address).into_iter().flat_map(|now| now.slots_from(ring.tail));
-        let events: Vec<_> = slots.map(|slot| (slot, memory.read_u64(ring.event(slot) + EVENT_REQUEST).ok())).collect();
-        let (mut events, mut changes_disk) = (events.into_iter(), false);
-        for (address, request) in requests.iter().take(size(accepted)) {
-            let Some(request) = request else {
-                self.nodes[node].disk.aio.real.insert(context);
+
+        // Each stand-in has completed at once, so the events are in the order of the requests.
+        let mut events = events_since(*ring, memory).into_iter();
+        let mut changes_disk = false;
+        for SubmittedRequest { address, simulated } in requests.iter().take(size(accepted)) {
+            let Some(request) = simulated else {
+                // The kernel runs this request, so the context may get events in real time from now on.
+                self.nodes[node].disk.aio.real.insert((process, ring.address));
                 continue;
             };
-            let (Some((slot, _)), Some(open)) =
-                (events.find(|(_, of)| *of == Some(*address)), self.open_file(thread, request.fd())?)
-            else {
+            let event = events.find(|event| event.request == Some(*address));
+            let open = self.open_file(thread, request.fd())?;
+            let (Some(event), Some(open)) = (event, open) else {
                 let name = &self.names[node];
                 return Err(io::Error::other(format!(
                     "{name}: this kernel does not support the simulation of Linux AIO (io_submit); run the program \
@@ -91,17 +160,33 @@ impl Tracer {
                 )));
             };
             changes_disk |= open.name.is_some() && !matches!(request.operation(), READ | READ_VECTOR);
-            let (result, sync) = match self.carry_out(thread, request, &open) {
-                Ok((count, sync)) => (count.cast_signed(), sync),
-                Err(error) => (-i64::from(error.raw_os_error()), None),
-            };
-            self.nodes[node].disk.aio.syncs.extend(sync.map(|sync| (context, slot, sync)));
-            self.processes[process].memory.write(ring.event(slot) + EVENT_RESULT, &result.to_ne_bytes())?;
+            self.complete_aio_request(thread, request, &open, *ring, event.slot)?;
         }
         Ok(changes_disk)
     }
 
-    /// Carries out a request. Returns the number of bytes transferred, and the sync that the request has begun.
+    /// Carries out a request, and stores its result in the event in `slot`. A sync waits until that event is taken.
+    fn complete_aio_request(
+        &mut self,
+        thread: ThreadId,
+        request: &Request,
+        open: &OpenFile,
+        ring: Ring,
+        slot: u32,
+    ) -> io::Result<()> {
+        let Thread { process, node, .. } = self.threads[thread];
+        let (result, sync) = match self.carry_out(thread, request, open) {
+            Ok((count, sync)) => (count.cast_signed(), sync),
+            Err(error) => (-i64::from(error.raw_os_error()), None),
+        };
+        if let Some(sync) = sync {
+            let context = (process, ring.address);
+            self.nodes[node].disk.aio.syncs.push((context, slot, sync));
+        }
+        self.processes[process].memory.write(ring.event(slot) + EVENT_RESULT, &result.to_ne_bytes())
+    }
+
+    /// Carries out a valid request. Returns the number of bytes transferred, and the sync that the request has begun.
     fn carry_out(
         &mut self,
         thread: ThreadId,
@@ -109,37 +194,38 @@ impl Tracer {
         open: &OpenFile,
     ) -> Result<(u64, Option<Sync>), Errno> {
         let Thread { process, node, .. } = self.threads[thread];
-        let (memory, disk) = (&self.processes[process].memory, &mut self.nodes[node].disk);
+        let memory = &self.processes[process].memory;
+        let disk = &mut self.nodes[node].disk;
         let buffers = request.buffers(memory).ok_or(Errno::FAULT)?;
-        let (offset, count) = (request.offset(), total_length(&buffers));
+        let offset = request.offset();
+        // Disk faults affect only the files in the node's folder.
+        let is_on_disk = open.name.is_some();
+
         match request.operation() {
-            FSYNC | FDATASYNC if open.name.is_some() => Ok((0, Some(disk.try_sync(open.scope())?))),
+            FSYNC | FDATASYNC if is_on_disk => Ok((0, Some(disk.try_sync(open.scope())?))),
             FSYNC | FDATASYNC => Ok((0, Some(disk.begin_sync(open.scope())))),
             WRITE | WRITE_VECTOR => {
-                let write = WriteRequest { offset: Some(offset), count, options: request.options() };
-                let write = self.admit_write(node, open, write)?;
+                let wanted =
+                    WriteRequest { offset: Some(offset), count: total_length(&buffers), options: request.options() };
+                let write = self.admit_write(node, open, wanted)?;
                 self.write_for(thread, &open.file, &buffers, &write.range)?;
-                let count = write.count();
-                Ok((count, self.finish_write(node, write, count)))
+                let written = write.count();
+                Ok((written, self.finish_write(node, write, written)))
             }
-            _ => {
-                open.name.as_ref().map_or(Ok(()), |_| disk.admit(Demand::default()))?;
-                let mut bytes = vec![0; size(count.min(open.status.len().saturating_sub(offset)))];
-                with_plain_access(&open.file, || open.file.read_exact_at(&mut bytes, offset)).map_err(|_| Errno::IO)?;
-                let mut rest = &bytes[..];
-                for (address, length) in buffers {
-                    let part;
-                    (part, rest) = rest.split_at(rest.len().min(size(length)));
-                    memory.write(address, part).map_err(|_| Errno::FAULT)?;
+            READ | READ_VECTOR => {
+                if is_on_disk {
+                    disk.admit(Demand::default())?;
                 }
-                Ok((bytes.len() as u64, None))
+                Ok((read_to_buffers(open, offset, memory, &buffers)?, None))
             }
+            _ => unreachable!("only valid requests are simulated"),
         }
     }
 
     /// Finishes the syncs whose events a node's programs have taken from the ring without the tracer's help.
     pub(super) fn finish_reaped_syncs(&mut self, node: usize) {
-        let (processes, disk) = (&self.processes, &mut self.nodes[node].disk);
+        let processes = &self.processes;
+        let disk = &mut self.nodes[node].disk;
         let is_reaped = |(process, address): AioContext, slot| {
             Ring::read(&processes[process].memory, address).is_none_or(|ring| ring.waiting().all(|other| other != slot))
         };
@@ -152,38 +238,57 @@ impl Tracer {
     fn simulated_ring(&self, thread: ThreadId, context: u64) -> Option<Ring> {
         let Thread { process, node, .. } = self.threads[thread];
         let is_real = self.nodes[node].disk.aio.real.contains(&(process, context));
-        Ring::read(&self.processes[process].memory, context).filter(|_| !is_real)
+        let ring = Ring::read(&self.processes[process].memory, context)?;
+        if is_real { None } else { Some(ring) }
     }
 
     /// Handles `io_getevents` and `io_pgetevents`.
     pub(super) fn events_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let [context, min, max, buffer, timeout, mask] = call.arguments;
-        let ring = self.simulated_ring(thread, context).filter(|_| min <= max && max.cast_signed() >= 0);
-        let (Some(ring), Ok(due)) = (ring, self.read_relative_time(thread, timeout)) else { return Ok(Decision::Pass) };
-        let memory = &self.processes[process].memory;
+        let [context, min_events, max_events, buffer, timeout, _] = call.arguments;
+        // The kernel serves the contexts that are not simulated, and reports invalid arguments.
+        let ring = self.simulated_ring(thread, context);
+        let due = self.read_relative_time(thread, timeout);
+        let (Some(ring), Ok(due)) = (ring, due) else { return Ok(Decision::Pass) };
+        if min_events > max_events || max_events.cast_signed() < 0 {
+            return Ok(Decision::Pass);
+        }
+
         // A call that times out returns the events that it has, so it does not have to wait for more than one.
-        let needed = size(if due.is_some() { min.min(1) } else { min });
-        let slots: Vec<_> = ring.waiting().take(size(max)).collect();
+        let needed = size(if due.is_some() { min_events.min(1) } else { min_events });
+        let slots: Vec<_> = ring.waiting().take(size(max_events)).collect();
         if slots.len() < needed && due.is_none_or(|due| due > self.node_time(node)) {
-            let has_mask = call.number != libc::SYS_io_getevents && mask != 0;
-            let mask = has_mask.then(|| memory.read_u64(memory.read_u64(mask).ok()?).ok()).flatten();
+            let mask = signal_mask(call, &self.processes[process].memory);
+            // The mask may unblock a signal that is already pending.
             self.nodes[node].signaled |= mask.is_some();
             self.reset_backoff(thread);
             return Ok(Decision::Park(Waiting::AioEvents(needed), due, OnTimeout::Return(0), mask));
         }
-        let Some(last) = slots.last() else { return Ok(self.back_off(thread, FREE_POLLS, Decision::Return(0))) };
-        let events = slots.iter().map(|slot| memory.read::<{ EVENT_BYTES as usize }>(ring.event(*slot)));
-        if memory.write(buffer, events.collect::<io::Result<Vec<_>>>()?.as_flattened()).is_err() {
+        self.deliver_aio_events(thread, ring, &slots, buffer)
+    }
+
+    /// Moves the events in `slots`, which start at the ring's head, to `buffer`. Their syncs take effect when the call
+    /// returns. A call without events counts as an empty poll.
+    fn deliver_aio_events(&mut self, thread: ThreadId, ring: Ring, slots: &[u32], buffer: u64) -> io::Result<Decision> {
+        let Some(last_slot) = slots.last() else { return Ok(self.back_off(thread, FREE_POLLS, Decision::Return(0))) };
+        let Thread { process, node, .. } = self.threads[thread];
+        let memory = &self.processes[process].memory;
+
+        let events: Vec<[u8; EVENT_BYTES as usize]> =
+            slots.iter().map(|slot| memory.read(ring.event(*slot))).collect::<io::Result<_>>()?;
+        if memory.write(buffer, events.as_flattened()).is_err() {
             return Ok(Decision::failure(Errno::FAULT));
         }
-        memory.write(context + Ring::HEAD, &((last + 1) % ring.slots).to_ne_bytes())?;
+        let new_head = (last_slot + 1) % ring.slots;
+        memory.write(ring.address + Ring::HEAD, &new_head.to_ne_bytes())?;
         self.reset_backoff(thread);
-        let syncs =
-            self.nodes[node].disk.aio.take_syncs_if(|of, slot| of == (process, context) && slots.contains(&slot));
+
+        let is_delivered = |context, slot| context == (process, ring.address) && slots.contains(&slot);
+        let syncs = self.nodes[node].disk.aio.take_syncs_if(is_delivered);
         if !syncs.is_empty() {
             self.sample_sync_delay(thread);
-            self.follow_up(thread, self.disk_follow_up(node, true, DiskWork::Sync(syncs)));
+            let is_on_disk = true;
+            self.follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(syncs)));
         }
         Ok(Decision::Return(slots.len().cast_signed() as i64))
     }
@@ -194,8 +299,9 @@ impl Tracer {
         else {
             return Ok(false);
         };
-        let is_ready =
-            self.simulated_ring(thread, call.arguments[0]).is_none_or(|ring| ring.waiting().count() >= *needed);
+        let [context, ..] = call.arguments;
+        // If the context is no longer simulated, the kernel takes over the call.
+        let is_ready = self.simulated_ring(thread, context).is_none_or(|ring| ring.waiting().count() >= *needed);
         if is_ready {
             self.run_again(thread)?;
         }

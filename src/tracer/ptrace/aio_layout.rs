@@ -1,6 +1,8 @@
 //! The requests and the ring of events of Linux AIO, as they lie in a program's memory.
 
-use super::memory::Memory;
+use std::ops::Range;
+
+use super::memory::{IOVEC_BYTES, Memory};
 
 /// The operations of a request (`IOCB_CMD_*`).
 pub(super) const READ: u64 = 0;
@@ -18,55 +20,80 @@ pub(super) const EVENT_BYTES: u64 = 32;
 pub(super) const EVENT_REQUEST: u64 = 8;
 pub(super) const EVENT_RESULT: u64 = 16;
 
+/// The size of `struct iocb`, and the bytes of its fields.
+const IOCB_BYTES: usize = 64;
+const IOCB_RW_FLAGS: Range<usize> = 12..16;
+const IOCB_OPCODE: Range<usize> = 16..18;
+const IOCB_FILDES: Range<usize> = 20..24;
+const IOCB_BUF: Range<usize> = 24..32;
+const IOCB_NBYTES: Range<usize> = 32..40;
+const IOCB_OFFSET: Range<usize> = 40..48;
+/// The fields of `struct iocb` that describe a transfer.
+const IOCB_TRANSFER: Range<usize> = IOCB_BUF.start..IOCB_OFFSET.end;
+/// The part of [`IOCB_BUF`] that holds the events of a poll.
+const IOCB_POLL_EVENTS: Range<usize> = 24..26;
+
 /// A `struct iocb`.
 #[derive(Clone, Copy)]
-pub(super) struct Request(pub(super) [u8; 64]);
+pub(super) struct Request(pub(super) [u8; IOCB_BYTES]);
 
 impl Request {
-    /// Reads the little-endian field of `length` bytes at `offset`.
-    fn field(&self, offset: usize, length: usize) -> u64 {
-        self.0[offset..offset + length].iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
+    /// Reads a little-endian field.
+    fn field(&self, range: Range<usize>) -> u64 {
+        let bytes = &self.0[range];
+        let mut word = [0; size_of::<u64>()];
+        word[..bytes.len()].copy_from_slice(bytes);
+        u64::from_le_bytes(word)
     }
 
     pub(super) fn options(&self) -> i32 {
-        self.field(12, 4) as i32
+        self.field(IOCB_RW_FLAGS) as i32
     }
 
     pub(super) fn operation(&self) -> u64 {
-        self.field(16, 2)
+        self.field(IOCB_OPCODE)
     }
 
     pub(super) fn fd(&self) -> u64 {
-        self.field(20, 4)
+        self.field(IOCB_FILDES)
     }
 
     pub(super) fn offset(&self) -> u64 {
-        self.field(40, 8)
+        self.field(IOCB_OFFSET)
     }
 
-    /// Returns the address and the length of each buffer.
+    /// Returns the address and the length of each buffer, or `None` if their list is too long or unreadable.
     pub(super) fn buffers(&self, memory: &Memory) -> Option<Vec<(u64, u64)>> {
-        let (address, count) = (self.field(24, 8), self.field(32, 8));
+        let address = self.field(IOCB_BUF);
+        let count = self.field(IOCB_NBYTES);
         if !matches!(self.operation(), READ_VECTOR | WRITE_VECTOR) {
             return Some(vec![(address, count)]);
         }
-        let buffer = |index: u64| memory.read_pair(address.wrapping_add(16 * index)).ok();
-        let buffers = (count <= MAX_BUFFERS).then_some(0..count)?.map(buffer);
-        buffers.map(|it| it.map(|(address, length)| (address.cast_unsigned(), length.cast_unsigned()))).collect()
+
+        // In a vectored request, the two fields describe an array of `iovec`.
+        if count > MAX_BUFFERS {
+            return None;
+        }
+        let mut buffers = Vec::new();
+        for index in 0..count {
+            let (start, length) = memory.read_pair(address.wrapping_add(index * IOVEC_BYTES)).ok()?;
+            buffers.push((start.cast_unsigned(), length.cast_unsigned()));
+        }
+        Some(buffers)
     }
 
     /// Returns a request with the same file, tag and notification that completes at once and has no effect.
     pub(super) fn without_effect(mut self) -> Self {
-        self.0[12..16].fill(0);
-        self.0[16..18].copy_from_slice(&POLL.to_le_bytes());
-        self.0[24..48].fill(0);
-        self.0[24..26].copy_from_slice(&(libc::POLLIN | libc::POLLOUT).to_le_bytes());
+        self.0[IOCB_RW_FLAGS].fill(0);
+        self.0[IOCB_OPCODE].copy_from_slice(&POLL.to_le_bytes());
+        self.0[IOCB_TRANSFER].fill(0);
+        self.0[IOCB_POLL_EVENTS].copy_from_slice(&(libc::POLLIN | libc::POLLOUT).to_le_bytes());
         self
     }
 
     /// Returns whether the fields that a sync does not use are zero, as the kernel requires.
     pub(super) fn is_plain_sync(&self) -> bool {
-        self.options() == 0 && self.0[24..48].iter().all(|byte| *byte == 0)
+        self.options() == 0 && self.0[IOCB_TRANSFER].iter().all(|byte| *byte == 0)
     }
 }
 
@@ -80,15 +107,21 @@ pub(super) struct Ring {
 }
 
 impl Ring {
+    /// `AIO_RING_MAGIC`.
     const MAGIC: u32 = 0xa10a_10a1;
+    /// The offset of `head` in `struct aio_ring`.
     pub(super) const HEAD: u64 = 8;
 
     /// Returns `None` if there is no ring at the address.
     pub(super) fn read(memory: &Memory, address: u64) -> Option<Self> {
-        let header: [u8; 20] = memory.read(address).ok()?;
-        let word = |index: usize| u32::from_ne_bytes(header[4 * index..][..4].try_into().expect("a word has 4 bytes"));
-        let (slots, head, tail) = (word(1), word(2), word(3));
-        (word(4) == Self::MAGIC && head < slots && tail < slots).then_some(Self { address, slots, head, tail })
+        // `struct aio_ring` starts with five 32-bit fields.
+        let mut header = [[0; size_of::<u32>()]; 5];
+        memory.read_into(address, header.as_flattened_mut()).ok()?;
+        let [_id, slots, head, tail, magic] = header.map(u32::from_ne_bytes);
+        if magic != Self::MAGIC || head >= slots || tail >= slots {
+            return None;
+        }
+        Some(Self { address, slots, head, tail })
     }
 
     /// Returns the slots from `first` up to the tail.
@@ -111,6 +144,12 @@ impl Ring {
 pub(super) struct Submission {
     /// The ring before the call.
     pub(super) ring: Ring,
-    /// The address of each request, and its original contents if the tracer carries it out.
-    pub(super) requests: Vec<(u64, Option<Request>)>,
+    pub(super) requests: Vec<SubmittedRequest>,
+}
+
+/// One request of a [`Submission`].
+pub(super) struct SubmittedRequest {
+    pub(super) address: u64,
+    /// The original request if the tracer carries it out, or `None` if the kernel does.
+    pub(super) simulated: Option<Request>,
 }

@@ -1,10 +1,11 @@
 //! Formats the arguments and the result of a system call for the log. All text is printable ASCII.
 
+use std::mem::offset_of;
 use std::net::{SocketAddrV4, SocketAddrV6};
 use std::ops::RangeInclusive;
 use std::os::unix::ffi::OsStrExt as _;
 
-use super::memory::Memory;
+use super::memory::{IOVEC_BYTES, Memory, POINTER_BYTES};
 use super::registers::Call;
 use super::syscalls::{self, Argument};
 
@@ -67,6 +68,20 @@ const DOMAINS: Names = names![AF_UNIX AF_INET AF_INET6 AF_NETLINK];
 const SOCKET_TYPES: Names = names![SOCK_STREAM SOCK_DGRAM SOCK_RAW SOCK_SEQPACKET];
 const SOCKET_FLAGS: Names = names![SOCK_NONBLOCK SOCK_CLOEXEC];
 
+/// The bits among a set of flags that hold a constant instead.
+#[derive(Clone, Copy)]
+struct ConstantBits {
+    mask: i32,
+    names: Names,
+}
+
+/// The mask is the kernel's `O_ACCMODE`.
+const ACCESS_MODE: ConstantBits = ConstantBits { mask: 0b11, names: ACCESS_MODES };
+/// The mask has the bits below `FUTEX_PRIVATE_FLAG`.
+const FUTEX_OP: ConstantBits = ConstantBits { mask: 0x7f, names: FUTEX_OPS };
+/// The mask is the kernel's `SOCK_TYPE_MASK`.
+const SOCKET_TYPE: ConstantBits = ConstantBits { mask: 0xf, names: SOCKET_TYPES };
+
 fn find(names: Names, value: i32) -> Option<&'static str> {
     names.iter().find(|(other, _)| *other == value).map(|(_, name)| *name)
 }
@@ -76,17 +91,23 @@ fn constant(names: Names, value: i32) -> String {
     find(names, value).map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Formats a set of flags. `choice` has the mask and the names of the bits that hold a constant instead.
-fn flags(choice: Option<(i32, Names)>, names: Names, value: i32) -> String {
-    let mut parts = Vec::from_iter(choice.map(|(mask, names)| constant(names, value & mask)));
-    let mut rest = value & !choice.map_or(0, |(mask, _)| mask);
+/// Formats a set of flags as `A|B`. The constant among them comes first, and bits without a name come last.
+fn flags(constant_bits: Option<ConstantBits>, names: Names, value: i32) -> String {
+    let mut parts = Vec::new();
+    let mut rest = value;
+    if let Some(bits) = constant_bits {
+        parts.push(constant(bits.names, value & bits.mask));
+        rest &= !bits.mask;
+    }
     for (bits, name) in names {
         if rest & bits == *bits {
             rest &= !bits;
             parts.push((*name).to_owned());
         }
     }
-    parts.extend((rest != 0 || parts.is_empty()).then(|| hex(rest.cast_unsigned().into())));
+    if rest != 0 || parts.is_empty() {
+        parts.push(hex(rest.cast_unsigned().into()));
+    }
     parts.join("|")
 }
 
@@ -116,6 +137,7 @@ fn buffer(memory: &Memory, address: u64, length: u64) -> Option<String> {
     Some(quote(&read(memory, address, length.min(MAX_SHOWN_BYTES))?) + more)
 }
 
+/// Formats an array, with an ellipsis in place of the excess items. Returns `None` if an item is unreadable.
 fn list(items: impl Iterator<Item = Option<String>>) -> Option<String> {
     let mut items: Vec<_> = items.take(MAX_SHOWN_ITEMS as usize + 1).collect::<Option<_>>()?;
     if let Some(excess) = items.get_mut(MAX_SHOWN_ITEMS as usize) {
@@ -127,7 +149,7 @@ fn list(items: impl Iterator<Item = Option<String>>) -> Option<String> {
 /// Formats the first `left` bytes of an array of `iovec`.
 fn parts(memory: &Memory, address: u64, count: u64, mut left: u64) -> Option<String> {
     list((0..count).map(|index| {
-        let (start, length) = memory.read_pair(address.wrapping_add(16 * index)).ok()?;
+        let (start, length) = memory.read_pair(address.wrapping_add(index * IOVEC_BYTES)).ok()?;
         let length = length.cast_unsigned().min(left);
         left -= length;
         buffer(memory, start.cast_unsigned(), length)
@@ -138,12 +160,37 @@ fn time(memory: &Memory, address: u64) -> Option<String> {
     memory.read_pair(address).ok().map(|(seconds, nanos)| format!("{seconds}.{nanos:09}s"))
 }
 
+/// Formats a null-terminated array of pointers to C strings.
+fn texts(memory: &Memory, address: u64) -> Option<String> {
+    let pointers = (0..).map(|index: u64| memory.read_u64(address.wrapping_add(index * POINTER_BYTES)).ok());
+    list(pointers.take_while(|pointer| *pointer != Some(0)).map(|pointer| text(memory, pointer?)))
+}
+
+/// Formats an array of two file descriptors.
+fn descriptor_pair(memory: &Memory, address: u64) -> Option<String> {
+    let first = memory.read_u32(address).ok()?;
+    let second = memory.read_u32(address + size_of::<libc::c_int>() as u64).ok()?;
+    Some(format!("[{first}, {second}]"))
+}
+
+fn field<const N: usize>(structure: &[u8], offset: usize) -> Option<[u8; N]> {
+    structure.get(offset..)?.first_chunk().copied()
+}
+
+/// Formats a `struct sockaddr`. Returns `None` if it is incomplete.
 fn socket_address(bytes: &[u8]) -> Option<String> {
     let (family, rest) = bytes.split_first_chunk()?;
-    let port = || rest.first_chunk().copied().map(u16::from_be_bytes);
     Some(match u16::from_ne_bytes(*family).into() {
-        libc::AF_INET => SocketAddrV4::new((*rest.get(2..)?.first_chunk::<4>()?).into(), port()?).to_string(),
-        libc::AF_INET6 => SocketAddrV6::new((*rest.get(6..)?.first_chunk::<16>()?).into(), port()?, 0, 0).to_string(),
+        libc::AF_INET => {
+            let ip: [u8; 4] = field(bytes, offset_of!(libc::sockaddr_in, sin_addr))?;
+            let port = field(bytes, offset_of!(libc::sockaddr_in, sin_port))?;
+            SocketAddrV4::new(ip.into(), u16::from_be_bytes(port)).to_string()
+        }
+        libc::AF_INET6 => {
+            let ip: [u8; 16] = field(bytes, offset_of!(libc::sockaddr_in6, sin6_addr))?;
+            let port = field(bytes, offset_of!(libc::sockaddr_in6, sin6_port))?;
+            SocketAddrV6::new(ip.into(), u16::from_be_bytes(port), 0, 0).to_string()
+        }
         // The name of an abstract socket starts with a zero byte.
         libc::AF_UNIX if rest.first() == Some(&0) => quote(rest),
         libc::AF_UNIX => quote(rest.split(|byte| *byte == 0).next()?),
@@ -158,50 +205,57 @@ fn types(call: &Call) -> &'static [Argument] {
 
 /// Formats the arguments of a call that has not run yet. An output or an unreadable input appears as its address.
 pub(super) fn describe_at_entry(call: &Call, memory: &Memory) -> Vec<String> {
-    let describe = |(index, kind): (usize, &Argument)| {
-        let (value, next) = (call.arguments[index], call.arguments.get(index + 1).copied().unwrap_or_default());
-        let int = value as i32;
-        let described = match kind {
-            Argument::Int | Argument::Fd => Some(int.to_string()),
-            Argument::Long => Some(value.cast_signed().to_string()),
-            Argument::Mode => Some(format!("0{:o}", value as u16)),
-            Argument::Folder => Some(constant(FOLDERS, int)),
-            Argument::Signal => Some(signal_name(int)),
-            Argument::Clock => Some(constant(CLOCKS, int)),
-            Argument::FcntlOp => Some(constant(FCNTL_OPS, int)),
-            Argument::Domain => Some(constant(DOMAINS, int)),
-            Argument::Protection => Some(flags(None, PROTECTIONS, int)),
-            Argument::MapFlags => Some(flags(None, MAP_FLAGS, int)),
-            Argument::OpenFlags => Some(flags(Some((0b11, ACCESS_MODES)), OPEN_FLAGS, int)),
-            Argument::FutexOp => Some(flags(Some((0x7f, FUTEX_OPS)), FUTEX_FLAGS, int)),
-            Argument::SocketType => Some(flags(Some((0xf, SOCKET_TYPES)), SOCKET_FLAGS, int)),
-            Argument::Path | Argument::Text => text(memory, value),
-            Argument::Texts => {
-                let pointers = (0..).map(|index: u64| memory.read_u64(value.wrapping_add(8 * index)).ok());
-                list(pointers.take_while(|pointer| *pointer != Some(0)).map(|pointer| text(memory, pointer?)))
-            }
-            Argument::Sent => buffer(memory, value, next),
-            Argument::SentParts => parts(memory, value, next, u64::MAX),
-            Argument::Time => time(memory, value),
-            Argument::Address => read(memory, value, next.min(MAX_ADDRESS_BYTES)).as_deref().and_then(socket_address),
-            Argument::Hex | Argument::Received | Argument::ReceivedParts | Argument::TimeOut | Argument::NewFds => None,
-        };
-        described.unwrap_or_else(|| hex(value))
-    };
-    types(call).iter().enumerate().map(describe).collect()
+    let describe =
+        |(index, kind)| describe_input(call, index, kind, memory).unwrap_or_else(|| hex(call.arguments[index]));
+    types(call).iter().copied().enumerate().map(describe).collect()
+}
+
+/// Returns the length of the buffer or array in the argument `index`. System calls take it as the next argument.
+fn length_of(call: &Call, index: usize) -> u64 {
+    call.arguments.get(index + 1).copied().unwrap_or_default()
+}
+
+/// Formats the argument `index`. Returns `None` for an output, an unreadable input or an opaque value.
+fn describe_input(call: &Call, index: usize, kind: Argument, memory: &Memory) -> Option<String> {
+    let value = call.arguments[index];
+    let length = length_of(call, index);
+    let int = value as i32;
+    match kind {
+        Argument::Int | Argument::Fd => Some(int.to_string()),
+        Argument::Long => Some(value.cast_signed().to_string()),
+        Argument::Mode => Some(format!("0{:o}", value as u16)),
+        Argument::Folder => Some(constant(FOLDERS, int)),
+        Argument::Signal => Some(signal_name(int)),
+        Argument::Clock => Some(constant(CLOCKS, int)),
+        Argument::FcntlOp => Some(constant(FCNTL_OPS, int)),
+        Argument::Domain => Some(constant(DOMAINS, int)),
+        Argument::Protection => Some(flags(None, PROTECTIONS, int)),
+        Argument::MapFlags => Some(flags(None, MAP_FLAGS, int)),
+        Argument::OpenFlags => Some(flags(Some(ACCESS_MODE), OPEN_FLAGS, int)),
+        Argument::FutexOp => Some(flags(Some(FUTEX_OP), FUTEX_FLAGS, int)),
+        Argument::SocketType => Some(flags(Some(SOCKET_TYPE), SOCKET_FLAGS, int)),
+        Argument::Path | Argument::Text => text(memory, value),
+        Argument::Texts => texts(memory, value),
+        Argument::Sent => buffer(memory, value, length),
+        Argument::SentParts => parts(memory, value, length, u64::MAX),
+        Argument::Time => time(memory, value),
+        Argument::Address => read(memory, value, length.min(MAX_ADDRESS_BYTES)).as_deref().and_then(socket_address),
+        Argument::Hex | Argument::Received | Argument::ReceivedParts | Argument::TimeOut | Argument::NewFds => None,
+    }
 }
 
 /// Replaces the addresses of a successful call's outputs in `arguments` with their contents.
 pub(super) fn describe_at_exit(call: &Call, result: i64, memory: &Memory, arguments: &mut [String]) {
-    let Ok(length) = u64::try_from(result) else { return };
+    let Ok(received) = u64::try_from(result) else { return };
     for (index, kind) in types(call).iter().enumerate() {
-        let (value, next) = (call.arguments[index], call.arguments.get(index + 1).copied().unwrap_or_default());
+        let value = call.arguments[index];
+        let length = length_of(call, index);
         #[expect(clippy::wildcard_enum_match_arm, reason = "all other arguments are inputs")]
         let described = match kind {
-            Argument::Received => buffer(memory, value, length.min(next)),
-            Argument::ReceivedParts => parts(memory, value, next, length),
+            Argument::Received => buffer(memory, value, received.min(length)),
+            Argument::ReceivedParts => parts(memory, value, length, received),
             Argument::TimeOut => time(memory, value),
-            Argument::NewFds => list([0, 4].iter().map(|at| Some(memory.read_u32(value + at).ok()?.to_string()))),
+            Argument::NewFds => descriptor_pair(memory, value),
             _ => None,
         };
         if let Some(described) = described {
@@ -229,7 +283,7 @@ mod tests {
 
     #[test]
     fn flags_without_a_name_are_kept() {
-        let open = |value| flags(Some((0b11, ACCESS_MODES)), OPEN_FLAGS, value);
+        let open = |value| flags(Some(ACCESS_MODE), OPEN_FLAGS, value);
         assert_eq!(open(libc::O_WRONLY | libc::O_SYNC | 1 << 30), "O_WRONLY|O_SYNC|0x40000000");
         assert_eq!([open(0), flags(None, PROTECTIONS, 0)], ["O_RDONLY", "0"]);
     }

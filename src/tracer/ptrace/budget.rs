@@ -33,44 +33,49 @@ impl Tracer {
         self.processes[process].clock_table = ClockTable::Mapping(table);
         let access = (libc::PROT_READ | libc::PROT_WRITE).cast_unsigned().into();
         let kind = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS).cast_unsigned().into();
-        call.replace(tid, libc::SYS_mmap, [0, PAGE, access, kind, u64::MAX, 0])?;
+        let no_file = u64::MAX;
+        call.replace(tid, libc::SYS_mmap, [0, PAGE, access, kind, no_file, 0])?;
         self.threads[thread].at_exit = Some((AtExit::Mapped, None));
         self.threads[thread].replaced = Some(*call);
         Ok(true)
     }
 
-    /// Handles the result of the injected `mmap`, and restarts the call that it replaced.
+    /// Restarts the call that the injected `mmap` replaced. If the `mmap` has succeeded, patches the vDSO to count
+    /// clock reads in the new page.
     pub(super) fn on_mapped(&mut self, thread: ThreadId, result: i64) -> io::Result<()> {
         let Thread { tid, process, .. } = self.threads[thread];
-        self.threads[thread].replaced.take().expect("`map_page` saved the original call").restart(tid)?;
+        let original = self.threads[thread].replaced.take().expect("`map_page` saved the original call");
+        original.restart(tid)?;
+
         let state = &mut self.processes[process];
-        if let (ClockTable::Mapping(table), Ok(page), Some(patches)) =
-            (state.clock_table, u64::try_from(result), &*PATCHES)
-        {
-            let start = table - patches.table;
-            let code = patches.read_clock;
-            state.memory.write(start + code, &budgeted(page))?;
-            if let Some(at) = patches.get_cpu {
-                let offset = |at| i32::try_from(at).map_err(io::Error::other);
-                let jump = Function::ReadClock.code(offset(at)?, offset(code + GET_CPU)?);
-                state.memory.write(start + at, &jump)?;
-            }
-            state.clock_table = ClockTable::Counted(page);
-            state.table = [u64::MAX; 4];
-            self.update_time_table(process)?;
+        let ClockTable::Mapping(table_address) = state.clock_table else { return Ok(()) };
+        let Ok(page) = u64::try_from(result) else { return Ok(()) };
+        let Some(patches) = &*PATCHES else { return Ok(()) };
+
+        let vdso_start = table_address - patches.table;
+        state.memory.write(vdso_start + patches.read_clock, &budgeted(page))?;
+        if let Some(get_cpu) = patches.get_cpu {
+            // `getcpu` uses the budget too, so it jumps to its own entry in the new code.
+            let from = i32::try_from(get_cpu).map_err(io::Error::other)?;
+            let to = i32::try_from(patches.read_clock + GET_CPU).map_err(io::Error::other)?;
+            state.memory.write(vdso_start + get_cpu, &Function::ReadClock.code(from, to))?;
         }
-        Ok(())
+        self.move_time_table(process, ClockTable::Counted(page))
     }
 
-    /// Returns the virtual time that a clock system call takes, or `None` if it takes no time.
+    /// Counts a clock system call. Returns the virtual time that it takes, or `None` if it takes no time.
     pub(super) fn clock_read_cost(&mut self, thread: ThreadId) -> Option<Duration> {
         let process = self.threads[thread].process;
         if !self.is_over_budget(process) {
             return self.threads[thread].polling.on_empty_poll(FREE_READS);
         }
-        let slow = &mut self.processes[process].reads_over_budget;
-        *slow = slow.saturating_add(1);
-        if *slow < CALIBRATION { Some(CALIBRATION_COST) } else { self.threads[thread].polling.on_empty_poll(0) }
+        let excess_reads = &mut self.processes[process].reads_over_budget;
+        *excess_reads = excess_reads.saturating_add(1);
+        if *excess_reads < CALIBRATION {
+            return Some(CALIBRATION_COST);
+        }
+        // The process is waiting for the clock to advance, so no further read is free.
+        self.threads[thread].polling.on_empty_poll(0)
     }
 
     /// Returns whether a process has used up its budget at this instant.

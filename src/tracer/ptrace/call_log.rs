@@ -61,7 +61,9 @@ impl Tracer {
 
     /// Logs the calls that are still in progress, and stops logging. No thread may run afterwards.
     pub fn end_log(&mut self) {
-        (0..self.threads.len()).for_each(|thread| self.log_return(thread, None));
+        for thread in 0..self.threads.len() {
+            self.log_return(thread, None);
+        }
         self.log = None;
     }
 
@@ -69,7 +71,13 @@ impl Tracer {
     pub(super) fn absorb_stop(&mut self, thread: ThreadId, status: c_int) -> io::Result<bool> {
         let Some(log) = &mut self.log else { return Ok(false) };
         let is_for_log = match (status, log.entered.get_mut(&thread)) {
-            (TRAPPED, _) => self.log_entry(thread).or_else(|error| ignore_no_such_thread(error).map(|()| false))?,
+            (TRAPPED, _) => match self.log_entry(thread) {
+                Ok(is_for_log) => is_for_log,
+                Err(error) => {
+                    ignore_no_such_thread(error)?;
+                    false
+                }
+            },
             (EXIT_STOP, Some(entered)) => {
                 entered.has_ended = true;
                 !self.threads[thread].has_work_at_exit()
@@ -92,6 +100,8 @@ impl Tracer {
         log.entered.insert(thread, Entered { call, at: self.now, arguments, has_ended: false });
         log.unwritten.insert(node, thread);
         let is_for_log = system::event_message(tid)? == u64::from(LOGGED_ONLY);
+
+        // Without the log, the filter itself would have made such a call fail.
         if let Some(Support::Fails(errno)) = syscalls::find(call.number).map(|row| row.support) {
             call.skip(tid, -i64::from(errno))?;
         }
@@ -118,10 +128,13 @@ impl Tracer {
         let Thread { node, process, .. } = self.threads[thread];
         let Some(log) = &mut self.log else { return };
         let Some(began) = log.entered.get(&thread).map(|entered| entered.at) else { return };
+
+        // A call that returns at once needs no separate line for its entry.
         if began == self.now && log.unwritten.get(&node) == Some(&thread) {
             log.unwritten.remove(&node);
         }
         self.write_unfinished(node);
+
         let Some(mut entered) = self.log.as_mut().and_then(|log| log.entered.remove(&thread)) else { return };
         let result = match exit {
             // The tracer has run a call of its own instead, and the thread makes this one again.
@@ -134,16 +147,17 @@ impl Tracer {
             None => "?".to_owned(),
         };
         let took = self.now.since(began);
-        let took = if took.is_zero() { String::new() } else { format!(" <{:.6}>", took.as_secs_f64()) };
-        self.write_line(thread, &format!("{} = {result}{took}", entered.text()));
+        let suffix = if took.is_zero() { String::new() } else { format!(" <{:.6}>", took.as_secs_f64()) };
+        self.write_line(thread, &format!("{} = {result}{suffix}", entered.text()));
     }
 
     /// Writes the line of the call that a node has entered last, if it has none yet.
     fn write_unfinished(&mut self, node: usize) {
         let Some(CallLog { sink, entered, unwritten }) = &mut self.log else { return };
         let Some(thread) = unwritten.remove(&node) else { return };
-        let (entered, thread) = (&entered[&thread], self.threads[thread].virtual_tid);
-        sink(LoggedCall { node, thread, at: entered.at, text: &format!("{} ...", entered.text()) });
+        let call = &entered[&thread];
+        let text = format!("{} ...", call.text());
+        sink(LoggedCall { node, thread: self.threads[thread].virtual_tid, at: call.at, text: &text });
     }
 
     fn write_line(&mut self, thread: ThreadId, text: &str) {

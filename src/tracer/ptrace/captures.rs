@@ -64,8 +64,11 @@ impl Tracer {
     /// Returns whether one of a thread's file descriptors refers to a captured file.
     pub(super) fn is_captured_descriptor(&self, thread: ThreadId, fd: i32) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
-        let private = || self.sandbox.private(node, &self.processes[process].path_of(fd)?);
-        self.sink.is_some() && private().is_some_and(|private| self.is_captured(&private))
+        if self.sink.is_none() {
+            return false;
+        }
+        let Some(path) = self.processes[process].path_of(fd) else { return false };
+        self.sandbox.private(node, &path).is_some_and(|private| self.is_captured(&private))
     }
 
     /// Carries out a write to a captured file.
@@ -75,15 +78,15 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         let buffers = self.buffers(thread, call)?;
         let sink = self.sink.as_mut().expect("files are captured only if there is a sink");
+
         let mut written = 0;
-        for (mut address, mut left) in buffers {
-            while left > 0 {
-                let mut bytes = vec![0; left.min(PIECE_BYTES) as usize];
-                self.processes[process].memory.read_into(address, &mut bytes)?;
-                sink(CapturedWrite { node, thread, at: self.now, bytes: &bytes });
-                let length = bytes.len() as u64;
-                (address, left, written) = (address + length, left - length, written + length);
+        for (address, length) in buffers {
+            for offset in (0..length).step_by(PIECE_BYTES as usize) {
+                let mut piece = vec![0; (length - offset).min(PIECE_BYTES) as usize];
+                self.processes[process].memory.read_into(address + offset, &mut piece)?;
+                sink(CapturedWrite { node, thread, at: self.now, bytes: &piece });
             }
+            written += length;
         }
         Ok(Decision::Return(written.cast_signed()))
     }

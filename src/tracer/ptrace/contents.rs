@@ -39,36 +39,61 @@ impl FileId {
     }
 }
 
-/// Reads the pages that overlap a range of a file. Fails if they exceed [`MAX_BYTES`].
+/// Reads the pages that overlap a range of a file, except for pages of zeros. Fails if they exceed [`MAX_BYTES`].
 fn read_pages(file: &File, range: &Range<u64>) -> io::Result<Pages> {
     let length = file.metadata()?.len();
     let mut pages = Pages::new();
-    let Some(Range { start: mut at, end }) = overlap(range, &(0..length)).as_ref().map(whole_pages) else {
-        return Ok(pages);
-    };
-    while at < end {
-        // Databases map and truncate huge files that are mostly holes.
-        at = match seek(file, SeekFrom::Data(at)) {
+    let Some(existing) = overlap(range, &(0..length)) else { return Ok(pages) };
+    let Range { start: mut offset, end } = whole_pages(&existing);
+    while offset < end {
+        // Skip to the next page with data, because databases map and truncate huge files that are mostly holes.
+        offset = match seek(file, SeekFrom::Data(offset)) {
             Ok(data) if data < end => data / PAGE * PAGE,
             Ok(_) | Err(Errno::NXIO) => break,
-            Err(_) => at,
+            // If the file system cannot find holes, they are read as zeros.
+            Err(_) => offset,
         };
-        let mut chunk = vec![0; size(CHUNK.min(end - at))];
-        let present = chunk.len().min(size(length - at));
-        file.read_exact_at(&mut chunk[..present], at)?;
-        let read = (at..).step_by(size(PAGE)).zip(chunk.chunks(size(PAGE)));
-        pages.extend(read.filter(|(_, bytes)| *bytes != ZEROS).map(|(page, bytes)| (page, bytes.to_vec())));
+
+        // The last page of the file is padded with zeros.
+        let mut chunk = vec![0; size(CHUNK.min(end - offset))];
+        let bytes_in_file = chunk.len().min(size(length - offset));
+        file.read_exact_at(&mut chunk[..bytes_in_file], offset)?;
+        for (index, bytes) in chunk.chunks(size(PAGE)).enumerate() {
+            if bytes != ZEROS {
+                pages.insert(offset + index as u64 * PAGE, bytes.to_vec());
+            }
+        }
         if pages.len() as u64 * PAGE > MAX_BYTES {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        at += CHUNK;
+        offset += CHUNK;
     }
     Ok(pages)
 }
 
-/// Opens a file again. Unlike a duplicated file descriptor, the result does not keep the program's locks alive.
-fn reopen(file: &File, writes: bool) -> io::Result<File> {
-    File::options().read(true).write(writes).open(format!("/proc/self/fd/{}", file.as_raw_fd()))
+/// Opens a file again for reading. Unlike a duplicated descriptor, the result does not keep the program's locks alive.
+fn reopen(file: &File) -> io::Result<File> {
+    File::open(link_in_proc(file))
+}
+
+/// Opens a file again for reading and writing, even if the program has made it read-only.
+fn reopen_writable(file: &File) -> io::Result<File> {
+    let permissions = file.metadata()?.permissions();
+    file.set_permissions(Permissions::from_mode(permissions.mode() | libc::S_IRUSR | libc::S_IWUSR)).ok();
+    let reopened = File::options().read(true).write(true).open(link_in_proc(file));
+    file.set_permissions(permissions).ok();
+    reopened
+}
+
+fn link_in_proc(file: &File) -> String {
+    format!("/proc/self/fd/{}", file.as_raw_fd())
+}
+
+fn write_pages(file: &File, pages: &Pages) -> io::Result<()> {
+    for (offset, bytes) in pages {
+        file.write_all_at(bytes, *offset)?;
+    }
+    Ok(())
 }
 
 /// A file whose contents differ from those on the disk, or may do so.
@@ -92,17 +117,26 @@ struct Dirty {
 }
 
 impl Dirty {
-    /// Records the changes that were made to a range through a mapping since the last look. `length` is the file's
-    /// real length.
-    fn look(&mut self, range: &Range<u64>, serial: Serial, length: u64) -> io::Result<()> {
+    /// Returns whether the file still has a name anywhere.
+    fn is_linked(&self) -> bool {
+        self.file.metadata().is_ok_and(|status| status.nlink() > 0)
+    }
+
+    /// Records the changes that were made to a range through a mapping since the copy was updated. `length` is the
+    /// file's real length.
+    fn record_mapped_writes(&mut self, range: &Range<u64>, serial: Serial, length: u64) -> io::Result<()> {
         if length != self.length {
             return Err(io::Error::other("something has changed the file without a record"));
         }
         let Some(former) = self.refresh(range)? else { return Ok(()) };
         let recorded = self.recorded.as_ref().expect("the file is mapped");
+
+        // Pages of zeros are not stored, so a changed page may be missing from either version.
         let pages: BTreeSet<_> = recorded.range(whole_pages(range)).chain(&former).map(|(page, _)| *page).collect();
         for page in pages.into_iter().filter(|page| recorded.get(page) != former.get(page)) {
-            self.unsynced.write(serial, &(page..self.length.min(page + PAGE)), &former, true);
+            let written = page..self.length.min(page + PAGE);
+            let is_mapped = true;
+            self.unsynced.write(serial, &written, &former, is_mapped);
             self.abandoned.remove(&page);
         }
         Ok(())
@@ -131,7 +165,10 @@ impl Dirty {
 
     /// Gives up on writing the changed pages in a range, as Linux does when a sync fails.
     fn abandon(&mut self, range: &Range<u64>) -> io::Result<()> {
+        // `revert` cannot undo reshapes. Syncing an empty range makes them durable, and leaves the writes.
         self.unsynced.sync(&(0..0), Serial::MAX);
+
+        // Undoing the writes in the current pages yields the contents on the disk.
         let mut pages = Pages::new();
         for page in self.unsynced.pages() {
             let bytes = read_pages(&self.file, &(page..page + PAGE))?.remove(&page);
@@ -139,6 +176,8 @@ impl Dirty {
         }
         self.unsynced.revert(&mut pages);
         self.abandoned.extend(pages.into_iter().filter(|(page, _)| range.contains(page)));
+
+        // The abandoned pages replace the records of the writes.
         self.unsynced.sync(range, Serial::MAX);
         Ok(())
     }
@@ -149,53 +188,79 @@ impl Dirty {
         if lost.is_empty() && self.abandoned.is_empty() {
             return Ok(Vec::new());
         }
-        // The program may have made the file read-only.
-        let permissions = self.file.metadata()?.permissions();
-        self.file.set_permissions(Permissions::from_mode(permissions.mode() | 0o600)).ok();
-        let file = reopen(&self.file, true);
-        self.file.set_permissions(permissions).ok();
-        let file = file?;
-        let (mut writes, mut mapped, mut resizes, mut others) = (BTreeSet::new(), BTreeSet::new(), 0, 0);
+
+        let file = reopen_writable(&self.file)?;
+        let mut losses = FileLosses { abandoned_pages: self.abandoned.len(), ..FileLosses::default() };
         for change in lost {
-            match change {
-                Lost::Write(write) => {
-                    file.write_all_at(&write.former(), write.range.start)?;
-                    if write.is_mapped {
-                        mapped.insert(write.range.start / PAGE)
-                    } else {
-                        writes.insert(write.serial)
-                    };
-                }
-                Lost::Reshape(reshape) => {
-                    *(if reshape.length == reshape.former_length { &mut others } else { &mut resizes }) += 1;
-                    undo(&file, &reshape)?;
-                }
+            match &change {
+                Lost::Write(write) => file.write_all_at(&write.former(), write.range.start)?,
+                Lost::Reshape(reshape) => undo(&file, reshape)?,
+            }
+            losses.add(&change);
+        }
+        write_pages(&file, &self.abandoned)?;
+        // The length is set last, because writing whole pages may have extended the file.
+        file.set_len(length)?;
+        Ok(losses.describe(name))
+    }
+}
+
+/// The changes to one file that a power failure has undone.
+#[derive(Default)]
+struct FileLosses {
+    /// A write counts once, even if several of its parts are lost.
+    writes: BTreeSet<Serial>,
+    mapped_pages: BTreeSet<u64>,
+    length_changes: usize,
+    block_changes: usize,
+    abandoned_pages: usize,
+}
+
+impl FileLosses {
+    fn add(&mut self, change: &Lost) {
+        match change {
+            Lost::Write(write) if write.is_mapped => {
+                self.mapped_pages.insert(write.range.start / PAGE);
+            }
+            Lost::Write(write) => {
+                self.writes.insert(write.serial);
+            }
+            Lost::Reshape(reshape) if reshape.length == reshape.former_length => self.block_changes += 1,
+            Lost::Reshape(_) => self.length_changes += 1,
+        }
+    }
+
+    /// Returns a phrase for each kind of loss that has occurred, such as "2 writes to log".
+    fn describe(&self, name: &Path) -> Vec<String> {
+        let name = name.display();
+        let kinds = [
+            (self.writes.len(), "write", format!("to {name}")),
+            (self.mapped_pages.len(), "changed page", format!("of the mapped file {name}")),
+            (self.length_changes, "change", format!("to the length of {name}")),
+            (self.block_changes, "change", format!("to the blocks of {name}")),
+            (self.abandoned_pages, "page", format!("of {name} that a failed sync had not written")),
+        ];
+        let mut phrases = Vec::new();
+        for (count, noun, place) in kinds {
+            match count {
+                0 => {}
+                1 => phrases.push(format!("1 {noun} {place}")),
+                _ => phrases.push(format!("{count} {noun}s {place}")),
             }
         }
-        self.abandoned.iter().try_for_each(|(page, bytes)| file.write_all_at(bytes, *page))?;
-        file.set_len(length)?;
-        let name = name.display();
-        let losses = [
-            (writes.len(), "write", format!("to {name}")),
-            (mapped.len(), "changed page", format!("of the mapped file {name}")),
-            (resizes, "change", format!("to the length of {name}")),
-            (others, "change", format!("to the blocks of {name}")),
-            (self.abandoned.len(), "page", format!("of {name} that a failed sync had not written")),
-        ];
-        let losses = losses.into_iter().filter(|(count, ..)| *count > 0);
-        Ok(losses
-            .map(|(count, unit, rest)| format!("{count} {unit}{} {rest}", if count == 1 { "" } else { "s" }))
-            .collect())
+        phrases
     }
 }
 
 /// Undoes a reshape that is the latest change to a file.
 fn undo(file: &File, Reshape { range, former, former_length, .. }: &Reshape) -> io::Result<()> {
     file.set_len(*former_length)?;
+    // `former` omits pages of zeros, so the range is cleared first.
     for page in read_pages(file, range)?.into_keys() {
         file.write_all_at(&ZEROS, page)?;
     }
-    former.iter().try_for_each(|(page, bytes)| file.write_all_at(bytes, *page))?;
+    write_pages(file, former)?;
+    // Writing whole pages may have extended the file.
     file.set_len(*former_length)
 }
 
@@ -230,34 +295,67 @@ impl Contents {
     /// Returns the file's ID and length.
     fn add(&mut self, file: &File, name: Option<&Path>) -> Option<(FileId, u64)> {
         let status = file.metadata().ok()?;
-        let (id, length, name) = (FileId::of(&status), status.len(), name.map(Path::to_owned));
+        let id = FileId::of(&status);
+        let length = status.len();
+        let name = name.map(Path::to_owned);
+
         if let Some(dirty) = self.files.iter_mut().find(|dirty| dirty.id == id) {
-            dirty.name = name.or(dirty.name.take());
-        } else if let Ok(file) =
-            self.synced.take_if(|it| it.id == id).map_or_else(|| reopen(file, false), |it| Ok(it.file))
-        {
-            let (unsynced, abandoned) = (Unsynced::new(length), Pages::new());
-            self.files.push(Dirty { file, id, name, unsynced, length, begun: 0, recorded: None, abandoned });
+            if name.is_some() {
+                dirty.name = name;
+            }
+        } else if let Ok(file) = self.reuse_or_reopen(id, file) {
+            self.files.push(Dirty {
+                file,
+                id,
+                name,
+                unsynced: Unsynced::new(length),
+                length,
+                begun: 0,
+                recorded: None,
+                abandoned: Pages::new(),
+            });
         } else {
-            self.unrecorded = self.unrecorded.take().or(name);
+            self.note_unrecorded(name);
         }
+
         if self.files.len() > MAX_FILES {
-            // Removed files matter least, and the changes to a mapped file are never noticed again.
-            let value = |dirty: &&Dirty| {
-                let is_linked = dirty.file.metadata().is_ok_and(|status| status.nlink() > 0);
-                (is_linked && dirty.name.is_some(), dirty.recorded.is_some())
-            };
-            self.forget(self.files.iter().min_by_key(value).expect("there are many files").id);
+            self.forget_least_important();
         }
         Some((id, length))
+    }
+
+    /// Returns the tracer's own handle to a file. The file that became clean last is still open.
+    fn reuse_or_reopen(&mut self, id: FileId, file: &File) -> io::Result<File> {
+        match self.synced.take_if(|synced| synced.id == id) {
+            Some(synced) => Ok(synced.file),
+            None => reopen(file),
+        }
+    }
+
+    /// Notes that a change to a file could not be recorded. Only the first name is kept.
+    fn note_unrecorded(&mut self, name: Option<PathBuf>) {
+        if self.unrecorded.is_none() {
+            self.unrecorded = name;
+        }
+    }
+
+    /// Forgets one file. Files that are removed or outside the node's folder go first. Mapped files go last, because
+    /// their changes would never be noticed again.
+    fn forget_least_important(&mut self) {
+        let least_important = self.files.iter().min_by_key(|dirty| {
+            let is_in_folder = dirty.is_linked() && dirty.name.is_some();
+            let is_mapped = dirty.recorded.is_some();
+            (is_in_folder, is_mapped)
+        });
+        self.forget(least_important.expect("there are many files").id);
     }
 
     /// Treats a file as synced from now until its next change by a system call.
     fn forget(&mut self, id: FileId) {
         let Some(index) = self.files.iter().position(|dirty| dirty.id == id) else { return };
-        let Dirty { file, name, .. } = self.files.remove(index);
-        if file.metadata().is_ok_and(|status| status.nlink() > 0) {
-            self.unrecorded = self.unrecorded.take().or(name);
+        let dirty = self.files.remove(index);
+        if dirty.is_linked() {
+            self.note_unrecorded(dirty.name);
         }
     }
 
@@ -265,7 +363,8 @@ impl Contents {
     fn update<T>(&mut self, id: FileId, change: impl FnOnce(&mut Dirty) -> io::Result<T>) -> Option<T> {
         let dirty = self.files.iter_mut().find(|dirty| dirty.id == id)?;
         let result = change(dirty).ok();
-        if dirty.unsynced.shrink_to(MAX_BYTES) && self.unrecorded.is_none() {
+        let has_dropped_changes = dirty.unsynced.shrink_to(MAX_BYTES);
+        if has_dropped_changes && self.unrecorded.is_none() {
             self.unrecorded.clone_from(&dirty.name);
         }
         if result.is_none() {
@@ -278,9 +377,11 @@ impl Contents {
     /// folder, if it is there.
     pub(super) fn before(&mut self, file: &File, name: Option<&Path>, range: Range<u64>) -> Option<Before> {
         let (id, length) = self.add(file, name)?;
-        let (earlier, serial) = (self.next_serial(), self.next_serial());
+        // Writes through a mapping have happened before the call, so they get the lower number.
+        let mapped_serial = self.next_serial();
+        let serial = self.next_serial();
         self.update(id, |dirty| {
-            dirty.look(&range, earlier, length)?;
+            dirty.record_mapped_writes(&range, mapped_serial, length)?;
             dirty.begun = serial;
             let pages = if range.start < dirty.length { read_pages(&dirty.file, &range)? } else { Pages::new() };
             Ok(Before { id, serial, range, pages })
@@ -297,20 +398,21 @@ impl Contents {
     }
 
     /// Records that `count` bytes were written at the start of the prepared range.
-    pub(super) fn on_write(&mut self, Before { id, serial, range, pages }: Before, count: u64) {
+    pub(super) fn on_write(&mut self, Before { id, serial: begun, range, pages }: Before, count: u64) {
         let written = range.start..range.start + count;
-        self.after(id, serial, |dirty, serial| {
+        self.after(id, begun, |dirty, serial| {
             if written.end > range.end {
                 return Err(io::Error::other("the call has written more than was expected"));
             }
-            dirty.unsynced.write(serial, &written, &pages, false);
+            let is_mapped = false;
+            dirty.unsynced.write(serial, &written, &pages, is_mapped);
             dirty.settle(&written)
         });
     }
 
     /// Records that the length of a file has been set, or that the contents of the prepared range have been replaced.
-    pub(super) fn on_reshape(&mut self, Before { id, serial, range, pages }: Before) {
-        self.after(id, serial, |dirty, serial| {
+    pub(super) fn on_reshape(&mut self, Before { id, serial: begun, range, pages }: Before) {
+        self.after(id, begun, |dirty, serial| {
             let former_length = dirty.length;
             dirty.settle(&range)?;
             if dirty.length != former_length || overlap(&range, &(0..former_length)).is_some() {
@@ -337,25 +439,37 @@ impl Contents {
         self.files.iter().map(|dirty| dirty.id).collect()
     }
 
+    /// Returns the whole range of each file that has a record.
+    pub(super) fn whole_files(&self) -> Vec<(FileId, Range<u64>)> {
+        self.files.iter().map(|dirty| (dirty.id, WHOLE_FILE)).collect()
+    }
+
     /// Starts a sync of some ranges. Returns the serial number of the last change that the sync covers.
     pub(super) fn begin_sync(&mut self, ranges: &[(FileId, Range<u64>)]) -> Serial {
         for (id, range) in ranges {
             let serial = self.next_serial();
-            self.update(*id, |dirty| dirty.look(range, serial, dirty.file.metadata()?.len()));
+            self.update(*id, |dirty| dirty.record_mapped_writes(range, serial, dirty.file.metadata()?.len()));
         }
         self.serial
     }
 
-    /// Makes the changes up to `serial` in some ranges durable.
+    /// Makes the changes up to `serial` in some ranges durable, and drops the records of the files that are then clean.
     pub(super) fn sync(&mut self, ranges: &[(FileId, Range<u64>)], serial: Serial) {
-        let clean = self.files.extract_if(.., |dirty| {
+        for dirty in &mut self.files {
             for (_, range) in ranges.iter().filter(|(id, _)| *id == dirty.id) {
                 dirty.unsynced.sync(range, serial);
             }
-            let is_clean = dirty.unsynced.is_empty() && dirty.recorded.is_none() && dirty.abandoned.is_empty();
-            is_clean && dirty.begun <= serial
+        }
+
+        let clean_files = self.files.extract_if(.., |dirty| {
+            let has_changes = !dirty.unsynced.is_empty() || !dirty.abandoned.is_empty();
+            // A mapping, or a call that began after the sync, may still change the file.
+            let may_change = dirty.recorded.is_some() || dirty.begun > serial;
+            !has_changes && !may_change
         });
-        self.synced = clean.last().or(self.synced.take());
+        if let Some(last_clean) = clean_files.last() {
+            self.synced = Some(last_clean);
+        }
     }
 
     /// Records that a sync of some ranges has failed.
@@ -373,7 +487,8 @@ impl Contents {
         find: impl Fn(FileId) -> Option<PathBuf>,
         rng: &mut ChaCha8Rng,
     ) -> io::Result<Vec<String>> {
-        self.begin_sync(&self.files().into_iter().map(|id| (id, WHOLE_FILE)).collect::<Vec<_>>());
+        // This only records the latest writes through mappings, so that they can be lost too.
+        self.begin_sync(&self.whole_files());
         let mut losses = Vec::new();
         for dirty in std::mem::take(&mut self.files) {
             if let Some(name) = find(dirty.id) {

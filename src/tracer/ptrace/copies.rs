@@ -5,6 +5,7 @@ use std::io::{self, Seek as _, SeekFrom};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
 use super::Tracer;
+use super::memory::Memory;
 use super::process::{Thread, ThreadId};
 use crate::folders::{MEMORY, TMP};
 
@@ -13,45 +14,75 @@ const PIECE_BYTES: u64 = 1 << 20;
 /// The most that Linux transfers in one call (`MAX_RW_COUNT`).
 const MAX_BYTES: u64 = 0x7fff_f000;
 
+/// The source or the target of a copy.
+struct CopyEnd {
+    file: File,
+    /// The offset at which the copy starts.
+    start: u64,
+    /// The address at which the program keeps the offset, or 0 if the copy uses the file's position.
+    offset_pointer: u64,
+}
+
+impl CopyEnd {
+    /// Moves the program's offset past `count` copied bytes.
+    fn advance(mut self, count: u64, memory: &Memory) -> io::Result<()> {
+        let end = self.start + count;
+        if self.offset_pointer == 0 {
+            self.file.seek(SeekFrom::Start(end))?;
+        } else {
+            memory.write(self.offset_pointer, &end.to_ne_bytes())?;
+        }
+        Ok(())
+    }
+}
+
 impl Tracer {
     /// Returns the result for a thread whose `copy_file_range` has failed with `EXDEV`.
     pub(super) fn on_copy_refused(&self, thread: ThreadId) -> i64 {
-        self.copy_range(thread)
-            .map_or_else(|error| -i64::from(error.raw_os_error().unwrap_or(libc::EIO)), u64::cast_signed)
+        match self.copy_range(thread) {
+            Ok(count) => count.cast_signed(),
+            Err(error) => -i64::from(error.raw_os_error().unwrap_or(libc::EIO)),
+        }
     }
 
+    /// Carries out a thread's `copy_file_range`, and returns the number of bytes copied.
     fn copy_range(&self, thread: ThreadId) -> io::Result<u64> {
-        let Thread { process, node, entered, .. } = self.threads[thread];
-        let [from, from_offset, to, to_offset, length, _] = entered.expect("the thread is in a call").arguments;
-        let (process, device) = (&self.processes[process], fs::metadata(TMP)?.dev());
-        // Returns a file that would be on the file system of `/tmp` in real time, and the position of the copy in it.
-        let open = |fd: u64, offset: u64| -> io::Result<(File, u64)> {
-            let mut file = File::from(process.descriptor(fd as i32)?.ok_or(rustix::io::Errno::BADF)?);
-            let is_with_tmp = match process.path_of(fd as i32).and_then(|path| self.sandbox.private(node, &path)) {
-                Some(private) => !private.starts_with(MEMORY),
-                None => file.metadata()?.dev() == device,
-            };
-            if !is_with_tmp {
-                return Err(rustix::io::Errno::XDEV.into());
-            }
-            let start = if offset == 0 { file.stream_position()? } else { process.memory.read_u64(offset)? };
-            Ok((file, start))
-        };
-        let ((source, source_start), (target, target_start)) = (open(from, from_offset)?, open(to, to_offset)?);
-        let length = length.min(MAX_BYTES).min(source.metadata()?.len().saturating_sub(source_start));
+        let Thread { process, entered, .. } = self.threads[thread];
+        let [from, from_offset, to, to_offset, requested, _] = entered.expect("the thread is in a call").arguments;
+        let tmp_device = fs::metadata(TMP)?.dev();
+        let source = self.open_copy_end(thread, from as i32, from_offset, tmp_device)?;
+        let target = self.open_copy_end(thread, to as i32, to_offset, tmp_device)?;
+
+        let available = source.file.metadata()?.len().saturating_sub(source.start);
+        let length = requested.min(MAX_BYTES).min(available);
         let mut piece = Vec::new();
         for done in (0..length).step_by(PIECE_BYTES as usize) {
             piece.resize((length - done).min(PIECE_BYTES) as usize, 0);
-            source.read_exact_at(&mut piece, source_start + done)?;
-            target.write_all_at(&piece, target_start.saturating_add(done))?;
+            source.file.read_exact_at(&mut piece, source.start + done)?;
+            target.file.write_all_at(&piece, target.start.saturating_add(done))?;
         }
-        for (mut file, start, offset) in [(source, source_start, from_offset), (target, target_start, to_offset)] {
-            if offset == 0 {
-                file.seek(SeekFrom::Start(start + length))?;
-            } else {
-                process.memory.write(offset, &(start + length).to_ne_bytes())?;
-            }
-        }
+
+        let memory = &self.processes[process].memory;
+        source.advance(length, memory)?;
+        target.advance(length, memory)?;
         Ok(length)
+    }
+
+    /// Opens one end of a copy. Fails with `EXDEV` unless the file would be on the file system of `/tmp` in real time.
+    fn open_copy_end(&self, thread: ThreadId, fd: i32, offset_pointer: u64, tmp_device: u64) -> io::Result<CopyEnd> {
+        let Thread { process, node, .. } = self.threads[thread];
+        let process = &self.processes[process];
+        let mut file = File::from(process.descriptor(fd)?.ok_or(rustix::io::Errno::BADF)?);
+        let is_on_tmp_device = match process.path_of(fd).and_then(|path| self.sandbox.private(node, &path)) {
+            Some(private) => !private.starts_with(MEMORY),
+            None => file.metadata()?.dev() == tmp_device,
+        };
+        if !is_on_tmp_device {
+            return Err(rustix::io::Errno::XDEV.into());
+        }
+
+        let start =
+            if offset_pointer == 0 { file.stream_position()? } else { process.memory.read_u64(offset_pointer)? };
+        Ok(CopyEnd { file, start, offset_pointer })
     }
 }

@@ -17,13 +17,19 @@ impl Core {
     pub(super) fn take() -> Self {
         let before = sched_getaffinity(None).ok();
         let current = sched_getcpu();
-        let others =
-            (0..CpuSet::MAX_CPU).filter(|core| *core != current && before.is_some_and(|before| before.is_set(*core)));
-        let free = [current].into_iter().chain(others).find_map(|core| Some((core, claim(core)?)));
-        let (index, claim) = free.map_or((current, None), |(core, claim)| (core, Some(claim)));
-        let mut one = CpuSet::new();
-        one.set(index);
-        sched_setaffinity(None, &one).ok();
+        let is_allowed = |core| before.is_some_and(|affinity| affinity.is_set(core));
+        let others = (0..CpuSet::MAX_CPU).filter(|core| *core != current && is_allowed(*core));
+        let mut candidates = std::iter::once(current).chain(others);
+        let (core, claim) = match candidates.find_map(|core| Some((core, claim(core)?))) {
+            Some((core, claim)) => (core, Some(claim)),
+            // All cores are claimed, so this tracer shares one.
+            None => (current, None),
+        };
+
+        let mut affinity = CpuSet::new();
+        affinity.set(core);
+        // Pinning only saves time, so a failure is ignored.
+        sched_setaffinity(None, &affinity).ok();
         Self { before, _claim: claim }
     }
 }

@@ -20,7 +20,8 @@ impl Tracer {
     ///
     /// After the node's startup, the time is measured once per tick, so it may lack the last 20 ms of real time.
     pub fn user_time(&mut self, node: usize) -> Duration {
-        let (state, tick) = (&mut self.nodes[node], self.ticks.count());
+        let state = &mut self.nodes[node];
+        let tick = self.ticks.count();
         if state.is_starting || state.user_time.tick != tick {
             let processes = state.processes.iter().map(|process| &self.processes[*process]);
             let time = processes.filter(|it| it.state == ProcessState::Alive).filter_map(|it| user_time(it.pid)).sum();

@@ -5,6 +5,7 @@ use std::io;
 use rustix::io::Errno;
 
 use super::Tracer;
+use super::memory::VALID_NANOS;
 use super::process::{Decision, OnTimeout, Parked, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
 use super::syscalls::{self, Support};
@@ -17,6 +18,10 @@ const WNOHANG: u64 = 1;
 const WEXITED: u64 = 4;
 const P_PID: u64 = 1;
 const P_PIDFD: u64 = 3;
+
+/// The size of `struct pollfd`, and the offset of its `revents`.
+const POLLFD_BYTES: u64 = size_of::<libc::pollfd>() as u64;
+const POLLFD_REVENTS: u64 = std::mem::offset_of!(libc::pollfd, revents) as u64;
 
 impl Tracer {
     /// Decides how to handle the system call that a thread is about to enter.
@@ -81,13 +86,15 @@ impl Tracer {
     pub(super) fn wait_call(&mut self, thread: ThreadId, call: &Call) -> Decision {
         let process = self.threads[thread].process;
         let is_wait4 = call.number == libc::SYS_wait4;
-        let options = call.arguments[if is_wait4 { 2 } else { 3 }];
+        let [_, _, wait4_options, waitid_options, ..] = call.arguments;
+        let options = if is_wait4 { wait4_options } else { waitid_options };
         let Ok(wanted) = self.awaited(thread, call) else { return Decision::Return(-i64::from(libc::ECHILD)) };
         let waits_for_end = is_wait4 || options & WEXITED != 0;
+        // Only the exit of a child wakes a parked call, so any other wait is treated as a poll.
+        let is_poll = options & WNOHANG != 0 || !waits_for_end;
+
         match self.children(process, wanted) {
-            Children::Alive if options & WNOHANG != 0 || !waits_for_end => {
-                self.back_off(thread, FREE_POLLS, Decision::Pass)
-            }
+            Children::Alive if is_poll => self.back_off(thread, FREE_POLLS, Decision::Pass),
             Children::Alive => {
                 self.reset_backoff(thread);
                 Decision::Park(Waiting::Child(wanted), None, OnTimeout::Run, None)
@@ -99,18 +106,19 @@ impl Tracer {
     /// Returns the real PID of the child that a call waits for, or `None` if it waits for any child.
     fn awaited(&self, thread: ThreadId, call: &Call) -> Result<Option<i32>, NoSuchChild> {
         let node = self.threads[thread].node;
-        let [kind, second, ..] = call.arguments;
-        let found = match (call.number, kind) {
-            (libc::SYS_wait4, number) if number as i32 > 0 => self.process_by_virtual_pid(node, number as i32),
-            (libc::SYS_waitid, P_PID) => self.process_by_virtual_pid(node, second as i32),
-            (libc::SYS_waitid, P_PIDFD) => self.process_of_descriptor(thread, second as i32),
+        let child = match (call.number, call.arguments) {
+            (libc::SYS_wait4, [pid, ..]) if pid as i32 > 0 => self.process_by_virtual_pid(node, pid as i32),
+            (libc::SYS_waitid, [P_PID, pid, ..]) => self.process_by_virtual_pid(node, pid as i32),
+            (libc::SYS_waitid, [P_PIDFD, fd, ..]) => self.process_of_descriptor(thread, fd as i32),
             // The call waits for any child, or for any child in a process group.
             _ => return Ok(None),
         };
-        found.map(|found| Some(self.processes[found].pid)).ok_or(NoSuchChild)
+        let child = child.ok_or(NoSuchChild)?;
+        Ok(Some(self.processes[child].pid))
     }
 
     /// Returns the combined state of a process's children, or only of the child with the real PID `wanted`.
+    /// Forgets the children that the kernel has already reaped.
     fn children(&mut self, process: usize, wanted: Option<i32>) -> Children {
         let node = self.processes[process].node;
         let mut found = Children::None;
@@ -134,30 +142,37 @@ impl Tracer {
 
     /// Rechecks the blocked threads of every node with new activity, and returns whether any became ready.
     pub(super) fn recheck(&mut self) -> io::Result<bool> {
-        let mut any = false;
+        let mut has_woken = false;
         for node in 0..self.nodes.len() {
-            if self.nodes[node].paused || self.nodes[node].wake_reason == WakeReason::Nothing {
+            let state = &mut self.nodes[node];
+            if state.paused || state.wake_reason == WakeReason::Nothing {
                 continue;
             }
-            let wake_reason = std::mem::take(&mut self.nodes[node].wake_reason);
-            if std::mem::take(&mut self.nodes[node].signaled) || self.nodes[node].owns_descriptors {
-                any |= self.deliver_signals(node)?;
+            let wake_reason = std::mem::take(&mut state.wake_reason);
+            let was_signaled = std::mem::take(&mut state.signaled);
+
+            // The kernel signals the owner of a file descriptor without any trapped call.
+            if was_signaled || state.owns_descriptors {
+                has_woken |= self.deliver_signals(node)?;
             }
-            any |= self.recheck_descriptors(node, wake_reason)?;
-            for thread in self.threads_of(node) {
-                let Thread {
-                    process, state: ThreadState::Parked(Parked { waiting: Waiting::Child(wanted), .. }), ..
-                } = self.threads[thread]
-                else {
-                    continue;
-                };
-                if !matches!(self.children(process, wanted), Children::Alive) {
-                    self.let_run(thread)?;
-                    any = true;
-                }
+            has_woken |= self.recheck_descriptors(node, wake_reason)?;
+            has_woken |= self.recheck_waits_for_children(node)?;
+        }
+        Ok(has_woken)
+    }
+
+    /// Wakes a node's threads whose wait for a child is over, and returns whether there were any.
+    fn recheck_waits_for_children(&mut self, node: usize) -> io::Result<bool> {
+        let mut has_woken = false;
+        for thread in self.threads_of(node) {
+            if let ThreadState::Parked(Parked { waiting: Waiting::Child(wanted), .. }) = self.threads[thread].state
+                && self.children(self.threads[thread].process, wanted) != Children::Alive
+            {
+                self.let_run(thread)?;
+                has_woken = true;
             }
         }
-        Ok(any)
+        Ok(has_woken)
     }
 
     /// Dispatches a parked thread's system call again.
@@ -170,8 +185,12 @@ impl Tracer {
                 self.pass_until_exit(thread, &call, at_exit, change)?;
                 self.make_ready(thread, Resume::Continue);
             }
-            Decision::Return(value) => drop(self.make_ready(thread, Resume::Return(value))),
-            Decision::Pass | Decision::Yield | Decision::Park(..) => drop(self.let_run(thread)?),
+            Decision::Return(value) => {
+                self.make_ready(thread, Resume::Return(value));
+            }
+            Decision::Pass | Decision::Yield | Decision::Park(..) => {
+                self.let_run(thread)?;
+            }
         }
         Ok(())
     }
@@ -187,6 +206,8 @@ impl Tracer {
         else {
             return Ok(());
         };
+
+        // The kernel will skip the call, so the tracer writes the outputs of a timeout itself.
         let memory = &self.processes[process].memory;
         let resume = match on_timeout {
             OnTimeout::Run => return self.let_run(thread).map(drop),
@@ -194,7 +215,7 @@ impl Tracer {
             OnTimeout::ReturnTime => Resume::Return(self.write_time(thread, &call).ok().flatten().unwrap_or_default()),
             OnTimeout::NoEvents { entries, count } => {
                 for entry in 0..count {
-                    memory.write(entries + entry * 8 + 6, &[0; 2])?;
+                    memory.write(entries + entry * POLLFD_BYTES + POLLFD_REVENTS, &0_i16.to_ne_bytes())?;
                 }
                 Resume::Return(0)
             }
@@ -218,13 +239,11 @@ impl Tracer {
         }
         let Thread { process, node, .. } = self.threads[thread];
         let (seconds, nanos) = self.processes[process].memory.read_pair(address)?;
-        if seconds < 0 || !(0..1_000_000_000).contains(&nanos) {
+        if seconds < 0 || !VALID_NANOS.contains(&nanos) {
             return Err(io::Error::from_raw_os_error(libc::EFAULT));
         }
-        Ok(Some(
-            self.node_time(node)
-                + Duration::new(seconds.cast_unsigned(), u32::try_from(nanos).expect("the range was checked above")),
-        ))
+        let nanos = u32::try_from(nanos).expect("the range was checked above");
+        Ok(Some(self.node_time(node) + Duration::new(seconds.cast_unsigned(), nanos)))
     }
 }
 

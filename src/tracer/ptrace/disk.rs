@@ -9,7 +9,7 @@ use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 use rustix::io::Errno;
 
-use super::contents::{Before, Contents, FileId, WHOLE_FILE};
+use super::contents::{Before, Contents, FileId};
 use super::names::Names;
 use crate::DiskFault;
 use crate::kernel::unsynced::{PAGE, SECTOR, Serial};
@@ -63,6 +63,13 @@ pub(super) enum Scope {
     Ranges(Vec<(FileId, Range<u64>)>),
 }
 
+/// The files that a program asks to sync.
+pub(super) struct SyncTarget {
+    pub(super) scope: Scope,
+    /// Whether a part of the scope is in the node's folder, where disk faults apply.
+    pub(super) is_on_disk: bool,
+}
+
 /// A sync that has begun. It covers only the changes that were made before.
 #[derive(Debug, Default)]
 pub(super) struct Sync {
@@ -92,9 +99,19 @@ impl AdmittedWrite {
     /// Records that `count` bytes were written. Returns the sync that the write includes, if any. That sync does not
     /// cover the rest of the file.
     pub(super) fn finish(self, disk: &mut Disk, count: u64) -> Option<Sync> {
-        disk.contents().filter(|_| count > 0)?.on_write(self.before?, count);
+        if count == 0 {
+            return None;
+        }
+        // Both are missing unless the write is recorded for a power failure.
+        let contents = disk.contents()?;
+        let before = self.before?;
+        contents.on_write(before, count);
+
+        if !self.syncs {
+            return None;
+        }
         let written = self.range.start..self.range.start + count;
-        self.syncs.then(|| disk.begin_sync(Scope::Ranges(vec![(FileId::of(&self.status), written)])))
+        Some(disk.begin_sync(Scope::Ranges(vec![(FileId::of(&self.status), written)])))
     }
 }
 
@@ -152,6 +169,11 @@ impl Disk {
         self.has_room = fault == Some(DiskFault::Full) && self.rng.random_ratio(3, 4);
     }
 
+    /// Returns whether the disk has a fault or records changes for a power failure.
+    pub(super) const fn is_simulated(&self) -> bool {
+        self.cache.is_some() || self.fault.is_some()
+    }
+
     pub(super) fn is_stalled(&self) -> bool {
         self.fault == Some(DiskFault::Stall)
     }
@@ -178,8 +200,11 @@ impl Disk {
         is_direct: bool,
     ) -> Result<u64, Errno> {
         let Err(error) = self.admit(Demand { grows: range.end > space_end, syncs }) else { return Ok(range.end) };
-        let end =
-            self.has_room.then(|| short_end(range, space_end, is_direct, &mut self.rng)).flatten().ok_or(error)?;
+        // A full disk may have room for a part of one write. All later writes fail.
+        if !self.has_room {
+            return Err(error);
+        }
+        let end = short_end(range, space_end, is_direct, &mut self.rng).ok_or(error)?;
         self.has_room = false;
         Ok(end)
     }
@@ -187,21 +212,26 @@ impl Disk {
     /// Starts a sync that is going to succeed.
     pub(super) fn begin_sync(&mut self, scope: Scope) -> Sync {
         let Some(Cache { contents, names }) = &mut self.cache else { return Sync::default() };
-        let (ranges, names) = match scope {
-            Scope::Everything => (contents.files().into_iter().map(|id| (id, WHOLE_FILE)).collect(), names.last(None)),
+        let (ranges, last_name_change) = match scope {
+            Scope::Everything => (contents.whole_files(), names.last(None)),
             Scope::Folder(folder) => (Vec::new(), names.last(Some(folder))),
             Scope::Ranges(ranges) => (ranges, None),
         };
-        Sync { contents: contents.begin_sync(&ranges), ranges, names }
+        let last_content_change = contents.begin_sync(&ranges);
+        Sync { ranges, contents: last_content_change, names: last_name_change }
     }
 
     /// Starts a sync of something in the node's folder, unless the fault makes it fail.
     pub(super) fn try_sync(&mut self, scope: Scope) -> Result<Sync, Errno> {
         let Err(error) = self.admit(Demand { grows: false, syncs: true }) else { return Ok(self.begin_sync(scope)) };
         // The syncs under way are going to report success, so their pages must not be abandoned.
-        let under_way =
-            std::mem::take(&mut self.syncing).into_iter().map(|(_, sync)| sync).chain(self.aio.take_syncs());
-        under_way.for_each(|sync| self.finish_sync(&sync));
+        for (_, sync) in std::mem::take(&mut self.syncing) {
+            self.finish_sync(&sync);
+        }
+        for sync in self.aio.take_syncs() {
+            self.finish_sync(&sync);
+        }
+
         if let (Some(contents), Scope::Ranges(ranges)) = (self.contents(), scope) {
             contents.on_failed_sync(&ranges);
         }
@@ -233,12 +263,18 @@ impl Disk {
 /// instead. The exceptions are the records that no block ever splits: the first one in a file, and aligned ones.
 fn short_end(range: &Range<u64>, space_end: u64, is_direct: bool, rng: &mut ChaCha8Rng) -> Option<u64> {
     let count = range.end - range.start;
-    let is_aligned = range.start == 0 || count.is_power_of_two() && range.start.is_multiple_of(count);
+    let is_aligned = range.start == 0 || (count.is_power_of_two() && range.start.is_multiple_of(count));
     let units: &[u64] = if is_direct || is_aligned { &[PAGE] } else { &[PAGE, SECTOR, 1] };
-    units.iter().find_map(|unit| {
-        let ends = space_end.max(range.start + 1).div_ceil(*unit)..range.end.div_ceil(*unit);
-        (!ends.is_empty()).then(|| rng.random_range(ends) * unit)
-    })
+
+    // The write fills the space that it has, and stores at least one byte. The largest unit that can split it wins.
+    let earliest_end = space_end.max(range.start + 1);
+    for &unit in units {
+        let boundaries = earliest_end.div_ceil(unit)..range.end.div_ceil(unit);
+        if !boundaries.is_empty() {
+            return Some(rng.random_range(boundaries) * unit);
+        }
+    }
+    None
 }
 
 #[cfg(test)]

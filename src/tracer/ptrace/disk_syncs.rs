@@ -7,7 +7,7 @@ use std::io;
 
 use super::Tracer;
 use super::contents::{FileId, WHOLE_FILE};
-use super::disk::{Demand, Scope};
+use super::disk::{Demand, Scope, SyncTarget};
 use super::disks::OpenFile;
 use super::file_calls::DiskWork;
 use super::process::{Decision, ThreadId};
@@ -26,49 +26,58 @@ impl Tracer {
     /// Handles `fsync` and related calls.
     pub(super) fn sync_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let node = self.threads[thread].node;
-        let [first, length, flags, ..] = call.arguments;
-        let (scope, is_on_disk) = match call.number {
-            libc::SYS_sync => (Scope::Everything, true),
-            libc::SYS_syncfs => {
-                let Some(open) = self.open_file(thread, first)? else { return Ok(Decision::Pass) };
+        let Some(SyncTarget { scope, is_on_disk }) = self.sync_target(thread, call)? else { return Ok(Decision::Pass) };
+        self.sample_sync_delay(thread);
+
+        let disk = &mut self.nodes[node].disk;
+        let begun = if is_on_disk { disk.try_sync(scope) } else { Ok(disk.begin_sync(scope)) };
+        let sync = match begun {
+            Ok(sync) => sync,
+            Err(error) => return Ok(Decision::failure(error)),
+        };
+        self.follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(vec![sync])));
+        Ok(Decision::Return(0))
+    }
+
+    /// Returns the files that a call syncs, or `None` if the call is left to the kernel.
+    fn sync_target(&self, thread: ThreadId, call: &Call) -> io::Result<Option<SyncTarget>> {
+        match (call.number, call.arguments) {
+            (libc::SYS_sync, _) => Ok(Some(SyncTarget { scope: Scope::Everything, is_on_disk: true })),
+            (libc::SYS_syncfs, [fd, ..]) => {
+                let Some(open) = self.open_file(thread, fd)? else { return Ok(None) };
                 // `/dev/shm` and the host's files are on other file systems than the node's folder.
                 let is_on_disk = open.private.is_some_and(|private| !private.starts_with(MEMORY));
-                (if is_on_disk { Scope::Everything } else { Scope::Ranges(Vec::new()) }, is_on_disk)
+                let scope = if is_on_disk { Scope::Everything } else { Scope::Ranges(Vec::new()) };
+                Ok(Some(SyncTarget { scope, is_on_disk }))
             }
-            libc::SYS_msync => {
+            (libc::SYS_msync, [address, length, flags, ..]) => {
                 // The kernel rejects an address within a page and unknown flags, and `MS_ASYNC` does nothing.
-                let is_valid = first.is_multiple_of(rustix::param::page_size() as u64);
-                let syncs = is_valid && flags as i32 & !libc::MS_INVALIDATE == libc::MS_SYNC;
-                let Some(found) = syncs.then(|| self.scope_of_memory(thread, first, length)).flatten() else {
-                    return Ok(Decision::Pass);
-                };
-                found
+                let is_aligned = address.is_multiple_of(rustix::param::page_size() as u64);
+                let mode = flags as i32 & !libc::MS_INVALIDATE;
+                if !is_aligned || mode != libc::MS_SYNC {
+                    return Ok(None);
+                }
+                Ok(self.scope_of_memory(thread, address, length))
             }
-            _ => {
-                let Some(open) = self.open_file(thread, first)? else { return Ok(Decision::Pass) };
-                (open.scope(), open.name.is_some())
+            // `fsync` and `fdatasync`.
+            (_, [fd, ..]) => {
+                let Some(open) = self.open_file(thread, fd)? else { return Ok(None) };
+                Ok(Some(SyncTarget { scope: open.scope(), is_on_disk: open.name.is_some() }))
             }
-        };
-        self.sample_sync_delay(thread);
-        let disk = &mut self.nodes[node].disk;
-        Ok(match if is_on_disk { disk.try_sync(scope) } else { Ok(disk.begin_sync(scope)) } {
-            Ok(sync) => {
-                self.follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(vec![sync])));
-                Decision::Return(0)
-            }
-            Err(error) => Decision::failure(error),
-        })
+        }
     }
 
     /// Handles `sync_file_range`. It needs a working disk, but makes nothing durable, because it writes no metadata and
     /// does not flush the disk's own cache.
     pub(super) fn write_back_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let node = self.threads[thread].node;
-        if self.open_file(thread, call.arguments[0])?.is_none_or(|open| open.name.is_none()) {
+        let [fd, ..] = call.arguments;
+        let is_on_disk = self.open_file(thread, fd)?.is_some_and(|open| open.name.is_some());
+        if !is_on_disk {
             return Ok(Decision::Pass);
         }
         Ok(match self.nodes[node].disk.admit(Demand::default()) {
-            Ok(()) => self.follow_up(thread, self.disk_follow_up(node, true, DiskWork::Sync(Vec::new()))),
+            Ok(()) => self.follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(Vec::new()))),
             Err(error) => Decision::failure(error),
         })
     }

@@ -31,16 +31,21 @@ pub(super) struct OpenFile {
     pub(super) flags: OFlags,
 }
 
-/// Lists the regular files below a folder, each with the first of its relative paths.
+/// Lists the regular files below a folder, each with its relative path. A file with several names gets the one that
+/// sorts first. Unreadable entries are skipped.
 fn list_files(root: &Path) -> BTreeMap<FileId, PathBuf> {
-    let (mut files, mut folders) = (BTreeMap::<FileId, PathBuf>::new(), vec![PathBuf::new()]);
+    let mut files = BTreeMap::<FileId, PathBuf>::new();
+    let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(root.join(&folder)).into_iter().flatten().flatten() {
-            let (Ok(status), path) = (entry.metadata(), folder.join(entry.file_name())) else { continue };
+        let Ok(entries) = fs::read_dir(root.join(&folder)) else { continue };
+        for entry in entries.flatten() {
+            let Ok(status) = entry.metadata() else { continue };
+            let id = FileId::of(&status);
+            let path = folder.join(entry.file_name());
             if status.is_dir() {
                 folders.push(path);
-            } else if status.is_file() && files.get(&FileId::of(&status)).is_none_or(|other| path < *other) {
-                files.insert(FileId::of(&status), path);
+            } else if status.is_file() && files.get(&id).is_none_or(|known| path < *known) {
+                files.insert(id, path);
             }
         }
     }
@@ -62,21 +67,37 @@ impl Tracer {
     ///
     /// Fails if the node's files cannot be written.
     pub fn cut_power(&mut self, node: usize) -> io::Result<Vec<String>> {
-        self.nodes[node].disk.has_lost_volatile_state =
-            self.network.cut_power(node, self.now) | self.sandbox.clear_memory(node);
+        let has_half_open_connection = self.network.cut_power(node, self.now);
+        let has_lost_memory = self.sandbox.clear_memory(node);
+        self.nodes[node].disk.has_lost_volatile_state = has_half_open_connection || has_lost_memory;
         self.nodes[node].ipc = None;
-        let (disk, folder) = (&mut self.nodes[node].disk, self.sandbox.folder_of(node));
+        self.lose_unsynced_changes(node)
+    }
+
+    /// Undoes some of the unsynced changes in a node's folder, and returns their descriptions.
+    fn lose_unsynced_changes(&mut self, node: usize) -> io::Result<Vec<String>> {
+        let disk = &mut self.nodes[node].disk;
+        let folder = self.sandbox.folder_of(node);
         let Some(Cache { contents, names }) = &mut disk.cache else { return Ok(Vec::new()) };
+
+        // Names come first, because they decide which files are in the folder.
         let undone_names = names.lose(&self.sandbox, &mut self.inodes, &folder, &mut disk.rng);
-        for file in contents.files() {
-            self.inodes.on_power_failure(file);
+        let dirty_files = contents.files();
+        for file in &dirty_files {
+            self.inodes.on_power_failure(*file);
         }
-        let files =
-            if contents.files().is_empty() { BTreeMap::new() } else { list_files(&self.sandbox.for_tracer(&folder)) };
-        let undone = contents.lose(|id| files.get(&id).cloned(), &mut disk.rng)?;
-        let name = names.unrecorded.take().map(|path| path.strip_prefix(&folder).unwrap_or(&path).to_owned());
-        disk.unrecorded = disk.unrecorded.take().or(contents.unrecorded.take()).or(name);
-        Ok([undone, undone_names].concat())
+        let paths =
+            if dirty_files.is_empty() { BTreeMap::new() } else { list_files(&self.sandbox.for_tracer(&folder)) };
+        let undone_contents = contents.lose(|id| paths.get(&id).cloned(), &mut disk.rng)?;
+
+        // The run's warning names the first path whose changes were not all recorded.
+        let unrecorded_file = contents.unrecorded.take();
+        let unrecorded_name =
+            names.unrecorded.take().map(|path| path.strip_prefix(&folder).unwrap_or(&path).to_owned());
+        if disk.unrecorded.is_none() {
+            disk.unrecorded = unrecorded_file.or(unrecorded_name);
+        }
+        Ok([undone_contents, undone_names].concat())
     }
 
     /// Damages the files of a node that is not running. Returns a phrase that describes the damage, if there was any.
@@ -87,7 +108,8 @@ impl Tracer {
     /// Fails if the node's files cannot be changed.
     pub fn damage_files(&mut self, node: usize, damage: &Damage) -> io::Result<Option<String>> {
         let result = damage::apply(damage, &self.sandbox.for_tracer(&self.sandbox.folder_of(node)));
-        if let Some(cache) = self.nodes[node].disk.cache.as_mut().filter(|_| !matches!(result, Ok(None))) {
+        let may_have_changed = !matches!(result, Ok(None));
+        if may_have_changed && let Some(cache) = &mut self.nodes[node].disk.cache {
             *cache = Cache::default();
         }
         result
@@ -136,30 +158,37 @@ impl Tracer {
     /// Returns the notes about changes to files that a disk fault or a power failure did not reach.
     pub(super) fn disk_warnings(&self) -> impl Iterator<Item = String> {
         let disks = || self.names.iter().zip(self.nodes.iter().map(|state| &state.disk));
-        let mapped = disks().find_map(|(node, disk)| Some((node, disk.mapped_during_fault.as_ref()?.display())));
-        let mapped = mapped.map(|(node, file)| {
+        let first_mapped = disks().find_map(|(node, disk)| Some((node, disk.mapped_during_fault.as_ref()?.display())));
+        let mapping_warning = first_mapped.map(|(node, file)| {
             format!(
                 "{node} had {file} mapped into memory for writing during a disk fault. Writes to mapped memory \
                  neither fail nor stall in virtual time; only their syncs do"
             )
         });
-        let unrecorded = disks().find_map(|(node, disk)| Some((node, disk.unrecorded.as_ref()?.display())));
-        let unrecorded = unrecorded.map(|(node, file)| {
+
+        let first_unrecorded = disks().find_map(|(node, disk)| Some((node, disk.unrecorded.as_ref()?.display())));
+        let recording_warning = first_unrecorded.map(|(node, file)| {
             format!(
                 "not all unsynced changes of {node} could be recorded, first for {file}. Its power failures may have \
                  kept changes that real ones can lose; docs/faults.md lists the limits"
             )
         });
-        mapped.into_iter().chain(unrecorded)
+        [mapping_warning, recording_warning].into_iter().flatten()
     }
 
     /// Returns the path of a private file within a node's folder, if it is there.
     pub(super) fn name_on_disk(&self, node: usize, private: &Path, status: &Metadata) -> Option<PathBuf> {
-        let (disk, folder) = (&self.nodes[node].disk, self.sandbox.folder_of(node));
-        // The program may have opened the file through a hard link elsewhere.
-        let has_other_names = status.is_file() && status.nlink() > 1 && (disk.fault.is_some() || disk.cache.is_some());
-        let other_name = || list_files(&self.sandbox.for_tracer(&folder)).remove(&FileId::of(status));
-        private.strip_prefix(&folder).ok().map(Path::to_owned).or_else(|| has_other_names.then(other_name)?)
+        let folder = self.sandbox.folder_of(node);
+        if let Ok(name) = private.strip_prefix(&folder) {
+            return Some(name.to_owned());
+        }
+
+        // The program may have opened the file through a hard link elsewhere. Only a simulated disk is worth a search.
+        let has_other_names = status.is_file() && status.nlink() > 1;
+        if !has_other_names || !self.nodes[node].disk.is_simulated() {
+            return None;
+        }
+        list_files(&self.sandbox.for_tracer(&folder)).remove(&FileId::of(status))
     }
 
     /// Returns the number of a file's names, if its real link count includes links that are kept to undo a removal.
@@ -172,26 +201,37 @@ impl Tracer {
     /// Looks up a thread's file descriptor. Returns `None` unless it is a regular file or a folder. A descriptor with
     /// `O_PATH` does not count, because the kernel refuses to read, write or sync through it.
     pub(super) fn open_file(&self, thread: ThreadId, fd: u64) -> io::Result<Option<OpenFile>> {
-        let descriptor = self.processes[self.threads[thread].process].descriptor(fd as i32)?;
-        descriptor.map_or(Ok(None), |descriptor| self.examine_file(thread, fd, descriptor.into()))
+        let process = &self.processes[self.threads[thread].process];
+        let Some(descriptor) = process.descriptor(fd as i32)? else { return Ok(None) };
+        self.examine_file(thread, fd, descriptor.into())
     }
 
     /// Like [`Tracer::open_file`], for a caller that already has a duplicate of the file descriptor.
     pub(super) fn examine_file(&self, thread: ThreadId, fd: u64, file: File) -> io::Result<Option<OpenFile>> {
         let Thread { process, node, .. } = self.threads[thread];
-        let (status, flags) = (file.metadata()?, fcntl_getfl(&file)?);
-        if !status.is_file() && !status.is_dir() || flags.contains(OFlags::PATH) {
+        let status = file.metadata()?;
+        let flags = fcntl_getfl(&file)?;
+        let is_file_or_folder = status.is_file() || status.is_dir();
+        if !is_file_or_folder || flags.contains(OFlags::PATH) {
             return Ok(None);
         }
-        // A program usually writes and syncs one file many times in a row.
-        let (process, key) = (&self.processes[process], (fd, FileId::of(&status), self.path_calls));
-        let known = process.last_file.take().filter(|known| known.key == key).unwrap_or_else(|| {
-            let private = process.path_of(fd as i32).and_then(|path| self.sandbox.private(node, &path));
-            let name = private.as_ref().and_then(|private| self.name_on_disk(node, private, &status));
-            KnownFile { key, paths: (private, name) }
-        });
+
+        // A program usually writes and syncs one file many times in a row, so the paths of its last file are cached if
+        // that has only one name. Any call with a path may rename the file, and therefore changes the key.
+        let process = &self.processes[process];
+        let key = (fd, FileId::of(&status), self.path_calls);
+        let known = match process.last_file.take() {
+            Some(cached) if cached.key == key => cached,
+            _ => {
+                let private = process.path_of(fd as i32).and_then(|path| self.sandbox.private(node, &path));
+                let name = private.as_ref().and_then(|private| self.name_on_disk(node, private, &status));
+                KnownFile { key, paths: (private, name) }
+            }
+        };
         let (private, name) = known.paths.clone();
-        process.last_file.replace((status.nlink() == 1).then_some(known));
+        if status.nlink() == 1 {
+            process.last_file.replace(Some(known));
+        }
         Ok(Some(OpenFile { file, status, private, name, flags }))
     }
 
@@ -205,7 +245,11 @@ impl Tracer {
         let node = self.threads[thread].node;
         let fails = self.nodes[node].disk.fault == Some(DiskFault::Error)
             && self.open_file(thread, fd)?.is_some_and(|open| open.name.is_some());
-        Ok(if fails { self.nodes[node].disk.admit(Demand::default()).err().map(Decision::failure) } else { None })
+        if !fails {
+            return Ok(None);
+        }
+        // `admit` picks the error and counts the failure.
+        Ok(self.nodes[node].disk.admit(Demand::default()).err().map(Decision::failure))
     }
 
     /// Returns the follow-up of a call that leaves `work` to be done. If the call concerns the node's folder, as
@@ -229,23 +273,34 @@ impl Tracer {
         let disk = &mut self.nodes[node].disk;
         match (work, u64::try_from(result)) {
             (DiskWork::Submit(submission), count) => {
+                // A submission stalls only if one of the accepted requests has changed the disk.
                 stalls = self.finish_submission(thread, &submission, count.unwrap_or(0))?;
             }
             (DiskWork::Write(write), Ok(count)) => {
-                let sync = self.finish_write(node, write, count);
-                self.nodes[node].disk.syncing.extend(sync.map(|sync| (thread, sync)));
+                if let Some(sync) = self.finish_write(node, write, count) {
+                    self.nodes[node].disk.syncing.push((thread, sync));
+                }
             }
             (DiskWork::Reshape(Some(before)), Ok(_)) => disk.contents().expect("it was recorded").on_reshape(before),
             (DiskWork::Sync(syncs), Ok(_)) => disk.syncing.extend(syncs.into_iter().map(|sync| (thread, sync))),
+            // The call has failed, or has nothing to record.
             (DiskWork::Write(_) | DiskWork::Reshape(_) | DiskWork::Sync(_), _) => {}
         }
-        if !stalls || !self.nodes[node].disk.is_stalled() {
-            return Ok(Some(resume));
+
+        if stalls && self.nodes[node].disk.is_stalled() {
+            self.hold_on_stalled_disk(thread, resume);
+            return Ok(None);
         }
-        (self.threads[thread].state, self.threads[thread].delay) = (ThreadState::Ready(resume), None);
-        self.nodes[node].disk.stalled.push(thread);
-        self.nodes[node].disk.fault_count += 1;
-        Ok(None)
+        Ok(Some(resume))
+    }
+
+    /// Keeps a thread out of the schedule until its disk stops stalling. The stall replaces the delay of its call.
+    fn hold_on_stalled_disk(&mut self, thread: ThreadId, resume: Resume) {
+        self.threads[thread].state = ThreadState::Ready(resume);
+        self.threads[thread].delay = None;
+        let disk = &mut self.nodes[self.threads[thread].node].disk;
+        disk.stalled.push(thread);
+        disk.fault_count += 1;
     }
 
     /// Prepares for a call that changes a private folder. Returns an error if the call must fail. Such a call never
@@ -256,8 +311,10 @@ impl Tracer {
             return Ok(None);
         }
         self.nodes[node].disk.admit(Demand { grows: matches!(change, Change::Create(_)), syncs: false })?;
-        let is_recorded = self.nodes[node].disk.cache.is_some();
-        Ok(is_recorded.then(|| FollowUp::RecordName(NameChange::before(change, self.now, &mut self.sandbox))))
+        if self.nodes[node].disk.cache.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(FollowUp::RecordName(NameChange::before(change, self.now, &mut self.sandbox))))
     }
 
     pub(super) fn record_name_change(&mut self, node: usize, change: NameChange) {

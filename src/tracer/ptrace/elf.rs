@@ -50,16 +50,18 @@ impl Symbols {
         let sections = header.section_headers(LittleEndian, image).ok()?;
         let of_type = |wanted| sections.iter().find(|section| section.sh_type(LittleEndian) == wanted);
         let table = of_type(SHT_SYMTAB).or_else(|| of_type(SHT_DYNSYM))?;
+        // A symbol table's `sh_link` is the index of its string table.
         let names = sections.get(table.sh_link(LittleEndian) as usize)?;
-        let size = |section: &SectionHeader64<LittleEndian>| section.sh_size(LittleEndian).min(MAX_TABLE_BYTES);
-        let count = size(table) as usize / size_of::<Sym64<LittleEndian>>();
+
+        let capped_size = |section: &SectionHeader64<LittleEndian>| section.sh_size(LittleEndian).min(MAX_TABLE_BYTES);
+        let count = capped_size(table) as usize / size_of::<Sym64<LittleEndian>>();
         let symbols: &[Sym64<LittleEndian>] = image.read_slice_at(table.sh_offset(LittleEndian), count).ok()?;
         let defined =
             symbols.iter().filter(|symbol| symbol.st_type() == STT_FUNC && !symbol.is_undefined(LittleEndian));
         Some(Self {
             entry: header.e_entry(LittleEndian),
             functions: defined.copied().collect(),
-            names: image.read_bytes_at(names.sh_offset(LittleEndian), size(names)).ok()?.to_vec(),
+            names: image.read_bytes_at(names.sh_offset(LittleEndian), capped_size(names)).ok()?.to_vec(),
         })
     }
 
@@ -91,8 +93,10 @@ impl Code {
         let header = FileHeader64::<LittleEndian>::parse(image).ok()?;
         let entry = header.e_entry(LittleEndian);
         let segment = header.program_headers(LittleEndian, image).ok()?.iter().find(|segment| {
-            let (address, length) = (segment.p_vaddr(LittleEndian), segment.p_filesz(LittleEndian));
-            segment.p_type(LittleEndian) == PT_LOAD && entry.wrapping_sub(address) < length && length <= max_bytes
+            let address = segment.p_vaddr(LittleEndian);
+            let length = segment.p_filesz(LittleEndian);
+            let contains_entry = entry.wrapping_sub(address) < length;
+            segment.p_type(LittleEndian) == PT_LOAD && contains_entry && length <= max_bytes
         })?;
         // Reading through the cache would keep a second copy of the segment.
         let mut bytes = vec![0; segment.p_filesz(LittleEndian) as usize];
@@ -112,9 +116,8 @@ impl<T> FileCache<T> {
     /// Returns the value for a file, computing it on first use. Returns `None` if the file cannot be opened.
     pub(super) fn of(&mut self, path: &str, derive: fn(&File) -> T) -> Option<Rc<T>> {
         let file = File::open(path).ok()?;
-        let which = file.metadata().ok()?;
-        let derive = || Rc::new(derive(&file));
-        Some(Rc::clone(self.0.entry((which.dev(), which.ino())).or_insert_with(derive)))
+        let status = file.metadata().ok()?;
+        Some(Rc::clone(self.0.entry((status.dev(), status.ino())).or_insert_with(|| Rc::new(derive(&file)))))
     }
 }
 

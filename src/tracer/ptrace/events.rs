@@ -10,7 +10,8 @@ use super::file_calls::{FileCall, FollowUp};
 use super::memory::Memory;
 use super::points::Points;
 use super::process::{
-    AtExit, Decision, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
+    AtExit, Deadline, Decision, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState,
+    Waiting,
 };
 use super::registers::{CLONE_CHILD_TID, Call};
 use super::system::{self, EXIT_STOP, Until, Waited};
@@ -18,6 +19,7 @@ use super::work::Work;
 use super::{Tracer, UnreadOutputs, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
 use crate::kernel::polling::Polling;
+use gossip_gloomers_runtime::time::Time;
 
 /// Flags of `clone`.
 const CLONE_PARENT_SETTID: u64 = libc::CLONE_PARENT_SETTID as u64;
@@ -25,6 +27,47 @@ const CLONE_CHILD_SETTID: u64 = libc::CLONE_CHILD_SETTID as u64;
 const CLONE_THREAD: u64 = libc::CLONE_THREAD as u64;
 /// The set-user-ID bit of a file's mode.
 const SET_USER_ID: u32 = 0o4000;
+/// The start of `e_ident` in a 32-bit ELF file: the magic number and `ELFCLASS32`.
+const ELF32_IDENT: [u8; 5] = *b"\x7fELF\x01";
+/// The [event](ptrace_event) of a stop that only reports a signal.
+pub(super) const NO_EVENT: c_int = 0;
+
+/// Returns the `PTRACE_EVENT_*` in the wait status of a stopped thread. See `ptrace(2)`.
+pub(super) const fn ptrace_event(status: c_int) -> c_int {
+    status >> 16
+}
+
+/// The arguments of a call that creates a thread or a process.
+#[derive(Default)]
+struct CloneArguments {
+    flags: u64,
+    /// The address for the new TID in the child's memory.
+    child_tid: u64,
+    /// The address for the new TID in the parent's memory.
+    parent_tid: u64,
+}
+
+impl CloneArguments {
+    /// Offsets in `struct clone_args`.
+    const FLAGS_OFFSET: u64 = 0;
+    const CHILD_TID_OFFSET: u64 = 16;
+    const PARENT_TID_OFFSET: u64 = 24;
+
+    /// Reads the arguments of `clone` or `clone3`. `fork` and `vfork` have none.
+    fn read(call: &Call, memory: &Memory) -> io::Result<Self> {
+        Ok(match (call.number, call.arguments) {
+            (libc::SYS_clone, [flags, _, parent_tid, ..]) => {
+                Self { flags, child_tid: call.arguments[CLONE_CHILD_TID], parent_tid }
+            }
+            (libc::SYS_clone3, [address, ..]) => Self {
+                flags: memory.read_u64(address + Self::FLAGS_OFFSET)?,
+                child_tid: memory.read_u64(address + Self::CHILD_TID_OFFSET)?,
+                parent_tid: memory.read_u64(address + Self::PARENT_TID_OFFSET)?,
+            },
+            _ => Self::default(),
+        })
+    }
+}
 
 impl Tracer {
     /// Handles a thread's wait status. Returns how to resume the thread, or `None` if it must not be resumed now.
@@ -34,7 +77,7 @@ impl Tracer {
             self.on_gone(thread, status)?;
             return Ok(None);
         }
-        let handled = match (libc::WSTOPSIG(status), status >> 16) {
+        let handled = match (libc::WSTOPSIG(status), ptrace_event(status)) {
             (libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP) => self.on_call(thread),
             _ if status == EXIT_STOP => self.on_call_exit(thread),
             (
@@ -43,8 +86,7 @@ impl Tracer {
             ) => self.on_start(thread, event),
             (libc::SIGTRAP, libc::PTRACE_EVENT_EXEC) => self.on_exec(thread),
             (libc::SIGTRAP, libc::PTRACE_EVENT_EXIT) => self.on_exit(thread).map(|()| None),
-            (libc::SIGTRAP, libc::PTRACE_EVENT_VFORK_DONE) => Ok(Some(Resume::Continue)),
-            (signal, 0) => self.on_signal(thread, signal),
+            (signal, NO_EVENT) => self.on_signal(thread, signal),
             (_, _) => Ok(Some(Resume::Continue)),
         };
         // ptrace requests fail for a thread that was killed while stopped. A later wait reports its exit.
@@ -53,21 +95,25 @@ impl Tracer {
 
     fn on_call_exit(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let Some(resume) = self.on_call_end(thread)? else { return Ok(None) };
-        Ok(self.finish_file_call(thread, resume)?.and_then(|resume| self.hold_for_delay(thread, resume)))
+        let Some(resume) = self.finish_file_call(thread, resume)? else { return Ok(None) };
+        Ok(self.hold_for_delay(thread, resume))
     }
 
     /// Does the work for the exit of a call that the kernel is going to skip, if possible, to save a stop.
     fn finish_skipped_call(&mut self, thread: ThreadId, result: i64) -> io::Result<Option<Resume>> {
         let state = &self.threads[thread];
-        let needs_registers = state.at_exit.is_some()
-            || self.log.is_some()
-            || !matches!(
-                state.file_call,
-                None | Some(FileCall { original: None, follow_up: Some(FollowUp::Disk(_)), .. })
-            );
-        if needs_registers || !state.has_work_at_exit() || !self.count_saved_stop(thread) {
+        // Only delays and follow-ups on the disk can do without the registers at the call's exit.
+        let has_only_disk_work =
+            matches!(state.file_call, None | Some(FileCall { original: None, follow_up: Some(FollowUp::Disk(_)), .. }));
+        let needs_registers = state.at_exit.is_some() || self.log.is_some() || !has_only_disk_work;
+        if needs_registers || !state.has_work_at_exit() {
             return Ok(Some(Resume::Continue));
         }
+        // A stop that would preempt the thread has to happen.
+        if !self.count_saved_stop(thread) {
+            return Ok(Some(Resume::Continue));
+        }
+
         let resume = match self.threads[thread].file_call.take().and_then(|call| call.follow_up) {
             Some(FollowUp::Disk(call)) => self.finish_disk_call(thread, call, result, Resume::Continue)?,
             _ => Some(Resume::Continue),
@@ -75,90 +121,122 @@ impl Tracer {
         Ok(resume.and_then(|resume| self.hold_for_delay(thread, resume)))
     }
 
+    /// Handles the entry of a trapped call. Returns `None` if the thread must not be resumed now.
     fn on_call(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let tid = self.threads[thread].tid;
         let call = Call::of(tid)?;
         self.count_work(self.threads[thread].node, Work::Call(call.number));
+        // If the call is replaced by the `mmap` of the counter page, the thread makes it again afterwards.
         if self.map_page(thread, &call)? {
             return Ok(Some(Resume::Continue));
         }
+
         self.threads[thread].last_call = call.number;
         self.threads[thread].entered = Some(call);
         // The tracer may carry out the call itself, long before the next stop.
         self.mark_unread(thread);
         self.threads[thread].sweeping = Polling::default();
-        let preparation = match self.guard_standard_streams(thread, &call)? {
-            None => self.pace_call(thread, &call)?,
-            guarded => guarded,
-        };
-        let decision = preparation.map_or_else(|| self.decide(thread, &call), Ok);
-        let (waiting, due, on_timeout, mask) = match decision {
-            // An argument points to invalid memory. Let the call run so that the kernel reports the error.
-            Err(error) if matches!(error.raw_os_error(), Some(libc::EIO | libc::EFAULT)) => {
-                return Ok(Some(Resume::Continue));
+
+        // Either step may make the thread install the filter for stdout in place of its call.
+        if let Some(decision) = self.guard_standard_streams(thread, &call)? {
+            return self.apply_entry_decision(thread, &call, decision);
+        }
+        if let Some(decision) = self.pace_call(thread, &call)? {
+            return self.apply_entry_decision(thread, &call, decision);
+        }
+        match self.decide(thread, &call) {
+            Ok(decision) => self.apply_entry_decision(thread, &call, decision),
+            // Let the call run, so that the kernel reports the error.
+            Err(error) if is_bad_pointer(&error) => Ok(Some(Resume::Continue)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Carries out the decision about a call at its entry. Returns `None` if the thread must not be resumed now.
+    fn apply_entry_decision(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        decision: Decision,
+    ) -> io::Result<Option<Resume>> {
+        let Thread { tid, node, .. } = self.threads[thread];
+        match decision {
+            Decision::Pass => {
+                self.enter(thread, call, None)?;
+                Ok(Some(Resume::Continue))
             }
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(Some(Resume::Continue)),
-            Err(error) => return Err(error),
-            Ok(Decision::Pass) => {
-                self.enter(thread, &call, None)?;
-                return Ok(Some(Resume::Continue));
-            }
-            Ok(Decision::Return(value)) => {
+            Decision::Return(value) => {
                 call.skip(tid, value)?;
-                return self.finish_skipped_call(thread, value);
+                self.finish_skipped_call(thread, value)
             }
-            Ok(Decision::PassUntilExit(at_exit, change)) => {
-                self.pass_until_exit(thread, &call, at_exit, change)?;
-                return Ok(Some(Resume::Continue));
+            Decision::PassUntilExit(at_exit, change) => {
+                self.pass_until_exit(thread, call, at_exit, change)?;
+                Ok(Some(Resume::Continue))
             }
-            Ok(Decision::Yield) => {
-                self.nodes[self.threads[thread].node].yields += 1;
+            Decision::Yield => {
+                self.nodes[node].yields += 1;
                 self.make_ready(thread, Resume::Return(0));
-                return Ok(None);
+                Ok(None)
             }
-            Ok(Decision::Park(waiting, due, on_timeout, mask)) => (waiting, due, on_timeout, mask),
-        };
-        if matches!(waiting, Waiting::Time) {
-            // A sleep already includes wake-up latency.
-            self.threads[thread].delay = None;
+            Decision::Park(waiting, requested_end, on_timeout, mask) => {
+                if matches!(waiting, Waiting::Time) {
+                    // A sleep already includes wake-up latency.
+                    self.threads[thread].delay = None;
+                }
+                let due = requested_end.map(|end| self.deadline_for_parking(thread, call, end));
+                if matches!(waiting, Waiting::Descriptors(..)) {
+                    self.on_polled(thread);
+                }
+                self.park(thread, Parked { call: *call, waiting, due, on_timeout, mask });
+                Ok(None)
+            }
         }
-        let due = due.map(|due| self.extend_polling_sleep(thread, &call, due));
-        let due = due.map(|node_time| self.clocks.due_from(self.threads[thread].node, self.now, node_time));
-        if matches!(waiting, Waiting::Descriptors(..)) {
-            self.on_polled(thread);
-        }
-        self.park(thread, Parked { call, waiting, due, on_timeout, mask });
-        Ok(None)
+    }
+
+    /// Returns the deadline of a call that asks to wait until `requested_end` on its node's clock.
+    fn deadline_for_parking(&mut self, thread: ThreadId, call: &Call, requested_end: Time) -> Deadline {
+        let end = self.extend_polling_sleep(thread, call, requested_end);
+        self.clocks.due_from(self.threads[thread].node, self.now, end)
+    }
+
+    /// Takes a node's next virtual ID. Processes and threads share one sequence.
+    fn take_virtual_id(&mut self, node: usize) -> pid_t {
+        let id = self.nodes[node].next_pid;
+        self.nodes[node].next_pid += 1;
+        id
     }
 
     /// Adds a process whose first thread is stopped.
     pub(super) fn add_process(&mut self, node: usize, pid: pid_t, parent: Option<ProcessId>) -> io::Result<ThreadId> {
-        let state = &mut self.nodes[node];
-        let number = state.next_pid;
-        state.next_pid += 1;
-        let mut process = Process::new(node, pid, number, self.now)?;
+        let virtual_pid = self.take_virtual_id(node);
+        let mut process = Process::new(node, pid, virtual_pid, self.now)?;
         process.parent = parent;
         if let Some(parent) = parent {
+            // The child has a copy of its parent's memory, with all patches, and inherits its seccomp filters.
             let parent = &self.processes[parent];
-            (process.clock_table, process.table) = (parent.clock_table, parent.table);
-            (process.points, process.breakpoints) = (parent.points.clone(), parent.breakpoints.clone());
+            process.clock_table = parent.clock_table;
+            process.table = parent.table;
+            process.points = parent.points.clone();
+            process.breakpoints.clone_from(&parent.breakpoints);
             process.sweeper = parent.sweeper;
-            (process.traps_stdout, process.traps_all_writes) = (parent.traps_stdout, parent.traps_all_writes);
+            process.traps_stdout = parent.traps_stdout;
+            process.traps_all_writes = parent.traps_all_writes;
             process.watched.clone_from(&parent.watched);
             process.random_instructions.clone_from(&parent.random_instructions);
         }
+
         let id = self.processes.len();
         self.processes.push(process);
         self.nodes[node].processes.push(id);
-        Ok(self.add_thread(id, pid, number))
+        Ok(self.add_thread(id, pid, virtual_pid))
     }
 
-    fn add_thread(&mut self, process: ProcessId, tid: pid_t, number: pid_t) -> ThreadId {
+    fn add_thread(&mut self, process: ProcessId, tid: pid_t, virtual_tid: pid_t) -> ThreadId {
         self.count_work(self.processes[process].node, Work::Spawn);
         let thread = self.threads.len();
         self.threads.push(Thread {
             tid,
-            virtual_tid: number,
+            virtual_tid,
             process,
             node: self.processes[process].node,
             state: ThreadState::Running,
@@ -181,52 +259,60 @@ impl Tracer {
         thread
     }
 
+    /// Handles a thread that has created a thread or a process. Returns `None` if `vfork` suspends the creator.
     fn on_start(&mut self, thread: ThreadId, event: c_int) -> io::Result<Option<Resume>> {
-        let Thread { tid, process, node, .. } = self.threads[thread];
-        let new = pid_t::try_from(system::event_message(tid)?).expect("the kernel reports the new thread's TID");
-        if !self.early.remove(&new) {
-            while system::wait(new, true)? == Waited::Nothing {}
+        let Thread { tid, process, .. } = self.threads[thread];
+        let new_tid = pid_t::try_from(system::event_message(tid)?).expect("the kernel reports the new thread's TID");
+        let has_stopped_already = self.early.remove(&new_tid);
+        if !has_stopped_already {
+            await_first_stop(new_tid)?;
         }
-        let call = Call::of(tid)?;
-        let memory = &self.processes[process].memory;
-        let (flags, for_child, for_parent) = match call.number {
-            libc::SYS_clone => (call.arguments[0], call.arguments[CLONE_CHILD_TID], call.arguments[2]),
-            libc::SYS_clone3 => {
-                let field = |at| memory.read_u64(call.arguments[0] + at);
-                (field(0)?, field(16)?, field(24)?)
-            }
-            _ => (0, 0, 0),
-        };
-        if event == libc::PTRACE_EVENT_VFORK {
+
+        let arguments = CloneArguments::read(&Call::of(tid)?, &self.processes[process].memory)?;
+        let is_vfork = event == libc::PTRACE_EVENT_VFORK;
+        if is_vfork {
+            // The child shares its parent's memory, and must not inherit the breakpoints there.
             self.take_breakpoints(process);
         }
-        let spawned = if flags & CLONE_THREAD == 0 {
-            self.add_process(node, new, Some(process))?
-        } else {
-            let number = self.nodes[node].next_pid;
-            self.nodes[node].next_pid += 1;
-            self.add_thread(process, new, number)
-        };
-        let number = self.threads[spawned].virtual_tid;
-        if flags & CLONE_PARENT_SETTID != 0 {
-            self.processes[process].memory.write(for_parent, &number.to_ne_bytes())?;
-        }
-        if flags & CLONE_CHILD_SETTID != 0 {
-            let child = self.threads[spawned].process;
-            self.processes[child].memory.write(for_child, &number.to_ne_bytes())?;
-        }
+        let spawned = self.add_clone(process, new_tid, &arguments)?;
         self.show_wake(thread, spawned);
         self.make_ready(spawned, Resume::Continue);
-        self.threads[thread].at_exit = Some((AtExit::Started(number), None));
-        if event == libc::PTRACE_EVENT_VFORK {
-            let child = self.threads[spawned].process;
-            self.processes[child].vfork_caller = Some(thread);
-            self.processes[child].points = Points::default();
-            self.threads[thread].state = ThreadState::InVfork;
-            self.resume(thread, Resume::Continue)?;
+        self.threads[thread].at_exit = Some((AtExit::Started(self.threads[spawned].virtual_tid), None));
+
+        if is_vfork {
+            self.suspend_vfork_caller(thread, self.threads[spawned].process)?;
             return Ok(None);
         }
         Ok(Some(Resume::Continue))
+    }
+
+    /// Adds a thread or a process that `parent` has created. Writes its virtual TID over each real one that the kernel
+    /// has stored for the program.
+    fn add_clone(&mut self, parent: ProcessId, tid: pid_t, arguments: &CloneArguments) -> io::Result<ThreadId> {
+        let node = self.processes[parent].node;
+        let spawned = if arguments.flags & CLONE_THREAD == 0 {
+            self.add_process(node, tid, Some(parent))?
+        } else {
+            let virtual_tid = self.take_virtual_id(node);
+            self.add_thread(parent, tid, virtual_tid)
+        };
+
+        let Thread { virtual_tid, process: child, .. } = self.threads[spawned];
+        if arguments.flags & CLONE_PARENT_SETTID != 0 {
+            self.processes[parent].memory.write(arguments.parent_tid, &virtual_tid.to_ne_bytes())?;
+        }
+        if arguments.flags & CLONE_CHILD_SETTID != 0 {
+            self.processes[child].memory.write(arguments.child_tid, &virtual_tid.to_ne_bytes())?;
+        }
+        Ok(spawned)
+    }
+
+    /// Lets a thread go on in `vfork`, where the kernel suspends it for as long as `child` shares its memory.
+    fn suspend_vfork_caller(&mut self, thread: ThreadId, child: ProcessId) -> io::Result<()> {
+        self.processes[child].vfork_caller = Some(thread);
+        self.processes[child].points = Points::default();
+        self.threads[thread].state = ThreadState::InVfork;
+        self.resume(thread, Resume::Continue)
     }
 
     /// Resumes the thread that created `process` with `vfork`. Call this once parent and child no longer share memory.
@@ -249,24 +335,13 @@ impl Tracer {
         }
     }
 
-    fn on_exec(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
-        let Thread { tid, process, .. } = self.threads[thread];
-        let former = pid_t::try_from(system::event_message(tid)?).expect("the kernel reports the former TID");
-        // A thread that calls `execve` takes over the TID of the thread group leader.
-        let thread = match self.by_tid.get(&former) {
-            Some(&former) if former != thread => {
-                self.remove_thread(thread);
-                self.threads[former].tid = tid;
-                self.threads[former].state = ThreadState::Running;
-                former
-            }
-            Some(_) | None => thread,
-        };
-        if former != tid {
-            self.by_tid.remove(&former);
-            self.by_tid.insert(tid, thread);
-            self.make_ready(thread, Resume::Continue);
-        }
+    /// Handles a successful `execve`. The kernel reports it for the thread group's leader, whichever thread called it.
+    fn on_exec(&mut self, leader: ThreadId) -> io::Result<Option<Resume>> {
+        let Thread { tid, process, .. } = self.threads[leader];
+        let former_tid = pid_t::try_from(system::event_message(tid)?).expect("the kernel reports the former TID");
+        let thread = self.take_over_leader_tid(leader, former_tid);
+
+        // Only the calling thread survives.
         for other in std::mem::take(&mut self.processes[process].threads) {
             if other != thread {
                 self.remove_thread(other);
@@ -278,8 +353,27 @@ impl Tracer {
         self.timers.forget_posix(process);
         self.on_program(process)?;
         self.resume_vfork_caller(process)?;
-        // If the TID changed, the tracer is waiting on the wrong thread. The right thread was made ready above instead.
-        Ok((former == tid).then_some(Resume::Continue))
+
+        // If the TID has changed, the main loop is waiting for the wrong thread. The right one is ready instead.
+        if former_tid == tid { Ok(Some(Resume::Continue)) } else { Ok(None) }
+    }
+
+    /// Gives the leader's TID to the thread that has called `execve` as `former_tid`, as the kernel has done. Returns
+    /// that thread, and makes it ready if its TID has changed.
+    fn take_over_leader_tid(&mut self, leader: ThreadId, former_tid: pid_t) -> ThreadId {
+        let tid = self.threads[leader].tid;
+        let caller = self.by_tid.get(&former_tid).copied().unwrap_or(leader);
+        if caller != leader {
+            self.remove_thread(leader);
+            self.threads[caller].tid = tid;
+            self.threads[caller].state = ThreadState::Running;
+        }
+        if former_tid != tid {
+            self.by_tid.remove(&former_tid);
+            self.by_tid.insert(tid, caller);
+            self.make_ready(caller, Resume::Continue);
+        }
+        caller
     }
 
     /// Sets up a process that has called `execve` and is stopped before its first instruction.
@@ -287,12 +381,10 @@ impl Tracer {
         let Process { pid, node, .. } = self.processes[process];
         self.count_work(node, Work::Exec);
         self.processes[process].memory = Memory::of(pid)?;
-        let mut header = [0; 5];
+
         let program = format!("/proc/{pid}/exe");
-        let is_read = File::open(&program).and_then(|mut file| file.read_exact(&mut header));
-        let is_32_bit = is_read.is_ok() && header == *b"\x7fELF\x01";
         let name = &self.names[node];
-        if is_32_bit {
+        if is_32_bit(&program) {
             let path = std::fs::read_link(&program).unwrap_or_default();
             let advice = self.nondeterminism.advice("; run it without --virtual-time");
             return Err(io::Error::other(format!(
@@ -300,11 +392,11 @@ impl Tracer {
                 path.display()
             )));
         }
-        let owner = std::fs::metadata(&program).ok().filter(|file| file.mode() & SET_USER_ID != 0);
-        if owner.is_some_and(|file| file.uid() != rustix::process::geteuid().as_raw()) {
+        if switches_user(&program) {
             self.nondeterminism
                 .refused(name, "executed a set-user-ID program, which ran without its owner's privileges");
         }
+
         self.replace_clock(process)?;
         self.find_standard_streams(process);
         self.patch_go_runtime(process);
@@ -316,17 +408,18 @@ impl Tracer {
     fn on_exit(&mut self, thread: ThreadId) -> io::Result<()> {
         let Thread { tid, process, .. } = self.threads[thread];
         let status = system::event_message(tid)?;
-        let alone = libc::WIFEXITED(status as i32) && Call::of(tid)?.number == libc::SYS_exit;
+        let exits_alone = libc::WIFEXITED(status as i32) && Call::of(tid)?.number == libc::SYS_exit;
         let Process { pid, .. } = self.processes[process];
-        if alone {
+        if exits_alone {
             self.release_robust_futexes(thread);
         } else {
             self.show(thread, |observer, stop| observer.on_exit(stop));
             self.release_all_robust_futexes(process);
         }
         system::resume(tid, Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
-        let others = self.processes[process].threads.iter().any(|other| *other != thread);
-        if alone && others {
+
+        let has_other_threads = self.processes[process].threads.iter().any(|other| *other != thread);
+        if exits_alone && has_other_threads {
             // The thread group leader cannot be reaped until all other threads have exited.
             if tid != pid {
                 reap(tid)?;
@@ -361,7 +454,8 @@ impl Tracer {
         self.log_return(thread, None);
         self.stop_waiting(thread);
         // A parked call holds duplicates of the file descriptors that it waits for.
-        (self.threads[thread].woken, self.threads[thread].interrupted) = (None, None);
+        self.threads[thread].woken = None;
+        self.threads[thread].interrupted = None;
         self.threads[thread].state = ThreadState::Gone;
     }
 
@@ -372,12 +466,15 @@ impl Tracer {
             self.by_tid.remove(&tid);
             self.processes[process].threads.retain(|other| *other != thread);
             self.remove_thread(thread);
+            // A fatal signal ends all threads of the process.
             if libc::WIFSIGNALED(status) {
                 return self.reap_process(process);
             }
             self.wake_after_exit(process);
             return Ok(());
         }
+
+        // The kernel reports the thread group's leader last, so the whole process has ended.
         for thread in std::mem::take(&mut self.processes[process].threads) {
             self.remove_thread(thread);
         }
@@ -385,10 +482,13 @@ impl Tracer {
         self.on_end(process, status)
     }
 
+    /// Records that a process has ended with this wait status.
     fn on_end(&mut self, process: ProcessId, status: c_int) -> io::Result<()> {
         let Process { node, parent, .. } = self.processes[process];
         self.processes[process].end(status);
         self.timers.forget_process(process);
+
+        // The exit may have raised `SIGCHLD` and closed the node's outputs.
         let state = &mut self.nodes[node];
         state.wake_reason.add(WakeReason::Activity);
         state.signaled = true;
@@ -396,8 +496,9 @@ impl Tracer {
         if state.root == Some(process) {
             self.ended.push(node);
         }
-        let awaited = parent.is_some_and(|parent| self.processes[parent].state == ProcessState::Alive);
-        if !awaited {
+
+        let has_living_parent = parent.is_some_and(|parent| self.processes[parent].state == ProcessState::Alive);
+        if !has_living_parent {
             self.forget_process(process, status);
         }
         self.resume_vfork_caller(process)
@@ -419,6 +520,29 @@ impl Tracer {
     pub(super) fn process_by_virtual_pid(&self, node: usize, number: pid_t) -> Option<ProcessId> {
         self.nodes[node].processes.iter().copied().find(|process| self.processes[*process].virtual_pid == number)
     }
+}
+
+/// Returns whether an error means that an argument of a call points to invalid memory.
+fn is_bad_pointer(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EIO | libc::EFAULT)) || error.kind() == io::ErrorKind::UnexpectedEof
+}
+
+fn is_32_bit(program: &str) -> bool {
+    let Ok(mut file) = File::open(program) else { return false };
+    let mut ident = [0; ELF32_IDENT.len()];
+    file.read_exact(&mut ident).is_ok() && ident == ELF32_IDENT
+}
+
+/// Returns whether a program is set-user-ID and belongs to another user.
+fn switches_user(program: &str) -> bool {
+    let Ok(status) = std::fs::metadata(program) else { return false };
+    status.mode() & SET_USER_ID != 0 && status.uid() != rustix::process::geteuid().as_raw()
+}
+
+/// Waits until a new tracee has stopped for the first time.
+pub(super) fn await_first_stop(tid: pid_t) -> io::Result<()> {
+    while system::wait(tid, true)? == Waited::Nothing {}
+    Ok(())
 }
 
 /// Waits for an exiting thread to terminate, and returns its wait status.

@@ -36,21 +36,24 @@ const STATX_TIMES: [u64; 4] = [64, 112, 96, 80];
 /// The offset of the link count in `struct statx`.
 const STATX_LINKS: u64 = 16;
 
+/// The offsets of `f_type`, `f_bsize` and `f_blocks` in `struct statfs`.
+const STATFS_TYPE: u64 = 0;
+const STATFS_BLOCK_SIZE: u64 = 8;
+const STATFS_BLOCKS: u64 = 16;
+/// The index of the buffer among the arguments of `fstat`, `statfs` and `fstatfs`.
+const BUFFER_ARGUMENT: usize = 1;
+
 impl Tracer {
     /// Handles `fstat` and `fstatfs`.
     pub(super) fn descriptor_status_call(&mut self, thread: ThreadId, call: &Call) -> Decision {
         let Thread { process, node, .. } = self.threads[thread];
-        let path = self.processes[process].path_of(call.arguments[0] as i32);
+        let fd = call.arguments[0] as i32;
+        let path = self.processes[process].path_of(fd);
         let private = path.and_then(|path| self.sandbox.private(node, &path));
         let follow_up = if call.number == libc::SYS_fstatfs {
             Some(Self::describe_volume(call, private.as_deref()))
         } else {
-            self.describe_file(
-                call,
-                1,
-                private.as_deref(),
-                Some(self.processes[process].link_to(call.arguments[0] as i32)),
-            )
+            self.describe_file(call, BUFFER_ARGUMENT, private.as_deref(), Some(self.processes[process].link_to(fd)))
         };
         self.follow_up(thread, follow_up)
     }
@@ -69,10 +72,13 @@ impl Tracer {
         private: Option<&Path>,
         link: Option<PathBuf>,
     ) -> Option<FollowUp> {
-        // The run has most likely created a removed file itself.
-        let private = private.filter(|private| self.sandbox.is_written(private) || is_removed(private))?.to_owned();
+        let private = private?;
+        // Only the run's own files are corrected. The run has most likely created a removed file itself.
+        if !self.sandbox.is_written(private) && !is_removed(private) {
+            return None;
+        }
         Some(FollowUp::DescribeFile {
-            private,
+            private: private.to_owned(),
             link,
             buffer: call.arguments[buffer],
             is_statx: call.number == libc::SYS_statx,
@@ -82,7 +88,7 @@ impl Tracer {
     /// Returns how to correct the result of `statfs` or `fstatfs`.
     pub(super) fn describe_volume(call: &Call, private: Option<&Path>) -> FollowUp {
         let kind = private.map(|private| if private.starts_with(MEMORY) { MEMORY_KIND } else { DISK_KIND });
-        FollowUp::DescribeVolume { buffer: call.arguments[1], kind }
+        FollowUp::DescribeVolume { buffer: call.arguments[BUFFER_ARGUMENT], kind }
     }
 
     /// Finishes the call on files from which a thread is returning, if any. Returns `None` if the thread has to wait.
@@ -95,13 +101,18 @@ impl Tracer {
         if let Some(original) = original {
             call.restore(tid, original)?;
         }
-        for (subject, touch) in touches.into_iter().filter(|_| call.result() >= 0) {
-            self.touch(thread, subject, touch, call.result());
+        let has_succeeded = call.result() >= 0;
+        if has_succeeded {
+            for (subject, touch) in touches {
+                self.touch(thread, subject, touch, call.result());
+            }
         }
+
         match follow_up {
             Some(FollowUp::Remove(file)) => std::fs::remove_file(file)?,
             Some(FollowUp::Disk(disk_call)) => return self.finish_disk_call(thread, disk_call, call.result(), resume),
-            _ if call.result() < 0 => {}
+            // The follow-ups above also apply to a failed call, but those below do not.
+            _ if !has_succeeded => {}
             Some(FollowUp::DescribeFile { private, link, buffer, is_statx }) => {
                 self.correct_status(thread, &private, link.as_deref(), buffer, is_statx)?;
                 if private.starts_with(MEMORY) {
@@ -131,7 +142,7 @@ impl Tracer {
     ) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         // The tracer's own files, such as those that stand in for `/proc`, are always new.
-        let mut times = [self.stamp(node); 4];
+        let mut times = [self.stamp(node); STATX_TIMES.len()];
         if !private.starts_with(SYSTEM)
             && let Some(file) = self.handle(private, link)
         {
@@ -142,9 +153,13 @@ impl Tracer {
                 self.processes[process].memory.write(buffer + offset, &count.to_le_bytes())?;
             }
         }
-        let (memory, offsets) =
-            (&self.processes[process].memory, if is_statx { &STATX_TIMES[..] } else { &STAT_TIMES });
-        offsets.iter().zip(times).try_for_each(|(offset, time)| memory.write_pair(buffer + offset, time))
+
+        // The offsets are in the order of the times. `struct stat` lacks the last one, the creation time.
+        let offsets: &[u64] = if is_statx { &STATX_TIMES } else { &STAT_TIMES };
+        for (offset, time) in offsets.iter().zip(times) {
+            self.processes[process].memory.write_pair(buffer + offset, time)?;
+        }
+        Ok(())
     }
 
     /// Gives the status of a file in `/dev/shm` the device of that folder.
@@ -161,18 +176,24 @@ impl Tracer {
     fn correct_volume(&mut self, thread: ThreadId, buffer: u64, kind: Option<u64>) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         let memory = &self.processes[process].memory;
-        let (block_bytes, blocks) = (memory.read_u64(buffer + 8)?.max(1), memory.read_u64(buffer + 16)?);
+        let block_bytes = memory.read_u64(buffer + STATFS_BLOCK_SIZE)?.max(1);
+        let blocks = memory.read_u64(buffer + STATFS_BLOCKS)?;
         if blocks == 0 {
             return Ok(());
         }
-        kind.map_or(Ok(()), |kind| memory.write(buffer, &kind.to_ne_bytes()))?;
+        if let Some(kind) = kind {
+            memory.write(buffer + STATFS_TYPE, &kind.to_ne_bytes())?;
+        }
+
         let disk = &mut self.nodes[node].disk;
         let is_full = disk.fault == Some(DiskFault::Full);
-        // A program may refuse to write once it has seen this, and then no other call meets the fault.
-        disk.fault_count += u64::from(is_full);
+        if is_full {
+            // This counts as a fault, because the program may now refuse to write, so that no other call meets it.
+            disk.fault_count += 1;
+        }
         let free = if is_full { 0 } else { FREE_BYTES / block_bytes };
-        // The fields from `f_blocks` to `f_fsid`.
+        // The consecutive fields `f_blocks`, `f_bfree`, `f_bavail`, `f_files`, `f_ffree` and `f_fsid`.
         let fields = [VOLUME_BYTES / block_bytes, free, free, INODES, INODES / 2, 0];
-        memory.write(buffer + 16, fields.map(u64::to_ne_bytes).as_flattened())
+        memory.write(buffer + STATFS_BLOCKS, fields.map(u64::to_ne_bytes).as_flattened())
     }
 }

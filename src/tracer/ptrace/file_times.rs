@@ -8,6 +8,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, UTIME_OMIT, utimensat};
 
@@ -21,11 +22,35 @@ use super::registers::{Call, calls};
 use super::resolved::Resolved;
 use crate::kernel::space::Allocation;
 
+/// The offsets of the two `timespec` in the array that `utimensat` takes.
+const UTIMENS_ACCESS: u64 = 0;
+const UTIMENS_MODIFICATION: u64 = 16;
+
+/// Returns a change to the file at a path, if the path is private.
+fn file_touch(file: &Resolved, touch: Touch) -> Option<(Subject, Touch)> {
+    Some((Subject::Path(file.private.clone()?, file.unnamed.clone()), touch))
+}
+
+/// Returns the change to the folder that gains or loses `entry`, if the folder is private.
+fn folder_touch(entry: &Resolved) -> Option<(Subject, Touch)> {
+    let folder = entry.private.as_ref()?.parent()?;
+    Some((Subject::Path(folder.into(), None), Touch::Entries))
+}
+
+/// Returns the change to a file that gets the name `to`, if that name is private.
+fn new_name_touch(from: &Resolved, to: &Resolved) -> Option<(Subject, Touch)> {
+    file_touch(to, if from.private.is_some() { Touch::Status } else { Touch::Import })
+}
+
+const fn timespec((seconds, nanos): Stamp) -> Timespec {
+    Timespec { tv_sec: seconds, tv_nsec: nanos }
+}
+
 impl Tracer {
     /// Returns the time on a node's wall clock.
     pub(super) fn stamp(&self, node: usize) -> Stamp {
-        let nanos = self.clocks.real_ns(node, self.now);
-        ((nanos / 1_000_000_000).cast_signed(), (nanos % 1_000_000_000).cast_signed())
+        let time = Duration::from_nanos(self.clocks.real_ns(node, self.now));
+        (time.as_secs().cast_signed(), time.subsec_nanos().into())
     }
 
     /// Returns whether the kernel has taken one of a file's times from the real clock during the run.
@@ -59,33 +84,26 @@ impl Tracer {
         (effect, flags): (Effect, i32),
         paths: &[Resolved],
     ) -> io::Result<Vec<(Subject, Touch)>> {
-        let (first, last) = (&paths[0], paths.last().expect("the call has a path"));
-        let file = |it: &Resolved, touch| Some((Subject::Path(it.private.clone()?, it.unnamed.clone()), touch));
-        let folder = |it: &Resolved| Some((Subject::Path(it.private.as_ref()?.parent()?.into(), None), Touch::Entries));
-        let moved = |from: &Resolved, to| file(to, if from.private.is_some() { Touch::Status } else { Touch::Import });
-        let removed = || Some((Subject::Known(Box::new(self.status_of(last)?)), Touch::Status));
-        let resized = |end| {
-            let length = self.status_of(last).filter(Metadata::is_file)?.len();
-            file(last, Touch::Contents(Allocation::Resize(end), length))
-        };
-        let has = |flag: i32| flags & flag == flag;
+        // The two differ only for links and renames.
+        let source = &paths[0];
+        let target = paths.last().expect("the call has a path");
         let touches = match effect {
-            Effect::Opens(_) if has(libc::O_TMPFILE) => {
-                vec![last.private.as_ref().map(|_| (Subject::Opened, Touch::Create))]
+            Effect::Opens(_) => return Ok(self.touches_of_open(target, flags)),
+            Effect::Creates => vec![file_touch(target, Touch::Create), folder_touch(target)],
+            Effect::Links => vec![new_name_touch(source, target), folder_touch(target)],
+            Effect::Removes => vec![self.removal_touch(target), folder_touch(target)],
+            Effect::Renames if !self.is_same_file(source, target) => {
+                let is_exchange = rename_flags(call) & libc::RENAME_EXCHANGE != 0;
+                let displaced = if is_exchange { new_name_touch(target, source) } else { self.removal_touch(target) };
+                vec![displaced, new_name_touch(source, target), folder_touch(source), folder_touch(target)]
             }
-            Effect::Opens(_) if !has(libc::O_CREAT) || self.status_of(last).is_some() => {
-                vec![has(libc::O_TRUNC).then(|| resized(0)).flatten()]
+            Effect::Truncates => {
+                let [_, length, ..] = call.arguments;
+                vec![self.resize_touch(target, length)]
             }
-            Effect::Opens(_) | Effect::Creates => vec![file(last, Touch::Create), folder(last)],
-            Effect::Links => vec![moved(first, last), folder(last)],
-            Effect::Removes => vec![removed(), folder(last)],
-            Effect::Renames if !self.is_same_file(first, last) => {
-                let other =
-                    if rename_flags(call) & libc::RENAME_EXCHANGE == 0 { removed() } else { moved(last, first) };
-                vec![other, moved(first, last), folder(first), folder(last)]
+            Effect::ChangesAttributes => {
+                vec![self.attribute_touch(thread, call)?.and_then(|touch| file_touch(target, touch))]
             }
-            Effect::Truncates => vec![resized(call.arguments[1])],
-            Effect::ChangesAttributes => vec![self.attribute_touch(thread, call)?.and_then(|touch| file(last, touch))],
             Effect::Renames | Effect::Describes(_) | Effect::DescribesVolume | Effect::ReadsLink | Effect::Other => {
                 Vec::new()
             }
@@ -93,12 +111,42 @@ impl Tracer {
         Ok(touches.into_iter().flatten().collect())
     }
 
+    /// Lists what opening a file with these flags does to the metadata of private files.
+    fn touches_of_open(&self, file: &Resolved, flags: i32) -> Vec<(Subject, Touch)> {
+        let has = |flag: i32| flags & flag == flag;
+        let mut touches = Vec::new();
+        if has(libc::O_TMPFILE) {
+            // The new file has no name, so its folder does not change.
+            if file.private.is_some() {
+                touches.push((Subject::Opened, Touch::Create));
+            }
+        } else if has(libc::O_CREAT) && self.status_of(file).is_none() {
+            touches.extend(file_touch(file, Touch::Create));
+            touches.extend(folder_touch(file));
+        } else if has(libc::O_TRUNC) {
+            touches.extend(self.resize_touch(file, 0));
+        }
+        touches
+    }
+
+    /// Returns the change to a private file that is about to lose a name.
+    fn removal_touch(&self, file: &Resolved) -> Option<(Subject, Touch)> {
+        Some((Subject::Known(Box::new(self.status_of(file)?)), Touch::Status))
+    }
+
+    /// Returns the change to a private regular file whose length is about to be set.
+    fn resize_touch(&self, file: &Resolved, length: u64) -> Option<(Subject, Touch)> {
+        let former_length = self.status_of(file).filter(Metadata::is_file)?.len();
+        file_touch(file, Touch::Contents(Allocation::Resize(length), former_length))
+    }
+
     /// Returns the effect of a call that changes attributes, if it has one.
     fn attribute_touch(&self, thread: ThreadId, call: &Call) -> io::Result<Option<Touch>> {
-        let (memory, times) = (&self.processes[self.threads[thread].process].memory, call.arguments[2]);
+        let memory = &self.processes[self.threads[thread].process].memory;
+        let [_, _, times, ..] = call.arguments;
         let is_set = |offset| memory.read_pair(times.wrapping_add(offset)).map(|(_, nanos)| nanos != UTIME_OMIT);
         let (access, modification) = match call.number {
-            libc::SYS_utimensat if times != 0 => (is_set(0)?, is_set(16)?),
+            libc::SYS_utimensat if times != 0 => (is_set(UTIMENS_ACCESS)?, is_set(UTIMENS_MODIFICATION)?),
             libc::SYS_utimensat | calls::SYS_utime | calls::SYS_utimes | calls::SYS_futimesat => (true, true),
             _ => return Ok(Some(Touch::Status)),
         };
@@ -121,9 +169,13 @@ impl Tracer {
             Subject::Opened => self.processes[process].link_to(result as i32).metadata().ok(),
         };
         let Some(status) = status else { return };
+
+        // A time that the kernel took from the real clock stands for now. Any other time is kept.
         let now = self.stamp(node);
-        let [accessed, modified] = [(status.atime(), status.atime_nsec()), (status.mtime(), status.mtime_nsec())]
-            .map(|time| if self.is_real(time, &status) { now } else { time });
+        let to_virtual = |time| if self.is_real(time, &status) { now } else { time };
+        let accessed = to_virtual((status.atime(), status.atime_nsec()));
+        let modified = to_virtual((status.mtime(), status.mtime_nsec()));
+
         let inode = self.inodes.of(&status);
         inode.changed = now;
         match touch {
@@ -135,8 +187,12 @@ impl Tracer {
             Touch::Entries => inode.modify(now),
             Touch::Contents(allocation, length) => inode.allocate(&allocation, length, now),
             Touch::Times { access, modification } => {
-                inode.accessed = if access { accessed } else { inode.accessed };
-                inode.modified = modification.then_some(modified).or(inode.modified);
+                if access {
+                    inode.accessed = accessed;
+                }
+                if modification {
+                    inode.modified = Some(modified);
+                }
             }
             Touch::Status => {}
         }
@@ -145,20 +201,23 @@ impl Tracer {
     /// Returns the access, modification, change and creation times of a private file, and stores the modification time
     /// in the real file.
     pub(super) fn settle_times(&mut self, node: usize, private: &Path, file: &File, status: &Metadata) -> [Stamp; 4] {
-        let (now, stored) = (self.stamp(node), (status.mtime(), status.mtime_nsec()));
+        let now = self.stamp(node);
+        let stored = (status.mtime(), status.mtime_nsec());
         let is_real = self.is_real(stored, status);
         let inode = self.inodes.of(status);
         if is_real && inode.modified.is_none() {
+            // The file has changed without a trapped call, such as through a mapping.
             inode.modify(now);
         }
+
+        // From now on, the real file holds the modification time.
         let modified = inode.modified.take().unwrap_or(stored);
         if modified != stored {
             // A program that watches the file does not notice a change below the overlay.
             let below = self.sandbox.open_written(private);
-            let link = format!("/proc/self/fd/{}", below.as_ref().map_or(file.as_fd(), AsFd::as_fd).as_raw_fd());
-            let [last_access, last_modification] =
-                [inode.accessed, modified].map(|(tv_sec, tv_nsec)| Timespec { tv_sec, tv_nsec });
-            utimensat(CWD, link, &Timestamps { last_access, last_modification }, AtFlags::empty()).ok();
+            let fd = below.as_ref().map_or(file.as_fd(), AsFd::as_fd);
+            let times = Timestamps { last_access: timespec(inode.accessed), last_modification: timespec(modified) };
+            utimensat(CWD, format!("/proc/self/fd/{}", fd.as_raw_fd()), &times, AtFlags::empty()).ok();
         }
         [inode.accessed, modified, inode.changed, inode.created]
     }

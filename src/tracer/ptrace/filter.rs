@@ -14,6 +14,16 @@ const ARCHITECTURE: u32 = 4;
 const ADDRESS: u32 = 8;
 /// The offset of the first argument. Each argument takes two 32-bit words, the low one first.
 const ARGUMENTS: u32 = 16;
+const ARGUMENT_BYTES: u32 = 8;
+/// The offset of the high word within a 64-bit field of `seccomp_data`.
+const HIGH_WORD: u32 = 4;
+
+const STDOUT: u32 = libc::STDOUT_FILENO.cast_unsigned();
+const STDERR: u32 = libc::STDERR_FILENO.cast_unsigned();
+/// Tests whether a call's first argument is stdout or stderr.
+const IS_OUTPUT: Test = Test::Is(0, &[STDOUT, STDERR]);
+/// The distance of a jump to the next instruction. Any other distance is a number of instructions to skip.
+const NEXT: u8 = 0;
 
 const TRAP: u32 = libc::SECCOMP_RET_TRACE;
 const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
@@ -44,8 +54,8 @@ impl Base {
     /// Returns the file descriptors to which `write` is not trapped.
     pub(super) const fn outputs(self) -> &'static [u32] {
         match self {
-            Self::Disk | Self::Pace => &[1],
-            Self::Plain => &[1, 2],
+            Self::Disk | Self::Pace => &[STDOUT],
+            Self::Plain => &[STDOUT, STDERR],
         }
     }
 }
@@ -62,43 +72,66 @@ pub(super) struct Settings {
     pub(super) shares_host: bool,
 }
 
+impl Settings {
+    /// The number of different settings: three bases, and three flags.
+    const COUNT: usize = 3 * 2 * 2 * 2;
+
+    /// Returns a number below [`Settings::COUNT`] that identifies the settings.
+    fn index(self) -> usize {
+        let Self { base, is_observed, is_logged, shares_host } = self;
+        ((base as usize) << 3)
+            | (usize::from(is_observed) << 2)
+            | (usize::from(is_logged) << 1)
+            | usize::from(shares_host)
+    }
+}
+
 /// Returns the filter for a run.
 pub(super) fn of(settings: Settings) -> &'static [sock_filter] {
-    static FILTERS: [OnceLock<Vec<sock_filter>>; 24] = [const { OnceLock::new() }; 24];
-    let Settings { base, is_observed, is_logged, shares_host } = settings;
-    let index = [is_observed, is_logged, shares_host].iter().fold(base as usize, |sum, is| 2 * sum + usize::from(*is));
-    FILTERS[index].get_or_init(|| {
-        let rows = syscalls::by_number().iter().chain([&None]);
-        let mut rules: Vec<_> = (0..).zip(rows).map(|(number, row)| (number, rule(number, *row, settings))).collect();
-        let fields = |it: &sock_filter| (it.code, it.jt, it.jf, it.k);
-        rules.dedup_by(|(_, next), (_, last)| next.iter().map(fields).eq(last.iter().map(fields)));
-        let head = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, 1, 0), end(FOREIGN), load(NUMBER)];
-        [head, choose(&rules)].concat()
-    })
+    static FILTERS: [OnceLock<Vec<sock_filter>>; Settings::COUNT] = [const { OnceLock::new() }; Settings::COUNT];
+    FILTERS[settings.index()].get_or_init(|| build(settings))
+}
+
+/// Builds a filter that refuses the calls of other architectures, and otherwise runs the rule for the call's number.
+fn build(settings: Settings) -> Vec<sock_filter> {
+    // The added row stands for all numbers beyond the table.
+    let rows = syscalls::by_number().iter().chain([&None]);
+    let mut rules: Vec<_> = (0..).zip(rows).map(|(number, row)| (number, rule(number, *row, settings))).collect();
+    // A rule applies up to the next one, so equal neighbors are merged.
+    rules.dedup_by(|(_, next), (_, previous)| is_same_code(next, previous));
+
+    let skip_refusal = 1;
+    let head = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, skip_refusal, NEXT), end(FOREIGN), load(NUMBER)];
+    [head, choose(&rules)].concat()
+}
+
+fn is_same_code(one: &[sock_filter], other: &[sock_filter]) -> bool {
+    let fields = |it: &sock_filter| (it.code, it.jt, it.jf, it.k);
+    one.iter().map(fields).eq(other.iter().map(fields))
 }
 
 /// Returns a filter that traps the remaining ways to write to stdout and stderr, to be installed on top of the first
 /// filter.
 pub(super) fn for_stdout() -> Vec<sock_filter> {
-    let rule = end_if(TRAP, &[Test::Is(0, &[1, 2])], Base::Plain);
+    let rule = end_if(TRAP, &[IS_OUTPUT], Base::Plain);
     let [tee, vmsplice, write] = [libc::SYS_tee, libc::SYS_vmsplice, libc::SYS_write]
         .map(|number| u32::try_from(number).expect("system call numbers are small"));
-    let head = vec![load(NUMBER), is(tee, 1, 0), is(vmsplice, 0, 1), end(TRAP), is(write, 0, distance(rule.len()))];
+    let head = vec![
+        load(NUMBER),
+        // `tee` jumps to the trap, `vmsplice` falls into it, and all other calls skip it.
+        is(tee, 1, NEXT),
+        is(vmsplice, NEXT, 1),
+        end(TRAP),
+        // Only `write` runs the rule.
+        is(write, NEXT, distance(rule.len())),
+    ];
     [head, rule, vec![end(ALLOW)]].concat()
 }
 
-/// Builds the instructions that decide about one system call.
+/// Builds the instructions that decide about one system call. A call without a row is always trapped.
 fn rule(number: u32, row: Option<&Syscall>, settings: Settings) -> Vec<sock_filter> {
     let Some(row) = row else { return vec![end(TRAP)] };
-    let otherwise = if matches!(settings.base, Base::Disk) && SPAWNS.contains(&number.into()) {
-        TRAP
-    } else if settings.is_logged {
-        TRAP | LOGGED_ONLY
-    } else if let Support::Fails(errno) = row.support {
-        libc::SECCOMP_RET_ERRNO | errno.cast_unsigned()
-    } else {
-        ALLOW
-    };
+    let otherwise = fallback_action(number, row, settings);
     let mut rule = if i64::from(number) == libc::SYS_execve { allow_first_execve() } else { Vec::new() };
     match row.trap {
         Trap::Always => rule.push(end(TRAP)),
@@ -107,7 +140,7 @@ fn rule(number: u32, row: Option<&Syscall>, settings: Settings) -> Vec<sock_filt
         Trap::If(cases) => {
             rule.extend(cases.iter().flat_map(|tests| end_if(TRAP, tests, settings.base)));
             if settings.is_observed && WRITES.contains(&number.into()) {
-                rule.extend(end_if(TRAP | OBSERVED_ONLY, &[Test::Is(0, &[1, 2])], settings.base));
+                rule.extend(end_if(TRAP | OBSERVED_ONLY, &[IS_OUTPUT], settings.base));
             }
             rule.push(end(otherwise));
         }
@@ -115,46 +148,78 @@ fn rule(number: u32, row: Option<&Syscall>, settings: Settings) -> Vec<sock_filt
     rule
 }
 
+/// Returns the action for a call whose row does not ask for a trap. The log must also see the calls that fail.
+fn fallback_action(number: u32, row: &Syscall, settings: Settings) -> u32 {
+    if matches!(settings.base, Base::Disk) && SPAWNS.contains(&number.into()) {
+        TRAP
+    } else if settings.is_logged {
+        TRAP | LOGGED_ONLY
+    } else if let Support::Fails(errno) = row.support {
+        libc::SECCOMP_RET_ERRNO | errno.cast_unsigned()
+    } else {
+        ALLOW
+    }
+}
+
 /// Builds instructions that return `action` if all `tests` hold, and otherwise continue after their end.
 fn end_if(action: u32, tests: &[Test], base: Base) -> Vec<sock_filter> {
-    tests.iter().rfold(vec![end(action)], |rest, test| [check(*test, distance(rest.len()), base), rest].concat())
+    // The code is built backwards, because a test that fails must skip all that follows it.
+    let mut code = vec![end(action)];
+    for test in tests.iter().rev() {
+        code = [check(*test, distance(code.len()), base), code].concat();
+    }
+    code
 }
 
 /// Builds instructions that continue after their end if `test` holds, and otherwise skip `rest` more instructions.
 fn check(test: Test, rest: u8, base: Base) -> Vec<sock_filter> {
-    let is_among = |index, values: &[u32], wanted: bool| {
-        let (if_found, otherwise) = if wanted { (0, rest) } else { (rest, 0) };
-        let comparisons = (1..=distance(values.len())).rev().zip(values);
-        let comparisons = comparisons.map(|(left, value)| is(*value, left + if_found, 0));
-        [load(argument(index))].into_iter().chain(comparisons).chain([jump(otherwise.into())]).collect()
-    };
-    let has = |bits: i32, if_true, if_false| {
-        instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, if_true, if_false, bits.cast_unsigned())
-    };
     match test {
-        Test::Is(index, values) => is_among(index, values, true),
-        Test::IsNotOutput(index) => is_among(index, base.outputs(), false),
-        Test::Within(index, first, last) => {
-            vec![load(argument(index)), is_at_least(first, 0, rest + 1), is_at_least(last + 1, rest, 0)]
+        Test::Is(index, values) => is_among(index, values, NEXT, rest),
+        Test::IsNotOutput(index) => is_among(index, base.outputs(), rest, NEXT),
+        Test::Within(index, first, last) => vec![
+            load(argument(index)),
+            // A value below the range must also skip the second comparison.
+            is_at_least(first, NEXT, rest + 1),
+            is_at_least(last + 1, rest, NEXT),
+        ],
+        Test::HasAny(index, bits) => vec![load(argument(index)), has_any(bits, NEXT, rest)],
+        Test::Lacks(index, bits) => vec![load(argument(index)), has_any(bits, rest, NEXT)],
+        Test::IsNotNull(index) => {
+            // The high word matters only if the low word is zero.
+            let high_word = [load(argument(index) + HIGH_WORD), is(0, rest, NEXT)];
+            let low_word = [load(argument(index)), is(0, NEXT, distance(high_word.len()))];
+            [low_word, high_word].concat()
         }
-        Test::HasAny(index, bits) => vec![load(argument(index)), has(bits, 0, rest)],
-        Test::Lacks(index, bits) => vec![load(argument(index)), has(bits, rest, 0)],
-        Test::IsNotNull(index) => vec![load(argument(index)), is(0, 0, 2), load(argument(index) + 4), is(0, rest, 0)],
     }
+}
+
+/// Builds instructions that look for an argument among `values`. The two distances count from their end.
+fn is_among(index: u32, values: &[u32], if_found: u8, otherwise: u8) -> Vec<sock_filter> {
+    let mut code = vec![load(argument(index))];
+    for (position, value) in values.iter().enumerate() {
+        // A match skips the later comparisons and the final jump.
+        let to_end = distance(values.len() - position);
+        code.push(is(*value, to_end + if_found, NEXT));
+    }
+    code.push(jump(otherwise.into()));
+    code
 }
 
 /// Allows the `execve` with which the node's own program is started, because it comes before the tracer can handle
 /// traps. That call is recognized by its address, which is in this process's C library.
 fn allow_first_execve() -> Vec<sock_filter> {
+    /// How far the instruction that makes the call may be from the start of the library's function, in bytes.
     const MAX_DISTANCE: u32 = 1 << 16;
-    let (high, low) = ((system::execve_address() >> 32) as u32, system::execve_address() as u32);
-    let (first, last) = (low.saturating_sub(MAX_DISTANCE), low.saturating_add(MAX_DISTANCE));
+    let address = system::execve_address();
+    let high_word = (address >> u32::BITS) as u32;
+    let low_word = address as u32;
+    // A comparison that rules the call out skips all remaining instructions of this list.
     vec![
-        load(ADDRESS + 4),
-        is(high, 0, 4),
+        load(ADDRESS + HIGH_WORD),
+        is(high_word, NEXT, 4),
         load(ADDRESS),
-        is_at_least(first, 0, 2),
-        is_at_least(last, 1, 0),
+        is_at_least(low_word.saturating_sub(MAX_DISTANCE), NEXT, 2),
+        is_at_least(low_word.saturating_add(MAX_DISTANCE), 1, NEXT),
         end(ALLOW),
     ]
 }
@@ -164,7 +229,7 @@ fn distance(instructions: usize) -> u8 {
 }
 
 const fn argument(index: u32) -> u32 {
-    ARGUMENTS + 8 * index
+    ARGUMENTS + ARGUMENT_BYTES * index
 }
 
 fn is(value: u32, if_true: u8, if_false: u8) -> sock_filter {
@@ -175,18 +240,24 @@ fn is_at_least(value: u32, if_true: u8, if_false: u8) -> sock_filter {
     instruction(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, if_true, if_false, value)
 }
 
+fn has_any(bits: i32, if_true: u8, if_false: u8) -> sock_filter {
+    instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, if_true, if_false, bits.cast_unsigned())
+}
+
 /// Builds a binary search that runs the rule for the loaded system call number. Each rule applies from its number up to
 /// the number of the next rule.
 fn choose(rules: &[(u32, Vec<sock_filter>)]) -> Vec<sock_filter> {
     if let [(_, rule)] = rules {
         return rule.clone();
     }
-    let (low, high) = rules.split_at(rules.len() / 2);
-    let above = high[0].0;
-    let (low, high) = (choose(low), choose(high));
-    // Conditional jumps have only 8-bit offsets, so an unconditional jump covers the distance.
-    let far = u32::try_from(low.len()).expect("a filter has few instructions");
-    [vec![is_at_least(above, 0, 1), jump(far)], low, high].concat()
+    let (low_rules, high_rules) = rules.split_at(rules.len() / 2);
+    let (first_high_number, _) = high_rules[0];
+    let low_code = choose(low_rules);
+    let high_code = choose(high_rules);
+
+    // Conditional jumps have only 8-bit offsets, so high numbers take an unconditional jump, which low numbers skip.
+    let jump_to_high = jump(u32::try_from(low_code.len()).expect("a filter has few instructions"));
+    [vec![is_at_least(first_high_number, NEXT, 1), jump_to_high], low_code, high_code].concat()
 }
 
 fn jump(distance: u32) -> sock_filter {
@@ -222,10 +293,11 @@ mod tests {
 
     #[expect(clippy::cast_sign_loss, reason = "BPF loads arguments as unsigned 32-bit halves")]
     fn run_filter(filter: &[sock_filter], architecture: u32, number: u32, arguments: [i64; 6]) -> u32 {
-        let (mut at, mut value) = (0, 0);
+        let mut position = 0;
+        let mut value = 0;
         loop {
-            let sock_filter { code, jt, jf, k } = filter[at];
-            at += 1;
+            let sock_filter { code, jt, jf, k } = filter[position];
+            position += 1;
             let jump = |condition| usize::from(if condition { jt } else { jf });
             match u32::from(code) {
                 code if code == libc::BPF_LD | libc::BPF_W | libc::BPF_ABS => {
@@ -233,13 +305,19 @@ mod tests {
                         NUMBER => number,
                         ARCHITECTURE => architecture,
                         ADDRESS..ARGUMENTS => 0,
-                        _ => (arguments[(k - ARGUMENTS) as usize / 8] >> (k % 8 * 8)) as u32,
+                        _ => {
+                            let argument = arguments[((k - ARGUMENTS) / ARGUMENT_BYTES) as usize];
+                            let is_high_word = k % ARGUMENT_BYTES == HIGH_WORD;
+                            if is_high_word { (argument >> u32::BITS) as u32 } else { argument as u32 }
+                        }
                     };
                 }
-                code if code == libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K => at += jump(value == k),
-                code if code == libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K => at += jump(value >= k),
-                code if code == libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K => at += jump(value & k != 0),
-                code if code == libc::BPF_JMP | libc::BPF_JA => at += usize::try_from(k).expect("the value is small"),
+                code if code == libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K => position += jump(value == k),
+                code if code == libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K => position += jump(value >= k),
+                code if code == libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K => position += jump(value & k != 0),
+                code if code == libc::BPF_JMP | libc::BPF_JA => {
+                    position += k as usize;
+                }
                 code if code == libc::BPF_RET | libc::BPF_K => return k,
                 code => panic!("instruction {code}"),
             }
@@ -303,7 +381,8 @@ mod tests {
         for (request, expected) in [(libc::FIONREAD, true), (libc::TIOCOUTQ, true), (libc::TCGETS, false)] {
             assert_eq!(stops(libc::SYS_ioctl, [3, (request as u32).into(), 0, 0, 0, 0]), expected, "request {request}");
         }
-        let (shared, private) = (libc::MAP_SHARED.into(), libc::MAP_PRIVATE.into());
+        let shared = libc::MAP_SHARED.into();
+        let private = libc::MAP_PRIVATE.into();
         for (access, kind, expected) in [(3, shared, true), (1, shared, false), (3, private, false)] {
             assert_eq!(stops(libc::SYS_mmap, [0, 1, access, kind, 3, 0]), expected, "{access} {kind}");
         }

@@ -3,6 +3,7 @@
 use std::io;
 
 use super::Tracer;
+use super::mappings::parse_hex;
 use super::process::{Decision, OnTimeout, Process, ProcessId, Resume, Thread, ThreadId, Waiting};
 use super::registers::Call;
 use super::system;
@@ -11,46 +12,59 @@ use crate::kernel::futexes::{Caller, FutexKey, FutexOutcome, FutexTimeout, Waite
 use crate::kernel::polling::FREE_POLLS;
 
 /// The futex model's view of a process's memory.
-struct ProcessMemory<'a>(ProcessId, &'a Process);
+struct ProcessMemory<'a> {
+    id: ProcessId,
+    process: &'a Process,
+}
 
 impl Memory for ProcessMemory<'_> {
     fn read_u32(&self, address: u64) -> io::Result<u32> {
-        self.1.memory.read_u32(address)
+        self.process.memory.read_u32(address)
     }
 
     fn read_u64(&self, address: u64) -> io::Result<u64> {
-        self.1.memory.read_u64(address)
+        self.process.memory.read_u64(address)
     }
 
     fn write_u32(&self, address: u64, value: u32) -> io::Result<()> {
-        self.1.memory.write(address, &value.to_ne_bytes())
+        self.process.memory.write(address, &value.to_ne_bytes())
     }
 
     fn word(&self, address: u64) -> FutexKey {
-        let Process { node, pid, .. } = *self.1;
+        let Process { node, pid, .. } = *self.process;
         let maps = std::fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
-        let shared = maps.lines().find_map(|line| {
-            let mut words = line.split_ascii_whitespace();
-            let hex = |text: &str| u64::from_str_radix(text, 16).ok();
-            let (start, end) = words.next()?.split_once('-')?;
-            let start = hex(start)?;
-            if !(start..hex(end)?).contains(&address) || !words.next()?.ends_with('s') {
-                return None;
-            }
-            let offset = hex(words.next()?)? + (address - start);
-            let (major, minor) = words.next()?.split_once(':')?;
-            let device = hex(major)? << 32 | hex(minor)?;
-            Some(FutexKey::Shared { node, device, file: words.next()?.parse().ok()?, offset })
-        });
-        shared.unwrap_or(FutexKey::Private(self.0, address))
+        let shared = maps.lines().find_map(|line| shared_key(line, node, address));
+        shared.unwrap_or(FutexKey::Private(self.id, address))
     }
 }
 
+/// Returns the key of the futex at `address`, if a line of `/proc/PID/maps` describes a shared mapping that holds it.
+fn shared_key(line: &str, node: usize, address: u64) -> Option<FutexKey> {
+    // The fields are `start-end access offset major:minor inode path`.
+    let mut fields = line.split_ascii_whitespace();
+    let (start, end) = fields.next()?.split_once('-')?;
+    let mapped = parse_hex(start)?..parse_hex(end)?;
+    if !mapped.contains(&address) {
+        return None;
+    }
+    let is_shared = fields.next()?.ends_with('s');
+    if !is_shared {
+        return None;
+    }
+
+    let file_offset = parse_hex(fields.next()?)?;
+    let (major, minor) = fields.next()?.split_once(':')?;
+    let inode = fields.next()?.parse().ok()?;
+    let device = (parse_hex(major)? << u32::BITS) | parse_hex(minor)?;
+    Some(FutexKey::Shared { node, device, file: inode, offset: file_offset + (address - mapped.start) })
+}
+
 impl Tracer {
+    /// Handles `futex`. A wait whose deadline has already passed counts as an empty poll.
     pub(super) fn futex(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, virtual_tid, .. } = self.threads[thread];
         let caller = Caller { process, thread, tid: virtual_tid.cast_unsigned() };
-        let memory = ProcessMemory(process, &self.processes[process]);
+        let memory = ProcessMemory { id: process, process: &self.processes[process] };
         let (waiter, timeout) = match self.futexes.call(caller, call.arguments, &memory)? {
             FutexOutcome::Return(result, woken) => {
                 for waiter in &woken {
@@ -61,6 +75,7 @@ impl Tracer {
             }
             FutexOutcome::Wait(waiter, timeout) => (waiter, timeout),
         };
+
         let due = match timeout {
             FutexTimeout::Never => None,
             FutexTimeout::After(address) => self.read_relative_time(thread, address)?,
@@ -77,7 +92,7 @@ impl Tracer {
     /// Returns whether an interrupted futex wait can restart, because its futex word has not changed.
     pub(super) fn can_restart(&self, waiter: &Waiter, thread: ThreadId) -> bool {
         let process = self.threads[thread].process;
-        waiter.can_restart(&ProcessMemory(process, &self.processes[process]))
+        waiter.can_restart(&ProcessMemory { id: process, process: &self.processes[process] })
     }
 
     /// Completes the futex waits of these threads successfully.
@@ -89,7 +104,7 @@ impl Tracer {
 
     /// Wakes the waiters whose futex word the kernel cleared when a thread of `process` exited.
     pub(super) fn wake_after_exit(&mut self, process: ProcessId) {
-        let woken = self.futexes.after_exit(process, &ProcessMemory(process, &self.processes[process]));
+        let woken = self.futexes.after_exit(process, &ProcessMemory { id: process, process: &self.processes[process] });
         self.wake_waiters(woken);
     }
 
@@ -104,7 +119,7 @@ impl Tracer {
     pub(super) fn release_robust_futexes(&mut self, thread: ThreadId) {
         let Thread { tid, process, virtual_tid, .. } = self.threads[thread];
         if let Ok(list @ 1..) = system::robust_list(tid) {
-            let memory = ProcessMemory(process, &self.processes[process]);
+            let memory = ProcessMemory { id: process, process: &self.processes[process] };
             let woken = self.futexes.release_robust(virtual_tid.cast_unsigned(), list, &memory);
             self.wake_waiters(woken);
         }

@@ -22,6 +22,13 @@ const FUNCTIONS_OFFSET: usize = 8;
 /// The index of the word in the section `.go.module` that replaces [`TEXT_START`] from Go 1.26 on.
 const MODULE_TEXT_START: usize = 22;
 
+/// The size of a `functab` entry, and the offsets of its fields `entryoff` and `funcoff`.
+const FUNCTAB_BYTES: usize = 8;
+const FUNCTAB_CODE: usize = 0;
+const FUNCTAB_RECORD: usize = 4;
+/// The offset of `nameOff` in a `_func` record.
+const FUNC_NAME: usize = 4;
+
 /// The functions of a Go executable.
 pub(super) struct GoFunctions {
     /// The address of the entry point.
@@ -32,7 +39,7 @@ pub(super) struct GoFunctions {
 }
 
 fn word(bytes: &[u8], index: usize) -> Option<u64> {
-    Some(u64::from_le_bytes(*bytes.get(8 * index..)?.first_chunk()?))
+    Some(u64::from_le_bytes(*bytes.get(index * size_of::<u64>()..)?.first_chunk()?))
 }
 
 fn half_word(bytes: &[u8], offset: usize) -> Option<u32> {
@@ -45,26 +52,47 @@ impl GoFunctions {
         let image = &ReadCache::new(file);
         let header = FileHeader64::<LittleEndian>::parse(image).ok()?;
         let sections = header.sections(LittleEndian, image).ok()?;
-        let section = |name: &str| Some(sections.section_by_name(LittleEndian, name.as_bytes())?.1);
-        let data = |name| section(name)?.data(LittleEndian, image).ok();
-        let (table, code) = (SECTIONS.into_iter().find_map(data)?, section(".text")?);
-        half_word(table, 0).filter(|magic| MAGIC.contains(magic))?;
-        let starts = [word(table, TEXT_START), data(".go.module").and_then(|module| word(module, MODULE_TEXT_START))];
-        let is_code = |address: &u64| address.wrapping_sub(code.sh_addr(LittleEndian)) < code.sh_size(LittleEndian);
-        let text_start = starts.into_iter().flatten().find(is_code)?;
+        let section = |name: &str| sections.section_by_name(LittleEndian, name.as_bytes()).map(|(_, section)| section);
+        let section_data = |name| section(name)?.data(LittleEndian, image).ok();
+
+        let table = SECTIONS.into_iter().find_map(section_data)?;
+        let code = section(".text")?;
+        let magic = half_word(table, 0)?;
+        if !MAGIC.contains(&magic) {
+            return None;
+        }
+
+        // Go 1.26 has moved the start address from the header to the module. The valid one points into the code.
+        let start_in_header = word(table, TEXT_START);
+        let start_in_module = section_data(".go.module").and_then(|module| word(module, MODULE_TEXT_START));
+        let is_in_code = |address: &u64| address.wrapping_sub(code.sh_addr(LittleEndian)) < code.sh_size(LittleEndian);
+        let text_start = start_in_header.filter(is_in_code).or(start_in_module.filter(is_in_code))?;
         Some(Self { entry: header.e_entry(LittleEndian), text_start, table: table.to_vec() })
     }
 
     /// Returns the address of the function with this symbol. The table's names lack the suffix of assembly functions.
     pub(super) fn find(&self, symbol: &str) -> Option<u64> {
         let wanted = format!("{}\0", symbol.trim_end_matches(".abi0"));
-        let part = |index| self.table.get(word(&self.table, index)? as usize..);
-        let (names, functions) = (part(NAMES_OFFSET)?, part(FUNCTIONS_OFFSET)?);
-        // An entry has the start of a function and the offset of its record, whose second field locates the name.
-        functions.chunks(8).take(word(&self.table, FUNCTION_COUNT)? as usize).find_map(|entry| {
-            let name = half_word(functions, half_word(entry, 4)? as usize + 4)?;
-            let start = self.text_start.wrapping_add(half_word(entry, 0)?.into());
-            names.get(name as usize..)?.starts_with(wanted.as_bytes()).then_some(start)
-        })
+        let names = self.subtable(NAMES_OFFSET)?;
+        let functions = self.subtable(FUNCTIONS_OFFSET)?;
+        let count = word(&self.table, FUNCTION_COUNT)? as usize;
+
+        let is_wanted =
+            |entry: &&[u8]| name_of(entry, functions, names).is_some_and(|name| name.starts_with(wanted.as_bytes()));
+        let entry = functions.chunks(FUNCTAB_BYTES).take(count).find(is_wanted)?;
+        let code_offset = half_word(entry, FUNCTAB_CODE)?;
+        Some(self.text_start.wrapping_add(code_offset.into()))
     }
+
+    /// Returns the rest of the table from the offset that this word of the header holds.
+    fn subtable(&self, header_word: usize) -> Option<&[u8]> {
+        self.table.get(word(&self.table, header_word)? as usize..)
+    }
+}
+
+/// Returns the rest of `names` from the NUL-terminated name of a `functab` entry on.
+fn name_of<'a>(entry: &[u8], functions: &[u8], names: &'a [u8]) -> Option<&'a [u8]> {
+    let record_offset = half_word(entry, FUNCTAB_RECORD)? as usize;
+    let name_offset = half_word(functions, record_offset + FUNC_NAME)? as usize;
+    names.get(name_offset..)
 }

@@ -24,10 +24,13 @@ impl Tracer {
         if let Some(address) = points.pause() {
             memory.write(address, &RETURN).ok();
         }
-        *sweeper = points.sweeper().and_then(|address| {
-            let former = memory.read(address).ok()?;
-            memory.write(address, &BREAKPOINT).ok().map(|()| (address, former))
-        });
+
+        *sweeper = None;
+        let Some(address) = points.sweeper() else { return };
+        let Ok(original_code) = memory.read(address) else { return };
+        if memory.write(address, &BREAKPOINT).is_ok() {
+            *sweeper = Some((address, original_code));
+        }
     }
 
     /// Returns whether a thread that has received `SIGTRAP` has hit the breakpoint.
@@ -43,15 +46,20 @@ impl Tracer {
         let (address, former) = self.processes[process].sweeper.expect("the thread has hit the breakpoint");
         let call = Call::none(tid)?;
         call.jump(tid, address)?;
-        // These writes fail only if the process has been killed, which the wait reports.
+
+        // Restore the original instruction for one step. The two writes fail only if the process has been killed, which
+        // the wait reports.
         self.processes[process].memory.write(address, &former).ok();
         self.threads[thread].state = ThreadState::Running;
         system::resume(tid, Until::NextInstruction, 0)?;
         let status = self.wait_for(thread)?;
         self.processes[process].memory.write(address, &BREAKPOINT).ok();
-        if status != Some(STEPPED) {
-            return status.map_or(Ok(None), |status| self.on_stop(thread, status));
+        match status {
+            Some(STEPPED) => {}
+            Some(other_stop) => return self.on_stop(thread, other_stop),
+            None => return Ok(None),
         }
+
         let Some(sleep) = self.threads[thread].sweeping.on_empty_poll(FREE_ROUNDS) else {
             return Ok(Some(Resume::Continue));
         };

@@ -99,7 +99,8 @@ impl Tracer {
     }
 
     pub(super) fn on_getrandom(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        self.fill_random(thread, call.arguments[0], call.arguments[1]).map(Decision::Return)
+        let [buffer, length, ..] = call.arguments;
+        self.fill_random(thread, buffer, length).map(Decision::Return)
     }
 
     pub(super) fn on_signalfd(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
@@ -121,19 +122,24 @@ impl Tracer {
 
     /// Handles `getcpu`. Every thread appears to run on the first CPU.
     pub(super) fn on_getcpu(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        for address in call.arguments[..2].iter().filter(|address| **address != 0) {
-            self.processes[self.threads[thread].process].memory.write(*address, &[0; 4])?;
+        let [cpu_pointer, numa_node_pointer, ..] = call.arguments;
+        for address in [cpu_pointer, numa_node_pointer].into_iter().filter(|address| *address != 0) {
+            self.processes[self.threads[thread].process].memory.write(address, &0_u32.to_ne_bytes())?;
         }
         Ok(Decision::Return(0))
     }
 
+    /// Handles `sched_getaffinity`. Every thread may run on all simulated CPUs.
     pub(super) fn on_get_affinity(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let cpus = (u64::MAX >> (64 - self.switches.cpus)).to_ne_bytes();
-        if call.arguments[1] < 8 {
+        const MASK_BYTES: u64 = 8;
+        let [_, capacity, buffer, ..] = call.arguments;
+        if capacity < MASK_BYTES {
+            // The kernel reports the error.
             return Ok(Decision::Pass);
         }
-        self.processes[self.threads[thread].process].memory.write(call.arguments[2], &cpus)?;
-        Ok(Decision::Return(8))
+        let one_bit_per_cpu = u64::MAX >> (64 - self.switches.cpus);
+        self.processes[self.threads[thread].process].memory.write(buffer, &one_bit_per_cpu.to_ne_bytes())?;
+        Ok(Decision::Return(MASK_BYTES.cast_signed()))
     }
 
     #[expect(clippy::unused_self, reason = "all handlers in the table of system calls have one type")]

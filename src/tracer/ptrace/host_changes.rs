@@ -4,6 +4,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::slice;
 
 use libc::pid_t;
 use rustix::fs::{AtFlags, CWD, RenameFlags, linkat};
@@ -23,21 +24,30 @@ const VIRTUAL_FOLDERS: [&str; 3] = ["/dev", "/proc", "/sys"];
 impl Tracer {
     /// Returns the host's files that a call changes if it succeeds.
     pub(super) fn leaks_of(&self, effect: Effect, paths: &[Resolved]) -> Vec<Leak> {
-        let changed = if effect == Effect::Links { &paths[1..] } else { paths };
-        // A file that moves into the run's files has a note of its own.
-        let is_taken = |number: usize| effect == Effect::Renames && number == 0 && paths[1].private.is_some();
-        let leak = |(number, Resolved { path, private, .. }): (usize, &Resolved)| match (private, effect) {
-            (None, _) if is_taken(number) => None,
+        let changed = match (effect, paths) {
+            // A link leaves its source unchanged.
+            (Effect::Links, [_, target]) => slice::from_ref(target),
+            // A file that moves into the run's files has a note of its own.
+            (Effect::Renames, [_, target]) if target.private.is_some() => slice::from_ref(target),
+            _ => paths,
+        };
+        let leaks = changed.iter().filter_map(|file| self.leak_through(file, effect));
+        leaks.filter(|leak| can_reach_other_runs(&leak.path)).collect()
+    }
+
+    /// Returns the host's file that a call changes through one of its paths, if any.
+    fn leak_through(&self, Resolved { path, private, .. }: &Resolved, effect: Effect) -> Option<Leak> {
+        match (private, effect) {
             (None, Effect::Opens(_) | Effect::Creates) => {
                 Some(Leak { path: path.clone(), is_new: Some(!exists(path)) })
             }
             (None, _) => Some(Leak { path: path.clone(), is_new: None }),
+            // A private name may be a hard link to a file of the host.
             (Some(private), Effect::Opens(_) | Effect::Truncates | Effect::ChangesAttributes) => {
                 self.sandbox.linked_host_path(private).map(|path| Leak { path, is_new: None })
             }
             (Some(_), _) => None,
-        };
-        changed.iter().enumerate().filter_map(leak).filter(|leak| can_reach_other_runs(&leak.path)).collect()
+        }
     }
 
     /// Reports the host's files that a node has changed.
@@ -59,18 +69,21 @@ impl Tracer {
         paths: &[Resolved],
     ) -> Option<Decision> {
         let [from, to] = paths else { return None };
-        let Some(descriptor) = from.unnamed.as_ref().filter(|_| from.private.is_some() != to.private.is_some()) else {
-            return self.cross_named(thread, call, effect, [from, to]);
+        let changes_side = from.private.is_some() != to.private.is_some();
+        let descriptor = match &from.unnamed {
+            Some(descriptor) if changes_side => descriptor,
+            _ => return self.cross_named(thread, call, effect, [from, to]),
         };
-        // The file gets a name in its own folder for the duration of the call.
+
+        // The file has no name, so it gets one in its own folder for the duration of the call.
         let pid = self.processes[self.threads[thread].process].pid;
         let name = format!(".gloomers-link-{pid}");
-        let beside = fs::read_link(descriptor).ok()?.with_file_name(&name);
-        let beside = Path::new(&format!("/proc/{pid}/root")).join(beside.strip_prefix("/").ok()?);
-        linkat(CWD, descriptor, CWD, &beside, AtFlags::SYMLINK_FOLLOW).ok()?;
+        let path_in_tracee = fs::read_link(descriptor).ok()?.with_file_name(&name);
+        let temporary_link = Path::new(&format!("/proc/{pid}/root")).join(path_in_tracee.strip_prefix("/").ok()?);
+        linkat(CWD, descriptor, CWD, &temporary_link, AtFlags::SYMLINK_FOLLOW).ok()?;
         let decision = self.cross_named(thread, call, effect, [&from.sibling(&name), to]);
-        self.sandbox.forget_link(&beside);
-        fs::remove_file(beside).ok();
+        self.sandbox.forget_link(&temporary_link);
+        fs::remove_file(temporary_link).ok();
         decision
     }
 
@@ -80,46 +93,56 @@ impl Tracer {
         thread: ThreadId,
         call: &Call,
         effect: Effect,
-        paths: [&Resolved; 2],
+        [from, to]: [&Resolved; 2],
     ) -> Option<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let [from, to] = paths;
         if !self.sandbox.must_cross(from.place(), to.place()) {
             return None;
         }
-        let (crossing, changed) = if effect == Effect::Renames {
-            (Crossing::Rename(RenameFlags::from_bits_retain(rename_flags(call))), &paths[..])
-        } else {
-            (Crossing::Link, &paths[1..])
-        };
+
+        // The tracer acts for the program, so it checks the program's rights. A link leaves the source's name alone.
+        let is_rename = effect == Effect::Renames;
         let pid = self.processes[process].pid;
-        if changed.iter().any(|it| it.private.is_none() && !may_change_name(pid, &it.path)) {
+        let is_forbidden = |file: &Resolved| file.private.is_none() && !may_change_name(pid, &file.path);
+        if (is_rename && is_forbidden(from)) || is_forbidden(to) {
             return Some(Decision::failure(Errno::ACCESS));
         }
-        let (name, host) = (&self.names[node], if from.private.is_none() { &from.path } else { &to.path });
-        Some(match self.sandbox.cross(crossing, from.place(), to.place()) {
+
+        let crossing = if is_rename {
+            Crossing::Rename(RenameFlags::from_bits_retain(rename_flags(call)))
+        } else {
+            Crossing::Link
+        };
+        Some(self.cross_and_report(node, crossing, from, to))
+    }
+
+    /// Moves or links a file between the run and the host, and notes the consequences for the run's warnings.
+    fn cross_and_report(&mut self, node: usize, crossing: Crossing, from: &Resolved, to: &Resolved) -> Decision {
+        let name = &self.names[node];
+        let host_path = if from.private.is_none() { &from.path } else { &to.path };
+        match self.sandbox.cross(crossing, from.place(), to.place()) {
             Ok(is_borrowed) => {
                 if is_borrowed {
-                    self.nondeterminism.unsealed.borrowed(name, host);
+                    self.nondeterminism.unsealed.borrowed(name, host_path);
                 }
                 if crossing == Crossing::Rename(RenameFlags::EXCHANGE) {
-                    self.nondeterminism.unsealed.leaked(name, host);
+                    self.nondeterminism.unsealed.leaked(name, host_path);
                 }
                 Decision::Return(0)
             }
             Err(error) => {
                 let error = Errno::from_io_error(&error).unwrap_or(Errno::IO);
-                if error == Errno::XDEV && self.sandbox.is_stored_apart_from(host) {
-                    let what = format!(
+                if error == Errno::XDEV && self.sandbox.is_stored_apart_from(host_path) {
+                    let refusal = format!(
                         "could not move or link a file between /tmp and {} (EXDEV), because the test's /tmp is stored \
                          in TMPDIR, which is on another file system",
-                        host.display()
+                        host_path.display()
                     );
-                    self.nondeterminism.refused(name, &what);
+                    self.nondeterminism.refused(name, &refusal);
                 }
                 Decision::failure(error)
             }
-        })
+        }
     }
 }
 
@@ -138,19 +161,33 @@ pub(super) fn is_removed(path: &Path) -> bool {
 /// root has started a program that switched to another user.
 fn may_change_name(pid: pid_t, path: &Path) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let ids = |key: &str| -> Vec<u32> {
-        let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
-        line.split_whitespace().filter_map(|id| id.parse().ok()).collect()
-    };
-    // The last ID of each line is the one that applies to files.
-    let (Some(user), Some(Ok(folder))) = (ids("Uid:").pop(), path.parent().map(fs::metadata)) else { return true };
+    // The last ID of the lines `Uid` and `Gid` is the one that applies to files.
+    let user = ids_in_status(&status, "Uid:").pop();
+    let folder = path.parent().map(fs::metadata);
+    let (Some(user), Some(Ok(folder))) = (user, folder) else { return true };
     if user == rustix::process::geteuid().as_raw() {
         return true;
     }
-    let is_member = ids("Gid:").pop().into_iter().chain(ids("Groups:")).any(|group| group == folder.gid());
-    let class = if user == folder.uid() { 6 } else { 3 * u32::from(is_member) };
-    let is_protected = folder.mode() & libc::S_ISVTX != 0
-        && user != folder.uid()
-        && fs::symlink_metadata(path).is_ok_and(|file| file.uid() != user);
-    folder.mode() >> class & 0o3 == 0o3 && !is_protected
+
+    let owns_folder = user == folder.uid();
+    let is_in_group = ids_in_status(&status, "Gid:").pop() == Some(folder.gid())
+        || ids_in_status(&status, "Groups:").contains(&folder.gid());
+    let needed = if owns_folder {
+        libc::S_IWUSR | libc::S_IXUSR
+    } else if is_in_group {
+        libc::S_IWGRP | libc::S_IXGRP
+    } else {
+        libc::S_IWOTH | libc::S_IXOTH
+    };
+
+    // In a sticky folder, only the owner of the folder or of the file may remove a name.
+    let is_sticky = folder.mode() & libc::S_ISVTX != 0;
+    let is_protected = is_sticky && !owns_folder && fs::symlink_metadata(path).is_ok_and(|file| file.uid() != user);
+    folder.mode() & needed == needed && !is_protected
+}
+
+/// Returns the numbers in the line of `/proc/PID/status` that starts with `key`.
+fn ids_in_status(status: &str, key: &str) -> Vec<u32> {
+    let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
+    line.split_whitespace().filter_map(|id| id.parse().ok()).collect()
 }

@@ -45,7 +45,8 @@ impl Inode {
     }
 
     pub(super) const fn modify(&mut self, now: Stamp) {
-        (self.modified, self.changed) = (Some(now), now);
+        self.modified = Some(now);
+        self.changed = now;
     }
 
     /// Records a change to the contents of a file that had `length` bytes before.
@@ -61,16 +62,17 @@ impl Inode {
 pub(super) struct Inodes(BTreeMap<FileId, (Option<SystemTime>, Inode)>);
 
 impl Inodes {
-    /// Returns the record of the file with this real status.
+    /// Returns the record of the file with this real status, and creates it if the file is unknown.
     pub(super) fn of(&mut self, status: &Metadata) -> &mut Inode {
-        // The real time of creation tells a copy that the overlay has made from a removed file with the same number.
         let born = status.created().ok();
-        let unknown = || (born, if status.is_dir() { Inode::new(START_OF_RUN) } else { Inode::default() });
-        let record = self.0.entry(FileId::of(status)).or_insert_with(unknown);
-        if record.0 != born {
-            *record = unknown();
+        let new_inode = || if status.is_dir() { Inode::new(START_OF_RUN) } else { Inode::default() };
+        let (recorded_birth, inode) = self.0.entry(FileId::of(status)).or_insert_with(|| (born, new_inode()));
+        // A copy that the overlay has made may have the number of a removed file, but has another time of creation.
+        if *recorded_birth != born {
+            *recorded_birth = born;
+            *inode = new_inode();
         }
-        &mut record.1
+        inode
     }
 
     /// Returns the first offset from `offset` on at which a file has no space.

@@ -6,6 +6,8 @@ use std::rc::Rc;
 
 use libc::c_int;
 
+use super::events::{NO_EVENT, ptrace_event};
+use super::outputs::STDOUT_INDEX;
 use super::process::{Process, ProcessId, Resume, Thread, ThreadId};
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call};
 use super::{Tracer, filter, system};
@@ -57,73 +59,111 @@ impl Tracer {
         let Process { pid, memory, watched, .. } = &mut self.processes[process];
         let wanted = observer.borrow_mut().on_exec(*pid);
         assert!(wanted.is_empty() || self.switches.cpus == 1, "thread switches need the breakpoints for themselves");
-        let watch = |(address, label)| {
-            let former = memory.read(address).ok().filter(|former| *former != BREAKPOINT)?;
-            memory.write(address, &BREAKPOINT).ok().map(|()| (address, (former, label)))
-        };
-        *watched = Rc::new(wanted.into_iter().filter_map(watch).collect());
+
+        let mut breakpoints = Vec::new();
+        for (address, label) in wanted {
+            let Ok(original_code) = memory.read(address) else { continue };
+            if original_code == BREAKPOINT {
+                continue;
+            }
+            if memory.write(address, &BREAKPOINT).is_ok() {
+                breakpoints.push((address, (original_code, label)));
+            }
+        }
+        *watched = Rc::new(breakpoints.into_iter().collect());
     }
 
     /// Waits for a running thread to stop, like [`Tracer::wait_for`], and informs the observer. A stop that exists only
     /// for the observer is not returned, so it counts for nothing.
     pub(super) fn wait_and_observe(&mut self, thread: ThreadId) -> io::Result<Option<c_int>> {
         loop {
-            let status = self.wait_for(thread)?;
-            let stop = status.filter(|status| self.observer.is_some() && libc::WIFSTOPPED(*status));
-            let is_for_observer = match stop.map(|status| (libc::WSTOPSIG(status), status >> 16)) {
-                Some((libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP)) => {
+            let Some(status) = self.wait_for(thread)? else { return Ok(None) };
+            if self.observer.is_none() || !libc::WIFSTOPPED(status) {
+                return Ok(Some(status));
+            }
+
+            let is_only_for_observer = match (libc::WSTOPSIG(status), ptrace_event(status)) {
+                (libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP) => {
                     self.observe_write(thread);
                     self.observe_log(thread);
                     system::event_message(self.threads[thread].tid).ok() == Some(filter::OBSERVED_ONLY.into())
                 }
-                Some((libc::SIGTRAP, 0)) => self.observe_instruction(thread).is_some(),
+                (libc::SIGTRAP, NO_EVENT) => self.observe_instruction(thread),
                 _ => false,
             };
-            if !is_for_observer {
-                return Ok(status);
+            if !is_only_for_observer {
+                return Ok(Some(status));
             }
             self.resume(thread, Resume::Continue)?;
         }
     }
 
     /// Informs the observer if the thread is about to write to the pipe that is its node's stdout, by any descriptor.
-    fn observe_write(&self, thread: ThreadId) -> Option<()> {
+    fn observe_write(&self, thread: ThreadId) {
         let Thread { tid, process, node, .. } = self.threads[thread];
-        let call = Call::of(tid).ok().filter(|call| filter::WRITES.contains(&call.number))?;
-        let pipe = self.processes[process].descriptor(call.arguments[0] as i32).ok()??;
-        rustix::fs::fstat(&pipe).ok().filter(|it| self.nodes[node].outputs.first() == Some(&(it.st_dev, it.st_ino)))?;
-        let unread = usize::try_from(rustix::io::ioctl_fionread(&pipe).ok()?).ok()?;
-        self.show(thread, |observer, stop| observer.on_write(stop, unread));
-        Some(())
+        let Some(call) = pending_write(tid) else { return };
+        let fd = call.arguments[0] as i32;
+        let Ok(Some(file)) = self.processes[process].descriptor(fd) else { return };
+        let Ok(status) = rustix::fs::fstat(&file) else { return };
+
+        let is_stdout = self.nodes[node].outputs.get(STDOUT_INDEX) == Some(&(status.st_dev, status.st_ino));
+        if is_stdout && let Ok(unread) = rustix::io::ioctl_fionread(&file) {
+            self.show(thread, |observer, stop| observer.on_write(stop, unread as usize));
+        }
     }
 
     /// Informs the observer if the thread is about to write to its node's stderr or captured file.
-    fn observe_log(&self, thread: ThreadId) -> Option<()> {
-        let Thread { tid, process, node, .. } = self.threads[thread];
-        self.observer.as_ref().filter(|observer| observer.borrow().wants_logs(node, self.now))?;
-        let call = Call::of(tid).ok().filter(|call| filter::WRITES.contains(&call.number))?;
-        let (descriptor, process) = (call.arguments[0] as i32, &self.processes[process]);
-        (self.is_stderr(thread, descriptor) || self.is_captured_descriptor(thread, descriptor)).then_some(())?;
-        let mut bytes = Vec::new();
-        for (address, length) in self.buffers(thread, &call).ok()? {
-            let start = bytes.len();
-            let end = length.checked_add(start as u64).filter(|end| *end <= MAX_SHOWN_BYTES)?;
-            bytes.resize(end as usize, 0);
-            process.memory.read_into(address, &mut bytes[start..]).ok()?;
+    fn observe_log(&self, thread: ThreadId) {
+        let Thread { tid, node, .. } = self.threads[thread];
+        let wants_logs = self.observer.as_ref().is_some_and(|observer| observer.borrow().wants_logs(node, self.now));
+        if !wants_logs {
+            return;
         }
-        self.show(thread, |observer, stop| observer.on_log(stop, &bytes));
-        Some(())
+
+        let Some(call) = pending_write(tid) else { return };
+        let fd = call.arguments[0] as i32;
+        let is_log = self.is_stderr(thread, fd) || self.is_captured_descriptor(thread, fd);
+        if is_log && let Some(bytes) = self.read_logged_bytes(thread, &call) {
+            self.show(thread, |observer, stop| observer.on_log(stop, &bytes));
+        }
     }
 
-    /// If the thread has hit the breakpoint on a watched instruction, restores the instruction and informs the
-    /// observer.
-    fn observe_instruction(&self, thread: ThreadId) -> Option<()> {
-        let Thread { tid, process, .. } = self.threads[thread];
-        let (Process { memory, watched, .. }, call) = (&self.processes[process], Call::none(tid).ok()?);
-        let address = call.position().wrapping_sub(AFTER_BREAKPOINT);
-        let (former, label) = watched.get(&address)?;
-        memory.write(address, former).and_then(|()| call.jump(tid, address)).ok()?;
-        self.observer.as_ref()?.borrow_mut().on_reach(*label);
-        Some(())
+    /// Returns the bytes that a call is about to write, unless they are unreadable or exceed [`MAX_SHOWN_BYTES`].
+    fn read_logged_bytes(&self, thread: ThreadId, call: &Call) -> Option<Vec<u8>> {
+        let memory = &self.processes[self.threads[thread].process].memory;
+        let mut bytes = Vec::new();
+        for (address, length) in self.buffers(thread, call).ok()? {
+            let start = bytes.len();
+            let end = length.saturating_add(start as u64);
+            if end > MAX_SHOWN_BYTES {
+                return None;
+            }
+            bytes.resize(end as usize, 0);
+            memory.read_into(address, &mut bytes[start..]).ok()?;
+        }
+        Some(bytes)
     }
+
+    /// If the thread has hit the breakpoint on a watched instruction, restores the instruction, rewinds the thread to
+    /// it and informs the observer. Returns whether it has done so.
+    fn observe_instruction(&self, thread: ThreadId) -> bool {
+        let Some(observer) = &self.observer else { return false };
+        let Thread { tid, process, .. } = self.threads[thread];
+        let Process { memory, watched, .. } = &self.processes[process];
+        let Ok(registers) = Call::none(tid) else { return false };
+        let address = registers.position().wrapping_sub(AFTER_BREAKPOINT);
+        let Some((original_code, label)) = watched.get(&address) else { return false };
+
+        let rewound = memory.write(address, original_code).and_then(|()| registers.jump(tid, address));
+        if rewound.is_err() {
+            return false;
+        }
+        observer.borrow_mut().on_reach(*label);
+        true
+    }
+}
+
+/// Returns the call at whose entry a thread is stopped, if it is a write.
+fn pending_write(tid: libc::pid_t) -> Option<Call> {
+    Call::of(tid).ok().filter(|call| filter::WRITES.contains(&call.number))
 }

@@ -1,7 +1,7 @@
 //! The network interfaces of a node, and their description in the netlink protocol (see rtnetlink(7)).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use crate::network::address_of_node;
 
@@ -10,6 +10,15 @@ pub(super) const INTERFACE_REQUESTS: RangeInclusive<u32> = 0x8910..=0x8943;
 
 /// The size of `struct nlmsghdr`.
 const HEADER_BYTES: usize = 16;
+/// The offsets of `nlmsg_type` and `nlmsg_flags` in `struct nlmsghdr`, and the bytes of `nlmsg_seq`.
+const HEADER_TYPE: usize = 4;
+const HEADER_FLAGS: usize = 6;
+const HEADER_SEQUENCE: Range<usize> = 8..12;
+/// The size of `struct rtattr`, and the alignment of attributes (`RTA_ALIGNTO`).
+const ATTRIBUTE_HEADER_BYTES: usize = 4;
+const ATTRIBUTE_ALIGNMENT: usize = 4;
+/// Linux's default length of a transmit queue, in packets.
+const QUEUE_LENGTH: u32 = 1000;
 /// The length of the prefix that the addresses of all nodes share.
 const CLUSTER_PREFIX: u8 = 16;
 /// Values of the attributes `IFLA_OPERSTATE` and `ifa_flags`.
@@ -41,36 +50,59 @@ impl Interface {
         (self.flags & libc::IFF_BROADCAST != 0).then(|| self.address | !self.netmask())
     }
 
-    /// Returns the payload of an `RTM_NEWLINK` message.
+    fn name_with_nul(&self) -> Vec<u8> {
+        [self.name.as_bytes(), &[0]].concat()
+    }
+
+    /// Returns the payload of an `RTM_NEWLINK` message: a `struct ifinfomsg` and its attributes.
     fn describe_link(&self) -> Vec<u8> {
-        let head =
-            [&[0; 2][..], &self.kind.to_ne_bytes(), &self.index.to_ne_bytes(), &self.flags.to_ne_bytes(), &[0; 4]];
+        let family_and_padding = [0; 2];
+        let change_mask = 0_u32.to_ne_bytes();
+        let head = [
+            &family_and_padding[..],
+            &self.kind.to_ne_bytes(),
+            &self.index.to_ne_bytes(),
+            &self.flags.to_ne_bytes(),
+            &change_mask,
+        ];
         let attributes = [
-            attribute(libc::IFLA_IFNAME, &[self.name.as_bytes(), &[0]].concat()),
+            attribute(libc::IFLA_IFNAME, &self.name_with_nul()),
             attribute(libc::IFLA_MTU, &self.mtu.to_ne_bytes()),
-            attribute(libc::IFLA_TXQLEN, &1000_u32.to_ne_bytes()),
+            attribute(libc::IFLA_TXQLEN, &QUEUE_LENGTH.to_ne_bytes()),
             attribute(libc::IFLA_OPERSTATE, &[STATE_UP]),
             attribute(libc::IFLA_ADDRESS, &self.hardware),
         ];
         [head.concat(), attributes.concat()].concat()
     }
 
-    /// Returns the payloads of the `RTM_NEWADDR` messages. Each starts with its address family.
-    fn describe_addresses(&self) -> Vec<Vec<u8>> {
-        let is_loopback = self.address.is_loopback();
-        let scope = if is_loopback { libc::RT_SCOPE_HOST } else { libc::RT_SCOPE_UNIVERSE };
-        let head = |family: i32, prefix| {
-            [[family.cast_unsigned() as u8, prefix, PERMANENT, scope], self.index.to_ne_bytes()].concat()
-        };
-        let v4 = [
-            head(libc::AF_INET, self.prefix),
-            attribute(libc::IFA_ADDRESS, &self.address.octets()),
-            attribute(libc::IFA_LOCAL, &self.address.octets()),
-            self.broadcast().map(|address| attribute(libc::IFA_BROADCAST, &address.octets())).unwrap_or_default(),
-            attribute(libc::IFA_LABEL, &[self.name.as_bytes(), &[0]].concat()),
-        ];
-        let v6 = [head(libc::AF_INET6, 128), attribute(libc::IFA_ADDRESS, &Ipv6Addr::LOCALHOST.octets())];
-        [v4.concat()].into_iter().chain(is_loopback.then(|| v6.concat())).collect()
+    /// Returns the payloads of the `RTM_NEWADDR` messages for an address family. Any family other than IPv4 and IPv6
+    /// selects both. Only the loopback interface has an IPv6 address.
+    fn describe_addresses(&self, family: i32) -> Vec<Vec<u8>> {
+        let wants_v4 = family != libc::AF_INET6;
+        let wants_v6 = family != libc::AF_INET;
+        let mut payloads = Vec::new();
+        if wants_v4 {
+            let mut payload = self.address_header(libc::AF_INET, self.prefix);
+            payload.extend(attribute(libc::IFA_ADDRESS, &self.address.octets()));
+            payload.extend(attribute(libc::IFA_LOCAL, &self.address.octets()));
+            if let Some(broadcast) = self.broadcast() {
+                payload.extend(attribute(libc::IFA_BROADCAST, &broadcast.octets()));
+            }
+            payload.extend(attribute(libc::IFA_LABEL, &self.name_with_nul()));
+            payloads.push(payload);
+        }
+        if wants_v6 && self.address.is_loopback() {
+            let mut payload = self.address_header(libc::AF_INET6, Ipv6Addr::BITS as u8);
+            payload.extend(attribute(libc::IFA_ADDRESS, &Ipv6Addr::LOCALHOST.octets()));
+            payloads.push(payload);
+        }
+        payloads
+    }
+
+    /// Encodes a `struct ifaddrmsg`.
+    fn address_header(&self, family: i32, prefix: u8) -> Vec<u8> {
+        let scope = if self.address.is_loopback() { libc::RT_SCOPE_HOST } else { libc::RT_SCOPE_UNIVERSE };
+        [[family.cast_unsigned() as u8, prefix, PERMANENT, scope], self.index.to_ne_bytes()].concat()
     }
 }
 
@@ -104,51 +136,57 @@ pub(super) fn of(node: usize) -> [Interface; 2] {
     ]
 }
 
-fn kind_of(request: &Request) -> u16 {
-    u16::from_ne_bytes([request[4], request[5]])
+fn header_field(request: &Request, offset: usize) -> u16 {
+    u16::from_ne_bytes([request[offset], request[offset + 1]])
 }
 
 /// Returns whether a request only reads. The types of the requests come in groups of four: new, delete, get and set.
 pub(super) fn is_query(request: &Request) -> bool {
-    kind_of(request) % 4 == libc::RTM_GETLINK % 4
+    header_field(request, HEADER_TYPE) % 4 == libc::RTM_GETLINK % 4
 }
 
 /// Returns the reply to a query from the socket with the ID `port`. A node has no routes or neighbors to list, and only
 /// whole lists can be requested.
 pub(super) fn reply(node: usize, request: &Request, port: u32) -> Vec<u8> {
-    let message = |kind: u16, flags: i32, payload: &[u8]| {
-        let length = ((HEADER_BYTES + payload.len()) as u32).to_ne_bytes();
-        [
-            &length,
-            &kind.to_ne_bytes()[..],
-            &(flags.cast_unsigned() as u16).to_ne_bytes(),
-            &request[8..12],
-            &port.to_ne_bytes(),
-            payload,
-        ]
-        .concat()
-    };
-    if i32::from(u16::from_ne_bytes([request[6], request[7]])) & libc::NLM_F_DUMP == 0 {
+    let flags = i32::from(header_field(request, HEADER_FLAGS));
+    if flags & libc::NLM_F_DUMP == 0 {
+        // `struct nlmsgerr` holds the error and the header of the request.
         let error = [&(-libc::EOPNOTSUPP).to_ne_bytes(), &request[..HEADER_BYTES]].concat();
-        return message(libc::NLMSG_ERROR as u16, 0, &error);
+        return message(request, port, libc::NLMSG_ERROR as u16, 0, &error);
     }
-    let (interfaces, family) = (of(node), request[HEADER_BYTES]);
-    let (kind, payloads) = match kind_of(request) {
-        libc::RTM_GETLINK => (libc::RTM_NEWLINK, interfaces.iter().map(Interface::describe_link).collect()),
-        libc::RTM_GETADDR => {
-            let is_specific = matches!(family.into(), libc::AF_INET | libc::AF_INET6);
-            let all = interfaces.iter().flat_map(Interface::describe_addresses);
-            (libc::RTM_NEWADDR, all.filter(|payload| !is_specific || payload[0] == family).collect())
+
+    let list_entry = |kind, payload: &[u8]| message(request, port, kind, libc::NLM_F_MULTI, payload);
+    let [.., family] = *request;
+    let mut reply = Vec::new();
+    for interface in of(node) {
+        match header_field(request, HEADER_TYPE) {
+            libc::RTM_GETLINK => reply.extend(list_entry(libc::RTM_NEWLINK, &interface.describe_link())),
+            libc::RTM_GETADDR => {
+                for payload in interface.describe_addresses(family.into()) {
+                    reply.extend(list_entry(libc::RTM_NEWADDR, &payload));
+                }
+            }
+            _ => {}
         }
-        _ => (0, Vec::new()),
-    };
-    let entries = payloads.iter().map(|payload| message(kind, libc::NLM_F_MULTI, payload));
-    entries.chain([message(libc::NLMSG_DONE as u16, libc::NLM_F_MULTI, &[0; 4])]).flatten().collect()
+    }
+    let no_error = 0_i32.to_ne_bytes();
+    reply.extend(list_entry(libc::NLMSG_DONE as u16, &no_error));
+    reply
+}
+
+/// Encodes one message of the reply to a request: a `struct nlmsghdr` and the payload.
+fn message(request: &Request, port: u32, kind: u16, flags: i32, payload: &[u8]) -> Vec<u8> {
+    let length = (HEADER_BYTES + payload.len()) as u32;
+    let flags = flags.cast_unsigned() as u16;
+    let sequence = &request[HEADER_SEQUENCE];
+    [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), sequence, &port.to_ne_bytes(), payload]
+        .concat()
 }
 
 /// Encodes a `struct rtattr` and its value.
 fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
-    let mut bytes = [&((4 + value.len()) as u16).to_ne_bytes(), &kind.to_ne_bytes(), value].concat();
-    bytes.resize(bytes.len().next_multiple_of(4), 0);
+    let mut bytes =
+        [&((ATTRIBUTE_HEADER_BYTES + value.len()) as u16).to_ne_bytes(), &kind.to_ne_bytes(), value].concat();
+    bytes.resize(bytes.len().next_multiple_of(ATTRIBUTE_ALIGNMENT), 0);
     bytes
 }

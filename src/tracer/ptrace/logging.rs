@@ -8,6 +8,7 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
 
 use super::filter::WRITES;
+use super::outputs::STDERR_INDEX;
 use super::process::{Parked, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
 use super::{Tracer, waits};
@@ -16,12 +17,16 @@ use gossip_gloomers_runtime::time::Time;
 
 impl Tracer {
     /// Returns whether a call writes to the node's stderr or loads the time zone, which loggers do for their first
-    /// timestamp.
+    /// timestamp. Remembers whether the thread has opened a time zone, so that its next reads are recognized too.
     pub(super) fn is_logging(&mut self, thread: ThreadId, call: &Call) -> bool {
         let Thread { process, is_loading_time_zone, .. } = self.threads[thread];
-        let (process, fd) = (&self.processes[process], call.arguments[0] as i32);
+        let process = &self.processes[process];
+        let fd = call.arguments[0] as i32;
         let path = match call.number {
-            libc::SYS_openat => process.memory.read_path(call.arguments[1]).ok(),
+            libc::SYS_openat => {
+                let [_, path_pointer, ..] = call.arguments;
+                process.memory.read_path(path_pointer).ok()
+            }
             libc::SYS_read if is_loading_time_zone => process.path_of(fd),
             number => return WRITES.contains(&number) && self.is_stderr(thread, fd),
         };
@@ -33,18 +38,19 @@ impl Tracer {
     pub(super) fn is_stderr(&self, thread: ThreadId, fd: i32) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
         if let Some(output) = self.processes[process].known_output(fd) {
-            return output == 1;
+            return output == STDERR_INDEX;
         }
-        let file = self.processes[process].descriptor(fd).ok().flatten().and_then(|it| rustix::fs::fstat(it).ok());
-        file.is_some_and(|file| self.nodes[node].outputs.get(1) == Some(&(file.st_dev, file.st_ino)))
+        let Ok(Some(file)) = self.processes[process].descriptor(fd) else { return false };
+        let Ok(status) = rustix::fs::fstat(file) else { return false };
+        self.nodes[node].outputs.get(STDERR_INDEX) == Some(&(status.st_dev, status.st_ino))
     }
 
     /// Returns whether another thread of the same node may run if `thread` is held until `end`.
     pub(super) fn may_be_overtaken(&self, thread: ThreadId, end: Time) -> bool {
         let node = self.threads[thread].node;
         let others = || self.threads_of(node).into_iter().filter(|other| *other != thread);
-        self.nodes[node].signaled
-            || self.nodes[node].owns_descriptors
+        let may_get_signal = self.nodes[node].signaled || self.nodes[node].owns_descriptors;
+        may_get_signal
             || self.timers.next(|other| other == node).is_some_and(|due| due <= end)
             || others().any(|other| self.may_run_by(other, end))
             // This check comes last, because it takes many system calls.
@@ -55,12 +61,14 @@ impl Tracer {
     /// Waits for files other than stdin are left to [`Tracer::may_get_event`].
     fn may_run_by(&self, thread: ThreadId, end: Time) -> bool {
         let ThreadState::Parked(Parked { waiting, due, .. }) = &self.threads[thread].state else { return true };
-        due.is_some_and(|due| due.at <= end)
-            || match waiting {
-                Waiting::Time | Waiting::Futex(_) | Waiting::Child(_) | Waiting::Signals(_) => false,
-                Waiting::Operation(_) | Waiting::AioEvents(_) | Waiting::Connection(_) => true,
-                Waiting::Descriptors(_, kind) => *kind == DescriptorKind::Input,
-            }
+        if due.is_some_and(|due| due.at <= end) {
+            return true;
+        }
+        match waiting {
+            Waiting::Time | Waiting::Futex(_) | Waiting::Child(_) | Waiting::Signals(_) => false,
+            Waiting::Operation(_) | Waiting::AioEvents(_) | Waiting::Connection(_) => true,
+            Waiting::Descriptors(_, kind) => *kind == DescriptorKind::Input,
+        }
     }
 
     /// Returns whether a thread waits for a file that is ready, or that may get input from outside its node.
@@ -77,11 +85,15 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         let is_input =
             |file: &OwnedFd| matches!(self.kind_of(node, file), DescriptorKind::Input | DescriptorKind::Socket);
-        is_input(file)
-            || watched_by(file).into_iter().any(|fd| {
-                let watched = self.processes[process].descriptor(fd).ok().flatten();
-                watched.is_none_or(|watched| is_input(&watched) || !watched_by(&watched).is_empty())
-            })
+        if is_input(file) {
+            return true;
+        }
+
+        // A descriptor that cannot be examined and a nested epoll both count as possible input.
+        watched_by(file).into_iter().any(|fd| {
+            let Ok(Some(watched)) = self.processes[process].descriptor(fd) else { return true };
+            is_input(&watched) || !watched_by(&watched).is_empty()
+        })
     }
 }
 

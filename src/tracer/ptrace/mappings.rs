@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use super::Tracer;
 use super::contents::FileId;
-use super::disk::Scope;
+use super::disk::{Scope, SyncTarget};
 use super::disks::OpenFile;
 use super::process::{Decision, ProcessId, ProcessState, Thread, ThreadId};
 use super::registers::Call;
@@ -30,19 +30,31 @@ struct Mapping {
 impl Mapping {
     /// Parses a line of `/proc/PID/maps`. Returns `None` unless the mapping is shared and overlaps `addresses`.
     fn parse(line: &[u8], addresses: &Range<u64>) -> Option<Self> {
+        // The six fields are `start-end access offset device inode path`. Only the path may contain spaces.
         let mut fields = line.splitn(6, |byte| *byte == b' ');
-        let mut word = || str::from_utf8(fields.next()?).ok();
-        let hex = |text: &str| u64::from_str_radix(text, 16).ok();
-        let ((start, end), access) = (word()?.split_once('-')?, word().filter(|access| access.ends_with('s'))?);
-        let (start, offset, _device, inode) = (hex(start)?, hex(word()?)?, word()?, word()?.parse().ok()?);
-        let part = overlap(&(start..hex(end)?), addresses)?;
-        Some(Self {
-            range: offset + (part.start - start)..offset.saturating_add(part.end - start),
-            is_writable: access.contains('w'),
-            inode,
-            path: OsStr::from_bytes(fields.next()?.trim_ascii_start()).into(),
-        })
+        let mut next_field = || str::from_utf8(fields.next()?).ok();
+        let (start, end) = next_field()?.split_once('-')?;
+        let access = next_field()?;
+        let is_shared = access.ends_with('s');
+        if !is_shared {
+            return None;
+        }
+        let file_offset = parse_hex(next_field()?)?;
+        let _device = next_field()?;
+        let inode = next_field()?.parse().ok()?;
+        let path = OsStr::from_bytes(fields.next()?.trim_ascii_start());
+
+        let mapped = parse_hex(start)?..parse_hex(end)?;
+        let part = overlap(&mapped, addresses)?;
+        let start_in_file = file_offset + (part.start - mapped.start);
+        let end_in_file = file_offset.saturating_add(part.end - mapped.start);
+        Some(Self { range: start_in_file..end_in_file, is_writable: access.contains('w'), inode, path: path.into() })
     }
+}
+
+/// Parses a hexadecimal field of `/proc/PID/maps`.
+pub(super) fn parse_hex(text: &str) -> Option<u64> {
+    u64::from_str_radix(text, 16).ok()
 }
 
 /// Returns the addresses of the pages that a call with this address and length concerns.
@@ -62,7 +74,8 @@ impl Tracer {
     fn mapped_file(&self, node: usize, mapping: &Mapping) -> Option<(File, PathBuf)> {
         let private = self.sandbox.private(node, &mapping.path)?;
         let path = self.sandbox.for_tracer(&private);
-        let name = self.name_on_disk(node, &private, &fs::metadata(&path).ok().filter(fs::Metadata::is_file)?)?;
+        let status = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
+        let name = self.name_on_disk(node, &private, &status)?;
         Some((File::open(path).ok()?, name))
     }
 
@@ -70,11 +83,14 @@ impl Tracer {
     pub(super) fn map_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let [_, _, access, flags, fd, _] = call.arguments;
         let node = self.threads[thread].node;
-        if flags as i32 & (libc::MAP_ANONYMOUS | libc::MAP_SHARED) == libc::MAP_SHARED
-            && access as i32 & libc::PROT_WRITE != 0
-            && let Some(OpenFile { file, status, private: Some(private), name, .. }) =
-                self.open_file(thread, fd)?.filter(OpenFile::is_writable)
-        {
+        let is_shared_file = flags as i32 & (libc::MAP_ANONYMOUS | libc::MAP_SHARED) == libc::MAP_SHARED;
+        let is_writable = access as i32 & libc::PROT_WRITE != 0;
+        if !is_shared_file || !is_writable {
+            return Ok(Decision::Pass);
+        }
+
+        let open = self.open_file(thread, fd)?.filter(OpenFile::is_writable);
+        if let Some(OpenFile { file, status, private: Some(private), name, .. }) = open {
             // From now on, a real modification time means that the program has written to the mapping.
             self.settle_times(node, &private, &file, &status);
             if let Some(name) = name {
@@ -87,9 +103,9 @@ impl Tracer {
     /// Handles `mprotect` and `pkey_mprotect` that make memory writable.
     pub(super) fn protect_call(&mut self, thread: ThreadId, call: &Call) -> Decision {
         let Thread { process, node, .. } = self.threads[thread];
-        let disk = &self.nodes[node].disk;
-        if disk.cache.is_some() || disk.fault.is_some() {
-            for mapping in self.mappings(process, &pages_at(call.arguments[0], call.arguments[1])) {
+        let [address, length, ..] = call.arguments;
+        if self.nodes[node].disk.is_simulated() {
+            for mapping in self.mappings(process, &pages_at(address, length)) {
                 if let Some((file, name)) = self.mapped_file(node, &mapping) {
                     self.on_writable(node, &file, &name);
                 }
@@ -126,19 +142,29 @@ impl Tracer {
 
     /// Returns what `msync` covers, and whether a part of it is in the node's folder. Returns `None` if the memory has
     /// no shared mapping.
-    pub(super) fn scope_of_memory(&self, thread: ThreadId, address: u64, length: u64) -> Option<(Scope, bool)> {
+    pub(super) fn scope_of_memory(&self, thread: ThreadId, address: u64, length: u64) -> Option<SyncTarget> {
         let Thread { process, node, .. } = self.threads[thread];
         let mappings = self.mappings(process, &pages_at(address, length));
+        if mappings.is_empty() {
+            return None;
+        }
+
         let recorded = self.nodes[node].disk.cache.as_ref().map(|cache| cache.contents.files()).unwrap_or_default();
-        let (mut ranges, mut is_on_disk) = (Vec::new(), false);
+        let mut ranges = Vec::new();
+        let mut is_on_disk = false;
         for mapping in &mappings {
             let status = self.mapped_file(node, mapping).and_then(|(file, _)| file.metadata().ok());
             is_on_disk |= status.is_some();
-            // The mapping may have been made under a name that is gone, and its device may be that below an overlay.
-            let by_inode = || recorded.iter().copied().find(|id| id.inode == mapping.inode);
-            ranges.extend(status.as_ref().map(FileId::of).or_else(by_inode).map(|id| (id, mapping.range.clone())));
+            let id = match status {
+                Some(status) => Some(FileId::of(&status)),
+                // The mapping may have been made under a name that is gone, and its device may be below an overlay.
+                None => recorded.iter().copied().find(|id| id.inode == mapping.inode),
+            };
+            if let Some(id) = id {
+                ranges.push((id, mapping.range.clone()));
+            }
         }
-        (!mappings.is_empty()).then_some((Scope::Ranges(ranges), is_on_disk))
+        Some(SyncTarget { scope: Scope::Ranges(ranges), is_on_disk })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::ffi::{CStr, OsStr};
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
@@ -11,6 +12,13 @@ use libc::pid_t;
 
 /// The number of bytes of a path that are read at first. Most paths are shorter.
 const USUAL_PATH_BYTES: usize = 256;
+
+/// The size of a pointer in a tracee.
+pub(super) const POINTER_BYTES: u64 = 8;
+/// The size of `struct iovec`, which holds the address and the length of a buffer.
+pub(super) const IOVEC_BYTES: u64 = 16;
+/// The valid values of `tv_nsec` in `struct timespec`.
+pub(super) const VALID_NANOS: Range<i64> = 0..1_000_000_000;
 
 /// A tracee's memory, accessed through `/proc/PID/mem`, which can also write to read-only pages.
 pub(super) struct Memory(Option<File>);
@@ -67,15 +75,12 @@ impl Memory {
 
     /// Reads two consecutive 64-bit integers, such as a `timespec` or `timeval`.
     pub(super) fn read_pair(&self, address: u64) -> io::Result<(i64, i64)> {
-        let bytes: [u8; 16] = self.read(address)?;
-        let half = |at: usize| i64::from_ne_bytes(bytes[at..at + 8].try_into().expect("the slice has 8 bytes"));
-        Ok((half(0), half(8)))
+        let mut words = [[0; size_of::<i64>()]; 2];
+        self.read_into(address, words.as_flattened_mut())?;
+        Ok(words.map(i64::from_ne_bytes).into())
     }
 
     pub(super) fn write_pair(&self, address: u64, (first, second): (i64, i64)) -> io::Result<()> {
-        let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&first.to_ne_bytes());
-        bytes[8..].copy_from_slice(&second.to_ne_bytes());
-        self.write(address, &bytes)
+        self.write(address, [first.to_ne_bytes(), second.to_ne_bytes()].as_flattened())
     }
 }

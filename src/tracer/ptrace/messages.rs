@@ -20,10 +20,14 @@ const MAX_NAME_BYTES: usize = 128;
 const MSGHDR_SIZE: usize = 56;
 const MMSGHDR_SIZE: u64 = 64;
 const CMSGHDR_SIZE: usize = 16;
-/// The offsets of `msg_namelen`, `msg_controllen` and `msg_flags` in `struct msghdr`.
-const NAME_LENGTH_AT: u64 = 8;
-const CONTROL_LENGTH_AT: u64 = 40;
-const FLAGS_AT: u64 = 48;
+/// The offsets of the fields of `struct msghdr`.
+pub(super) const MSGHDR_NAME: u64 = 0;
+pub(super) const MSGHDR_NAMELEN: u64 = 8;
+pub(super) const MSGHDR_IOV: u64 = 16;
+pub(super) const MSGHDR_CONTROLLEN: u64 = 40;
+const MSGHDR_FLAGS: u64 = 48;
+/// The size of a pointer or a length in these structures.
+const WORD_BYTES: usize = 8;
 
 /// Converts the failure of an access to a tracee's memory.
 pub(super) fn fault(_: io::Error) -> Errno {
@@ -51,29 +55,50 @@ pub(super) fn write_name(memory: &Memory, name: &[u8], address: u64, length: u64
 pub(super) struct Message {
     /// The address of the `msghdr`, if the call has one.
     header: Option<u64>,
-    /// The address of the peer's name, or 0, and the name's length. For a receive, the second is the length's address.
-    name: (u64, u64),
+    /// The address of the peer's name, or 0.
+    name_address: u64,
+    /// The length of that name for a send, and the address of the length for a receive.
+    name_length: u64,
     /// The address and length of each buffer.
     buffers: Vec<(u64, usize)>,
     /// The address and length of the buffer for control messages.
-    control: (u64, usize),
+    control_address: u64,
+    control_length: usize,
 }
 
 impl Message {
-    /// Reads a `msghdr`.
-    fn at(memory: &Memory, header: u64, sends: bool) -> Result<Self, Errno> {
-        let bytes: [u8; MSGHDR_SIZE] = memory.read(header).map_err(fault)?;
-        let field = |index: usize| u64::from_ne_bytes(bytes.as_chunks().0[index]);
-        if field(3) > MAX_VECTOR {
+    /// Reads the `msghdr` at `header`.
+    fn read(memory: &Memory, header: u64, sends: bool) -> Result<Self, Errno> {
+        let mut words = [[0; WORD_BYTES]; MSGHDR_SIZE / WORD_BYTES];
+        memory.read_into(header, words.as_flattened_mut()).map_err(fault)?;
+        let [name, padded_name_length, vector, buffer_count, control_address, control_length, _flags] =
+            words.map(u64::from_ne_bytes);
+        if buffer_count > MAX_VECTOR {
             return Err(Errno::MSGSIZE);
         }
-        let name = match field(1) as u32 {
-            _ if !sends => (field(0), header + NAME_LENGTH_AT),
-            0 => (0, 0),
-            length => (field(0), u64::from(length).min(MAX_NAME_BYTES as u64)),
+
+        let (name_address, name_length) = if sends {
+            // Like the kernel, ignore an empty name and cut one that is too long.
+            match padded_name_length as u32 {
+                0 => (0, 0),
+                length => (name, u64::from(length).min(MAX_NAME_BYTES as u64)),
+            }
+        } else {
+            // A receive writes the length back, so it keeps the address of the field.
+            (name, header + MSGHDR_NAMELEN)
         };
-        let control = (field(4), field(5) as usize);
-        Ok(Self { header: Some(header), name, buffers: read_vector(memory, field(2), field(3))?, control })
+        Ok(Self {
+            header: Some(header),
+            name_address,
+            name_length,
+            buffers: read_vector(memory, vector, buffer_count)?,
+            control_address,
+            control_length: control_length as usize,
+        })
+    }
+
+    fn with_buffer(address: u64, length: u64) -> Self {
+        Self { buffers: vec![(address, length as usize)], ..Self::default() }
     }
 
     /// Returns the total length of the buffers.
@@ -83,23 +108,29 @@ impl Message {
 
     /// Returns whether the message has neither a destination nor control messages.
     pub(super) const fn is_plain(&self) -> bool {
-        self.name.0 == 0 && self.control.1 == 0
+        self.name_address == 0 && self.control_length == 0
     }
 
     /// Returns the destination of a message to send, if it has one.
     pub(super) fn destination(&self, memory: &Memory) -> Result<Option<Vec<u8>>, Errno> {
-        (self.name.0 != 0).then(|| read_name(memory, self.name.0, self.name.1)).transpose()
+        if self.name_address == 0 {
+            return Ok(None);
+        }
+        read_name(memory, self.name_address, self.name_length).map(Some)
     }
 
     /// Returns the pieces of memory that hold `count` bytes of the message from `offset` on, each as its address and
     /// its range within those bytes.
-    fn pieces(&self, mut offset: usize, count: usize) -> impl Iterator<Item = (u64, std::ops::Range<usize>)> {
-        let mut end = 0;
-        self.buffers.iter().map(move |(address, length)| {
-            let (skipped, start) = (offset.min(*length), end);
-            offset -= skipped;
-            end += (length - skipped).min(count - start);
-            (address.wrapping_add(skipped as u64), start..end)
+    fn pieces(&self, offset: usize, count: usize) -> impl Iterator<Item = (u64, std::ops::Range<usize>)> {
+        let mut left_to_skip = offset;
+        let mut covered = 0;
+        self.buffers.iter().map(move |&(address, length)| {
+            let skipped = left_to_skip.min(length);
+            left_to_skip -= skipped;
+            let taken = (length - skipped).min(count - covered);
+            let range = covered..covered + taken;
+            covered += taken;
+            (address.wrapping_add(skipped as u64), range)
         })
     }
 
@@ -114,37 +145,32 @@ impl Message {
 
     /// Writes as many of `bytes` as fit to the message's buffers from `offset` on.
     pub(super) fn scatter(&self, memory: &Memory, offset: usize, bytes: &[u8]) -> Result<(), Errno> {
-        self.pieces(offset, bytes.len()).try_for_each(|(at, range)| memory.write(at, &bytes[range]).map_err(fault))
+        for (address, range) in self.pieces(offset, bytes.len()) {
+            memory.write(address, &bytes[range]).map_err(fault)?;
+        }
+        Ok(())
     }
 
     /// Writes the sender's name, the control messages and the flags of a received message.
     pub(super) fn describe(&self, memory: &Memory, name: &[u8], controls: &[Control], flags: i32) -> Result<(), Errno> {
-        if self.name.0 != 0 {
-            write_name(memory, name, self.name.0, self.name.1)?;
+        if self.name_address != 0 {
+            write_name(memory, name, self.name_address, self.name_length)?;
         }
         let Some(header) = self.header else { return Ok(()) };
-        let (mut bytes, mut flags) = (Vec::new(), flags);
-        let capacity = if self.control.0 == 0 { 0 } else { self.control.1 };
-        for (level, kind, data) in controls {
-            let length = (CMSGHDR_SIZE + data.len()).min(capacity - bytes.len());
-            if length < CMSGHDR_SIZE + data.len() {
-                flags |= libc::MSG_CTRUNC;
-            }
-            if length >= CMSGHDR_SIZE {
-                let head = [&length.to_ne_bytes()[..], &level.to_ne_bytes(), &kind.to_ne_bytes()].concat();
-                bytes.extend(head.iter().chain(data).take(length));
-                bytes.resize(bytes.len().next_multiple_of(size_of::<usize>()).min(capacity), 0);
-            }
-        }
-        memory.write(self.control.0, &bytes).map_err(fault)?;
-        memory.write(header + CONTROL_LENGTH_AT, &bytes.len().to_ne_bytes()).map_err(fault)?;
-        memory.write(header + FLAGS_AT, &flags.to_ne_bytes()).map_err(fault)
+
+        let capacity = if self.control_address == 0 { 0 } else { self.control_length };
+        let EncodedControls { bytes, is_truncated } = encode_controls(controls, capacity);
+        let flags = if is_truncated { flags | libc::MSG_CTRUNC } else { flags };
+        memory.write(self.control_address, &bytes).map_err(fault)?;
+        memory.write(header + MSGHDR_CONTROLLEN, &bytes.len().to_ne_bytes()).map_err(fault)?;
+        memory.write(header + MSGHDR_FLAGS, &flags.to_ne_bytes()).map_err(fault)
     }
 
     /// Writes the number of bytes transferred to the `mmsghdr` that holds the message.
     pub(super) fn write_count(&self, memory: &Memory, count: usize) -> Result<(), Errno> {
-        let at = self.header.expect("each message of a batch has a header") + MSGHDR_SIZE as u64;
-        memory.write(at, &(count as u32).to_ne_bytes()).map_err(fault)
+        // `msg_len` follows the `msghdr`.
+        let address = self.header.expect("each message of a batch has a header") + MSGHDR_SIZE as u64;
+        memory.write(address, &(count as u32).to_ne_bytes()).map_err(fault)
     }
 }
 
@@ -153,13 +179,71 @@ fn read_vector(memory: &Memory, address: u64, count: u64) -> Result<Vec<(u64, us
     if count > MAX_VECTOR {
         return Err(Errno::INVAL);
     }
-    let mut words = vec![[0; 8]; 2 * count as usize];
-    memory.read_into(address, words.as_flattened_mut()).map_err(fault)?;
-    let buffer = |[start, length]: &[[u8; 8]; 2]| {
-        let length = usize::try_from(i64::from_ne_bytes(*length)).map_err(|_| Errno::INVAL)?;
-        Ok((u64::from_ne_bytes(*start), length))
-    };
-    words.as_chunks().0.iter().map(buffer).collect()
+    // Each entry has two words: the start of a buffer, and its length, which must not be negative.
+    let mut entries = vec![[[0; WORD_BYTES]; 2]; count as usize];
+    memory.read_into(address, entries.as_flattened_mut().as_flattened_mut()).map_err(fault)?;
+
+    let mut buffers = Vec::with_capacity(entries.len());
+    for [start, length] in entries {
+        let length = usize::try_from(i64::from_ne_bytes(length)).map_err(|_| Errno::INVAL)?;
+        buffers.push((u64::from_ne_bytes(start), length));
+    }
+    Ok(buffers)
+}
+
+/// Reads the messages of a call that sends or receives. Also returns the call's `MSG_*` flags.
+fn read_messages(call: &Call, memory: &Memory, sends: bool) -> Result<(Vec<Message>, i32), Errno> {
+    match (call.number, call.arguments) {
+        (libc::SYS_read | libc::SYS_write, [_, buffer, length, ..]) => {
+            Ok((vec![Message::with_buffer(buffer, length)], 0))
+        }
+        (libc::SYS_recvfrom | libc::SYS_sendto, [_, buffer, length, flags, name_address, name_length]) => {
+            let message = Message { name_address, name_length, ..Message::with_buffer(buffer, length) };
+            Ok((vec![message], flags as i32))
+        }
+        (libc::SYS_readv | libc::SYS_writev, [_, vector, count, ..]) => {
+            let message = Message { buffers: read_vector(memory, vector, count)?, ..Message::default() };
+            Ok((vec![message], 0))
+        }
+        (libc::SYS_recvmsg | libc::SYS_sendmsg, [_, header, flags, ..]) => {
+            Ok((vec![Message::read(memory, header, sends)?], flags as i32))
+        }
+        // `recvmmsg` and `sendmmsg`.
+        (_, [_, headers, count, flags, ..]) => {
+            let count = u64::from(count as u32).min(MAX_VECTOR);
+            let mut messages = Vec::new();
+            for index in 0..count {
+                messages.push(Message::read(memory, headers.wrapping_add(index * MMSGHDR_SIZE), sends)?);
+            }
+            Ok((messages, flags as i32))
+        }
+    }
+}
+
+/// The contents of a buffer for control messages.
+struct EncodedControls {
+    bytes: Vec<u8>,
+    is_truncated: bool,
+}
+
+/// Encodes control messages in at most `capacity` bytes. Each has a `struct cmsghdr`, and is padded to whole words. A
+/// message that does not fit is cut, or left out if not even its header fits.
+fn encode_controls(controls: &[Control], capacity: usize) -> EncodedControls {
+    let mut bytes = Vec::new();
+    let mut is_truncated = false;
+    for (level, kind, data) in controls {
+        let full_length = CMSGHDR_SIZE + data.len();
+        let length = full_length.min(capacity - bytes.len());
+        is_truncated |= length < full_length;
+        let Some(data_length) = length.checked_sub(CMSGHDR_SIZE) else { continue };
+
+        bytes.extend(length.to_ne_bytes());
+        bytes.extend(level.to_ne_bytes());
+        bytes.extend(kind.to_ne_bytes());
+        bytes.extend(&data[..data_length]);
+        bytes.resize(bytes.len().next_multiple_of(WORD_BYTES).min(capacity), 0);
+    }
+    EncodedControls { bytes, is_truncated }
 }
 
 /// The file to which an [`Operation`] applies.
@@ -194,26 +278,14 @@ pub(super) struct Operation {
 impl Operation {
     /// Reads the arguments of a call that sends or receives.
     pub(super) fn of(call: &Call, memory: &Memory, file: OwnedFd, channel: Channel) -> Result<Self, Errno> {
-        let [_, second, third, fourth, fifth, sixth] = call.arguments;
         let sends = matches!(
             call.number,
             libc::SYS_write | libc::SYS_writev | libc::SYS_sendto | libc::SYS_sendmsg | libc::SYS_sendmmsg
         );
-        let single = |name| vec![Message { name, buffers: vec![(second, third as usize)], ..Message::default() }];
-        let (messages, flags) = match call.number {
-            libc::SYS_read | libc::SYS_write => (single((0, 0)), 0),
-            libc::SYS_recvfrom | libc::SYS_sendto => (single((fifth, sixth)), fourth),
-            libc::SYS_readv | libc::SYS_writev => {
-                (vec![Message { buffers: read_vector(memory, second, third)?, ..Message::default() }], 0)
-            }
-            libc::SYS_recvmsg | libc::SYS_sendmsg => (vec![Message::at(memory, second, sends)?], third),
-            _ => {
-                let message = |index| Message::at(memory, second.wrapping_add(index * MMSGHDR_SIZE), sends);
-                ((0..u64::from(third as u32).min(MAX_VECTOR)).map(message).collect::<Result<_, _>>()?, fourth)
-            }
-        };
-        let is_nonblocking = rustix::fs::fcntl_getfl(&file)?.contains(rustix::fs::OFlags::NONBLOCK);
-        let flags = flags as i32 | if is_nonblocking { libc::MSG_DONTWAIT } else { 0 };
+        let (messages, mut flags) = read_messages(call, memory, sends)?;
+        if rustix::fs::fcntl_getfl(&file)?.contains(rustix::fs::OFlags::NONBLOCK) {
+            flags |= libc::MSG_DONTWAIT;
+        }
         let is_batch = matches!(call.number, libc::SYS_recvmmsg | libc::SYS_sendmmsg);
         Ok(Self { file, channel, sends, flags, messages, is_batch, batch_deadline: None, finished: 0, done: 0 })
     }
@@ -227,9 +299,17 @@ impl Operation {
         &self.messages[self.finished]
     }
 
+    /// Returns the number of bytes transferred so far. For a batch, returns the number of whole or partial messages.
+    pub(super) fn transferred(&self) -> i64 {
+        let count = if self.is_batch { self.finished + usize::from(self.done > 0) } else { self.done };
+        count.cast_signed() as i64
+    }
+
     /// Returns the call's result if it ends now because of `error`. A call that has transferred something succeeds.
     pub(super) fn result(&self, error: Errno) -> i64 {
-        let count = if self.is_batch { self.finished + usize::from(self.done > 0) } else { self.done };
-        if count > 0 { count.cast_signed() as i64 } else { -i64::from(error.raw_os_error()) }
+        match self.transferred() {
+            0 => -i64::from(error.raw_os_error()),
+            count => count,
+        }
     }
 }

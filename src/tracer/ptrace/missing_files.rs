@@ -18,19 +18,33 @@ pub(super) struct MissingFile {
 }
 
 impl Tracer {
-    /// Checks a path that a node is about to look up. `path` is the absolute form of `given`. If the call `creates` the
-    /// file, only its folder has to exist.
+    /// Remembers a path that a node is about to look up, if its working directory lacks the file but the host has it.
+    /// `path` is the absolute form of `given`. If the call `creates` the file, only its folder has to exist.
     pub(super) fn record_lookup(&mut self, node: usize, given: &Given, path: &Path, creates: bool) {
         let Some(private) = self.sandbox.private(node, path) else { return };
         let wanted = if creates { private.parent().unwrap_or(&private) } else { &private };
-        // The command of `--server` runs in the node's folder.
-        let start = given.path.is_relative().then(|| self.sandbox.private(node, &given.folder)).flatten();
-        let folder = start.clone().filter(|it| *it == self.sandbox.folder_of(node)).unwrap_or_else(|| WORK.into());
-        let Some(name) = wanted.strip_prefix(&folder).ok().filter(|_| !self.sandbox.is_written(wanted)) else { return };
+        let relative_to = if given.path.is_relative() { self.sandbox.private(node, &given.folder) } else { None };
+        let folder = match &relative_to {
+            // The command of `--server` runs in the node's folder.
+            Some(base) if *base == self.sandbox.folder_of(node) => base.clone(),
+            _ => PathBuf::from(WORK),
+        };
+        let Ok(name) = wanted.strip_prefix(&folder) else { return };
+        if self.sandbox.is_written(wanted) {
+            return;
+        }
+
         // In real time, a node runs in the temporary folder. A user may also expect it to run where gloomers does.
-        let temporary = (folder == Path::new(WORK)).then(std::env::temp_dir);
-        let current = start.and_then(|_| std::env::current_dir().ok());
-        if let Some(elsewhere) = temporary.into_iter().chain(current).map(|it| it.join(name)).find(|it| exists(it)) {
+        let mut candidates = Vec::new();
+        if folder == Path::new(WORK) {
+            candidates.push(std::env::temp_dir().join(name));
+        }
+        if relative_to.is_some()
+            && let Ok(current) = std::env::current_dir()
+        {
+            candidates.push(current.join(name));
+        }
+        if let Some(elsewhere) = candidates.into_iter().find(|it| exists(it)) {
             self.nodes[node].missing_file = Some(MissingFile { name: name.to_owned(), folder, elsewhere });
         }
     }
@@ -39,13 +53,15 @@ impl Tracer {
     /// append to its failure message.
     pub(super) fn describe_missing_file(&self, node: usize) -> Option<String> {
         let MissingFile { folder, name, elsewhere } = self.nodes[node].missing_file.as_ref()?;
-        (!self.sandbox.is_written(&folder.join(name))).then(|| {
-            format!(
-                "it had looked for {} in its working directory, which starts empty in virtual time; if it needs {}, \
-                 give it that absolute path",
-                name.display(),
-                elsewhere.display()
-            )
-        })
+        let was_created_since = self.sandbox.is_written(&folder.join(name));
+        if was_created_since {
+            return None;
+        }
+        Some(format!(
+            "it had looked for {} in its working directory, which starts empty in virtual time; if it needs {}, \
+             give it that absolute path",
+            name.display(),
+            elsewhere.display()
+        ))
     }
 }

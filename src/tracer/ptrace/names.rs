@@ -9,6 +9,7 @@
 
 use std::collections::VecDeque;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use chacha20::ChaCha8Rng;
@@ -34,12 +35,18 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// Returns the paths whose folders change. The last path is the one that may be replaced or removed.
+    /// Returns the paths whose folders change.
     pub(super) fn paths(&self) -> [&Path; 2] {
         match self {
             Self::Create(path) | Self::Remove(path) => [path, path],
             Self::Rename(from, to) | Self::Exchange(from, to) => [from, to],
         }
+    }
+
+    /// Returns the path whose entry may be replaced or removed.
+    fn target(&self) -> &Path {
+        let [_, target] = self.paths();
+        target
     }
 
     /// Describes the change with paths relative to `folder`.
@@ -83,43 +90,51 @@ pub(super) struct NameChange {
 }
 
 impl NameChange {
-    /// Prepares for a change that is about to happen.
+    /// Prepares for a change that is about to happen. A file that it removes is kept through a hard link.
     pub(super) fn before(change: Change, time: Time, sandbox: &mut Sandbox) -> Self {
-        let target = sandbox.for_tracer(change.paths()[1]);
+        let target = sandbox.for_tracer(change.target());
         let former = match fs::symlink_metadata(&target) {
+            // These changes remove no entry.
             _ if matches!(change, Change::Create(_) | Change::Exchange(..)) => Former::Nothing,
             Ok(found) if found.is_dir() => Former::Folder(FileId::of(&found), found.permissions()),
             Ok(found) => {
-                let link = sandbox.new_system_path();
-                let link = sandbox.for_tracer(&link);
-                fs::hard_link(&target, &link).map_or(Former::Nothing, |()| Former::File(FileId::of(&found), link))
+                let private_link = sandbox.new_system_path();
+                let link = sandbox.for_tracer(&private_link);
+                match fs::hard_link(&target, &link) {
+                    Ok(()) => Former::File(FileId::of(&found), link),
+                    Err(_) => Former::Nothing,
+                }
             }
             Err(_) => Former::Nothing,
         };
-        let folder = |path: &Path| Some(FileId::of(&fs::metadata(sandbox.for_tracer(path.parent()?)).ok()?));
-        Self { folders: change.paths().map(folder), change, former, time }
+
+        let parent_id = |path: &Path| {
+            let status = fs::metadata(sandbox.for_tracer(path.parent()?)).ok()?;
+            Some(FileId::of(&status))
+        };
+        Self { folders: change.paths().map(parent_id), change, former, time }
     }
 
-    /// Undoes the change. Returns whether that was possible.
-    fn undo(&self, sandbox: &Sandbox, inodes: &mut Inodes) -> bool {
-        let [first, second] = self.change.paths().map(|path| sandbox.for_tracer(path));
-        let undone = match self.change {
-            Change::Create(_) => fs::remove_file(&first).or_else(|_| fs::remove_dir(&first)),
-            Change::Remove(_) => Ok(()),
-            Change::Rename(..) => fs::rename(&second, &first),
-            Change::Exchange(..) => renameat_with(CWD, &first, CWD, &second, RenameFlags::EXCHANGE).map_err(Into::into),
-        };
-        let restore = |()| match &self.former {
+    /// Undoes the change, and puts back the entry that it removed.
+    fn undo(&self, sandbox: &Sandbox, inodes: &mut Inodes) -> io::Result<()> {
+        let [source, target] = self.change.paths().map(|path| sandbox.for_tracer(path));
+        match self.change {
+            Change::Create(_) => fs::remove_file(&target).or_else(|_| fs::remove_dir(&target))?,
+            Change::Remove(_) => {}
+            Change::Rename(..) => fs::rename(&target, &source)?,
+            Change::Exchange(..) => renameat_with(CWD, &source, CWD, &target, RenameFlags::EXCHANGE)?,
+        }
+
+        match &self.former {
             Former::Nothing => Ok(()),
             Former::Folder(_, mode) => {
-                fs::create_dir(&second)?;
+                fs::create_dir(&target)?;
                 // The folder may have got the inode number of any removed file.
-                *inodes.of(&fs::metadata(&second)?) = Inode::default();
-                fs::set_permissions(&second, mode.clone())
+                *inodes.of(&fs::metadata(&target)?) = Inode::default();
+                fs::set_permissions(&target, mode.clone())
             }
-            Former::File(_, link) => fs::rename(link, &second),
-        };
-        undone.and_then(restore).is_ok()
+            Former::File(_, link) => fs::rename(link, &target),
+        }
     }
 }
 
@@ -135,9 +150,10 @@ pub(super) struct Names {
 }
 
 impl Names {
+    /// Records a change. At the limit, the oldest change becomes durable.
     pub(super) fn push(&mut self, change: NameChange) {
         if let Former::Folder(removed, _) = change.former {
-            // A new folder may get the same inode.
+            // A new folder may get the same inode, and syncing it must not cover the changes in the removed one.
             for folder in self.changes.iter_mut().flat_map(|earlier| &mut earlier.folders) {
                 folder.take_if(|folder| *folder == removed);
             }
@@ -145,7 +161,7 @@ impl Names {
         if self.changes.len() == MAX_CHANGES
             && let Some(oldest) = self.changes.pop_front()
         {
-            self.unrecorded.get_or_insert_with(|| oldest.change.paths()[1].to_owned());
+            self.unrecorded.get_or_insert_with(|| oldest.change.target().to_owned());
         }
         self.serial += 1;
         self.changes.push_back(change);
@@ -164,7 +180,9 @@ impl Names {
 
     /// Makes the changes up to `serial` durable.
     pub(super) fn sync(&mut self, serial: Serial) {
-        self.changes.drain(..self.changes.len().saturating_sub((self.serial - serial) as usize));
+        let later_count = (self.serial - serial) as usize;
+        let durable_count = self.changes.len().saturating_sub(later_count);
+        self.changes.drain(..durable_count);
     }
 
     /// Simulates a power failure. Returns descriptions of the undone changes, oldest first, relative to `folder`.
@@ -176,10 +194,18 @@ impl Names {
         rng: &mut ChaCha8Rng,
     ) -> Vec<String> {
         let changes = Vec::from(std::mem::take(&mut self.changes));
+        // Changes reach the disk in order, and those of one instant reach it together.
         let instants: Vec<_> = changes.chunk_by(|one, next| one.time == next.time).collect();
-        let lost = instants[rng.random_range(0..=instants.len())..].iter().copied().flatten();
-        let mut undone: Vec<_> =
-            lost.rev().filter(|it| it.undo(sandbox, inodes)).map(|it| it.change.describe(folder)).collect();
+        let durable_count = rng.random_range(0..=instants.len());
+        let lost = instants[durable_count..].iter().copied().flatten();
+
+        // The paths of a change are valid only once all later changes have been undone.
+        let mut undone = Vec::new();
+        for record in lost.rev() {
+            if record.undo(sandbox, inodes).is_ok() {
+                undone.push(record.change.describe(folder));
+            }
+        }
         undone.reverse();
         undone
     }

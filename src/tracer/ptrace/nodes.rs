@@ -2,14 +2,15 @@
 //! status.
 
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, Command, ExitStatus};
 
+use super::events::await_first_stop;
 use super::filter::{Base, Settings};
 use super::outputs::StderrWriters;
 use super::process::{ProcessState, Resume};
-use super::system::{self, IpcNamespace, Waited};
+use super::system::{self, IpcNamespace};
 use super::{Tracer, filter, signals};
 use crate::TracingRefused;
 use crate::kernel::descriptors::WakeReason;
@@ -59,10 +60,12 @@ impl Tracer {
 
     /// Returns the filter that a node's program needs if it starts now.
     fn base(&self, node: usize) -> Base {
-        match (self.nodes[node].disk.cache.is_some(), self.pace.is_some()) {
-            (true, _) => Base::Disk,
-            (false, true) => Base::Pace,
-            (false, false) => Base::Plain,
+        if self.nodes[node].disk.cache.is_some() {
+            Base::Disk
+        } else if self.pace.is_some() {
+            Base::Pace
+        } else {
+            Base::Plain
         }
     }
 
@@ -73,26 +76,37 @@ impl Tracer {
     ///
     /// Fails if the system forbids tracing, or if the program cannot run in virtual time.
     pub fn start(&mut self, node: usize, program: &Child) -> io::Result<()> {
-        let file = |pipe: BorrowedFd<'_>| rustix::fs::fstat(pipe).ok().map(|file| (file.st_dev, file.st_ino));
-        let outputs = [program.stdout.as_ref().map(AsFd::as_fd), program.stderr.as_ref().map(AsFd::as_fd)];
-        self.nodes[node].outputs = outputs.into_iter().flatten().filter_map(file).collect();
-        self.nodes[node].input = program.stdin.as_ref().map(AsFd::as_fd).and_then(file);
-        self.nodes[node].stderr = StderrWriters::of(program)?;
+        self.record_standard_pipes(node, program)?;
         self.nodes[node].base = self.base(node);
         let pid = i32::try_from(program.id()).map_err(io::Error::other)?;
-        while system::wait(pid, true)? == Waited::Nothing {}
+        await_first_stop(pid)?;
         system::set_options(pid)?;
-        (self.nodes[node].is_starting, self.nodes[node].missing_file) = (true, None);
+
+        self.nodes[node].is_starting = true;
+        self.nodes[node].missing_file = None;
         let thread = self.add_process(node, pid, None).map_err(|error| self.explain_refusal(error))?;
         let process = self.threads[thread].process;
         self.nodes[node].root = Some(process);
         self.nodes[node].disk.has_failed = false;
         self.network.restore_power(node);
-        self.nodes[node].ipc = self.sandbox.has_namespaces().then(|| IpcNamespace::of(pid)).transpose()?;
-        self.processes[process].descriptor(0).map_err(|error| self.explain_refusal(error))?;
+        self.nodes[node].ipc = if self.sandbox.has_namespaces() { Some(IpcNamespace::of(pid)?) } else { None };
+
+        // Duplicating a descriptor shows at once whether the system allows `pidfd_getfd`.
+        self.processes[process].descriptor(libc::STDIN_FILENO).map_err(|error| self.explain_refusal(error))?;
         self.nondeterminism.addresses_vary |= !system::has_fixed_addresses(pid);
         self.on_program(process)?;
         self.make_ready(thread, Resume::Continue);
+        Ok(())
+    }
+
+    /// Records the pipes of a node's program, so that they are recognized under any file descriptor.
+    fn record_standard_pipes(&mut self, node: usize, program: &Child) -> io::Result<()> {
+        let state = &mut self.nodes[node];
+        let stdout = program.stdout.as_ref().and_then(device_and_inode);
+        let stderr = program.stderr.as_ref().and_then(device_and_inode);
+        state.outputs = [stdout, stderr].into_iter().flatten().collect();
+        state.input = program.stdin.as_ref().and_then(device_and_inode);
+        state.stderr = StderrWriters::of(program)?;
         Ok(())
     }
 
@@ -104,8 +118,8 @@ impl Tracer {
     /// Kills all of a node's processes.
     pub fn kill(&mut self, node: usize) {
         self.abandon_disk_calls(node);
-        let all = self.nodes[node].processes.clone();
-        let living: Vec<_> = all.into_iter().filter(|p| self.processes[*p].state == ProcessState::Alive).collect();
+        let mut living = self.nodes[node].processes.clone();
+        living.retain(|process| self.processes[*process].state == ProcessState::Alive);
         for process in &living {
             signals::kill_if_alive(self.processes[*process].pid);
         }
@@ -113,6 +127,7 @@ impl Tracer {
             // An error means that the process has already exited.
             self.reap_process(process).ok();
         }
+
         self.nodes[node].processes.clear();
         self.network.forget(node);
         self.nodes[node].paused = false;
@@ -209,6 +224,10 @@ impl Tracer {
         let release = rustix::system::uname().release().to_string_lossy().into_owned();
         explain_refusal_of(&release, !self.nondeterminism.needs_virtual_time, error)
     }
+}
+
+fn device_and_inode(pipe: impl AsFd) -> Option<(u64, u64)> {
+    rustix::fs::fstat(pipe).ok().map(|status| (status.st_dev, status.st_ino))
 }
 
 /// The first Linux version with `pidfd_getfd`, which the tracer needs to duplicate a tracee's file descriptors.

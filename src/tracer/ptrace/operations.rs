@@ -29,32 +29,59 @@ impl Tracer {
     /// Handles `write`, `sendmsg` and related calls.
     pub(super) fn send_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        if self.processes[process].known_output(call.arguments[0] as i32).is_some() {
+        let [fd, ..] = call.arguments;
+        // The node's stdout and stderr are drained before time advances, so writes to them are left to the kernel.
+        if self.processes[process].known_output(fd as i32).is_some() {
             return Ok(Decision::Pass);
         }
-        let Some(file) = self.processes[process].descriptor(call.arguments[0] as i32)? else {
+        let Some(file) = self.processes[process].descriptor(fd as i32)? else { return Ok(Decision::Pass) };
+        let status = fstat(&file)?;
+        let kind = FileType::from_raw_mode(status.st_mode);
+        if kind == FileType::Socket {
+            return self.send_on_any_socket(thread, call, file);
+        }
+        // The kernel rejects the other calls on anything but a socket.
+        if !matches!(call.number, libc::SYS_write | libc::SYS_writev) {
             return Ok(Decision::Pass);
-        };
-        let found = fstat(&file)?;
-        let kind = FileType::from_raw_mode(found.st_mode);
-        let is_write = matches!(call.number, libc::SYS_write | libc::SYS_writev);
-        let channel = if kind == FileType::Socket {
-            if let Some(id) = self.locate(thread, call, &file) {
-                return self.socket_operation(thread, call, file, id);
+        }
+
+        if kind == FileType::Fifo {
+            let is_duplicate_of_output = self.nodes[node].outputs.contains(&(status.st_dev, status.st_ino));
+            if is_duplicate_of_output {
+                return Ok(Decision::Pass);
             }
-            (socket_domain(&file) == Ok(AddressFamily::UNIX)).then_some(Channel::UnixSocket)
-        } else if kind == FileType::Fifo && is_write {
-            // The caller drains a node's output before time advances.
-            (!self.nodes[node].outputs.contains(&(found.st_dev, found.st_ino))).then_some(Channel::Pipe)
-        } else if is_write {
-            let open = self.examine_file(thread, call.arguments[0], file.into())?;
-            return open.map_or(Ok(Decision::Pass), |open| self.write_to(thread, call, &open));
+            return self.begin_local_write(thread, call, file, Channel::Pipe);
+        }
+        match self.examine_file(thread, fd, file.into())? {
+            Some(open) => self.write_to(thread, call, &open),
+            None => Ok(Decision::Pass),
+        }
+    }
+
+    /// Handles a send on a socket, which may be simulated or real.
+    fn send_on_any_socket(&mut self, thread: ThreadId, call: &Call, socket: OwnedFd) -> io::Result<Decision> {
+        if let Some(id) = self.locate(thread, call, &socket) {
+            self.socket_operation(thread, call, socket, id)
+        } else if socket_domain(&socket) == Ok(AddressFamily::UNIX) {
+            self.begin_local_write(thread, call, socket, Channel::UnixSocket)
         } else {
-            None
-        };
-        let memory = &self.processes[process].memory;
-        let operation = channel.and_then(|channel| Operation::of(call, memory, file, channel).ok());
-        let Some(operation) = operation.filter(may_block) else { return Ok(Decision::Pass) };
+            Ok(Decision::Pass)
+        }
+    }
+
+    /// Carries out a write to a pipe or a Unix socket if it may block. The kernel runs or rejects any other write.
+    fn begin_local_write(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        file: OwnedFd,
+        channel: Channel,
+    ) -> io::Result<Decision> {
+        let memory = &self.processes[self.threads[thread].process].memory;
+        let Ok(operation) = Operation::of(call, memory, file, channel) else { return Ok(Decision::Pass) };
+        if !may_block(&operation) {
+            return Ok(Decision::Pass);
+        }
         let timeout = socket_timeout(&operation.file, Timeout::Send).ok().flatten();
         self.begin(thread, operation, timeout)
     }
@@ -72,32 +99,47 @@ impl Tracer {
             Ok(operation) => operation,
             Err(error) => return Ok(Decision::failure(error)),
         };
+
         // These calls return before they reach the socket if they have nothing to transfer.
         let skips_empty = matches!(call.number, libc::SYS_read | libc::SYS_readv | libc::SYS_writev);
-        if operation.messages.is_empty() || skips_empty && operation.message().length() == 0 {
+        if operation.messages.is_empty() || (skips_empty && operation.message().length() == 0) {
             return Ok(Decision::Return(0));
         }
         if call.number == libc::SYS_recvmmsg {
-            let Ok(deadline) = self.read_relative_time(thread, call.arguments[4]) else {
+            let [.., timeout_pointer, _] = call.arguments;
+            let Ok(deadline) = self.read_relative_time(thread, timeout_pointer) else {
                 return Ok(Decision::failure(Errno::INVAL));
             };
             operation.batch_deadline = deadline;
         }
-        // Data for another node leaves later, in one segment with whatever else the program writes at this instant.
-        let (sends, is_local) = (operation.sends, !self.network.leaves_node(id));
-        if !sends || is_local {
+        self.begin_on_simulated_socket(thread, operation, id)
+    }
+
+    /// Starts an operation on a simulated socket, and delivers the traffic that must not wait: earlier data before a
+    /// receive or a send within the node, and the data of such a send afterwards. Data for another node leaves later,
+    /// in one segment with whatever else the program writes at this instant.
+    fn begin_on_simulated_socket(
+        &mut self,
+        thread: ThreadId,
+        operation: Operation,
+        id: SocketId,
+    ) -> io::Result<Decision> {
+        let receives = !operation.sends;
+        let sends_locally = operation.sends && !self.network.leaves_node(id);
+        if receives || sends_locally {
             self.exchange_at_once()?;
         }
+
+        // `recvmmsg` reports a pending error before it looks for data.
         let state = self.network.socket_mut(id);
-        if call.number == libc::SYS_recvmmsg
-            && !operation.has(libc::MSG_ERRQUEUE)
-            && let Some(error) = state.take_error(&operation.file)
-        {
+        let reports_error_first = receives && operation.is_batch && !operation.has(libc::MSG_ERRQUEUE);
+        if reports_error_first && let Some(error) = state.take_error(&operation.file) {
             return Ok(Decision::failure(error));
         }
-        let timeout = state.options.timeout(if sends { SEND_TIMEOUT } else { RECEIVE_TIMEOUT });
+
+        let timeout = state.options.timeout(if receives { RECEIVE_TIMEOUT } else { SEND_TIMEOUT });
         let decision = self.begin(thread, operation, timeout)?;
-        if sends && is_local {
+        if sends_locally {
             self.exchange_at_once()?;
         }
         Ok(decision)
@@ -105,7 +147,9 @@ impl Tracer {
 
     /// Starts an operation, and parks its thread if it has to wait.
     fn begin(&mut self, thread: ThreadId, mut operation: Operation, timeout: Option<Duration>) -> io::Result<Decision> {
-        if timeout == Some(Duration::ZERO) || operation.has(libc::MSG_ERRQUEUE) && !operation.sends {
+        // A read of the error queue never blocks.
+        let reads_error_queue = !operation.sends && operation.has(libc::MSG_ERRQUEUE);
+        if timeout == Some(Duration::ZERO) || reads_error_queue {
             operation.flags |= libc::MSG_DONTWAIT;
         }
         if let Some(result) = self.advance(thread, &mut operation)? {
@@ -114,23 +158,29 @@ impl Tracer {
             }
             return Ok(Decision::Return(result));
         }
+        Ok(self.wait_for_operation(thread, operation, timeout))
+    }
+
+    /// Decides how an operation that cannot proceed waits. A nonblocking one counts as an empty poll, so it returns at
+    /// once unless its thread keeps polling.
+    fn wait_for_operation(&mut self, thread: ThreadId, operation: Operation, timeout: Option<Duration>) -> Decision {
         let mut result = operation.result(Errno::AGAIN);
-        let due = if operation.has(libc::MSG_DONTWAIT) {
+        let max_wait = if operation.has(libc::MSG_DONTWAIT) {
             let Some(backoff) = self.threads[thread].polling.on_empty_poll(FREE_POLLS) else {
-                return Ok(Decision::Return(result));
+                return Decision::Return(result);
             };
             Some(backoff)
         } else {
             self.reset_backoff(thread);
             // On Linux, a TCP receive of no bytes succeeds when it times out.
-            let is_empty = operation.message().length() == 0 && !operation.is_batch && !operation.sends;
-            if is_empty && socket_type(&operation.file) == Ok(SocketType::STREAM) {
+            let is_empty_receive = operation.message().length() == 0 && !operation.is_batch && !operation.sends;
+            if is_empty_receive && socket_type(&operation.file) == Ok(SocketType::STREAM) {
                 result = 0;
             }
             timeout
         };
-        let due = due.map(|wait| self.node_time(self.threads[thread].node) + wait);
-        Ok(Decision::Park(Waiting::Operation(Box::new(operation)), due, OnTimeout::Return(result), None))
+        let due = max_wait.map(|wait| self.node_time(self.threads[thread].node) + wait);
+        Decision::Park(Waiting::Operation(Box::new(operation)), due, OnTimeout::Return(result), None)
     }
 
     /// Continues the operation in which a thread is parked, if any. Returns whether it made progress.
@@ -140,28 +190,18 @@ impl Tracer {
         else {
             return Ok(false);
         };
+        // Continuing needs the whole tracer, so the operation is taken out, and put back if it has to wait again.
         let Waiting::Operation(mut operation) = std::mem::replace(waiting, Waiting::Time) else { unreachable!() };
-        // As in the kernel, a writer sleeps until the file is writable, although some bytes may fit earlier.
-        let is_local = !matches!(operation.channel, Channel::Simulated(_));
-        let sleeps = is_local && !waits::is_writable(&operation.file);
         let before = (operation.finished, operation.done);
-        let result = if sleeps {
-            None
-        } else if operation.channel == Channel::UnixSocket
-            && let Ok(Err(error)) = socket_error(&operation.file)
-        {
-            // Only a writer that was asleep learns that the reader left data unread.
-            Some(operation.result(error))
-        } else {
-            self.advance(thread, &mut operation)?
-        };
-        if let Some(result) = result {
+        if let Some(result) = self.advance_parked_operation(thread, &mut operation)? {
             self.make_ready(thread, Resume::Return(result));
             return Ok(true);
         }
+
         let has_progressed = before != (operation.finished, operation.done);
         if let ThreadState::Parked(parked) = &mut self.threads[thread].state {
             if has_progressed {
+                // A timeout now returns the amount that has been transferred.
                 parked.on_timeout = OnTimeout::Return(operation.result(Errno::AGAIN));
             }
             parked.waiting = Waiting::Operation(operation);
@@ -169,25 +209,53 @@ impl Tracer {
         Ok(has_progressed)
     }
 
+    /// Like [`Tracer::advance`], for an operation that has been waiting.
+    fn advance_parked_operation(&mut self, thread: ThreadId, operation: &mut Operation) -> io::Result<Option<i64>> {
+        // As in the kernel, a writer sleeps until the file is writable, although some bytes may fit earlier.
+        let is_local_write = matches!(operation.channel, Channel::Pipe | Channel::UnixSocket);
+        if is_local_write && !waits::is_writable(&operation.file) {
+            return Ok(None);
+        }
+        // Only a writer that was asleep learns that the reader left data unread.
+        if operation.channel == Channel::UnixSocket
+            && let Ok(Err(error)) = socket_error(&operation.file)
+        {
+            return Ok(Some(operation.result(error)));
+        }
+        self.advance(thread, operation)
+    }
+
     /// Transfers as much as possible. Returns the call's result, or `None` if the call has to wait.
     fn advance(&mut self, thread: ThreadId, operation: &mut Operation) -> io::Result<Option<i64>> {
+        if operation.is_batch {
+            return self.advance_message_batch(thread, operation);
+        }
+        match self.advance_message(thread, operation) {
+            Ok(()) => Ok(Some(operation.transferred())),
+            Err(error) => Ok(result_after_error(operation, error)),
+        }
+    }
+
+    /// Implements [`Tracer::advance`] for `sendmmsg` and `recvmmsg`.
+    fn advance_message_batch(&mut self, thread: ThreadId, operation: &mut Operation) -> io::Result<Option<i64>> {
         let Thread { process, node, .. } = self.threads[thread];
         loop {
             let outcome = self.advance_message(thread, operation);
-            if operation.is_batch && (outcome.is_ok() || operation.done > 0) {
+            // A partial message counts in the result, so it needs its length too.
+            if outcome.is_ok() || operation.done > 0 {
                 operation.message().write_count(&self.processes[process].memory, operation.done).ok();
             }
-            match outcome {
-                Ok(()) if !operation.is_batch => return Ok(Some(operation.done.cast_signed() as i64)),
-                Ok(()) => (operation.finished, operation.done) = (operation.finished + 1, 0),
-                Err(Errno::AGAIN) if !operation.has(libc::MSG_DONTWAIT) => return Ok(None),
-                Err(Errno::AGAIN) => return Ok(Some(operation.result(Errno::AGAIN)).filter(|result| *result > 0)),
-                Err(error) => return Ok(Some(operation.result(error))),
+            if let Err(error) = outcome {
+                return Ok(result_after_error(operation, error));
             }
+
+            operation.finished += 1;
+            operation.done = 0;
             let is_late = operation.batch_deadline.is_some_and(|deadline| deadline <= self.node_time(node));
             if operation.finished == operation.messages.len() || is_late {
-                return Ok(Some(operation.result(Errno::AGAIN)));
+                return Ok(Some(operation.transferred()));
             }
+
             if operation.sends {
                 // A message may be refused before the next one is sent.
                 self.exchange_at_once()?;
@@ -199,48 +267,60 @@ impl Tracer {
 
     /// Transfers as much of the current message as possible. Fails with `EAGAIN` if the message is incomplete.
     fn advance_message(&mut self, thread: ThreadId, operation: &mut Operation) -> Result<(), Errno> {
-        let outcome = if let Channel::Simulated(cookie) = operation.channel {
-            let id = self.network.by_cookie(cookie).ok_or(Errno::BADF)?;
-            let state = self.network.socket(id);
-            if !operation.sends && operation.finished > 0 && state.has_error() && !operation.has(libc::MSG_ERRQUEUE) {
-                // The batch ends, and the next call reports the error.
-                return Err(Errno::INTR);
-            }
-            match (state.is_datagram, operation.sends) {
-                (true, true) => return self.send_datagram(thread, operation, id),
-                (true, false) => return self.receive_datagram(thread, operation, id),
-                (false, true) => self.send_stream(thread, operation, id),
-                (false, false) => return self.receive_stream(thread, operation, id),
-            }
-        } else {
-            self.write_locally(thread, operation)
+        let Channel::Simulated(cookie) = operation.channel else {
+            let outcome = self.write_locally(thread, operation);
+            self.signal_if_broken_pipe(thread, operation, outcome);
+            return outcome;
         };
-        let signals = operation.done == 0 || operation.channel == Channel::Pipe;
-        if outcome == Err(Errno::PIPE) && signals && !operation.has(libc::MSG_NOSIGNAL) {
-            self.raise(thread, libc::SIGPIPE);
+        let id = self.network.by_cookie(cookie).ok_or(Errno::BADF)?;
+        let socket = self.network.socket(id);
+
+        if operation.sends {
+            if socket.is_datagram {
+                return self.send_datagram(thread, operation, id);
+            }
+            let outcome = self.send_stream(thread, operation, id);
+            self.signal_if_broken_pipe(thread, operation, outcome);
+            return outcome;
         }
-        outcome
+
+        if operation.finished > 0 && socket.has_error() && !operation.has(libc::MSG_ERRQUEUE) {
+            // This ends the batch with the messages that it has. The next call reports the socket's error.
+            return Err(Errno::INTR);
+        }
+        if socket.is_datagram {
+            self.receive_datagram(thread, operation, id)
+        } else {
+            self.receive_stream(thread, operation, id)
+        }
     }
 
+    /// Raises `SIGPIPE` for a write that has failed with `EPIPE`. Only a pipe does so after a partial write.
+    fn signal_if_broken_pipe(&mut self, thread: ThreadId, operation: &Operation, outcome: Result<(), Errno>) {
+        let may_signal = operation.done == 0 || operation.channel == Channel::Pipe;
+        if outcome == Err(Errno::PIPE) && may_signal && !operation.has(libc::MSG_NOSIGNAL) {
+            self.raise(thread, libc::SIGPIPE);
+        }
+    }
+
+    /// Writes the rest of the current message to a pipe or a Unix socket. Fails with `EAGAIN` once that is full.
     fn write_locally(&self, thread: ThreadId, operation: &mut Operation) -> Result<(), Errno> {
         let memory = &self.processes[self.threads[thread].process].memory;
         loop {
             let bytes = operation.message().gather(memory, operation.done, MAX_LOCAL_WRITE)?;
-            operation.done += if operation.channel == Channel::Pipe {
-                // The program shares these flags, but none of its threads runs now.
-                let flags = fcntl_getfl(&operation.file)?;
-                fcntl_setfl(&operation.file, flags | OFlags::NONBLOCK)?;
-                let written = rustix::io::write(&operation.file, &bytes);
-                fcntl_setfl(&operation.file, flags).and(written)?
+            let written = if operation.channel == Channel::Pipe {
+                write_without_blocking(&operation.file, &bytes)?
             } else {
                 rustix::net::send(&operation.file, &bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL)?
             };
+            operation.done += written;
             if operation.done == operation.message().length() {
                 return Ok(());
             }
         }
     }
 
+    /// Sends the rest of the current message over TCP. Fails with `EAGAIN` once the socket's buffer is full.
     fn send_stream(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<(), Errno> {
         if operation.has(libc::MSG_OOB | libc::MSG_FASTOPEN) {
             return Err(Errno::OPNOTSUPP);
@@ -248,58 +328,88 @@ impl Tracer {
         let memory = &self.processes[self.threads[thread].process].memory;
         let length = operation.message().length();
         loop {
-            let room = self.network.room(id, &operation.file, operation.done > 0)?;
-            if length > 0 && room == 0 {
+            // This reports a broken connection, even for an empty message.
+            let has_sent = operation.done > 0;
+            let room = self.network.room(id, &operation.file, has_sent)?;
+            if length == 0 {
+                return Ok(());
+            }
+            if room == 0 {
                 return Err(Errno::AGAIN);
             }
-            if length > 0 {
-                let bytes = operation.message().gather(memory, operation.done, room)?;
-                operation.done += self.network.send(id, &operation.file, &bytes)?;
-            }
+
+            let bytes = operation.message().gather(memory, operation.done, room)?;
+            operation.done += self.network.send(id, &operation.file, &bytes)?;
             if operation.done == length {
                 return Ok(());
             }
         }
     }
 
+    /// Receives TCP data into the current message. Fails with `EAGAIN` if the call needs more data.
     fn receive_stream(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<(), Errno> {
+        // A simulated stream has neither queued errors nor urgent data.
         if operation.has(libc::MSG_ERRQUEUE) {
             return Err(Errno::AGAIN);
         }
         if operation.has(libc::MSG_OOB) {
             return Err(if self.network.socket(id).is_listening() { Errno::NOTCONN } else { Errno::INVAL });
         }
+
+        let length = operation.message().length();
+        let low_water_mark = self.network.socket(id).options.number(LOW_WATER_MARK).unwrap_or(1);
+        let needed = if operation.has(libc::MSG_WAITALL) { length } else { length.min(low_water_mark) };
+        let had_data = self.copy_stream_data(thread, operation, id)?;
+        let has_enough = operation.done >= needed || operation.has(libc::MSG_DONTWAIT);
+        let outcome = if had_data && has_enough {
+            Ok(())
+        } else {
+            self.network.socket_mut(id).end_of_data(&operation.file, operation.done > 0)
+        };
+
+        // A partial or empty receive succeeds when it times out, so its header must be complete by then.
+        let may_succeed = outcome.is_ok() || had_data || length == 0;
+        if may_succeed {
+            // TCP reports no sender, control messages or flags.
+            let memory = &self.processes[self.threads[thread].process].memory;
+            operation.message().describe(memory, &[], &[], 0)?;
+        }
+        outcome
+    }
+
+    /// Moves the data that a TCP socket holds into the current message, as far as it fits, and updates the progress.
+    /// Returns whether the socket had any data.
+    fn copy_stream_data(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<bool, Errno> {
         let memory = &self.processes[self.threads[thread].process].memory;
-        let (message, peeks) = (&operation.messages[operation.finished], operation.has(libc::MSG_PEEK));
-        let (length, offset) = (message.length(), if peeks { 0 } else { operation.done });
-        let mark = self.network.socket(id).options.number(LOW_WATER_MARK).unwrap_or(1);
-        let enough = if operation.has(libc::MSG_WAITALL) { length } else { length.min(mark) };
-        // Even a receive of no bytes waits for data.
-        let bytes = self.network.peek(id, &operation.file, (length - offset).max(1));
-        let (has_data, count) = (!bytes.is_empty(), bytes.len().min(length - offset));
+        let peeks = operation.has(libc::MSG_PEEK);
+        // A peek consumes nothing, so each attempt starts over.
+        let offset = if peeks { 0 } else { operation.done };
+        let room = operation.message().length() - offset;
+
+        // Look at one byte at least, because even a receive of no bytes waits for data.
+        let bytes = self.network.peek(id, &operation.file, room.max(1));
+        let had_data = !bytes.is_empty();
+        let count = bytes.len().min(room);
+        // On TCP, `MSG_TRUNC` discards the data.
         if !operation.has(libc::MSG_TRUNC) {
-            message.scatter(memory, offset, bytes)?;
+            operation.message().scatter(memory, offset, bytes)?;
         }
         if count > 0 && !peeks {
             self.network.consume(id, &operation.file, count);
         }
         operation.done = offset + count;
-        let outcome = if has_data && (operation.done >= enough || operation.has(libc::MSG_DONTWAIT)) {
-            Ok(())
-        } else {
-            self.network.socket_mut(id).end_of_data(&operation.file, operation.done > 0)
-        };
-        if outcome.is_ok() || has_data || length == 0 {
-            message.describe(memory, &[], &[], 0)?;
-        }
-        outcome
+        Ok(had_data)
     }
 
+    /// Sends the current message as a UDP datagram. The socket gets a port even if the message is then rejected.
     fn send_datagram(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<(), Errno> {
         let Thread { process, node, .. } = self.threads[thread];
-        let (memory, message) = (&self.processes[process].memory, operation.message());
-        let (name, family) = (message.destination(memory)?, self.network.socket(id).family);
+        let memory = &self.processes[process].memory;
+        let message = operation.message();
+        let name = message.destination(memory)?;
+        let family = self.network.socket(id).family;
         self.network.open_mailbox(id, &operation.file)?;
+
         if family == Family::V4 && message.length() > MAX_DATAGRAM_BYTES {
             return Err(Errno::MSGSIZE);
         }
@@ -310,34 +420,44 @@ impl Tracer {
         if operation.has(libc::MSG_OOB) {
             return Err(Errno::OPNOTSUPP);
         }
+
         let bytes = message.gather(memory, 0, MAX_DATAGRAM_BYTES)?;
         let length = bytes.len();
         let sent = self.network.send_datagram(id, Some(&operation.file), to, bytes, self.now);
         if let (Err(Errno::NETUNREACH), Some(to)) = (sent, to) {
             self.on_unreachable(node, to);
         }
-        sent.map(|()| operation.done = length)
+        sent?;
+        operation.done = length;
+        Ok(())
     }
 
+    /// Receives a UDP datagram into the current message. With `MSG_ERRQUEUE`, receives one that the socket has sent and
+    /// its destination has refused.
     fn receive_datagram(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<(), Errno> {
         let Thread { process, node, .. } = self.threads[thread];
-        let (memory, message) = (&self.processes[process].memory, operation.message());
-        let (state, is_refused) = (self.network.socket_mut(id), operation.has(libc::MSG_ERRQUEUE));
-        let received = if is_refused {
+        let memory = &self.processes[process].memory;
+        let message = operation.message();
+        let state = self.network.socket_mut(id);
+        let reads_error_queue = operation.has(libc::MSG_ERRQUEUE);
+        let received = if reads_error_queue {
             state.receive_refusal(&operation.file)
         } else {
             state.receive_datagram(&operation.file, operation.has(libc::MSG_PEEK))
         };
         let datagram = match received {
+            // After `shutdown`, a blocking receive returns no bytes instead of waiting.
             Err(Errno::AGAIN) if state.is_read_shut && !operation.has(libc::MSG_DONTWAIT) => {
                 return message.describe(memory, &[], &[], 0);
             }
             received => received?,
         };
+
         message.scatter(memory, 0, &datagram.bytes)?;
-        let (whole, count) = (datagram.bytes.len(), datagram.bytes.len().min(message.length()));
-        let flags = if count < whole { libc::MSG_TRUNC } else { 0 };
-        if is_refused {
+        let full_length = datagram.bytes.len();
+        let copied = full_length.min(message.length());
+        let flags = if copied < full_length { libc::MSG_TRUNC } else { 0 };
+        if reads_error_queue {
             let controls = [datagram.refusal(state.family)];
             message.describe(memory, &state.family.encode(datagram.to), &controls, flags | libc::MSG_ERRQUEUE)?;
         } else {
@@ -346,7 +466,9 @@ impl Tracer {
             let controls = datagram.controls(&state.options, arrival);
             message.describe(memory, &state.family.encode(datagram.from), &controls, flags)?;
         }
-        operation.done = if operation.has(libc::MSG_TRUNC) && !is_refused { whole } else { count };
+
+        let wants_full_length = operation.has(libc::MSG_TRUNC) && !reads_error_queue;
+        operation.done = if wants_full_length { full_length } else { copied };
         Ok(())
     }
 }
@@ -355,8 +477,32 @@ impl Tracer {
 /// all other writes.
 fn may_block(operation: &Operation) -> bool {
     let is_ordinary = operation.flags & !libc::MSG_NOSIGNAL == 0 && !operation.is_batch;
-    is_ordinary && operation.message().is_plain() && {
-        let length = operation.message().length();
-        length > libc::PIPE_BUF || length > 0 && !waits::is_writable(&operation.file)
+    if !is_ordinary || !operation.message().is_plain() {
+        return false;
     }
+    match operation.message().length() {
+        0 => false,
+        // A writable file takes this much at once.
+        1..=libc::PIPE_BUF => !waits::is_writable(&operation.file),
+        _ => true,
+    }
+}
+
+/// Returns the result of a call whose current message has stopped with `error`, or `None` if the call has to wait.
+fn result_after_error(operation: &Operation, error: Errno) -> Option<i64> {
+    let returns_partial_result = operation.has(libc::MSG_DONTWAIT) && operation.transferred() > 0;
+    if error == Errno::AGAIN && !returns_partial_result {
+        return None;
+    }
+    Some(operation.result(error))
+}
+
+/// Writes to a program's pipe as if it were nonblocking.
+fn write_without_blocking(pipe: &OwnedFd, bytes: &[u8]) -> Result<usize, Errno> {
+    // The program shares these flags, but none of its threads runs now.
+    let flags = fcntl_getfl(pipe)?;
+    fcntl_setfl(pipe, flags | OFlags::NONBLOCK)?;
+    let written = rustix::io::write(pipe, bytes);
+    fcntl_setfl(pipe, flags)?;
+    written
 }

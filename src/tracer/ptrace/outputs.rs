@@ -13,6 +13,10 @@ use super::Tracer;
 use super::process::{ProcessState, Thread, ThreadId};
 use super::registers::calls;
 
+/// The indices of stdout and stderr among a node's outputs.
+pub(super) const STDOUT_INDEX: usize = 0;
+pub(super) const STDERR_INDEX: usize = 1;
+
 /// The outputs that a node may have written to or closed since they were last read.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct UnreadOutputs {
@@ -76,8 +80,10 @@ impl Tracer {
             return;
         }
 
+        // Without a span, only a thread that is blocked in an untrapped call can have written to the pipe.
         let is_pipe_empty = spans.is_empty() && self.untracked.is_empty();
         let start = if is_pipe_empty { 0 } else { rustix::io::ioctl_fionread(&*pipe).unwrap_or(0) as usize };
+        // Drop the previous span if its thread has written nothing.
         spans.pop_if(|last| last.start == start);
         spans.push(StderrSpan { start, thread, process });
     }
@@ -86,7 +92,8 @@ impl Tracer {
     /// written to or closed its stdout and its stderr.
     pub fn take_unread(&mut self, node: usize) -> Option<UnreadOutputs> {
         let state = &mut self.nodes[node];
-        if !std::mem::take(&mut state.has_run) {
+        let has_run = std::mem::take(&mut state.has_run);
+        if !has_run {
             return None;
         }
         let unread = std::mem::take(&mut state.unread);
@@ -106,12 +113,16 @@ impl Tracer {
     fn changeable_outputs(&self, thread: ThreadId) -> UnreadOutputs {
         let Thread { process, entered, .. } = &self.threads[thread];
         let process = &self.processes[*process];
-        let (Some(call), true, [true, true]) = (entered, process.traps_all_writes, process.has_outputs) else {
+        let Some(call) = entered else { return UnreadOutputs::BOTH };
+        let [has_stdout, has_stderr] = process.has_outputs;
+        let sees_every_change = process.traps_all_writes && has_stdout && has_stderr;
+        if !sees_every_change {
             return UnreadOutputs::BOTH;
-        };
+        }
+
         match call.number {
             libc::SYS_write | libc::SYS_writev => match process.known_output(call.arguments[0] as i32) {
-                Some(output) => UnreadOutputs { stdout: output == 0, stderr: output == 1 },
+                Some(output) => UnreadOutputs { stdout: output == STDOUT_INDEX, stderr: output == STDERR_INDEX },
                 None => UnreadOutputs::BOTH,
             },
             // These are the frequent calls that write to no file.

@@ -1,0 +1,146 @@
+//! Handles `sendfile`, `copy_file_range` and `splice`, which read from one file descriptor and write to another.
+
+use std::io;
+use std::os::fd::OwnedFd;
+
+use rustix::event::PollFlags;
+use rustix::fs::{FileType, OFlags, fcntl_getfl, fstat};
+use rustix::io::ioctl_fionread;
+
+use super::{MAX_TRANSFER, NO_OPTIONS, WriteRequest};
+use crate::kernel::descriptors::DescriptorKind;
+use crate::ptrace::Tracer;
+use crate::ptrace::disks::OpenFile;
+use crate::ptrace::file_calls::{DiskWork, FileCall};
+use crate::ptrace::memory::Memory;
+use crate::ptrace::process::{Decision, OnTimeout, Thread, ThreadId, Waiting};
+use crate::ptrace::registers::Call;
+
+/// The source or the target of a transfer.
+struct TransferEnd {
+    fd: u64,
+    /// The address of the offset, or 0 if the call uses the file's position.
+    offset_pointer: u64,
+}
+
+impl TransferEnd {
+    fn read_offset(&self, memory: &Memory) -> io::Result<Option<u64>> {
+        if self.offset_pointer == 0 { Ok(None) } else { memory.read_u64(self.offset_pointer).map(Some) }
+    }
+}
+
+/// The data that the source of a transfer has.
+enum SourceData {
+    /// At most this many bytes.
+    Available(u64),
+    /// The call blocks on an empty pipe.
+    Pending(Waiting),
+}
+
+/// Returns the source and the target of a transfer.
+const fn source_and_target(call: &Call) -> (TransferEnd, TransferEnd) {
+    if call.number == libc::SYS_sendfile {
+        let [to, from, from_offset, ..] = call.arguments;
+        (TransferEnd { fd: from, offset_pointer: from_offset }, TransferEnd { fd: to, offset_pointer: 0 })
+    } else {
+        let [from, from_offset, to, to_offset, ..] = call.arguments;
+        (TransferEnd { fd: from, offset_pointer: from_offset }, TransferEnd { fd: to, offset_pointer: to_offset })
+    }
+}
+
+/// Returns the index of the argument that holds the number of bytes to transfer.
+const fn count_index(call: &Call) -> usize {
+    if call.number == libc::SYS_sendfile { 3 } else { 4 }
+}
+
+impl Tracer {
+    /// Handles `sendfile`, `copy_file_range` and `splice`. A transfer to a regular file counts as a write of the bytes
+    /// that the source has.
+    pub(in crate::ptrace) fn transfer_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let (source, target) = source_and_target(call);
+        if let Some(failure) = self.failed_read_of(thread, source.fd)? {
+            return Ok(failure);
+        }
+
+        let process = &self.processes[self.threads[thread].process];
+        let target_file = self.open_file(thread, target.fd)?.filter(OpenFile::is_writable);
+        let source_file = process.descriptor(source.fd as i32)?;
+        let (Some(source_file), Some(target_file)) = (source_file, target_file) else { return Ok(Decision::Pass) };
+        let source_offset = source.read_offset(&process.memory)?;
+        let target_offset = target.read_offset(&process.memory)?;
+
+        match self.data_to_transfer(thread, call, source_file, source_offset)? {
+            // The state of the file and of the disk counts when the data arrives.
+            SourceData::Pending(waiting) => Ok(Decision::Park(waiting, None, OnTimeout::Run, None)),
+            SourceData::Available(available) => {
+                let count = call.arguments[count_index(call)].min(available);
+                let request = WriteRequest { offset: target_offset, count, options: NO_OPTIONS };
+                self.admit_transfer(thread, call, &target_file, request)
+            }
+        }
+    }
+
+    /// Finds out how much a transfer can read from `source`. A source of unknown size counts as unlimited.
+    fn data_to_transfer(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        source: OwnedFd,
+        offset: Option<u64>,
+    ) -> io::Result<SourceData> {
+        let status = fstat(&source)?;
+        let kind = FileType::from_raw_mode(status.st_mode);
+        // A file with the size 0 may still have contents, as those in `/proc` do.
+        if kind == FileType::RegularFile && status.st_size > 0 {
+            let position = offset.unwrap_or_else(|| rustix::fs::tell(&source).unwrap_or(0));
+            return Ok(SourceData::Available(status.st_size.cast_unsigned().saturating_sub(position)));
+        }
+        let is_splice_from_pipe = kind == FileType::Fifo && call.number == libc::SYS_splice;
+        if !is_splice_from_pipe {
+            return Ok(SourceData::Available(MAX_TRANSFER));
+        }
+
+        let [.., count, flags] = call.arguments;
+        let buffered = ioctl_fionread(&source)?;
+        let is_blocking =
+            flags as u32 & libc::SPLICE_F_NONBLOCK == 0 && !fcntl_getfl(&source)?.contains(OFlags::NONBLOCK);
+        let wanted = vec![(source.into(), PollFlags::IN)];
+        if is_blocking && count > 0 && !self.is_ready(thread, &wanted)? {
+            return Ok(SourceData::Pending(Waiting::Descriptors(wanted, DescriptorKind::Other)));
+        }
+        Ok(SourceData::Available(buffered))
+    }
+
+    /// Applies the disk fault to the write of a transfer. If only a part fits, the call runs with a lower count, and
+    /// gets its own arguments back when it returns.
+    fn admit_transfer(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        target: &OpenFile,
+        request: WriteRequest,
+    ) -> io::Result<Decision> {
+        let Thread { node, tid, .. } = self.threads[thread];
+        if target.syncs(request.options) {
+            self.sample_sync_delay(thread);
+        }
+        let write = match self.admit_write(node, target, request) {
+            Ok(write) => write,
+            Err(error) => return Ok(Decision::failure(error)),
+        };
+
+        let mut original = None;
+        if write.count() < request.count {
+            original = Some(call.arguments);
+            let mut shortened = call.arguments;
+            shortened[count_index(call)] = write.count();
+            call.replace(tid, call.number, shortened)?;
+            // If the kernel refuses the copy, the tracer makes it with these arguments.
+            self.threads[thread].entered.as_mut().expect("the thread is in a call").arguments = shortened;
+        }
+
+        let follow_up = self.disk_follow_up(node, target.name.is_some(), DiskWork::Write(write));
+        self.threads[thread].file_call = Some(FileCall { original, follow_up, touches: Vec::new() });
+        Ok(Decision::Pass)
+    }
+}
