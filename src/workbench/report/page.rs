@@ -232,8 +232,7 @@ pub(super) fn write(
 
     let mut template = TemplateWriter { unwritten: TEMPLATE, file };
     template.fill("/*style*/", &[STYLE])?;
-    // Inside a script element, only `<` can start markup. In JSON, `<` occurs only in strings, where it can be escaped.
-    template.fill("/*data*/", &[&data.replace('<', "\\u003c")])?;
+    template.fill_with_json("/*data*/", &data)?;
     template.fill("/*messages*/", &[&compressed.messages])?;
     template.fill("/*bodies*/", &[&compressed.bodies])?;
     template.fill("/*lists*/", &[&compressed.lists])?;
@@ -252,13 +251,30 @@ struct TemplateWriter<W> {
 impl<W: Write> TemplateWriter<W> {
     /// Writes the template up to `placeholder`, and `texts` in its place.
     fn fill(&mut self, placeholder: &str, texts: &[&str]) -> io::Result<()> {
-        let (before, after) = self.unwritten.split_once(placeholder).expect("the template has the placeholder");
-        self.unwritten = after;
-        self.file.write_all(before.as_bytes())?;
+        self.advance_past(placeholder)?;
         for text in texts {
             self.file.write_all(text.as_bytes())?;
         }
         Ok(())
+    }
+
+    /// Writes the template up to `placeholder`, and `json` in its place, escaped for a script element.
+    fn fill_with_json(&mut self, placeholder: &str, json: &str) -> io::Result<()> {
+        self.advance_past(placeholder)?;
+        // In a script element, only `<` can start markup. In JSON, `<` occurs only in strings, where it can be escaped.
+        let mut rest = json;
+        while let Some((before, after)) = rest.split_once('<') {
+            write!(self.file, "{before}\\u003c")?;
+            rest = after;
+        }
+        self.file.write_all(rest.as_bytes())
+    }
+
+    /// Writes the template up to `placeholder`, and skips the placeholder.
+    fn advance_past(&mut self, placeholder: &str) -> io::Result<()> {
+        let (before, after) = self.unwritten.split_once(placeholder).expect("the template has the placeholder");
+        self.unwritten = after;
+        self.file.write_all(before.as_bytes())
     }
 
     fn finish(mut self) -> io::Result<()> {
