@@ -41,15 +41,15 @@ pub struct ExplainedPlan {
     pub command: Option<TestCommand>,
 }
 
-/// Writes the plan and its explanation to the run's folder.
+/// Writes the plan and its explanation to the run's folder, and shares a copy of the plan for the command to read.
 pub fn explain(shrunk: &Shrunk, store: &mut RunFolder) -> ExplainedPlan {
     let config = &shrunk.minimal.config;
     let toml = config.scenario.to_toml();
     // The same seed must produce the same command, so the command cannot refer to the run's timestamped folder.
-    let command = config.command(Some(&store.share(PLAN, &toml)));
+    let shared_plan = store.share(PLAN, &toml);
     // A plan cannot refer to a node whose name contains a space or a separator.
     let can_be_run = Scenario::parse(&toml, &config.nodes).is_ok();
-    let command = if can_be_run { Some(command) } else { None };
+    let command = if can_be_run { Some(config.command(Some(&shared_plan))) } else { None };
     let explanation = Explanation { command: command.as_ref().map(TestCommand::to_string), ..explanation(shrunk) };
 
     store.write(PLAN, |file| write_plan(file, &explanation, &toml));
@@ -92,7 +92,7 @@ fn step_to_edn(step: &ScenarioStep) -> Value {
     Value::record([("at", Value::str(format_duration(step.at))), ("do", Value::str(step.text.as_str()))])
 }
 
-/// Returns the faults and the choices of a plan, in order.
+/// Returns the faults of a plan in order of their start, each paired with the step that ends it.
 fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
     let steps = scenario.steps();
     let mut faults = Vec::new();
@@ -110,7 +110,8 @@ fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
     faults
 }
 
-/// Returns the first of `steps` after which `fault` is no longer `active`. Steps that end nothing are ignored.
+/// Returns the first of `steps` after which `fault` is no longer `active`. Steps that end nothing are ignored, so
+/// that a later fault of the same family does not prolong this one.
 fn ending_step(fault: Fault, mut active: ActiveFaults, steps: &[ScenarioStep]) -> Option<&ScenarioStep> {
     for step in steps {
         if let ScenarioAction::Fault(action) = &step.action
@@ -221,10 +222,12 @@ fn listed_steps(minimal: &Reproduction, fault_count: usize) -> Vec<ExplanationSt
 /// Says which latency the failure needs, and why the plan may not be the smallest.
 fn search_remarks(shrunk: &Shrunk) -> Vec<String> {
     let mut remarks = Vec::new();
-    if let Some([passes, fails]) = shrunk.latency_threshold {
-        let round_trip = format!("a round trip of {} ms", 2 * fails);
-        remarks
-            .push(format!("This test passes with a latency of {passes} ms and fails with {fails} ms ({round_trip})."));
+    if let Some([passing_ms, failing_ms]) = shrunk.latency_threshold {
+        let round_trip_ms = 2 * failing_ms;
+        remarks.push(format!(
+            "This test passes with a latency of {passing_ms} ms and fails with {failing_ms} ms (a round trip of \
+             {round_trip_ms} ms)."
+        ));
     }
     if !shrunk.is_reduced {
         remarks.push(format!("The search kept most of the {}s.", plan_unit(&shrunk.minimal.config)));

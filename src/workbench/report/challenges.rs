@@ -241,7 +241,7 @@ impl Challenge {
             return None;
         }
 
-        // Only the published limits have all three metrics.
+        // Only the published limits have all three metrics, so our own limits give `None`.
         Some(ChallengeLimits {
             challenge: self.name,
             msgs_per_op: self.limits.msgs_per_op? as u32,
@@ -329,13 +329,14 @@ struct GradeReasons<'a> {
 }
 
 impl<'a> GradeReasons<'a> {
-    /// Grades a run, and picks its most serious shortcoming.
+    /// Grades a run, and picks the first shortcoming that applies: the run was cut short, it missed a rule of the
+    /// challenge, a limit could not be measured, or its throughput was too low.
     fn of(challenge: &Challenge, assessment: &'a Assessment) -> Self {
         // The judge sets a limit aside if the workbench was too late with its deliveries to measure it.
         let unmeasured_limit = assessment.set_aside().find(|it| it.check == Check::Limits);
         let (grade, deciding_check) = match assessment.standing() {
             RunStanding::Met => (Grade::Met, unmeasured_limit),
-            // The table shows the limits beside the metrics.
+            // A missed limit needs no explanation, because the table shows it beside the metric.
             RunStanding::Missed(outcome) if outcome.check == Check::Limits => (Grade::Missed, None),
             RunStanding::Missed(outcome) => (Grade::Missed, Some(outcome)),
             RunStanding::Invalid(outcome) => (Grade::Invalid, Some(outcome)),

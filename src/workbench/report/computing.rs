@@ -48,6 +48,7 @@ pub fn warning(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, re
 
 /// Returns whether a test has options that are refused in real time.
 fn has_virtual_options(config: &TestConfig) -> bool {
+    // The default jitter comes with virtual time, so the user has no option to leave out for it.
     let jitter = if config.jitter == config.default_jitter() { Jitter::None } else { config.jitter };
     !TestConfig { virtual_time: false, jitter, ..config.clone() }.problems().is_empty()
 }

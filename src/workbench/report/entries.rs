@@ -22,9 +22,9 @@ pub(super) fn write_whole(path: &Path, write: impl FnOnce() -> io::Result<()>) -
     if is_rewritable(path) { shutdown::postponed(write) } else { write() }
 }
 
-/// Writes an entry in place of `draft`, or at the end if the file has no such text. `entry` gets the size of the rest
-/// of the file. Afterwards, `draft` holds the new entry.
-pub(super) fn put(path: &Path, draft: &mut String, entry: impl FnOnce(u64) -> String) -> io::Result<()> {
+/// Writes an entry in place of `draft`, or at the end if `draft` is empty or not in the file. `make_entry` gets the
+/// size of the file without the draft. The new entry is stored in `draft`, so that the next call replaces it.
+pub(super) fn put(path: &Path, draft: &mut String, make_entry: impl FnOnce(u64) -> String) -> io::Result<()> {
     let mut file = OpenOptions::new().create(true).append(true).open(path)?;
     if is_rewritable(path) {
         // A file system without locks is still safe for one process at a time.
@@ -36,7 +36,7 @@ pub(super) fn put(path: &Path, draft: &mut String, entry: impl FnOnce(u64) -> St
         if let Some(draft_start) = memchr::memmem::rfind(&contents, draft.as_bytes()) {
             let later_entries = &contents[draft_start + draft.len()..];
             let size_without_draft = contents.len() - draft.len();
-            *draft = entry(size_without_draft as u64);
+            *draft = make_entry(size_without_draft as u64);
             let tail = [draft.as_bytes(), later_entries].concat();
             return write_whole(path, || {
                 // The file is in append mode, so the write continues where the file was truncated.
@@ -46,7 +46,7 @@ pub(super) fn put(path: &Path, draft: &mut String, entry: impl FnOnce(u64) -> St
         }
     }
 
-    *draft = entry(file.metadata()?.len());
+    *draft = make_entry(file.metadata()?.len());
     write_whole(path, || file.write_all(draft.as_bytes()))
 }
 

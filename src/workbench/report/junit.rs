@@ -80,7 +80,8 @@ impl Suite {
         Self { seed: Some(config.seed), seconds, ..Self::of_checks(name, assessment, broken, explained) }
     }
 
-    /// Like [`Self::of_run`], but for a history without its test.
+    /// Like [`Self::of_run`], but without a seed or a duration. Each check becomes a case, and so does the reason why
+    /// the run is `broken`. The `explained` lines appear once: in the first failed or undecided case, or as the output.
     pub fn of_checks(
         name: String,
         assessment: Option<&Assessment>,

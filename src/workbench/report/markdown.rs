@@ -72,7 +72,8 @@ pub fn write(file: Option<&Path>, section: impl FnOnce() -> String) -> Option<St
     Some(format!("cannot write {}: {error}", file.display()))
 }
 
-/// Formats the verdict on a history. `title` is Markdown, and the other arguments are those of a [`RunSummary`].
+/// Formats a heading with the verdict, then the reason why the run is `broken`, its figures, its failed checks and the
+/// `explained` lines. `title` is Markdown, and is not escaped.
 pub fn section(title: &str, assessment: Option<&Assessment>, broken: Option<&str>, explained: &[String]) -> String {
     let verdict = assessment.map_or("no verdict", |it| it.conclusion().word);
     let mark = match assessment {

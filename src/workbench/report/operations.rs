@@ -96,7 +96,8 @@ impl<'a> Operations<'a> {
         Self { names, points, end_us }
     }
 
-    /// Returns the operations to draw; see [`MAX_DRAWN`].
+    /// Returns the operations to draw. If there are more than [`MAX_DRAWN`], the later ones are thinned out to one per
+    /// name, outcome and cell of a time-latency grid.
     pub(super) fn drawn(&self) -> Vec<&Point<'a>> {
         if self.points.len() <= MAX_DRAWN {
             return self.points.iter().collect();
@@ -118,7 +119,7 @@ impl<'a> Operations<'a> {
     /// Returns the latency [`QUANTILES`] of the operations invoked in each window, or `None` for an empty window.
     pub(super) fn quantiles(&self) -> Windows<Option<[i64; QUANTILES.len()]>> {
         let window_us = self.window_us();
-        let mut latencies = vec![Vec::new(); self.windows()];
+        let mut latencies = vec![Vec::new(); self.window_count()];
         for point in &self.points {
             latencies[index(point.start_us / window_us)].push(point.took_us);
         }
@@ -128,7 +129,7 @@ impl<'a> Operations<'a> {
     /// Returns the completions per second in each window, by name and outcome.
     pub(super) fn rates(&self) -> Windows<Vec<[f64; OUTCOMES.len()]>> {
         let window_us = self.window_us();
-        let mut values = vec![vec![[0.0; OUTCOMES.len()]; self.names.len()]; self.windows()];
+        let mut values = vec![vec![[0.0; OUTCOMES.len()]; self.names.len()]; self.window_count()];
         for point in &self.points {
             let completed_us = point.start_us + point.took_us;
             let window = index(completed_us / window_us).min(values.len() - 1);
@@ -144,7 +145,7 @@ impl<'a> Operations<'a> {
         round_length_ms.unwrap_or(min_length_ms) * 1000
     }
 
-    fn windows(&self) -> usize {
+    fn window_count(&self) -> usize {
         index(self.end_us / self.window_us()) + 1
     }
 }

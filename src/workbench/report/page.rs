@@ -348,7 +348,7 @@ fn fault_bands(faults: &Faults, history_end_us: i64) -> Vec<FaultBand> {
     bands
 }
 
-/// Returns the elements of a page that hold the data of its own run.
+/// Returns the HTML elements of a written page that hold the data of its own run, without that of its minimal test.
 fn data_elements(page: &str) -> Option<&str> {
     let start = page.find(r#"<script type="application/json" id="data">"#)?;
     let end = page.find(r#"<template id="minimal-run">"#)?;

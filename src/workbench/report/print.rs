@@ -33,6 +33,7 @@ pub fn print_ending(
     closing: &str,
 ) -> io::Result<()> {
     let Some(finding) = finding else {
+        // Without a finding, nothing competes for the last rows, so the folder stays next to the page.
         let mut lines = [&context[..], timeline, next_step].concat();
         if !lines.is_empty() && !folder.is_empty() {
             lines.push(ReportLine::Blank);
@@ -55,19 +56,20 @@ pub fn print_ending(
 /// finding come first, so that its gist stays on the screen.
 fn print_finding(out: &mut dyn Write, screen: Screen, finding: &Explanation, last_lines: &str) -> io::Result<()> {
     let last_screen = screen.or_small_terminal();
-    let ending = |finding: &Explanation| wrap_lines(last_screen, &paragraph(finding, usize::MAX)) + last_lines;
-    let fits = |finding: &Explanation| last_screen.rows(ending(finding).trim_start()) <= MAX_LAST_ROWS;
-    if fits(finding) {
-        return write!(out, "{}", ending(finding));
+    let format_ending = |finding: &Explanation| wrap_lines(last_screen, &paragraph(finding, usize::MAX)) + last_lines;
+    let fits_on_screen = |finding: &Explanation| last_screen.rows(format_ending(finding).trim_start()) <= MAX_LAST_ROWS;
+    if fits_on_screen(finding) {
+        return write!(out, "{}", format_ending(finding));
     }
 
-    let SplitExplanation { details, gist } = finding.split(fits);
+    let SplitExplanation { details, gist } = finding.split(fits_on_screen);
+    // The first line is the title, which the gist has too.
     let below_title = &details.lines(MAX_LINES)[1..];
     if !below_title.is_empty() {
         writeln!(out, "\ndetails of the finding below:")?;
         print_lines(out, screen, below_title)?;
     }
-    write!(out, "{}", ending(&gist))
+    write!(out, "{}", format_ending(&gist))
 }
 
 /// Prints explanations.
@@ -79,7 +81,7 @@ fn wrap_lines(screen: Screen, lines: &[ReportLine]) -> String {
     lines.iter().map(|line| wrap_line(screen, line) + "\n").collect()
 }
 
-/// Commands are never wrapped, so that they can be copied.
+/// Wraps a line according to its kind. Commands are never wrapped, so that they can be copied.
 fn wrap_line(screen: Screen, line: &ReportLine) -> String {
     match line {
         ReportLine::Blank => String::new(),
@@ -97,6 +99,7 @@ fn wrap_step(screen: Screen, step: &str) -> String {
     if fits_on_one_line {
         return wrapped;
     }
+    // The separator consists of spaces, so the search must skip the step's indentation.
     let Some((_, source)) = step.trim_start().split_once(SOURCE_SEPARATOR) else { return wrapped };
 
     let place = step.strip_suffix(source).expect("the source ends the step").trim_end();

@@ -156,20 +156,7 @@ impl RunReport<'_> {
         }
         remarks.extend(early_end);
 
-        remarks.extend(extended.muted.iter().map(Muted::in_words));
-        remarks.extend(extended.trailing_text.iter().map(TrailingText::describe));
-        for failed in assessment.not_passed() {
-            let is_listed_above = matches!(failed.check, Check::Muted | Check::Unread);
-            if !is_listed_above {
-                remarks.push(format!(
-                    "{} check ({}): {}",
-                    failed.check.name(),
-                    failed.verdict().word(),
-                    failed.reason()
-                ));
-            }
-        }
-
+        remarks.extend(describe_failed_checks(assessment));
         remarks.extend(advisory_findings(assessment));
         remarks.extend(self.errors());
         remarks.extend(visible_remarks(&extended.remarks));
@@ -194,6 +181,7 @@ impl RunReport<'_> {
         let footer = self.footer(store, screen);
         let next_step: Vec<_> = self.next_step.iter().flat_map(NextStep::lines).collect();
         let Some(assessment) = judgement.assessment() else {
+            // A node crashed. The judgement then has results only for an anomaly that is independent of the crash.
             let closing = if judgement.results().is_some() {
                 "There is no verdict, but the history has an anomaly that the crash cannot have caused."
             } else {
@@ -216,6 +204,21 @@ impl RunReport<'_> {
     }
 }
 
+/// Returns a line for each muted node, for each trailing text, and for each other check that did not pass.
+fn describe_failed_checks(assessment: &Assessment) -> Vec<String> {
+    let extended = assessment.results.extended.as_ref().expect("a run has extended results");
+    let mut lines: Vec<_> = extended.muted.iter().map(Muted::in_words).collect();
+    lines.extend(extended.trailing_text.iter().map(TrailingText::describe));
+
+    for failed in assessment.not_passed() {
+        let is_listed_above = matches!(failed.check, Check::Muted | Check::Unread);
+        if !is_listed_above {
+            lines.push(format!("{} check ({}): {}", failed.check.name(), failed.verdict().word(), failed.reason()));
+        }
+    }
+    lines
+}
+
 /// Returns whether a test with faults ran in real time, although this machine can run it in virtual time.
 fn would_virtual_time_help(config: &TestConfig) -> bool {
     if config.virtual_time || !config.has_faults() {
@@ -227,7 +230,7 @@ fn would_virtual_time_help(config: &TestConfig) -> bool {
 /// Returns the first part of a test's report, which has the figures and the verdict, and needs no diagnosis.
 pub fn header(test: &FinishedTest<'_>, judgement: &Judgement, options: &ReportOptions, screen: Screen) -> String {
     let FinishedTest { config, outcome, .. } = test;
-    let facts = SummaryContext {
+    let context = SummaryContext {
         cut_short: cut_short(outcome),
         early_end: early_end(outcome),
         // The report of a test that is not valid already has a command with the seed.
@@ -238,19 +241,19 @@ pub fn header(test: &FinishedTest<'_>, judgement: &Judgement, options: &ReportOp
         notes: if judgement.assessment().is_some() { Vec::new() } else { remarks_without_verdict(outcome).collect() },
         ..SummaryContext::default()
     };
-    summarize(config, outcome, judgement, &facts, screen).header
+    summarize(config, outcome, judgement, &context, screen).header
 }
 
 fn summarize(
     config: &TestConfig,
     outcome: &Outcome,
     judgement: &Judgement,
-    facts: &SummaryContext,
+    context: &SummaryContext,
     screen: Screen,
 ) -> Summary {
     match judgement.assessment() {
-        Some(assessment) => summary(assessment, facts, screen),
-        None => crash_summary(&crashed_nodes(config, outcome), facts, screen),
+        Some(assessment) => summary(assessment, context, screen),
+        None => crash_summary(&crashed_nodes(config, outcome), context, screen),
     }
 }
 

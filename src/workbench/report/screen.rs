@@ -74,7 +74,8 @@ impl Screen {
             Self::Redirected => MAX_WIDTH,
             Self::Terminal { width, .. } => width.min(MAX_WIDTH),
         };
-        let (margin, text) = line.split_at(line.len() - line.trim_start().len());
+        let margin_len = line.len() - line.trim_start().len();
+        let (margin, text) = line.split_at(margin_len);
         let mut words = unbreakable_words(text).into_iter();
         let first_word = words.next().unwrap_or_default();
 
@@ -82,15 +83,15 @@ impl Screen {
         let mut column = margin.len() + visible_width(first_word);
         for word in words {
             let length = visible_width(word);
-            let fits = column + 1 + length <= width;
+            let overflows = column + " ".len() + length > width;
             let break_gains_room = column > indent;
-            if fits || !break_gains_room {
-                wrapped.push(' ');
-                column += 1;
-            } else {
+            if overflows && break_gains_room {
                 wrapped.push('\n');
                 wrapped.extend(std::iter::repeat_n(' ', indent));
                 column = indent;
+            } else {
+                wrapped.push(' ');
+                column += 1;
             }
             wrapped.push_str(word);
             column += length;

@@ -111,7 +111,7 @@ impl RunFolder {
         };
         let logs = store.node_logs();
         store.attempt(|_| fs::create_dir(&logs).map_err(error_for("create", &logs)));
-        store.update_link("current");
+        store.update_link("current", &store.path_from_root());
         store
     }
 
@@ -144,7 +144,7 @@ impl RunFolder {
         }
     }
 
-    /// Records a write error, unless an earlier attempt at the same file had it too.
+    /// Records a write error, unless it is a repetition or the whole folder is already reported as missing.
     pub fn record_error(&mut self, why: String) {
         match &mut self.write_errors {
             WriteErrors::Files(errors) if !errors.contains(&why) => errors.push(why),
@@ -184,11 +184,12 @@ impl RunFolder {
         self.path("node-logs")
     }
 
-    /// Writes `history.edn` and `history.txt`, compressed if they would be very long, and points both `latest` links at
-    /// this run. Returns a note for the summary if they are compressed.
+    /// Writes `history.edn` and `history.txt`, compressed if they would be very long, and then
+    /// marks the run as finished, unless it is nested in another. Returns a note for the summary if the
+    /// files are compressed.
     pub fn write_history(&mut self, history: &History) -> Option<String> {
-        let listed = history.listed();
-        let is_long = listed > MAX_UNCOMPRESSED_ELEMENTS;
+        let element_count = history.listed();
+        let is_long = element_count > MAX_UNCOMPRESSED_ELEMENTS;
         for (name, format) in [("history.edn", Format::Edn), ("history.txt", Format::Txt)] {
             if is_long {
                 self.write(&format!("{name}{COMPRESSED}"), |file| history::write_compressed(history, format, file));
@@ -204,7 +205,7 @@ impl RunFolder {
             return None;
         }
         Some(format!(
-            "the history is compressed because its reads contain {listed} elements. Use zstdcat to view \
+            "the history is compressed because its reads contain {element_count} elements. Use zstdcat to view \
              history.edn{COMPRESSED} and history.txt{COMPRESSED}; `gloomers check` reads history.edn{COMPRESSED} \
              directly"
         ))
@@ -212,8 +213,8 @@ impl RunFolder {
 
     /// Points both `latest` links at this run, and tells the shutdown handler whether the history was saved.
     fn mark_as_finished(&mut self) {
-        self.update_link("latest");
-        self.update_link(&format!("{}/latest", self.workload));
+        self.update_link("latest", &self.path_from_root());
+        self.update_link(&format!("{}/latest", self.workload), &self.run_name());
         let state = if self.write_errors().is_empty() {
             HistoryState::Saved(self.folder.clone())
         } else {
@@ -277,8 +278,10 @@ impl RunFolder {
         histories.chain(others).chain(logs).filter(|name| self.path(name).is_file()).collect()
     }
 
-    /// Writes the HTML report and adds the run to the index of all runs.
+    /// Writes the HTML report once the journal is written, and adds a run that is not nested to the index of all runs.
+    /// The compressed parts are cached for the next version of the report.
     pub fn write_html_report(&mut self, run: &Run<'_>) {
+        // Compress first, while the journal's thread is still working.
         let compressed = match self.compressed.take() {
             Some(cached) => Ok(cached),
             None => page::CompressedParts::of(run),
@@ -289,10 +292,10 @@ impl RunFolder {
         }
 
         let files = self.files(&run.config.hosts());
-        let minimal = fs::read_to_string(self.path(MINIMAL_TEST).join("report.html")).ok();
+        let minimal_page = fs::read_to_string(self.path(MINIMAL_TEST).join("report.html")).ok();
         match compressed {
             Ok(compressed) => {
-                self.write("report.html", |file| page::write(run, &compressed, &files, minimal.as_deref(), file));
+                self.write("report.html", |file| page::write(run, &compressed, &files, minimal_page.as_deref(), file));
                 self.compressed = Some(compressed);
             }
             Err(error) => self.record_error(error_for("write", &self.path("report.html"))(error).to_string()),
@@ -310,8 +313,18 @@ impl RunFolder {
         });
     }
 
-    /// Atomically points a symbolic link at this run.
-    fn update_link(&mut self, name: &str) {
+    /// Returns the path of the run's folder relative to the store's root.
+    fn path_from_root(&self) -> PathBuf {
+        Path::new(&self.workload).join(self.run_name())
+    }
+
+    /// Returns the name of the run's folder.
+    fn run_name(&self) -> PathBuf {
+        self.folder.file_name().unwrap_or_default().into()
+    }
+
+    /// Atomically points the store's symbolic link `name` at `target`, which is relative to the link's folder.
+    fn update_link(&mut self, name: &str, target: &Path) {
         self.attempt(|store| {
             let link = store.root.join(name);
             // `--store` may name a folder that has files of the user's.
@@ -319,14 +332,8 @@ impl RunFolder {
                 return Err(error_for("replace", &link)(io::Error::other("it is a file, not a link of gloomers")));
             }
 
-            // The target is relative to the folder that holds the link.
-            let run_name = store.folder.file_name().unwrap_or_default();
-            let is_in_workload_folder = name.contains('/');
-            let target =
-                if is_in_workload_folder { run_name.into() } else { Path::new(&store.workload).join(run_name) };
-
             let temporary = store.folder.join(".link");
-            symlink(&target, &temporary).map_err(error_for("create", &temporary))?;
+            symlink(target, &temporary).map_err(error_for("create", &temporary))?;
             fs::rename(&temporary, &link).map_err(error_for("replace", &link))
         });
     }
@@ -381,6 +388,7 @@ fn create_unique_folder(runs: &Path, start: &DateTime) -> Result<PathBuf, RunFol
     }
 }
 
+/// Returns a function that adds the action and the path to an I/O error.
 fn error_for(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RunFolderError + use<> {
     let path = path.to_owned();
     move |source| RunFolderError { action, path, source }

@@ -50,7 +50,7 @@ impl ClassTable {
 
     /// Formats the header.
     pub fn header(&self) -> String {
-        let titles = format!("{}{}{}", self.name(TITLE), self.title_cells(), self.last("met"));
+        let titles = format!("{}{}{}", self.name(TITLE), self.title_cells(), self.last_cell("met"));
         match self.cells {
             Cells::Words => titles,
             Cells::Markdown => {
@@ -77,7 +77,7 @@ impl ClassTable {
             upper += &self.padded(challenge, name);
             lower += &self.padded(variant, name);
         }
-        upper += &self.last("met");
+        upper += &self.last_cell("met");
         format!("{legend}\n\n{upper}{}\n", lower.trim_end())
     }
 
@@ -97,10 +97,10 @@ impl ClassTable {
 
     /// Formats the last cell of a row, which counts the challenges that were met.
     pub fn end(&self, met: usize) -> String {
-        self.last(&format!("{met} of {}", self.challenges.len()))
+        self.last_cell(&format!("{met} of {}", self.challenges.len()))
     }
 
-    fn last(&self, text: &str) -> String {
+    fn last_cell(&self, text: &str) -> String {
         match self.cells {
             Cells::Words | Cells::Marks => format!("  {text}\n"),
             Cells::Markdown => format!("| {text} |\n"),

@@ -124,6 +124,7 @@ struct EncodedFlight {
 impl EncodedFlight {
     const STILL_IN_FLIGHT: Self = Self { took_us: 0, fate: 0 };
 
+    /// Encodes the original of a message if `copy` is 0, and its duplicate if `copy` is 1.
     fn of_copy(record: &MessageRecord, copy: usize, journal: &Journal) -> Self {
         let Some(&(ended, fate)) = record.fates.get(copy) else { return Self::STILL_IN_FLIGHT };
         Self { took_us: journal.us(ended) - journal.us(record.sent), fate: 1 + fate_index(fate) }
@@ -145,6 +146,7 @@ impl Bodies {
 
             let Some(array) = record.array.as_deref() else { continue };
             let list = array.list();
+            // An encoder returns `None` at its limit. If both do, the page gets only the length of the list.
             let (delta, is_sorted) = match original_encoder.encode(&record.src, list) {
                 Some(delta) => (Some(delta), false),
                 None => (sorted_encoder.encode(&record.src, &sorted_copy(list)), true),
