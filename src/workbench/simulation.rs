@@ -307,6 +307,7 @@ impl Simulation {
     /// Sets the faults that the nemesis injects, and the mean time between its actions.
     #[must_use]
     pub fn faults(mut self, faults: &[Fault], interval: Duration) -> Self {
+        // Keep the faults that `host_faults` has set.
         self.config.nemesis.retain(|fault| !nemesis::Fault::STANDARD.contains(fault));
         self.config.nemesis.extend(faults.iter().map(|fault| fault.of_nemesis()));
         self.config.nemesis_interval = interval;
@@ -317,6 +318,7 @@ impl Simulation {
     /// between all of its actions. Disk faults need a program, or nodes from [`Simulation::of_durable`].
     #[must_use]
     pub fn host_faults(mut self, faults: &[HostFault], interval: Duration) -> Self {
+        // Keep the faults that `faults` has set.
         self.config.nemesis.retain(|fault| nemesis::Fault::STANDARD.contains(fault));
         self.config.nemesis.extend(faults.iter().map(|fault| fault.of_nemesis()));
         self.config.nemesis_interval = interval;
@@ -441,7 +443,7 @@ impl Simulation {
             return Err(TestError::InvalidConfig(why.to_owned()));
         }
         let host = HostResources { log_stderr: requested_level().is_some(), ..HostResources::default() };
-        self.report(config, self.repeat, |config| execute(config, &host, &mut Unwatched))
+        self.run_and_report(config, self.repeat, |config| execute(config, &host, &mut Unwatched))
     }
 
     /// Creates the cluster that [`Simulation::run`] would use, so that the caller can wrap it and pass it to
@@ -467,11 +469,12 @@ impl Simulation {
             let why = "check_determinism: a second run needs a new cluster; use Simulation::run";
             return Err(TestError::InvalidConfig(why.to_owned()));
         }
-        self.report(self.config(workload)?, Repeat::Never, |config| run(config, cluster, watch))
+        self.run_and_report(self.config(workload)?, Repeat::Never, |config| run(config, cluster, watch))
     }
 
-    /// Runs `test` and collects its warnings. If the nodes end the test without a report, prints a summary instead.
-    fn report(
+    /// Runs `test` and judges it. If the nodes panic or abort the test, there is no report to hold the warnings and the
+    /// seed, so they are printed before the panic or the error is passed on.
+    fn run_and_report(
         &self,
         config: TestConfig,
         repeat: Repeat,
@@ -486,11 +489,12 @@ impl Simulation {
 
         let error = match result {
             Ok(mut outcome) => {
+                // Even an aborted run may have left warnings on stderr.
                 warnings.add_stderr(&outcome.journal);
-                match outcome.aborted_by.take() {
-                    Some(error) => error,
-                    None => return Ok(Report::judge(replay, config, outcome, warnings, repeat)),
-                }
+                let Some(error) = outcome.aborted_by.take() else {
+                    return Ok(Report::judge(replay, config, outcome, warnings, repeat));
+                };
+                error
             }
             Err(error) => error,
         };
@@ -536,14 +540,14 @@ fn print_summary(config: &TestConfig, finding: &str, warnings: &Warnings, replay
 /// Describes a problem with the configuration in terms of the builder method that caused it.
 fn describe(problem: ConfigProblem) -> String {
     match problem {
-        ConfigProblem::Value(option, must) => {
+        ConfigProblem::Value(option, requirement) => {
             let call = match option {
                 "node-count" => "nodes",
                 "nemesis-interval" => "faults",
                 "key-count" | "max-writes-per-key" => "keys",
                 option => option,
             };
-            format!("{}: it must {must}", call.replace('-', "_"))
+            format!("{}: it must {requirement}", call.replace('-', "_"))
         }
         ConfigProblem::Models(sentence) => format!("consistency_models: {sentence}"),
         ConfigProblem::NoLatency => "latency_shape: random latencies need a mean above 0".to_owned(),

@@ -272,19 +272,20 @@ impl Swarm {
         let coverage = Mutex::new(Coverage::default());
         let sources = self.stored_cases().chain(self.seeds.iter().map(CaseSource::Seed));
         let is_testing_over = || should_stop(SwarmPhase::Tests) || is_canceled();
-        // The `Some` keeps the tests that have overtaken a canceled one, which `parallel_map` would otherwise drop.
+        // `parallel_map` drops all results after the first `None`. The extra `Some` prevents that, so that a canceled
+        // test does not discard later tests that have finished.
         let results = parallel_map(self.jobs, sources, &is_testing_over, |source| {
             Some(self.run_test(source, &coverage, on_event, is_canceled))
         });
         let mut cases: Vec<_> = results.into_iter().flatten().collect();
         cases.sort_by_key(|case| case.outcome.seed);
-        // A swarm that is canceled only while it shrinks has still run its tests.
+        // Read this before shrinking, because canceling the shrinking does not make the tests incomplete.
         let is_complete = !is_canceled();
 
         let is_shrinking_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
-        let entries = self.add_examples(&mut cases, on_event, &is_shrinking_over, is_canceled);
+        let corpus_entries = self.add_examples(&mut cases, on_event, &is_shrinking_over, is_canceled);
 
-        let mut report = SwarmReport { entries, ..SwarmReport::of(self, &cases, is_complete) };
+        let mut report = SwarmReport { entries: corpus_entries, ..SwarmReport::of(self, &cases, is_complete) };
         if self.overrides.test.assertions {
             report.assertions = Some(coverage.into_inner().expect("merging does not panic"));
         }
@@ -311,6 +312,7 @@ impl Swarm {
         if let Some(assertions) = outcome.assertions.take() {
             coverage.lock().expect("merging does not panic").merge(Coverage::of(assertions));
         }
+        // Only a corpus entry needs the plan, so free its memory otherwise.
         if !self.keeps_plans {
             outcome.plan = None;
         }

@@ -141,6 +141,7 @@ impl FirstRun {
 struct Heartbeat(SyncSender<()>);
 
 impl Watch for Heartbeat {
+    /// Also sends the heartbeat, because the runner polls this method at each step.
     fn is_interrupted(&self) -> bool {
         self.0.try_send(()) == Err(TrySendError::Disconnected(()))
     }

@@ -57,20 +57,24 @@ impl<'a> ShortReport<'a> {
         self.lines.push(truncate_chars(&text.to_string(), MAX_QUOTE));
     }
 
-    /// Adds the crash and the checks that did not pass, the likely cause first.
+    /// Adds the crash and the checks that did not pass, the likely cause first. Only the finding that opens the report
+    /// gets the verdict's word and the checker's explanation.
     pub(super) fn findings(&mut self, crash: Option<&Failure>, assessment: &Assessment) {
         let mut checks = assessment.not_passed_if_strict();
         if let Some(crash) = crash {
             self.line(crash);
-            // Any other finding may be a consequence of the crash.
+            // Every finding except a violated fact may be a consequence of the crash.
             checks.retain(|it| it.check == Check::Facts);
         }
 
         for outcome in checks.iter().take(MAX_CHECKS) {
-            let is_first = self.lines.is_empty();
-            let label = if is_first { opening_word(outcome) } else { "also" };
-            self.line(format_args!("{label}: {}", outcome.reason()));
-            if is_first && outcome.check.row().subject == Subject::History {
+            let opens_report = self.lines.is_empty();
+            if !opens_report {
+                self.line(format_args!("also: {}", outcome.reason()));
+                continue;
+            }
+            self.line(format_args!("{}: {}", opening_word(outcome), outcome.reason()));
+            if outcome.check.row().subject == Subject::History {
                 self.explanation(outcome, &assessment.results.workload.paragraphs());
             }
         }

@@ -83,8 +83,13 @@ pub struct CaseOutcome {
 }
 
 impl CaseOutcome {
-    /// Collects the figures of a run. The caller adds the failure, or the reason why the run is undecided.
-    fn measure(config: &TestConfig, outcome: &Outcome, judgement: &Judgement) -> Self {
+    /// Collects the figures of a run. The caller adds the failure, if there is one.
+    fn measure(
+        config: &TestConfig,
+        outcome: &Outcome,
+        judgement: &Judgement,
+        undecided_case: Option<UndecidedCase>,
+    ) -> Self {
         let valid_results = if judgement.verdict() == Verdict::True { judgement.results() } else { None };
         Self {
             seed: config.seed,
@@ -92,7 +97,7 @@ impl CaseOutcome {
             plan: None,
             needs: Vec::new(),
             shrink_starts: Vec::new(),
-            undecided_case: None,
+            undecided_case,
             exposure: Exposure::of(config, outcome, judgement),
             leaders: LeaderCounts::of(config, outcome),
             is_inexact: is_inexact(config, outcome),
@@ -105,7 +110,7 @@ impl CaseOutcome {
     }
 
     /// Records the kinds of failure of a run, with everything that is needed to shrink them and to keep them in a
-    /// corpus. [`Self::undecided_case`] must already be set.
+    /// corpus.
     fn record_failure(
         &mut self,
         config: &TestConfig,
@@ -119,6 +124,7 @@ impl CaseOutcome {
         let findings = failed.findings();
         self.failure = Some(FailedCase { is_unchecked: self.undecided_case.is_some(), ..failed });
 
+        // A failure that needs the test's full length is replayed by the test itself.
         let needs_whole_run = findings.iter().any(|it| it.kind.needs(Premise::WholeRun));
         self.plan = Some(Box::new(if needs_whole_run { config.clone() } else { recorded_plan }));
         self.needs = findings.iter().map(|it| Need::of(config, &outcome, &it.kind)).collect();
@@ -150,14 +156,14 @@ pub(super) struct ShrunkKind {
 
 thread_local! {
     /// The command line of the test that this thread is running.
-    static COMMAND: RefCell<String> = const { RefCell::new(String::new()) };
+    static COMMAND_ON_PANIC: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 /// Installs a panic hook that prints the command for the current test before the usual panic message.
 pub(crate) fn print_command_on_panic() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        COMMAND.with_borrow(|command| {
+        COMMAND_ON_PANIC.with_borrow(|command| {
             let message = format!("A node panicked. To reproduce the panic, run:\n    {}\n", one_line(command));
             terminal::Stderr::default().write_all(message.as_bytes()).ok();
         });
@@ -168,6 +174,7 @@ pub(crate) fn print_command_on_panic() {
 /// Runs a test and checks it, within `check_timeout` if there is one. Returns `None` if the test was canceled.
 ///
 /// A test with several runs goes on after a `known` failure, which must not hide the bug that the test guards against.
+/// The outcome is that of the deciding run, or, if the test passes, that of its first run with a known failure.
 #[must_use]
 pub fn run_case(
     test: &RegressionTest,
@@ -223,14 +230,14 @@ fn run_once(
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<(RunVerdict, CaseOutcome)> {
-    COMMAND.replace(replay.command(config));
+    COMMAND_ON_PANIC.set(replay.command(config));
     let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
     let is_new = |kind: &FailureKind, failure: &Failure| !known.contains(kind, &failure.aliases);
     let run = run_and_judge_within(config, None, budget, &is_new, is_canceled).ok()?;
 
     let verdict = RunVerdict::of(config, &run.outcome, &run.judgement, needs, known);
-    let mut case = CaseOutcome::measure(config, &run.outcome, &run.judgement);
-    case.undecided_case = UndecidedCase::of(config, replay, &verdict);
+    let undecided_case = UndecidedCase::of(config, replay, &verdict);
+    let mut case = CaseOutcome::measure(config, &run.outcome, &run.judgement, undecided_case);
 
     // The verdict ignores the known kinds, but the report lists them too.
     let unfiltered_verdict = RunVerdict::of(config, &run.outcome, &run.judgement, needs, &KnownKinds::default());
@@ -240,43 +247,63 @@ fn run_once(
     Some((verdict, case))
 }
 
-/// Shrinks the first of the `tests` that have a `kind` of failure, and further ones while that is cheap and the plan is
-/// long. Keeps at least `min_nodes` nodes. Returns the smallest plan, or `None` if no test fails again. If canceled,
-/// returns the smallest plan found so far.
+/// Finds the smallest plan for a `kind` of failure, starting from `tests` that have it, and makes its regression test.
+/// Keeps at least `min_nodes` nodes. Returns `None` if no test fails again. If canceled, uses the best plan so far.
 pub(super) fn shrink_kind(
     tests: impl IntoIterator<Item = (TestConfig, Replay)>,
     kind: &FailureKind,
     min_nodes: usize,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<ShrunkKind> {
-    let tests: Vec<_> = tests.into_iter().take(MAX_SEARCHES).collect();
+    let candidates: Vec<_> = tests.into_iter().take(MAX_SEARCHES).collect();
+    let plans = shrink_until_short(&candidates, kind, min_nodes, is_canceled);
+    let shortest = plans.into_iter().min_by_key(|plan| plan_length(&plan.shrunk))?;
+
+    let CandidatePlan { candidate_index, original_work, shrunk } = shortest;
+    let (config, replay) = &candidates[candidate_index];
+    // Making the regression test runs the nodes again, so the panic hook must name the chosen test.
+    COMMAND_ON_PANIC.set(replay.command(config));
+    let regression = regression::make((config, original_work), &shrunk, Some(kind), MAX_RUNS, is_canceled);
+    Some(ShrunkKind { candidate_index, shrunk, regression })
+}
+
+/// The result of shrinking one of several tests.
+struct CandidatePlan {
+    candidate_index: usize,
+    /// The work of one run of the test before it was shrunk.
+    original_work: u64,
+    shrunk: Shrunk,
+}
+
+/// Shrinks one candidate after another, because a search can end in a local minimum. Stops once a plan is short, the
+/// budget of work is used up, or the search is canceled. Returns the plans of the candidates that failed again.
+fn shrink_until_short(
+    candidates: &[(TestConfig, Replay)],
+    kind: &FailureKind,
+    min_nodes: usize,
+    is_canceled: &IsCanceled<'_>,
+) -> Vec<CandidatePlan> {
     let total_work = AtomicU64::new(0);
-    let mut results = Vec::new();
-    for (index, (config, replay)) in tests.iter().enumerate() {
-        COMMAND.replace(replay.command(config));
-        // The swarm keeps no journals, so the test runs again.
+    let mut plans = Vec::new();
+    for (candidate_index, (config, replay)) in candidates.iter().enumerate() {
+        // The swarm keeps no journals, so the test runs again. That fails only if it is canceled.
+        COMMAND_ON_PANIC.set(replay.command(config));
         let Ok(run) = run_and_judge(config, None, &|found, _| found == kind, is_canceled) else { break };
-        total_work.fetch_add(run.outcome.work, Ordering::Relaxed);
+        let original_work = run.outcome.work;
+        total_work.fetch_add(original_work, Ordering::Relaxed);
 
         let test = FinishedTest::new(config, run.outcome);
         if let Some(shrunk) = shrink_test(&test, &run.judgement, kind, min_nodes, &total_work, is_canceled) {
-            let is_short = plan_length(&shrunk) <= FEW_OPERATIONS;
-            results.push((index, test.outcome.work, shrunk));
-            if is_short {
-                break;
-            }
+            plans.push(CandidatePlan { candidate_index, original_work, shrunk });
         }
-        if total_work.load(Ordering::Relaxed) >= MAX_WORK_OF_SEARCHES || is_canceled() {
+
+        let has_short_plan = plans.iter().any(|plan| plan_length(&plan.shrunk) <= FEW_OPERATIONS);
+        let is_over_budget = total_work.load(Ordering::Relaxed) >= MAX_WORK_OF_SEARCHES;
+        if has_short_plan || is_over_budget || is_canceled() {
             break;
         }
     }
-
-    let (candidate_index, test_work, shrunk) = results.into_iter().min_by_key(|(.., shrunk)| plan_length(shrunk))?;
-    let (config, replay) = &tests[candidate_index];
-    // Making the regression test runs the nodes again, so the panic hook must name the chosen test.
-    COMMAND.replace(replay.command(config));
-    let regression = regression::make((config, test_work), &shrunk, Some(kind), MAX_RUNS, is_canceled);
-    Some(ShrunkKind { candidate_index, shrunk, regression })
+    plans
 }
 
 /// Returns the number of operations in the minimal plan.
@@ -294,7 +321,7 @@ fn shrink_test(
     total_work: &AtomicU64,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<Shrunk> {
-    let command = COMMAND.with_borrow(String::clone);
+    let command = COMMAND_ON_PANIC.with_borrow(String::clone);
     let settings = Settings {
         // Use one thread, because the swarm already shrinks several failures in parallel.
         limits: Limits { runs: MAX_RUNS_OF_SEARCH, ..Limits::for_cause(MAX_RUNS, 1, test.outcome.work) },
@@ -304,7 +331,7 @@ fn shrink_test(
         narrows_partitions: false,
         is_canceled,
         // The test's command also reproduces a panic in a variant, because `gloomers test` tries the same variants.
-        before_run: &|_| COMMAND.set(command.clone()),
+        before_run: &|_| COMMAND_ON_PANIC.set(command.clone()),
         after_run: &|cost| {
             total_work.fetch_add(cost.work, Ordering::Relaxed);
         },
@@ -312,7 +339,8 @@ fn shrink_test(
     shrink(test, judgement, settings).filter(|shrunk| shrunk.minimal.failure.is_some())
 }
 
-/// Like [`shrink_kind`], for tests in real time. It tries a further test only if no guess has reproduced the failure.
+/// Like [`shrink_kind`], for tests in real time. Searches are slow there, so the first plan that is found wins.
+/// `starts` has one item per candidate, which is `None` if that test cannot be shrunk.
 pub(super) fn shrink_in_real_time(
     starts: impl Iterator<Item = Option<ShrinkStart>>,
     kind: &FailureKind,
@@ -383,11 +411,11 @@ pub(super) fn corpus_entry(outcome: &CaseOutcome, kind_index: usize, result: Opt
 
     let failed = outcome.failure.as_ref().expect("the test has failed");
     let whole_plan = outcome.plan.as_deref().expect("a failed test has its plan");
-    // With several processors, a shrunk plan may have addresses, which no other build could pass.
+    // With several processors, a shrunk plan may name instruction addresses, which are valid only in this build.
     let minimal = result.map(|it| &it.shrunk.minimal).filter(|minimal| minimal.config.processors == 1);
     let plan = minimal.map_or(whole_plan, |minimal| &minimal.config);
 
-    // With several kinds, the first failure of the minimal test may be of another one.
+    // Prefer the minimal test's description, unless the run has several kinds and it may describe the wrong one.
     let finding = match minimal.and_then(|minimal| minimal.failure.as_ref()) {
         Some(failure) if failed.kinds.len() == 1 => failure.to_string(),
         Some(_) | None => failed.findings().swap_remove(kind_index).failure,

@@ -30,38 +30,44 @@ impl<'a> KindCandidates<'a> {
 
 impl Swarm {
     /// Adds a story and a shrunk test to one failure of each new kind. Returns the
-    /// [entries](super::SwarmReport::entries) for the corpus. `is_over` ends only the shrinking.
+    /// [entries](super::SwarmReport::entries) for the corpus. `stops_shrinking` ends the searches for plans, and
+    /// `is_canceled` ends the runs for the stories.
     pub(super) fn add_examples(
         &self,
         cases: &mut [FinishedCase],
         on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
-        is_over: &IsCanceled<'_>,
+        stops_shrinking: &IsCanceled<'_>,
         is_canceled: &IsCanceled<'_>,
     ) -> Vec<(u64, RegressionTest)> {
         let mut failed_cases: Vec<_> = cases.iter_mut().filter(|case| case.outcome.failure.is_some()).collect();
-        // The groups borrow copies, in the same order, so that the cases themselves can be changed.
+        // The groups borrow clones, so that the cases stay mutable. A `failure_index` is valid in both lists.
         let failures: Vec<_> = failed_cases.iter().filter_map(|case| case.outcome.failure.clone()).collect();
         let groups = groups::by_kind(&failures, &self.known);
         let new_kinds: Vec<_> = groups::detailed(&groups)
             .filter(|group| group.standing == Standing::New)
             .map(|group| KindCandidates::select(group, &failed_cases))
             .collect();
-        let results = self.shrink_kinds(&new_kinds, &failed_cases, on_event, is_over);
+        let results = self.shrink_kinds(&new_kinds, &failed_cases, on_event, stops_shrinking);
 
-        let corpus: Vec<_> = self.corpus_cases().collect();
         let mut entries = Vec::new();
         for (KindCandidates { group, members }, result) in new_kinds.into_iter().zip(results) {
-            let is_in_corpus = group.members.iter().any(|it| corpus.contains(&failed_cases[it.failure_index].source));
+            let needs_entry = self.keeps_plans && !self.is_found_by_corpus(group, &failed_cases);
             // If no candidate was shrunk, the first and best one is the example.
             let example = members[result.as_ref().map_or(0, |it| it.candidate_index)];
             let case = &mut *failed_cases[example.failure_index];
 
             self.add_story_and_plan(case, &group.kind, example.kind_index, result.as_ref(), is_canceled);
-            if self.keeps_plans && !is_in_corpus {
+            if needs_entry {
                 entries.push((case.outcome.seed, corpus_entry(&case.outcome, example.kind_index, result.as_ref())));
             }
         }
         entries
+    }
+
+    /// Returns whether a test of the corpus has already failed with the group's kind.
+    fn is_found_by_corpus(&self, group: &KindGroup<'_>, failed_cases: &[&mut FinishedCase]) -> bool {
+        let corpus: Vec<_> = self.corpus_cases().collect();
+        group.members.iter().any(|member| corpus.contains(&failed_cases[member.failure_index].source))
     }
 
     /// Shrinks the kinds in parallel. Returns one result for each kind, which is `None` if it was not shrunk.
@@ -70,16 +76,17 @@ impl Swarm {
         kinds: &[KindCandidates<'_>],
         failed_cases: &[&mut FinishedCase],
         on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
-        is_over: &IsCanceled<'_>,
+        stops_shrinking: &IsCanceled<'_>,
     ) -> Vec<Option<ShrunkKind>> {
         let mut results = Vec::new();
         if self.shrinks {
-            // The `Some` keeps the results after a failed search, which `parallel_map` would otherwise drop.
-            results = parallel_map(self.jobs, kinds.iter(), is_over, |candidates| {
+            // `parallel_map` drops all results after the first `None`, so a failed search must be wrapped in `Some`.
+            results = parallel_map(self.jobs, kinds.iter(), stops_shrinking, |candidates| {
                 on_event(SwarmEvent::Shrinking);
-                Some(self.shrink_candidates(candidates, failed_cases, is_over))
+                Some(self.shrink_candidates(candidates, failed_cases, stops_shrinking))
             });
         }
+        // Fill in the kinds whose search never started.
         results.resize_with(kinds.len(), || None);
         results
     }
@@ -89,19 +96,19 @@ impl Swarm {
         &self,
         KindCandidates { group, members }: &KindCandidates<'_>,
         failed_cases: &[&mut FinishedCase],
-        is_over: &IsCanceled<'_>,
+        stops_shrinking: &IsCanceled<'_>,
     ) -> Option<ShrunkKind> {
         if self.is_real {
             let starts = members.iter().map(|member| {
                 let outcome = &failed_cases[member.failure_index].outcome;
                 outcome.shrink_starts.get(member.kind_index).cloned().flatten()
             });
-            return shrink_in_real_time(starts, &group.kind, is_over);
+            return shrink_in_real_time(starts, &group.kind, stops_shrinking);
         }
 
         let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
         let tests = members.iter().map(|member| self.deciding_run(failed_cases[member.failure_index]));
-        shrink_kind(tests, &group.kind, min_nodes, is_over)
+        shrink_kind(tests, &group.kind, min_nodes, stops_shrinking)
     }
 
     /// Stores the story and the minimal plan of a `kind` in a failed case, which has that kind at `kind_index`.

@@ -86,8 +86,8 @@ impl Exposure {
     /// Returns the exposure of one test. The swarm adds the named faults and the takeovers to the sum of its tests.
     pub(super) fn of(config: &TestConfig, outcome: &Outcome, judgement: &Judgement) -> Self {
         let ran_to_end = outcome.aborted_by.is_none() && outcome.extended.settled_at.is_none();
-        let has_faults = !config.nemesis.is_empty() && judgement.assessment().is_some() && ran_to_end;
-        let is_exposed = has_faults && had_fault_while_serving(outcome, config);
+        let is_complete_fault_test = !config.nemesis.is_empty() && judgement.assessment().is_some() && ran_to_end;
+        let is_exposed = is_complete_fault_test && had_fault_while_serving(outcome, config);
 
         let mut majority_stalls = BTreeSet::new();
         if let Some(extended) = judgement.results().and_then(|results| results.extended.as_ref())
@@ -97,7 +97,7 @@ impl Exposure {
         }
 
         Self {
-            with_faults: usize::from(has_faults),
+            with_faults: usize::from(is_complete_fault_test),
             exposed: usize::from(is_exposed),
             effective: outcome.extended.effective_faults.iter().map(|fault| fault.name.to_owned()).collect(),
             majority_trials: usize::from(outcome.extended.majority.is_some()),

@@ -144,13 +144,14 @@ struct FailoverTrial<'a> {
 }
 
 impl Watch for FailoverTrial<'_> {
+    /// Counts the successful writes, and records the length of the outage once a write ends it.
     fn on_op(&mut self, op: &Op) {
         let Process::Client(client) = op.process else { return };
         if op.kind == OpKind::Invoke && self.paused_at.is_some() {
             self.clients_since_pause.insert(client);
         }
 
-        // A follower may answer reads without a leader.
+        // Only a write shows that the cluster serves, because a follower may answer reads without a leader.
         if op.kind != OpKind::Ok || !is_write(op) {
             return;
         }
@@ -175,7 +176,8 @@ impl Watch for FailoverTrial<'_> {
         if self.outage.is_some() || at >= waiting_since + MAX_WAIT {
             return Resume::End;
         }
-        if self.paused_at.is_some() || self.writes < WARM_UP_WRITES {
+        let is_pause_due = self.paused_at.is_none() && self.writes >= WARM_UP_WRITES;
+        if !is_pause_due {
             return Resume::Until(Some(at + STEP));
         }
 

@@ -139,17 +139,19 @@ impl Swarm {
     }
 
     /// Maps a random cluster size into the range that `--node-count` allows.
-    fn cluster_size(&self, random: usize) -> usize {
-        let random = if self.overrides.test.needs_majority { random.max(MIN_NODES_FOR_MAJORITY) } else { random };
-        self.nodes.as_ref().map_or(random, |range| range.start() + random % range.clone().count())
+    fn cluster_size(&self, drawn: usize) -> usize {
+        let size = if self.overrides.test.needs_majority { drawn.max(MIN_NODES_FOR_MAJORITY) } else { drawn };
+        let Some(allowed) = &self.nodes else { return size };
+        let choices = allowed.clone().count();
+        allowed.start() + size % choices
     }
 
-    /// Returns a random length for the main phase. It comes on top of the warm-up and the scenario, in whole seconds.
-    fn main_phase(&self, random_seconds: u64) -> Duration {
+    /// Returns the length of a main phase that goes on for `seconds` after the warm-up and the scenario, rounded up.
+    fn main_phase(&self, seconds: u64) -> Duration {
         let TestConfig { warm_up, scenario, .. } = &self.overrides.test;
         let start = scenario.steps().last().map_or(*warm_up, |step| step.at.max(*warm_up));
         let rounded_up_start = start.as_secs().saturating_add(u64::from(start.subsec_nanos() > 0));
-        Duration::from_secs(rounded_up_start.saturating_add(random_seconds))
+        Duration::from_secs(rounded_up_start.saturating_add(seconds))
     }
 
     /// Returns the part of the main phase that the warm-up and the scenario take up.
@@ -177,17 +179,7 @@ impl Swarm {
             config.late = self.overrides.test.late;
         }
 
-        // Reset the options of faults that this test does not have.
-        if config.nemesis.is_empty() {
-            config.warm_up = Duration::ZERO;
-            config.aims_faults = false;
-        }
-        if !config.aims_faults {
-            config.chases_leaders = false;
-        }
-        if !config.nemesis.contains(&Fault::Skew) {
-            config.max_clock_drift = TestConfig::default().max_clock_drift;
-        }
+        reset_unused_fault_options(config);
     }
 
     /// Returns the reasons why some seed would generate an invalid test. It validates the longest and busiest test of
@@ -202,6 +194,7 @@ impl Swarm {
         for size in sizes {
             let config = self.busiest_test(self.cluster_size(size));
             let mut problems = config.problems();
+            // The workload is asked only about a configuration that is otherwise valid.
             if problems.is_empty() {
                 problems = config.workload_problems();
             }
@@ -230,6 +223,21 @@ impl Swarm {
         };
         self.apply_overrides(&mut config);
         config
+    }
+}
+
+/// Resets the options of faults that the test does not have.
+fn reset_unused_fault_options(config: &mut TestConfig) {
+    if config.nemesis.is_empty() {
+        config.warm_up = Duration::ZERO;
+        config.aims_faults = false;
+    }
+    // Only aimed faults can chase a leader.
+    if !config.aims_faults {
+        config.chases_leaders = false;
+    }
+    if !config.nemesis.contains(&Fault::Skew) {
+        config.max_clock_drift = TestConfig::default().max_clock_drift;
     }
 }
 

@@ -148,7 +148,7 @@ impl<'a> KindGroup<'a> {
         candidates.min_by_key(|(it, shrunk)| (shrunk.is_none(), it.rank())).expect("a group has a member")
     }
 
-    /// Returns the text of the group's first line.
+    /// Returns the group's first line: the example's failure, after a clause on its faults that no challenge uses.
     fn headline(&self) -> String {
         let (member, shrunk) = self.example();
         let Some(shrunk) = shrunk else { return member.failed.headline(&member.description) };
@@ -161,6 +161,19 @@ impl<'a> KindGroup<'a> {
         match self.seed_without(&needed) {
             Some(seed) => format!("({clause}; seed {seed} fails without {}) {description}", needed.join(" or ")),
             None => format!("({clause}) {description}"),
+        }
+    }
+
+    /// Says how many runs it took to shrink `member`, and which failure the report on the shrunk test starts with.
+    fn describe_shrinking(&self, member: &GroupMember<'_>, shrunk: &ShrunkCase) -> String {
+        let runs = counted(shrunk.tries, "run");
+        let failure = if shrunk.failure == member.description { "the same failure" } else { &shrunk.failure };
+        let starts_with_other_kind =
+            member.failed.kinds.len() > 1 && shrunk.first_kinds().iter().any(|kind| *kind != self.kind);
+        if starts_with_other_kind {
+            format!("after {runs}, to a test with several kinds, which starts with: {failure}")
+        } else {
+            format!("after {runs}: {failure}")
         }
     }
 
@@ -181,17 +194,14 @@ impl<'a> KindGroup<'a> {
         self.kind.matches(pattern) || self.members.iter().any(|it| it.aliases.matches(pattern))
     }
 
-    /// Lists the messages of crashes without a place, if they differ or if `--known` covers the whole kind.
+    /// Warns that crashes without a source location share one kind, although they may be different bugs, and lists
+    /// their messages. The warning is needed if the messages differ, or if `--known` hides the whole kind.
     pub(super) fn note_on_messages(&self, known: &KnownKinds) -> Option<String> {
         if !self.kind.is_crash_without_place() {
             return None;
         }
 
-        // The former name of such a crash is derived from its message.
-        let mut counts = BTreeMap::<_, usize>::new();
-        for name in self.members.iter().filter_map(|it| it.aliases.former_name.as_ref()) {
-            *counts.entry(name).or_default() += 1;
-        }
+        let counts = self.tests_by_message();
         let is_whole_kind_known = known.contains(&self.kind, &Aliases::default());
         let needs_note = match counts.len() {
             0 => false,
@@ -214,6 +224,15 @@ impl<'a> KindGroup<'a> {
             self.kind,
             names.join(", ")
         ))
+    }
+
+    /// Counts the crashed tests by their former name, which an earlier release derived from the crash's message.
+    fn tests_by_message(&self) -> BTreeMap<&FailureKind, usize> {
+        let mut counts = BTreeMap::new();
+        for name in self.members.iter().filter_map(|it| it.aliases.former_name.as_ref()) {
+            *counts.entry(name).or_default() += 1;
+        }
+        counts
     }
 
     /// Returns the number of tests, as in `4 tests`.
@@ -292,7 +311,8 @@ impl<'a> KindGroup<'a> {
 /// paragraph, so only commands may be indented like one.
 impl fmt::Display for KindGroup<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (GroupMember { failed, description, .. }, shrunk) = self.example();
+        let (member, shrunk) = self.example();
+        let failed = member.failed;
         write_row(f, &format!("seed {}", failed.case.seed), self.headline())?;
         write_row(f, "  kind", format_args!("{}, in {}", self.title(), self.size()))?;
         let Some(shrunk) = shrunk else {
@@ -300,11 +320,7 @@ impl fmt::Display for KindGroup<'_> {
             return write_paragraph(f, failed.story_of(&self.kind));
         };
 
-        let outcome = if shrunk.failure == *description { "the same failure" } else { &shrunk.failure };
-        let starts_with_other_kind =
-            failed.kinds.len() > 1 && shrunk.first_kinds().iter().any(|kind| *kind != self.kind);
-        let caveat = if starts_with_other_kind { ", to a test with several kinds, which starts with" } else { "" };
-        write_row(f, "  shrunk", format_args!("after {}{caveat}: {outcome}", counted(shrunk.tries, "run")))?;
+        write_row(f, "  shrunk", self.describe_shrinking(member, shrunk))?;
         write_command(f, &shrunk.case.command)?;
 
         write_paragraph(f, &shrunk.finding)?;

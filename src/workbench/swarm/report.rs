@@ -255,8 +255,8 @@ impl SwarmReport {
             return Err(MergeError::DifferentSwarm { expected, found });
         }
 
-        let our_shards: Vec<_> = self.shards().collect();
-        if let Some(duplicate) = other.shards().find(|shard| our_shards.contains(shard)) {
+        let our_shards: Vec<_> = self.reported_shards().collect();
+        if let Some(duplicate) = other.reported_shards().find(|shard| our_shards.contains(shard)) {
             return Err(MergeError::DuplicateShard(duplicate));
         }
 
@@ -275,7 +275,7 @@ impl SwarmReport {
     }
 
     /// Returns the shards that this report has results for.
-    fn shards(&self) -> impl Iterator<Item = u64> {
+    fn reported_shards(&self) -> impl Iterator<Item = u64> {
         self.done_shards.iter().chain(&self.interrupted_shards).copied()
     }
 
@@ -381,8 +381,8 @@ impl SwarmReport {
 
     /// Describes the part of the swarm that did not run, if that leaves it without a verdict.
     fn incomplete(&self) -> Option<String> {
-        let numbers: Vec<_> = self.incomplete_shards().iter().map(u64::to_string).collect();
-        if numbers.is_empty() {
+        let missing_shards: Vec<_> = self.incomplete_shards().iter().map(u64::to_string).collect();
+        if missing_shards.is_empty() {
             let had_seeds_to_run = self.skipped_seeds.is_some() || self.seeds >= UNLIMITED;
             return if self.tests == 0 && had_seeds_to_run { Some("no test ran".to_owned()) } else { None };
         }
@@ -390,8 +390,8 @@ impl SwarmReport {
             return Some("interrupted".to_owned());
         }
 
-        let noun = singular_or_plural(numbers.len(), "shard", "shards");
-        Some(format!("{noun} {} of {} (interrupted or missing)", numbers.join(", "), self.shards))
+        let noun = singular_or_plural(missing_shards.len(), "shard", "shards");
+        Some(format!("{noun} {} of {} (interrupted or missing)", missing_shards.join(", "), self.shards))
     }
 }
 

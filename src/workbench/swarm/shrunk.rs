@@ -161,7 +161,7 @@ pub(super) fn extra_fault_clause(verb: &str, faults: &[String]) -> Option<String
     Some(format!("{verb} {}, which no challenge uses", list(faults)))
 }
 
-/// Returns the faults of a test that no partition could replace. A partition can drop a message too.
+/// Returns the faults of a test that go beyond the challenges, which use only partitions.
 pub(super) fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
     let mut faults = Vec::new();
     for fault in Fault::ALL {
@@ -172,7 +172,8 @@ pub(super) fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
         }
     }
 
-    // No partition separates a node from a service.
+    // A step that drops a message between nodes does not count, because a partition could drop it too. No partition
+    // separates a node from a service.
     if config.loss > 0.0 || drops_service_message(config) {
         faults.push(ExtraFault::of_option("loss"));
     }

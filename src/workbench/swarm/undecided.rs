@@ -26,6 +26,7 @@ pub struct UndecidedCase {
 }
 
 impl UndecidedCase {
+    /// Describes a test that is undecided for this `reason`. The command is empty if it could not be run.
     pub(super) fn new(config: &TestConfig, replay: &Replay, reason: String) -> Self {
         let plan = replay.shared_plan(config);
         let mut case = SwarmCase::of(config, replay);

@@ -31,13 +31,15 @@ impl Swarm {
         drawn: TestConfig,
         rng: &mut ChaCha8Rng,
     ) -> TestConfig {
-        let plain = TestConfig::default();
+        let defaults = TestConfig::default();
         let full_rate = if self.overrides.has("rate") {
             self.overrides.test.rate
         } else {
-            numeric_option(challenge, "rate").unwrap_or(plain.rate)
+            numeric_option(challenge, "rate").unwrap_or(defaults.rate)
         };
         let time_limit = self.draw_time_limit(challenge, full_rate, rng);
+
+        // An operation may reach every node, so a larger cluster gets fewer operations.
         let nodes = u32::try_from(drawn.nodes.len()).expect("the number of nodes is bounded");
         let operations = (MAX_NODE_OPERATIONS / nodes).clamp(MIN_OPERATIONS, MAX_OPERATIONS);
         let affordable_rate = (f64::from(operations) / time_limit.as_secs_f64()).ceil();
@@ -46,12 +48,13 @@ impl Swarm {
             time_limit,
             rate: affordable_rate.min(full_rate),
             concurrency: drawn.nodes.len(),
-            latency: plain.latency,
-            delivery: plain.delivery,
+            latency: defaults.latency,
+            delivery: defaults.delivery,
             loss: 0.0,
             duplication: 0.0,
             nemesis: self.faults.clone().unwrap_or_default(),
             nemesis_interval: time_limit / one_of(&NEMESIS_OPERATIONS, rng),
+            // A challenge ignores the strict checks, but they are always on with a client program.
             rules: Rules { is_strict: drawn.client.is_some(), ..drawn.rules },
             has_challenge_rules: true,
             has_short_recovery: true,

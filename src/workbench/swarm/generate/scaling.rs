@@ -17,7 +17,8 @@ const MIN_INTERVALS: u32 = 4;
 const MAX_LATENCY_MS: u64 = 250;
 
 impl Swarm {
-    /// Scales a test by the measured failover, before the user's options are applied to it.
+    /// Lengthens the faults of a test by the measured failover, before the user's options are applied to it. Most tests
+    /// also get a slow clock: a lower rate, more latency and a longer client timeout.
     pub(super) fn scale_to_failover(&self, config: &mut TestConfig) {
         let scale = self.failover.scale();
         if scale == 1 || config.nemesis.is_empty() {
@@ -26,38 +27,45 @@ impl Swarm {
 
         let has_slow_clock = !config.seed.is_multiple_of(FAST_CLOCK_ONE_IN);
         let usual_interval = config.nemesis_interval;
-        let lead_in = self.lead_in();
-        config.nemesis_interval *= scale;
+        let scaled_interval = usual_interval * scale;
         if self.overrides.has("time-limit") {
             // The length is fixed, so the faults grow only as far as they fit into it.
-            let longest = self.overrides.test.time_limit / MIN_INTERVALS;
-            config.nemesis_interval = longest.clamp(usual_interval, config.nemesis_interval);
+            let longest_that_fits = self.overrides.test.time_limit / MIN_INTERVALS;
+            config.nemesis_interval = longest_that_fits.clamp(usual_interval, scaled_interval);
         } else if has_slow_clock && !self.overrides.has("rate") {
-            // Spread the same operations over a longer time.
-            config.time_limit = lead_in + config.time_limit.saturating_sub(lead_in) * scale;
-            // Two decimals keep the printed command short.
-            config.rate = (config.rate * 100.0 / f64::from(scale)).ceil() / 100.0;
+            config.nemesis_interval = scaled_interval;
+            self.spread_load(config, scale);
         } else {
             // The rate stays, so the test grows only as far as its faults need.
-            config.time_limit = config.time_limit.max(lead_in + config.nemesis_interval * MIN_INTERVALS);
+            config.nemesis_interval = scaled_interval;
+            config.time_limit = config.time_limit.max(self.lead_in() + scaled_interval * MIN_INTERVALS);
         }
 
         // The user's time limit may have kept the faults from growing by the whole scale.
-        let factor = config.nemesis_interval.as_millis() / usual_interval.as_millis();
-        if has_slow_clock && factor > 1 {
-            self.slow_down_requests(config, u32::try_from(factor).expect("the factor is at most the scale"));
+        let achieved_scale = config.nemesis_interval.as_millis() / usual_interval.as_millis();
+        if has_slow_clock && achieved_scale > 1 {
+            self.slow_down_requests(config, u32::try_from(achieved_scale).expect("it is at most the whole scale"));
         }
     }
 
-    /// Multiplies the latency and the client timeout by `factor`.
+    /// Spreads the operations after the lead-in over `factor` times as much time.
+    fn spread_load(&self, config: &mut TestConfig, factor: u32) {
+        let lead_in = self.lead_in();
+        config.time_limit = lead_in + config.time_limit.saturating_sub(lead_in) * factor;
+        // Two decimals keep the printed command short.
+        config.rate = (config.rate * 100.0 / f64::from(factor)).ceil() / 100.0;
+    }
+
+    /// Multiplies the latency and the client timeout by `factor`. A latency that the user has set is not scaled.
     fn slow_down_requests(&self, config: &mut TestConfig, factor: u32) {
+        // The default timeout depends on the latency, so it is scaled before the latency changes.
         let scaled_timeout = config.default_client_timeout() * factor;
         config.latency.mean_ms = if self.overrides.has("latency") {
             self.overrides.test.latency.mean_ms
         } else {
             MAX_LATENCY_MS.min(config.latency.mean_ms * u64::from(factor))
         };
-        // The default grows with the latency, which the user may have set even higher.
+        // The user's latency may call for an even longer timeout.
         config.client_timeout = Some(scaled_timeout.max(config.default_client_timeout()));
     }
 }

@@ -94,7 +94,8 @@ impl SwarmReport {
     /// Describes the seeds that were run: their count, their range, the shards, and any gaps.
     pub(super) fn seeds(&self) -> String {
         let text = format!("{} (range {}{})", self.tests, self.seed_range(), self.shard_clause());
-        // In earlier releases, shards could overlap if they shared a corpus.
+        // In earlier releases, shards could overlap if they shared a corpus. The failures are sorted by seed, so a
+        // repeated test shows as two equal neighbors.
         let has_overlap = self.shards > 1 && self.failures.windows(2).any(|pair| pair[0].case == pair[1].case);
         if has_overlap {
             format!("{text}; the shards repeated some seeds, and may have skipped others")
@@ -120,7 +121,7 @@ impl SwarmReport {
         if total == 1 {
             return String::new();
         }
-        match self.shards().collect::<Vec<_>>().as_slice() {
+        match self.reported_shards().collect::<Vec<_>>().as_slice() {
             [number] => format!(", shard {number}/{total}"),
             _ => format!(", {} of {total} shards", self.done_shards.len()),
         }
@@ -129,7 +130,7 @@ impl SwarmReport {
     /// Returns how many seeds of the range are known not to have run, if any.
     fn seeds_not_run(&self) -> Option<u64> {
         // Earlier releases did not count the skipped seeds, but with all shards the number of tests reveals them.
-        let has_all_shards = self.shards().count() as u64 == self.shards;
+        let has_all_shards = self.reported_shards().count() as u64 == self.shards;
         let shortfall = self.seeds.saturating_sub(self.tests as u64);
         if has_all_shards && self.seeds < UNLIMITED && shortfall > 0 {
             Some(shortfall.max(self.skipped_seeds.unwrap_or(0)))
