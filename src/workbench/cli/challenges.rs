@@ -116,6 +116,7 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
 
     let format = arguments.table_format();
     let runs = if arguments.json {
+        // Printing the table is what runs the challenges, but stdout is reserved for JSON.
         let mut discarded = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
         plan.run(&runner, format, &mut discarded)?
     } else {
@@ -137,12 +138,12 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
 
 /// Validates the arguments, and prints any notes on them to stderr. The runner has no signal handlers yet.
 fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Rejection> {
-    let mut reader = OptionReader::of(&arguments.config);
+    let mut reader = OptionReader::for_file(&arguments.config);
     let defaults = TestConfig { seed: 1, virtual_time: true, ..TestConfig::default() };
     let given = reader.table(&arguments.table, defaults);
     reader.ranges(&given);
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
-    let options = forwarded_options(&given, &mut reader.errors);
+    let options = forwarded_options(&given, &mut reader);
     reader.check()?;
 
     let plan = Plan {
@@ -170,13 +171,13 @@ fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Reje
 }
 
 /// Returns the `given` options as arguments for every test, apart from the seed and the clock, which the runner sets.
-/// They all need virtual time, so with `--real` each one adds to the `errors`.
-fn forwarded_options(given: &Overrides, errors: &mut Vec<String>) -> Vec<String> {
+/// They all need virtual time, so with `--real` each one records an error in `reader`.
+fn forwarded_options(given: &Overrides, reader: &mut OptionReader) -> Vec<String> {
     let mut words = Vec::new();
     for option in options::all().filter(|option| !matches!(option.name, "seed" | "real" | "virtual-time")) {
         let Some(text) = given.text(option.name) else { continue };
         if !given.test.virtual_time {
-            errors.push(format!("--{} cannot be used with --real", option.name));
+            reader.add_error(format!("--{} cannot be used with --real", option.name));
         }
         // Preemption slows a node down, so it applies only to a second test, in which no limits count.
         if option.name != "processors" {
@@ -309,7 +310,7 @@ fn class_submissions(folders: &[PathBuf]) -> Result<Vec<Submission>, ProgramsErr
     Ok(submissions)
 }
 
-/// Strips the common parent folder from the paths.
+/// Strips the common parent folder from the paths, of which there must be at least one.
 fn distinct_parts(paths: &[PathBuf]) -> Vec<String> {
     let parents: Vec<&Path> = paths.iter().map(|path| path.parent().unwrap_or(Path::new(""))).collect();
     let mut common = parents[0].to_owned();

@@ -15,7 +15,7 @@ use gossip_gloomers_diagnosis::explain::{Evidence, ReportLine};
 use gossip_gloomers_diagnosis::findings::{Findings, SelectedFindings};
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_simulator::cluster::program::executable;
-use gossip_gloomers_simulator::config::options::{Command, Group};
+use gossip_gloomers_simulator::config::options::{Command, Group, Overrides};
 use gossip_gloomers_simulator::judge::{Assessment, Note, StoredJudgement, StoredRules, judge_stored};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
@@ -36,7 +36,7 @@ use crate::report::no_verdict::json_error;
 use crate::report::options::ReportOptions;
 use crate::report::print::{print_ending, print_results};
 use crate::report::screen::Screen;
-use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
+use crate::report::summary::{SummaryContext, plain_closing, summary, warning_lines};
 use crate::report::{json_lines, markdown};
 use crate::time_limit::time_limit;
 
@@ -150,30 +150,23 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
 }
 
 impl<'a> CheckPlan<'a> {
-    /// Validates the arguments, or returns all errors.
+    /// Validates the arguments, or returns all errors. A request that only `gloomers test` can meet is reported alone.
     fn from_arguments(arguments: &'a CheckArguments) -> Result<Self, Rejection> {
-        let mut reader = OptionReader::of(&arguments.config);
+        let mut reader = OptionReader::for_file(&arguments.config);
         let given = reader.table(&arguments.table, TestConfig::default());
         reader.ranges(&given);
         let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
         let initial_value = reader.value("initial-value", arguments.initial_value.as_ref(), initial_value);
         if arguments.history.iter().filter(|path| *path == Path::new(STDIN)).count() > 1 {
-            reader.errors.push(format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
+            reader.add_error(format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
         }
         if given.test.needs_majority {
             return Err(Rejection::error("--availability majority needs running nodes; use gloomers test"));
         }
 
-        let names_workload = given.has("workload");
-        let TestConfig { workload, checker, availability, consistency_models, rules, .. } = given.test;
-        let workload = if names_workload {
-            Some(workload)
-        } else if checker.is_some() {
-            Some(WorkloadKind::Custom)
-        } else {
-            None
-        };
-        reader.errors.extend(checker_problem(checker.as_deref(), workload));
+        let workload = chosen_workload(&given);
+        let TestConfig { checker, availability, consistency_models, rules, .. } = given.test;
+        reader.add_errors(checker_problem(checker.as_deref(), workload));
         reader.check()?;
 
         let initial_value = initial_value.unwrap_or(Value::Nil);
@@ -267,6 +260,8 @@ impl<'a> CheckPlan<'a> {
         if self.arguments.order == Some(Order::Time) {
             history = history::by_time(&history).ok_or(HistoryError::NoTimes)?;
         }
+
+        // The checker of versions assumes that every register starts as nil.
         let initial = &self.options.initial_value;
         if workload.descriptor().data == Data::Versions && !initial.is_nil() {
             history = shape::with_initial_as_nil(history, initial)
@@ -293,12 +288,16 @@ impl<'a> CheckPlan<'a> {
 
     /// Adds the requirements of a history's run, except those that the arguments give themselves.
     fn inherit(&self, run: &RecordedRun, mut options: check::CheckerOptions) -> HistoryRequirements {
-        // With only `--checker`, the workload is `custom`, which need not be the run's.
-        let has_same_workload = self.workload.is_none() || self.arguments.table.has("workload");
-        let has_client_programs = run.has_client_programs && has_same_workload;
+        // With only `--checker`, the history is judged as `custom`, so nothing of the run's workload applies.
+        let names_workload = self.arguments.table.has("workload");
+        if self.rules.checker.is_some() && !names_workload {
+            return HistoryRequirements { options, rules: self.rules.clone() };
+        }
+
         // Naming a workload discards the run's requirements. A run with client programs is the exception, because its
         // options also describe its system, such as whether a lock is re-entrant.
-        let follows_run = self.workload.is_none() || has_client_programs;
+        let has_client_programs = run.has_client_programs;
+        let follows_run = !names_workload || has_client_programs;
         let inherits = |option| follows_run && !self.arguments.table.has(option);
 
         if inherits("consistency-models")
@@ -311,7 +310,7 @@ impl<'a> CheckPlan<'a> {
         }
 
         let is_strict = if inherits("strict") { run.is_strict } else { self.rules.is_strict };
-        let run_findings = if is_strict && has_same_workload { run.findings() } else { Vec::new() };
+        let run_findings = if is_strict { run.findings() } else { Vec::new() };
         let rules = StoredRules { is_strict, has_client_programs, run_findings, ..self.rules.clone() };
         HistoryRequirements { options, rules }
     }
@@ -404,6 +403,7 @@ impl<'a> CheckPlan<'a> {
             return SelectedFindings { context, ..SelectedFindings::default() };
         };
 
+        // Findings beyond Maelstrom's count in a strict check, and if the user has asked for their kind.
         let counts_extended = rules.is_strict || !results.workload.requested_violations().is_empty();
         let mut findings = Findings::of(evidence, Some(results), counts_extended);
         findings.add_locations(evidence, &Locations::stored(folder));
@@ -479,8 +479,7 @@ impl<'a> CheckPlan<'a> {
     /// that the failure is not mistaken for a consistency violation.
     fn closing(&self, workload: WorkloadKind, judged: &StoredJudgement, screen: Screen) -> String {
         if !judged.fails_only_stats() {
-            let is_challenge = false;
-            return closing(&judged.assessment, is_challenge, screen);
+            return plain_closing(&judged.assessment, screen);
         }
 
         let passes = if self.rules.checker.is_some() {
@@ -495,6 +494,17 @@ impl<'a> CheckPlan<'a> {
              at least once. Pass --no-stats to disable that rule."
         );
         format!("{}{}", warning_lines(&judged.assessment, screen), screen.wrap(&message, 0))
+    }
+}
+
+/// Returns the workload that the arguments choose for all histories. `--checker` alone implies `custom`.
+fn chosen_workload(given: &Overrides) -> Option<WorkloadKind> {
+    if given.has("workload") {
+        Some(given.test.workload)
+    } else if given.test.checker.is_some() {
+        Some(WorkloadKind::Custom)
+    } else {
+        None
     }
 }
 

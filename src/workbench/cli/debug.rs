@@ -83,7 +83,7 @@ struct StopPoint<'a> {
 /// Writes the core files, and prints the command that opens each.
 pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::Result<u8> {
     let mut reader = OptionReader::default();
-    let at = reader.duration(("at", BareNumber::Refused), arguments.at.as_ref(), |_| None);
+    let at = reader.duration("at", BareNumber::Refused, arguments.at.as_ref(), |_| None);
     if let Err(rejection) = reader.check() {
         return reject(&rejection, output);
     }
@@ -112,6 +112,7 @@ fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<
     let (setting, journal) = stored_run::messages(run)?;
     let history = history(&history_file(folder.to_owned()), setting.workload)?;
     let config = stored_run::test(folder)?;
+    // Prefer the history that includes the operations after the end of the test.
     let history = whole_history(folder, &setting)?.unwrap_or(history);
 
     let evidence = Evidence::new(&setting, &history, &journal);

@@ -109,6 +109,7 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
     json_lines::clear(json_file);
 
     let selection = RunSelection::new(arguments.run.as_deref(), output.store);
+    // A test that could not start leaves only its error, which matters more than the run before it.
     let newest = selection.unfinished.as_ref().unwrap_or(&selection.path);
     if let Ok(error) = text_file::read(newest.join(ERROR)) {
         output.print(format_args!("{} could not be run: {}", newest.display(), error.trim_end()))?;

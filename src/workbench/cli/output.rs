@@ -106,9 +106,10 @@ impl<O: Write, E: Write> Write for ReportWriter<O, E> {
     fn flush(&mut self) -> io::Result<()> {
         let text = self.filter.apply(&String::from_utf8_lossy(&self.buffer));
         if let Destination::Stdout = self.destination
-            && let Err(error) = self.stdout.write_all(text.as_bytes()).and_then(|()| self.stdout.flush())
+            && let Err(error) = write_and_flush(&mut self.stdout, &text)
         {
             if error.kind() == io::ErrorKind::BrokenPipe {
+                // The reader, such as `head`, wants no more output.
                 self.destination = Destination::Nowhere;
             } else {
                 self.destination = Destination::Stderr;
@@ -116,15 +117,20 @@ impl<O: Write, E: Write> Write for ReportWriter<O, E> {
             }
         }
 
-        // This includes the text that stdout has just refused.
+        // The destination may have changed above, in which case stderr gets the text that stdout has refused.
         if let Destination::Stderr = self.destination
-            && self.stderr.write_all(text.as_bytes()).and_then(|()| self.stderr.flush()).is_err()
+            && write_and_flush(&mut self.stderr, &text).is_err()
         {
             self.destination = Destination::Nowhere;
         }
         self.buffer.clear();
         Ok(())
     }
+}
+
+fn write_and_flush(stream: &mut impl Write, text: &str) -> io::Result<()> {
+    stream.write_all(text.as_bytes())?;
+    stream.flush()
 }
 
 #[cfg(test)]

@@ -26,7 +26,8 @@ pub(super) fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolde
     store
 }
 
-/// Runs a test and shows its progress. The nodes' logs and data go into the run folder.
+/// Runs a test and shows its progress. The nodes' logs and data go into the run folder, as do any actions that
+/// the user enters at the prompt.
 pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
     let host = HostResources {
         logs: Some(store.node_logs()),
@@ -44,9 +45,11 @@ pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalH
 
     let announce = progress.announcer();
     let outcome = judge::execute_until(&options.config, &host, &mut progress, &|kind, failure| {
+        // With `--until`, the test must reach the time that the user wants to inspect.
         let ends_early = options.config.ends_at(kind) && options.until.is_none();
-        // The user hears of a failure at once if the test goes on, except for a plan, which is over in a moment.
-        if !ends_early && options.config.scenario.plan().is_none() {
+        // A plan is so short that the user can wait for its report.
+        let is_plan = options.config.scenario.plan().is_some();
+        if !ends_early && !is_plan {
             announce(failure);
         }
         ends_early
@@ -67,7 +70,8 @@ fn save_scenario(progress: &TestProgress<'_>, store: &RunFolder) {
     }
 }
 
-/// Stores the history and the message journal of a test that has run.
+/// Stores the history, the message journal and the options of a test that has run. A remark on how the history was
+/// stored is added to the outcome.
 pub(super) fn record<'a>(config: &'a TestConfig, mut outcome: Outcome, store: &mut RunFolder) -> FinishedTest<'a> {
     let _activity = Activity::begin("writing the history");
     let remark = store.write_history(&outcome.history);

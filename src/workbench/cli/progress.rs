@@ -92,8 +92,8 @@ impl Read for InterruptibleStdin<'_> {
 /// The time of the next progress update.
 #[derive(Debug)]
 enum NextUpdate {
-    /// A time on the test's clock, in nanoseconds. Used for tests in real time.
-    AtTestTime(i64),
+    /// A time on the test's clock, in nanoseconds, or `None` before the first update. Used for tests in real time.
+    AtTestTime(Option<i64>),
     /// An instant on the real clock. Used for tests in virtual time.
     AtInstant(Instant),
 }
@@ -115,7 +115,7 @@ impl<'a> TestProgress<'a> {
             start_time: None,
             invoked: 0,
             faults: FaultSpans::default(),
-            next_update: NextUpdate::AtTestTime(0),
+            next_update: NextUpdate::AtTestTime(None),
             crash_kinds: Vec::new(),
             inspection,
             input: BufReader::new(InterruptibleStdin(None)),
@@ -139,7 +139,7 @@ impl<'a> TestProgress<'a> {
         self.inspection.as_ref().map(|it| it.prompt.scenario()).filter(|scenario| !scenario.is_empty())
     }
 
-    /// Returns a function that announces the first final failure of a test that goes on.
+    /// Returns a function that tells the user that a running test has already failed. Only its first call can print.
     pub fn announcer(&self) -> impl Fn(&Failure) + use<> {
         let bar = self.bar.clone();
         let reports_nodes = self.reports_immediately();
@@ -175,10 +175,11 @@ impl<'a> TestProgress<'a> {
     fn take_due_update(&mut self, time_ns: i64) -> bool {
         let interval = if self.bar.is_some() { BAR_INTERVAL } else { LINE_INTERVAL };
         match &mut self.next_update {
-            NextUpdate::AtTestTime(next) if time_ns < *next => false,
+            NextUpdate::AtTestTime(Some(next)) if time_ns < *next => false,
             NextUpdate::AtTestTime(next) => {
-                let is_first = *next == 0;
-                *next = time_ns + i64::try_from(interval.as_nanos()).expect("the interval is a few seconds at most");
+                let interval_ns = i64::try_from(interval.as_nanos()).expect("the interval is a few seconds at most");
+                let is_first = next.is_none();
+                *next = Some(time_ns + interval_ns);
                 // A bar appears at once, but the first line waits for a whole interval.
                 self.bar.is_some() || !is_first
             }
@@ -293,6 +294,8 @@ fn above_bar(bar: Option<&ProgressBar>, print: impl FnOnce()) {
 }
 
 impl Watch for TestProgress<'_> {
+    /// Shows the new phase, and tells the supervisor whether there is a history to save. Also measures the start of the
+    /// nodes, and reports an `--until` that was never reached.
     fn on_phase(&mut self, phase: Phase) {
         self.phase = phase;
         if phase == Phase::SettingUp {
@@ -313,12 +316,17 @@ impl Watch for TestProgress<'_> {
         self.announce_phase();
     }
 
+    /// Counts an operation or a fault, and updates the display during the main phase.
     fn on_op(&mut self, op: &Op) {
         self.faults.push(op);
         if op.is_client() && op.kind == OpKind::Invoke {
             self.invoked += 1;
         }
-        if self.quiet || self.phase != Phase::Main || !self.take_due_update(op.time) {
+        if self.quiet || self.phase != Phase::Main {
+            return;
+        }
+        let is_due = self.take_due_update(op.time);
+        if !is_due {
             return;
         }
 
@@ -343,6 +351,7 @@ impl Watch for TestProgress<'_> {
         }
     }
 
+    /// Prints the first crash of each kind in a real-time test whose nodes have started.
     fn on_death(&mut self, node: &str, status: &str, output_tail: &OutputTail) {
         let kind = CrashIdentity::report_group(&output_tail.stderr, status);
         if !self.reports_immediately() || self.phase == Phase::Starting || self.crash_kinds.contains(&kind) {
@@ -373,6 +382,7 @@ impl Watch for TestProgress<'_> {
         interrupts::is_raised()
     }
 
+    /// Returns whether sent and received messages are wanted, in that order. The prompt lists both.
     fn follows_messages(&self) -> (bool, bool) {
         let has_prompt = self.inspection.is_some();
         (self.logs_sent || has_prompt, self.logs_received || has_prompt)

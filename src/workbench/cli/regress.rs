@@ -75,7 +75,7 @@ struct RegressOptions {
 
 /// Validates the arguments, and reads all tests before any of them runs.
 fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
-    let mut reader = OptionReader::of(&arguments.config);
+    let mut reader = OptionReader::for_file(&arguments.config);
     let base = TestConfig { arguments: arguments.arguments.clone(), virtual_time: true, ..TestConfig::default() };
     let mut given = reader.table(&arguments.table, base);
     let jobs = reader.count("jobs", arguments.jobs.as_ref(), u16::MAX);
@@ -111,7 +111,7 @@ fn read_tests(
             if given.has("seed") {
                 test.config.seed = given.test.seed;
             }
-            reader.errors.extend(node_errors(&test.config, test.config.durable));
+            reader.add_errors(node_errors(&test.config, test.config.durable));
             reader.check()?;
             tests.push((saved.name, test));
         }

@@ -91,7 +91,8 @@ pub(super) fn results(folder: &Path) -> Json {
     text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-/// Returns the name and the reason of each check that did not pass, according to a run's [`results`].
+/// Returns the name and the reason of each check that did not pass, according to a run's [`results`]. Findings that
+/// may be mere warnings are left out if the results name the check that decided the verdict.
 pub(super) fn failed_checks(results: &Json) -> Vec<(&str, String)> {
     let mut failed = Vec::new();
     for (name, result) in results.as_object().into_iter().flatten() {

@@ -30,7 +30,7 @@ use super::options::{
     TableArguments, WithChallenge, change, clock_note, is_real_time, node_errors, with_default_in_steps,
 };
 use super::output::warn;
-use super::{Output, reject};
+use super::{LABEL_WIDTH, Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
 use crate::report::challenges::Challenge;
 use crate::report::{junit, markdown, store};
@@ -174,7 +174,7 @@ impl SeedSelection {
     fn read(arguments: &SeedArguments, reader: &mut OptionReader) -> Self {
         let count = reader.count("seeds", arguments.seeds.as_ref(), u64::MAX);
         let jobs = reader.count("jobs", arguments.jobs.as_ref(), u16::MAX);
-        let budget = reader.duration(("time-budget", BareNumber::Refused), arguments.time_budget.as_ref(), |budget| {
+        let budget = reader.duration("time-budget", BareNumber::Refused, arguments.time_budget.as_ref(), |budget| {
             if budget.is_zero() { Some("be positive") } else { None }
         });
         let shard = reader.value("shard", arguments.shard.as_ref(), read_shard).unwrap_or(Shard::WHOLE);
@@ -231,7 +231,7 @@ impl SwarmTestOptions {
             ..TestConfig::default()
         };
         let mut overrides = reader.table(&table, defaults);
-        reader.errors.extend(remove_fixed_switches(&mut overrides, challenge));
+        reader.add_errors(remove_fixed_switches(&mut overrides, challenge));
         Ok(Self { challenge, nodes, overrides })
     }
 
@@ -258,7 +258,8 @@ impl SwarmTestOptions {
         let names_faults = overrides.has("nemesis") || challenge.is_some();
         let faults = if names_faults { Some(given.nemesis) } else { None };
 
-        // The swarm uses these values to generate its tests, so they must not replace the result.
+        // Overrides are applied to each generated test. These options steer the generator instead, and would undo its
+        // choices if they were applied again.
         for name in ["virtual-time", "real", "workload", "seed", "nemesis", "durable"] {
             overrides.remove(name);
         }
@@ -286,14 +287,14 @@ fn is_durable_by_default(given: &TestConfig) -> bool {
 /// generated tests, because each stage relies on the one before.
 fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let SwarmArguments { selection, common, report, .. } = arguments;
-    let mut reader = OptionReader::of(&arguments.config);
+    let mut reader = OptionReader::for_file(&arguments.config);
     let tests = SwarmTestOptions::read(arguments, &mut reader)?;
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
     let seeds = SeedSelection::read(selection, &mut reader);
     reader.check()?;
 
     let is_real = is_real_time(&tests.overrides, tests.overrides.test.has_programs());
-    reader.errors.extend(tests.node_errors(is_real));
+    reader.add_errors(tests.node_errors(is_real));
     reader.check()?;
 
     let mut swarm = Swarm {
@@ -375,10 +376,11 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
         return Ok(BROKEN);
     }
 
-    // A swarm that is interrupted reports its results once any node has started, even if only as a trial.
+    // Ctrl-C is caught before the first node starts, so that from then on an interrupted swarm prints its report.
     let handlers = SignalHandlers::new()?;
     let _caught = handlers.catch();
     if !any_test.has_programs() {
+        // Built-in nodes need no trial start, but a panic in one should name its test.
         print_command_on_panic();
     } else if let Err(error) = try_program(&plan.swarm, &handlers) {
         output.print(error)?;
@@ -423,6 +425,7 @@ enum StartError {
 /// Starts the program once up front, because a program that cannot start would fail every test.
 fn try_program(swarm: &Swarm, handlers: &SignalHandlers) -> Result<(), StartError> {
     if !swarm.is_real {
+        // The tracer relies on every thread blocking this signal.
         block_sigchld();
     }
     let config = swarm.config(swarm.seeds.first);
@@ -468,7 +471,7 @@ fn run(plan: &SwarmPlan, build: Option<String>, output: &mut Output<'_>) -> io::
     }
 
     let status = finish(&report, &plan.report, output)?;
-    writeln!(output.writer, "{:<16}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
+    writeln!(output.writer, "{:<LABEL_WIDTH$}{:.1} s", "took", progress.elapsed().as_secs_f64())?;
     if interrupts::is_raised() {
         let seeds = match swarm.test_count() {
             Some(total) => format!("{} of {}", report.tests, counted(total, "seed")),
@@ -499,7 +502,12 @@ fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) ->
     }
     write!(output.writer, "{report}")?;
 
-    // A file that cannot be written does not keep the others from being written.
+    let are_all_written = export(report, files, output)?;
+    Ok(if are_all_written { status_of(report.verdict()) } else { BROKEN })
+}
+
+/// Tries to write each of the requested files, and prints any errors. Returns whether all files were written.
+fn export(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<bool> {
     let mut are_all_written = true;
     if let Some(path) = &files.json.json_file {
         are_all_written = write_json(report, path, output)?;
@@ -514,8 +522,7 @@ fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) ->
         output.print(error)?;
         are_all_written = false;
     }
-
-    Ok(if are_all_written { status_of(report.verdict()) } else { BROKEN })
+    Ok(are_all_written)
 }
 
 #[cfg(test)]

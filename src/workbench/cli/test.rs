@@ -21,13 +21,11 @@ use super::{LABEL_WIDTH, Output, phases, print_tested, reject, supervisor};
 use crate::exit_status::{BROKEN, INTERRUPTED, NONDETERMINISTIC, VALID};
 use crate::report::junit::{self, Suite};
 use crate::report::markdown::RunSummary;
+use crate::report::no_verdict::WRITE_ERROR_INDENT;
 use crate::report::run_report::RunReport;
 use crate::report::screen::{Color, Screen};
 use crate::report::store::RunFolder;
 use crate::report::{computing, json_lines, render};
-
-/// The number of columns by which the continuation of an error about a file is indented.
-const WRITE_ERROR_INDENT: usize = 2;
 
 /// Configures the tests that the arguments ask for, and runs them until one is not valid. Returns the exit status.
 pub(super) fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
@@ -83,7 +81,8 @@ fn run_test(
 
     let test = phases::record(&options.config, outcome, &mut store);
     let mut judgement = phases::judge(&test, &options.report);
-    let _caught = supervisor::protect_results(interrupts);
+    // While this guard lives, Ctrl-C leaves time to save the verdict.
+    let _signal_guard = supervisor::protect_results(interrupts);
     print_verdict(&test, &judgement, options, output)?;
     if let Some(path) = &options.save_plan {
         saved_plan::save(&test, path);

@@ -97,8 +97,8 @@ pub(super) fn trace(arguments: &TraceArguments, output: &mut Output<'_>) -> io::
 /// Validates the options that select rows.
 fn read_filter(arguments: &TraceArguments) -> Result<Filter, Rejection> {
     let mut reader = OptionReader::default();
-    let from = reader.duration(("from", BareNumber::Seconds), arguments.from.as_ref(), |_| None);
-    let to = reader.duration(("to", BareNumber::Seconds), arguments.to.as_ref(), |to| {
+    let from = reader.duration("from", BareNumber::Seconds, arguments.from.as_ref(), |_| None);
+    let to = reader.duration("to", BareNumber::Seconds, arguments.to.as_ref(), |to| {
         if from.is_some_and(|from| to < from) { Some("not be earlier than --from") } else { None }
     });
     reader.check()?;
@@ -113,6 +113,7 @@ fn rows(run: &Path, filter: &Filter) -> Result<Vec<String>, TraceError> {
     let folder = folder_of(run);
     let (setting, journal) = stored_run::messages(run)?;
     let history = history(&history_file(folder.to_owned()), setting.workload)?;
+    // Prefer the history that includes the operations after the end of the test.
     let history = whole_history(folder, &setting)?.unwrap_or(history);
 
     let evidence = Evidence::new(&setting, &history, &journal);

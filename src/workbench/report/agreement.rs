@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use super::junit::{CaseResult, Suite};
 use super::screen::Screen;
-use super::summary::{SummaryContext, closing, summary};
+use super::summary::{SummaryContext, plain_closing, summary};
 use super::tests::{FixedReport, results};
 
 /// One check of each class: Maelstrom's, one that always counts, a strict one, and a caveat.
@@ -197,5 +197,5 @@ impl fmt::Display for RenderedVerdict {
 fn printed_verdict(assessment: &Assessment) -> String {
     let header = summary(assessment, &SummaryContext::default(), Screen::Redirected).header;
     let start = header.find("verdict  ").expect("a summary has a verdict");
-    header[start..].to_owned() + &closing(assessment, false, Screen::Redirected)
+    header[start..].to_owned() + &plain_closing(assessment, Screen::Redirected)
 }

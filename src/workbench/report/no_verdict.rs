@@ -14,12 +14,16 @@ use super::markdown::RunSummary;
 use super::options::ReportOptions;
 use super::screen::Screen;
 
+/// The number of columns by which the continuation of an error about a file is indented.
+pub const WRITE_ERROR_INDENT: usize = 2;
+
 /// Reports a test that has no verdict in the requested formats: JSON, `JUnit` XML and Markdown. `why` is the reason,
 /// and `details` are further lines of explanation.
 pub fn report_broken(
     config: &TestConfig,
     report: &ReportOptions,
-    (why, signature): (&str, Option<&Signature>),
+    why: &str,
+    signature: Option<&Signature>,
     details: &[String],
     out: &mut dyn Write,
 ) -> io::Result<()> {
@@ -33,7 +37,7 @@ pub fn report_broken(
         markdown.write(report.markdown.as_deref()),
     ];
     for error in write_errors.into_iter().flatten() {
-        terminal::print_stderr_line(Screen::Redirected.wrap(&error, 2));
+        terminal::print_stderr_line(Screen::Redirected.wrap(&error, WRITE_ERROR_INDENT));
     }
 
     if report.json {

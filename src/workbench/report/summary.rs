@@ -132,6 +132,7 @@ pub fn warnings(assessment: &Assessment) -> Vec<String> {
 fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
     let mut warnings = Vec::new();
     for finding in &assessment.strict_findings {
+        // The caveat is printed with the verdict.
         if assessment.caveat() == Some(finding) {
             continue;
         }
@@ -169,24 +170,33 @@ pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
     lines.text
 }
 
-/// Formats the end of a report: the warnings, followed by the closing line. `is_challenge` is set if the test has the
-/// options of the efficiency challenges.
-pub fn closing(assessment: &Assessment, is_challenge: bool, screen: Screen) -> String {
-    let closing_line = assessment.conclusion().closing_line;
-    // The report of a run that was cut short already starts with a warning that its findings are unreliable.
-    if assessment.early_end.is_some() || assessment.results.is_partial {
-        return closing_line;
-    }
+/// Formats the end of a report: the warnings, followed by the closing line.
+pub fn plain_closing(assessment: &Assessment, screen: Screen) -> String {
+    closing_with(assessment, "", screen)
+}
 
-    let mut warnings = SummaryText { text: warning_lines(assessment, screen), screen };
+/// Formats a [`plain_closing`] that also warns if a test misses all efficiency challenges. `is_challenge` is set if
+/// the test has their options.
+pub fn closing(assessment: &Assessment, is_challenge: bool, screen: Screen) -> String {
+    let mut warning = SummaryText::new(screen);
     let metrics = Metrics::of(&assessment.results);
     // The challenges share their options, so a solution to one of them may miss the other.
     if is_challenge && !Challenge::efficiency().any(|challenge| metrics.meet(&challenge.limits)) {
         let names: Vec<_> = Challenge::efficiency().map(|challenge| challenge.name).collect();
         let missed = format!("not met: this run meets the limits of neither {}", names.join(" nor "));
-        warnings.painted("challenges", &screen.paint(Color::Red, &missed));
+        warning.painted("challenges", &screen.paint(Color::Red, &missed));
     }
-    warnings.text + &closing_line
+    closing_with(assessment, &warning.text, screen)
+}
+
+/// Formats the warnings, the `extra_warning` and the closing line.
+fn closing_with(assessment: &Assessment, extra_warning: &str, screen: Screen) -> String {
+    let closing_line = assessment.conclusion().closing_line;
+    // The report of a run that was cut short already starts with a warning that its findings are unreliable.
+    if assessment.early_end.is_some() || assessment.results.is_partial {
+        return closing_line;
+    }
+    warning_lines(assessment, screen) + extra_warning + &closing_line
 }
 
 struct SummaryText {

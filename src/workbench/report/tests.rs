@@ -148,7 +148,7 @@ fn a_valid_test_warns_about_findings_that_strict_would_count() {
         results(FixedReport { extended_verdict, extended_violations, ..FixedReport::default() })
     };
     let shown =
-        |results, strict| summary::closing(&assess_results(results, Standard::of(strict)), false, Screen::Redirected);
+        |results, strict| summary::plain_closing(&assess_results(results, Standard::of(strict)), Screen::Redirected);
     let note = "nobody had added 9; Maelstrom ignores this, but --strict would fail the test";
     assert!(shown(with(Some(Verdict::False)), false).contains(note));
     assert!(!shown(with(Some(Verdict::False)), true).contains(note), "with --strict it is a failure");

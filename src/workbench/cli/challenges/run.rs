@@ -214,6 +214,7 @@ impl ChallengeRunner {
         };
 
         let replay = self.replay(options.config.command(None));
+        // There are signal handlers exactly if the nodes are processes, whose tests also get a run folder.
         let ChallengeTest { result, printed, threads } = match &self.interrupts {
             None => ChallengeTest::without_report(run_without_files(&challenge, &options.config, self.check_timeout)),
             Some(interrupts) => run_as_test(&challenge, options, interrupts, output)?,
@@ -233,6 +234,11 @@ impl ChallengeRunner {
         }
     }
 
+    /// Returns whether the nodes are separate processes. Only built-in nodes in virtual time are not.
+    const fn starts_processes(&self, program: Option<&Program>) -> bool {
+        self.real || program.is_some()
+    }
+
     fn replay(&self, command: TestCommand) -> String {
         command.with_store(self.store.as_deref()).to_string()
     }
@@ -245,8 +251,7 @@ impl ChallengeRunner {
         words: &[String],
     ) -> Result<TestOptions, Rejection> {
         let mut arguments = Vec::new();
-        let is_in_process = self.interrupts.is_none();
-        if is_in_process {
+        if !self.starts_processes(program) {
             // For built-in nodes, the table shows commands that Maelstrom also accepts, so `words` omits these options.
             arguments.extend(["--virtual-time".to_owned(), "--seed".to_owned(), self.seed.to_string()]);
         }
@@ -269,7 +274,7 @@ impl ChallengeRunner {
     fn words(&self, challenge: &Challenge, program: Option<&Program>, processors: u32) -> Vec<String> {
         let mut words: Vec<_> = challenge.options.split_whitespace().map(str::to_owned).collect();
         // The command for built-in nodes in virtual time has no seed, so that Maelstrom accepts it too.
-        if self.real || program.is_some() {
+        if self.starts_processes(program) {
             words.extend(["--seed".to_owned(), self.seed.to_string()]);
         }
         if let Some(program) = program {
@@ -369,7 +374,8 @@ fn finish_test(
     mut store: RunFolder,
     interrupts: &SignalHandlers,
 ) -> io::Result<ChallengeTest> {
-    let earlier_errors = store.write_errors().len();
+    // The errors from creating the folder have already been printed.
+    let printed_error_count = store.write_errors().len();
     let test = phases::record(&options.config, outcome, &mut store);
     let mut judgement = phases::judge(&test, &options.report);
     let _signal_guard = supervisor::protect_results(interrupts);
@@ -383,7 +389,7 @@ fn finish_test(
     let mut printed = render::header(&test, &judgement, &options.report, Screen::Redirected).into_bytes();
     let report = complete(&test, &mut judgement, options, &mut store, &|_, _| {});
     report.render(&options.report, &store, &mut printed, Screen::Redirected)?;
-    for error in &store.write_errors()[earlier_errors..] {
+    for error in &store.write_errors()[printed_error_count..] {
         warn(error);
     }
 

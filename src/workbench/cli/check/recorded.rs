@@ -44,11 +44,10 @@ impl RecordedRun {
         let results = read_results(folder);
         let logged = logged_arguments(folder);
         let has_logged_command = logged.is_some();
-        let arguments = stored_test::arguments(folder).ok().or(logged).unwrap_or_else(|| words_of_cause(&results));
-        // The words after `--` belong to the nodes.
-        let options: Vec<_> = arguments.into_iter().take_while(|word| word != "--").collect();
+        let options = recorded_options(folder, logged, &results);
         let has_switch = |switch: &str| options.iter().any(|word| word == switch);
 
+        // Without a journal, only the command that Maelstrom logged tells the models.
         let models = match run {
             Some(run) => Some(run.models.clone()),
             None if has_logged_command => {
@@ -61,6 +60,7 @@ impl RecordedRun {
             availability = Some(Availability::Total);
         }
 
+        // A test with client programs is always strict.
         let has_client_programs = run.is_some_and(|run| run.client_programs.is_some());
         let first_crash = crashes.iter().min_by_key(|crash| crash.at);
         Self {
@@ -174,6 +174,14 @@ impl RecordedRun {
     }
 }
 
+/// Returns the words of a run's options from the best source that exists: the stored test, the command that Maelstrom
+/// `logged`, or the command of the cause in the `results`.
+fn recorded_options(folder: &Path, logged: Option<Vec<String>>, results: &Json) -> Vec<String> {
+    let arguments = stored_test::arguments(folder).ok().or(logged).unwrap_or_else(|| words_of_cause(results));
+    // The words after `--` belong to the nodes.
+    arguments.into_iter().take_while(|word| word != "--").collect()
+}
+
 /// Returns the default test with the value, if any, that `words` give one option. Returns `None` for an invalid value.
 fn read_option(words: &[String], name: &str) -> Option<TestConfig> {
     let values = Vec::from_iter(last_value(words, name));
@@ -191,6 +199,7 @@ fn was_decided_by_strict_check(results: &Json) -> bool {
         return stored_run::deciding_check(results).and_then(Check::named).is_some_and(Check::is_strict);
     }
 
+    // Otherwise, a strict check decided if nothing else accounts for a verdict other than valid.
     let has_strict_findings = !stored_run::strict_findings(results).is_empty();
     let passes_other_checks = gloomers["maelstrom-valid"] == true
         && [Check::Checker, Check::Assertions, Check::Facts].iter().all(|check| passes(&results[check.name()]));

@@ -56,7 +56,7 @@ const VIRTUAL_TIME_KEYS: [&str; 2] = ["jitter", "processors"];
 const STORE_READERS: [&str; 3] = ["explain", "trace", "debug"];
 const STORE_KEYS: [&str; 2] = ["store", "quiet"];
 
-/// The keys that `challenges` refuses, because skipping them would grade the built-in nodes in place of the user's.
+/// The keys that name the programs of a test, which `challenges` refuses.
 const PROGRAM_KEYS: [&str; 3] = ["bin", "server", "client"];
 
 /// The place where a file sets an option.
@@ -179,6 +179,7 @@ fn combine(entries: Vec<FileEntry<'_>>, words: &[OsString]) -> Expanded {
     let mut options = Vec::new();
     let mut node_arguments = Vec::new();
     let mut origins = Vec::new();
+    let has_separator = words.iter().any(|word| word == "--");
     for FileEntry { argument, values, place } in entries {
         if let Some(name) = argument.get_long() {
             origins.push(Origin { option: name.to_owned(), place });
@@ -187,7 +188,8 @@ fn combine(entries: Vec<FileEntry<'_>>, words: &[OsString]) -> Expanded {
                 word.push(value);
                 options.push(word);
             }
-        } else if !words.iter().any(|word| word == "--") {
+        } else if !has_separator {
+            // The only key without a long option is that of the arguments for the nodes.
             node_arguments.push("--".into());
             node_arguments.extend(values);
         }
@@ -236,17 +238,7 @@ struct FileKeys<'a> {
 impl<'a> FileKeys<'a> {
     /// Validates a key and its value. Records them as an entry, or as unused if only other commands have the key.
     fn add(&mut self, key: &str, value: &DeValue<'_>, place: &str) -> Result<(), String> {
-        if key.chars().count() > MAX_KEY_CHARS {
-            let start = truncate_chars(key, MAX_KEY_CHARS);
-            return Err(format!("the key \"{}\" is longer than {MAX_KEY_CHARS} characters", one_line(&start)));
-        }
-        if key == CONFIG {
-            return Err("a configuration file cannot name another one".to_owned());
-        }
-        if self.command.get_name() == "challenges" && PROGRAM_KEYS.contains(&key) {
-            return Err(format!("`gloomers challenges` cannot use {key}; name your programs with bin-dir or manifest"));
-        }
-
+        self.refuse_forbidden(key)?;
         let Some(argument) = argument_for(self.command, key) else {
             if !self.commands().any(|command| argument_for(command, key).is_some()) {
                 return Err(self.unknown(key, value));
@@ -254,6 +246,8 @@ impl<'a> FileKeys<'a> {
             self.unused.push(key.to_owned());
             return Ok(());
         };
+
+        // TOML forbids a repeated key, but a key and its alias set the same argument.
         if self.entries.iter().any(|entry| entry.argument.get_id() == argument.get_id()) {
             return Err(format!("{key} sets --{} a second time", key_of(argument)));
         }
@@ -264,6 +258,22 @@ impl<'a> FileKeys<'a> {
         let texts = texts(argument, value).map_err(|expected| format!("{key} must be {expected}"))?;
         let values = texts.into_iter().map(|text| self.resolved(argument, text)).collect();
         self.entries.push(FileEntry { argument, values, place: place.to_owned() });
+        Ok(())
+    }
+
+    /// Fails for a key that this command can neither use nor skip, whatever its value.
+    fn refuse_forbidden(&self, key: &str) -> Result<(), String> {
+        if key.chars().count() > MAX_KEY_CHARS {
+            let start = truncate_chars(key, MAX_KEY_CHARS);
+            return Err(format!("the key \"{}\" is longer than {MAX_KEY_CHARS} characters", one_line(&start)));
+        }
+        if key == CONFIG {
+            return Err("a configuration file cannot name another one".to_owned());
+        }
+        // Skipping these keys would grade the built-in nodes in place of the user's.
+        if self.command.get_name() == "challenges" && PROGRAM_KEYS.contains(&key) {
+            return Err(format!("`gloomers challenges` cannot use {key}; name your programs with bin-dir or manifest"));
+        }
         Ok(())
     }
 

@@ -32,12 +32,17 @@ impl Display for Rejection {
     }
 }
 
-/// Formats Maelstrom's message for an invalid value.
-pub(super) fn invalid(option: &str, text: &str, reason: impl Display) -> String {
-    format!("{}{}\": {reason}", start_of_invalid(option), one_line(&abridge(text)))
+/// One error in the options of a command.
+pub(super) struct OptionError {
+    /// The long name of the option whose value is invalid. It is `None` for any other error, such as a conflict.
+    pub(super) option: Option<&'static str>,
+    pub(super) message: String,
 }
 
-/// Returns the words with which [`invalid`] starts for an option.
-pub(super) fn start_of_invalid(option: &str) -> String {
-    format!("Failed to validate \"--{option} ")
+impl OptionError {
+    /// Describes an invalid value in Maelstrom's wording.
+    pub(super) fn invalid_value(option: &'static str, text: &str, reason: impl Display) -> Self {
+        let message = format!("Failed to validate \"--{option} {}\": {reason}", one_line(&abridge(text)));
+        Self { option: Some(option), message }
+    }
 }

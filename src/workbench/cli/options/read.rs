@@ -23,7 +23,7 @@ use crate::report::challenges::Challenge;
 /// Converts arguments to options, or returns all errors.
 pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, Rejection> {
     let TestArguments { challenge, table, time, logs, .. } = arguments;
-    let mut reader = OptionReader::of(&arguments.config);
+    let mut reader = OptionReader::for_file(&arguments.config);
     let WithChallenge { challenge, table, node_arguments } =
         challenge.complete(table, &arguments.arguments, &[], &mut reader)?;
     let given = reader.table(&table, TestConfig { arguments: node_arguments, ..TestConfig::default() });
@@ -43,9 +43,9 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     // `given` has only the valid options. After an invalid workload, it is unknown which node the user meant.
     let is_workload_invalid = table.has("workload") && !given.has("workload");
     if !is_workload_invalid {
-        reader.errors.extend(node_errors(&config, given.test.durable));
+        reader.add_errors(node_errors(&config, given.test.durable));
     }
-    reader.errors.extend(inspection_errors(time, &config));
+    reader.add_errors(inspection_errors(time, &config));
     reader.check()?;
     // The workload's own requirements can be checked only once all other options are valid.
     check_workload(&given, &config, &mut reader)?;
@@ -82,13 +82,12 @@ fn configure(given: &Overrides, workload: WorkloadChoice, challenge: Option<&Cha
 
 /// Reads the time at which the test first stops for inspection. `--interactive` without `--until` stops at the start.
 fn read_first_stop(time: &TimeArguments, config: &TestConfig, reader: &mut OptionReader) -> Option<Duration> {
-    let until = reader.duration(("until", BareNumber::Refused), time.until.as_ref(), |_| None);
+    let until = reader.duration("until", BareNumber::Refused, time.until.as_ref(), |_| None);
     if until.is_none() && !time.interactive {
         return None;
     }
     if !config.virtual_time {
-        let error = "--until and --interactive require --virtual-time: a real-time test cannot be paused";
-        reader.errors.push(error.to_owned());
+        reader.add_error("--until and --interactive require --virtual-time: a real-time test cannot be paused");
     }
     Some(until.unwrap_or(Duration::ZERO))
 }
@@ -114,9 +113,7 @@ fn inspection_errors(time: &TimeArguments, config: &TestConfig) -> Vec<String> {
 fn check_workload(given: &Overrides, config: &TestConfig, reader: &mut OptionReader) -> Result<(), Rejection> {
     reader.problems(given, config.workload_problems());
     if let Some(note) = default_workload_note(given, config) {
-        for error in &mut reader.errors {
-            *error = format!("Choose a workload, such as -w echo ({note}). {error}");
-        }
+        reader.introduce_errors(&format!("Choose a workload, such as -w echo ({note})."));
     }
     reader.check()
 }
@@ -162,12 +159,14 @@ pub(in crate::cli) fn clock_note(config: &TestConfig) -> Option<String> {
     if lacks_disk && is_planned(Fault::Kill) && is_planned(Fault::ClockBack) { Some(NOTE.to_owned()) } else { None }
 }
 
-/// Returns whether tests run in real time: on request, or with a note if the user's programs cannot run in virtual time
-/// here and the user has not chosen a clock.
+/// Returns whether tests run in real time. Unless the user has chosen a clock, programs that cannot run in virtual time
+/// on this machine fall back to real time, with a warning on stderr.
 pub(in crate::cli) fn is_real_time(given: &Overrides, has_programs: bool) -> bool {
-    let is_server = matches!(given.test.subject, NodeSource::Server(_));
     let has_chosen_clock = given.has("virtual-time") || given.has("real");
-    if has_chosen_clock || !has_programs || is_server {
+    // A server needs its own host, which exists only in virtual time.
+    let is_server = matches!(given.test.subject, NodeSource::Server(_));
+    let may_fall_back = has_programs && !has_chosen_clock && !is_server;
+    if !may_fall_back {
         return !given.test.virtual_time;
     }
     let Some(obstacle) = virtual_time_obstacle() else { return false };

@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::config::options::{BareNumber, InvalidValue, Overr
 use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
 
 use super::config_file::Origin;
-use super::error::{Rejection, invalid, start_of_invalid};
+use super::error::{OptionError, Rejection};
 use super::groups::{CheckTimeout, ConfigFile, JsonFile, Printing, ReportFiles};
 use super::table::TableArguments;
 use super::typo::did_you_mean;
@@ -21,15 +21,33 @@ const CHECK_TIMEOUTS: Range<Duration> = Duration::ZERO..Duration::from_secs(1_00
 /// The errors in the arguments that have been read so far.
 #[derive(Default)]
 pub(in crate::cli) struct OptionReader {
-    pub(in crate::cli) errors: Vec<String>,
+    errors: Vec<OptionError>,
     /// The places of the options that come from a configuration file.
     origins: Vec<Origin>,
 }
 
 impl OptionReader {
     /// Returns a reader whose errors name the line of `file` that holds an invalid value.
-    pub(in crate::cli) fn of(file: &ConfigFile) -> Self {
+    pub(in crate::cli) fn for_file(file: &ConfigFile) -> Self {
         Self { errors: Vec::new(), origins: file.origins.clone() }
+    }
+
+    /// Records an error that is not about the value of a single option.
+    pub(in crate::cli) fn add_error(&mut self, message: impl Into<String>) {
+        self.errors.push(OptionError { option: None, message: message.into() });
+    }
+
+    pub(in crate::cli) fn add_errors(&mut self, messages: impl IntoIterator<Item = String>) {
+        for message in messages {
+            self.add_error(message);
+        }
+    }
+
+    /// Puts a sentence in front of each error so far.
+    pub(super) fn introduce_errors(&mut self, sentence: &str) {
+        for error in &mut self.errors {
+            error.message = format!("{sentence} {}", error.message);
+        }
     }
 
     /// Reads the options of the table into `test`, and records an error for each invalid value.
@@ -42,7 +60,7 @@ impl OptionReader {
         for InvalidValue { option, text, refusal } in refused {
             let reason = refusal.reason.unwrap_or_else(|| format!("Must {}", (option.must)()));
             let hint = refusal.unknown.map(|word| did_you_mean(&word, &(option.choices)()));
-            self.errors.push(invalid(option.name, &text, reason + &hint.unwrap_or_default()));
+            self.errors.push(OptionError::invalid_value(option.name, &text, reason + &hint.unwrap_or_default()));
         }
         overrides
     }
@@ -51,7 +69,7 @@ impl OptionReader {
     /// error.
     pub(in crate::cli) fn value<T, E: Display>(
         &mut self,
-        option: &str,
+        option: &'static str,
         text: Option<&String>,
         read: impl FnOnce(&str) -> Result<T, E>,
     ) -> Option<T> {
@@ -59,14 +77,14 @@ impl OptionReader {
         match read(text) {
             Ok(value) => Some(value),
             Err(reason) => {
-                self.errors.push(invalid(option, text, reason));
+                self.errors.push(OptionError::invalid_value(option, text, reason));
                 None
             }
         }
     }
 
     /// Converts a positive integer, which is at most `max`, the maximum of its type.
-    pub(in crate::cli) fn count<T>(&mut self, option: &str, text: Option<&String>, max: T) -> Option<T>
+    pub(in crate::cli) fn count<T>(&mut self, option: &'static str, text: Option<&String>, max: T) -> Option<T>
     where
         T: FromStr + Copy + Default + PartialEq + Display,
     {
@@ -80,7 +98,8 @@ impl OptionReader {
     /// Converts a duration. `check` returns the requirement that a duration does not meet, if there is one.
     pub(in crate::cli) fn duration(
         &mut self,
-        (option, bare): (&str, BareNumber),
+        option: &'static str,
+        bare: BareNumber,
         text: Option<&String>,
         check: impl FnOnce(Duration) -> Option<&'static str>,
     ) -> Option<Duration> {
@@ -94,7 +113,7 @@ impl OptionReader {
     }
 
     pub(in crate::cli) fn check_timeout(&mut self, CheckTimeout { check_timeout }: &CheckTimeout) -> Option<Duration> {
-        self.duration(("check-timeout", BareNumber::Seconds), check_timeout.as_ref(), |timeout| {
+        self.duration("check-timeout", BareNumber::Seconds, check_timeout.as_ref(), |timeout| {
             if CHECK_TIMEOUTS.contains(&timeout) { None } else { Some("be less than one billion seconds") }
         })
     }
@@ -118,13 +137,18 @@ impl OptionReader {
         overrides: &Overrides,
         problems: impl IntoIterator<Item = ConfigProblem>,
     ) {
-        self.errors.extend(problems.into_iter().map(|problem| match problem {
-            ConfigProblem::Value(option, must) => {
-                invalid(option, overrides.text(option).unwrap_or_default(), format_args!("Must {must}"))
+        for problem in problems {
+            match problem {
+                ConfigProblem::Value(option, requirement) => {
+                    let text = overrides.text(option).unwrap_or_default();
+                    self.errors.push(OptionError::invalid_value(option, text, format_args!("Must {requirement}")));
+                }
+                ConfigProblem::NoLatency => {
+                    self.add_error("--latency-dist uniform and exponential require a --latency above 0");
+                }
+                ConfigProblem::Models(sentence) | ConfigProblem::Conflict(sentence) => self.add_error(sentence),
             }
-            ConfigProblem::NoLatency => "--latency-dist uniform and exponential require a --latency above 0".to_owned(),
-            ConfigProblem::Models(sentence) | ConfigProblem::Conflict(sentence) => sentence,
-        }));
+        }
     }
 
     /// Records the values that are out of range, for a command that does not run `overrides` as a test.
@@ -141,11 +165,11 @@ impl OptionReader {
         Err(Rejection::Errors(errors.into_iter().map(|error| self.with_place(error)).collect()))
     }
 
-    /// Prefixes an error with a line of the configuration file, if it is about a value from that line.
-    fn with_place(&self, error: String) -> String {
-        match self.origins.iter().find(|origin| error.contains(&start_of_invalid(&origin.option))) {
-            Some(origin) => format!("{}: {error}", origin.place),
-            None => error,
+    /// Returns an error's message, prefixed with a line of the configuration file if the invalid value is from there.
+    fn with_place(&self, error: OptionError) -> String {
+        match self.origins.iter().find(|origin| error.option == Some(origin.option.as_str())) {
+            Some(origin) => format!("{}: {}", origin.place, error.message),
+            None => error.message,
         }
     }
 }

@@ -61,10 +61,12 @@ fn read_file(path: &Path, programs: &TestConfig, swarm: &mut Swarm) -> Result<()
     Ok(())
 }
 
-/// Adds the test of each new kind of failure, except those that `swarm` has already read from the corpus.
+/// Adds the test of each new kind of failure, except those that `swarm` has already read from the corpus. Warns
+/// if an added test has only a single run.
 pub(super) fn add(path: &Path, swarm: &Swarm, report: &SwarmReport) -> io::Result<()> {
     // Options that have no effect are not saved, so tests are compared by their text.
     let mut saved: BTreeSet<_> = swarm.stored.iter().map(RegressionTest::to_toml).collect();
+    // A trailing slash marks a folder that does not exist yet.
     let is_folder = path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
 
     let mut single_runs: usize = 0;

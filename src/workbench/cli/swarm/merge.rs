@@ -52,16 +52,10 @@ pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::
 /// Reads and merges the reports in `files`, of which there must be at least one.
 fn merge_files(files: &[PathBuf]) -> Result<SwarmReport, Rejection> {
     let mut merged = None;
-    // The first file that has the checksum of a build, which an error about another build names.
+    // A report need not have the checksum of a build. The first one that does sets the build for all later ones.
     let mut file_with_build: Option<&Path> = None;
     for file in files {
-        if let Err(error) = add(&mut merged, file) {
-            let mut why = error.to_string();
-            if let (ShardFileError::Conflict(MergeError::DifferentBuild), Some(other)) = (error, file_with_build) {
-                why = format!("{why} than {}; remove old reports, and give every shard one build", other.display());
-            }
-            return Err(Rejection::error(format_args!("{} cannot be merged: {why}", file.display())));
-        }
+        add(&mut merged, file).map_err(|error| refusal(file, &error, file_with_build))?;
         if merged.as_ref().is_some_and(|report| report.build.is_some()) {
             file_with_build.get_or_insert(file);
         }
@@ -71,7 +65,18 @@ fn merge_files(files: &[PathBuf]) -> Result<SwarmReport, Rejection> {
     Ok(SwarmReport { is_merged: true, ..merged })
 }
 
-/// Reads the shard report in `file` and adds it to `merged`.
+/// Says why `file` cannot be merged. A conflict between builds also names the earlier `file_with_build`.
+fn refusal(file: &Path, error: &ShardFileError, file_with_build: Option<&Path>) -> Rejection {
+    let reason = match (error, file_with_build) {
+        (ShardFileError::Conflict(MergeError::DifferentBuild), Some(earlier)) => {
+            format!("{error} than {}; remove old reports, and give every shard one build", earlier.display())
+        }
+        _ => error.to_string(),
+    };
+    Rejection::error(format_args!("{} cannot be merged: {reason}", file.display()))
+}
+
+/// Reads the shard report in `file` and adds it to `merged`. Warns about keys that this release does not know.
 fn add(merged: &mut Option<SwarmReport>, file: &Path) -> Result<(), ShardFileError> {
     let text = text_file::read(file)?;
     let report: SwarmReport = serde_json::from_str(&text)?;

@@ -3,7 +3,7 @@
 //! The result files are written first, with the explanation that needs no further run. The failure is then shrunk, the
 //! smallest test that shows it is replayed for its source lines, and the files are written again.
 
-use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
+use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest, ReplayPolicy, diagnose};
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::judge::Judgement;
@@ -12,11 +12,11 @@ use super::experiments::find_cause;
 use crate::cli::options::TestOptions;
 use crate::cli::{phases, supervisor};
 use crate::report::render::{Destinations, Drafts};
-use crate::report::run_report::RunReport;
+use crate::report::run_report::{FoundCause, RunReport, StoredDiagnosis};
 use crate::report::store::RunFolder;
 
 /// Diagnoses a judged test and writes its files. `on_report` gets each version of the report. After Ctrl-C, the
-/// remaining runs are skipped.
+/// remaining runs are skipped. The cause of a failure is also added to the results in `judgement`.
 pub(in crate::cli) fn complete<'a>(
     test: &'a FinishedTest<'a>,
     judgement: &'a mut Judgement,
@@ -29,7 +29,8 @@ pub(in crate::cli) fn complete<'a>(
     let mut cause = None;
     if diagnosis.has_failed && test.config.virtual_time && !interrupts::is_raised() {
         // The search may take long, so the result is saved before it starts.
-        let preliminary = RunReport::new(test, judgement, diagnosis.clone(), None, &options.report, store);
+        let stored = StoredDiagnosis::write(test, judgement.verdict(), diagnosis.clone(), None, store);
+        let preliminary = RunReport::new(test, judgement, stored, &options.report, store);
         save(&preliminary, options, &mut drafts, store, on_report);
         cause = find_cause(options, test, judgement, &diagnosis.findings, store);
     }
@@ -39,16 +40,32 @@ pub(in crate::cli) fn complete<'a>(
     let replay = if has_smaller_test { ReplayPolicy::Never } else { ReplayPolicy::IfNeeded };
     phases::locate(test, &mut diagnosis, replay, store);
 
+    let report = final_report(test, judgement, diagnosis, cause, options, store);
+    save(&report, options, &mut drafts, store, on_report);
+    // A stream cannot be rewritten, so it gets only the final version.
+    report.export(&options.report, Destinations::Streams, &mut drafts, store);
+    report
+}
+
+/// Records the `cause` in `store` and in `judgement`, and returns the report. It says so if a search found no cause.
+fn final_report<'a>(
+    test: &'a FinishedTest<'a>,
+    judgement: &'a mut Judgement,
+    diagnosis: Diagnosis,
+    cause: Option<FoundCause>,
+    options: &TestOptions,
+    store: &mut RunFolder,
+) -> RunReport<'a> {
     let was_searched = test.config.virtual_time && options.experiments > 0 && !interrupts::is_raised();
     let lacks_plan = was_searched && cause.is_none() && judgement.failure().is_some();
-    let mut report = RunReport::new(test, judgement, diagnosis, cause, &options.report, store);
+
+    let stored = StoredDiagnosis::write(test, judgement.verdict(), diagnosis, cause, store);
+    stored.add_cause_to(judgement);
+    let mut report = RunReport::new(test, judgement, stored, &options.report, store);
     if lacks_plan {
         let sentence = "No regression test could be made, because no plan was found for this failure.";
         report.explained.context.extend([ReportLine::Blank, ReportLine::Title(sentence.to_owned())]);
     }
-
-    save(&report, options, &mut drafts, store, on_report);
-    report.export(&options.report, Destinations::Streams, &mut drafts, store);
     report
 }
 

@@ -5,7 +5,6 @@ use std::sync::Once;
 
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
-use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::limits::Limits;
 use gossip_gloomers_diagnosis::regression;
@@ -23,7 +22,7 @@ use crate::cli::output::{stderr_screen, warn};
 use crate::cli::phases;
 use crate::report::options::ReportOptions;
 use crate::report::print::print_lines;
-use crate::report::run_report::{FoundCause, RunReport};
+use crate::report::run_report::{FoundCause, MinimalDiagnosis, RunReport, StoredDiagnosis};
 use crate::report::store::{MINIMAL_TEST, RunFolder};
 
 /// The number of steps in the progress bar.
@@ -65,8 +64,8 @@ pub(super) fn find_cause(
     let minimal = if is_smaller_test {
         match run_minimal_test(&shrunk.minimal.config, &options.report, store) {
             Some(explained) => Some(explained),
-            // An empty trace keeps the report from showing the trace of the full test under the plan.
-            None if interrupts::is_raised() => Some((Findings::default(), Vec::new())),
+            // After Ctrl-C, the plan is still reported. It gets an empty trace, because the full test's does not fit.
+            None if interrupts::is_raised() => Some(MinimalDiagnosis::default()),
             None => return None,
         }
     } else {
@@ -81,11 +80,7 @@ pub(super) fn find_cause(
 
 /// Runs the minimal test and stores it within the run's folder. Returns its findings and its trace, if it fails again
 /// before Ctrl-C. Otherwise its files are removed.
-fn run_minimal_test(
-    config: &TestConfig,
-    options: &ReportOptions,
-    store: &mut RunFolder,
-) -> Option<(Findings, Vec<ReportLine>)> {
+fn run_minimal_test(config: &TestConfig, options: &ReportOptions, store: &mut RunFolder) -> Option<MinimalDiagnosis> {
     if interrupts::is_raised() {
         return None;
     }
@@ -107,18 +102,14 @@ fn run_minimal_test(
 
 /// Takes the minimal test through its phases in `folder`. Returns its findings and its trace, or `None` if it cannot
 /// run, passes or is interrupted.
-fn run_and_explain(
-    config: &TestConfig,
-    options: &ReportOptions,
-    folder: &mut RunFolder,
-) -> Option<(Findings, Vec<ReportLine>)> {
+fn run_and_explain(config: &TestConfig, options: &ReportOptions, folder: &mut RunFolder) -> Option<MinimalDiagnosis> {
     let activity = Activity::begin("running the minimal test");
     let host = HostResources { logs: Some(folder.node_logs()), ..HostResources::default() };
     let outcome = execute_until(config, &host, &mut UntilInterrupted, &|kind, _| config.ends_at(kind)).ok()?;
     drop(activity);
 
     let test = phases::record(config, outcome, folder);
-    let mut judgement = phases::judge(&test, options);
+    let judgement = phases::judge(&test, options);
     let mut diagnosis = diagnose(&test, &judgement);
     if !diagnosis.has_failed || interrupts::is_raised() {
         return None;
@@ -126,9 +117,10 @@ fn run_and_explain(
 
     phases::locate(&test, &mut diagnosis, ReplayPolicy::IfNeeded, folder);
     let trace = diagnosis.trace.clone();
-    let report = RunReport::new(&test, &mut judgement, diagnosis, None, options, folder);
+    let stored = StoredDiagnosis::write(&test, judgement.verdict(), diagnosis, None, folder);
+    let report = RunReport::new(&test, &judgement, stored, options, folder);
     report.write_files(folder);
-    Some((report.findings, trace))
+    Some(MinimalDiagnosis { findings: report.findings, trace })
 }
 
 /// Shrinks a failed test within `limits`, and shows the progress.

@@ -38,7 +38,7 @@ pub(super) fn report_error(
 
     let details = details(failure, &places);
     let signature = Judgement::of_error(failure).failure().map(|it| it.signature);
-    report_broken(config, report, (&failure.to_string(), signature.as_ref()), &details, output.writer)?;
+    report_broken(config, report, &failure.to_string(), signature.as_ref(), &details, output.writer)?;
     if !report.json {
         print_failure(failure, &places, store, output)?;
     }
@@ -64,7 +64,7 @@ pub(super) fn report_aborted(
     reason: &str,
     output: &mut Output<'_>,
 ) -> io::Result<()> {
-    report_broken(config, report, (reason, None), &[], output.writer)?;
+    report_broken(config, report, reason, None, &[], output.writer)?;
     if report.json { Ok(()) } else { output.print(reason) }
 }
 
