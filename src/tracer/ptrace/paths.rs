@@ -216,8 +216,10 @@ impl Tracer {
                 lookups.temporary_file = Some(file);
                 Some(self.sandbox.for_program(&private))
             }
-            None if is_empty => None,
-            None => self.redirect(self.threads[thread].node, &given.path, &path),
+            None => {
+                let redirect = self.redirect(self.threads[thread].node, &given.path, &path);
+                if is_empty { None } else { redirect }
+            }
         };
 
         let resolved = self.resolve_argument(path_call, argument, given, path, redirect);
