@@ -349,7 +349,7 @@ impl Tracer {
             random_instructions: FileCache::new(),
             ticks: Ticks::every_ms(TICK_MS)?,
             _core: Core::take(),
-            was_sigchld_blocked: system::block_signal(libc::SIGCHLD, true),
+            was_sigchld_blocked: system::block_signal(libc::SIGCHLD),
         })
     }
 
@@ -568,7 +568,7 @@ impl Drop for Tracer {
             self.kill(node);
         }
         if !self.was_sigchld_blocked {
-            system::block_signal(libc::SIGCHLD, false);
+            system::unblock_signal(libc::SIGCHLD);
         }
     }
 }

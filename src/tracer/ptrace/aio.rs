@@ -20,7 +20,7 @@ use super::disk::{AioContext, Demand, Sync};
 use super::disk_writes::{WriteRequest, total_length, with_plain_access};
 use super::disks::OpenFile;
 use super::file_calls::DiskWork;
-use super::memory::{Memory, POINTER_BYTES};
+use super::memory::{Memory, POINTER_BYTES, TraceeBuffer};
 use super::process::{Decision, OnTimeout, Parked, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
 use crate::kernel::polling::FREE_POLLS;
@@ -64,14 +64,14 @@ fn signal_mask(call: &Call, memory: &Memory) -> Option<u64> {
 }
 
 /// Fills a program's buffers from a file, in place of the kernel. Returns the number of bytes read.
-fn read_to_buffers(open: &OpenFile, offset: u64, memory: &Memory, buffers: &[(u64, u64)]) -> Result<u64, Errno> {
+fn read_to_buffers(open: &OpenFile, offset: u64, memory: &Memory, buffers: &[TraceeBuffer]) -> Result<u64, Errno> {
     let available = open.status.len().saturating_sub(offset);
     let count = total_length(buffers).min(available);
     let mut bytes = vec![0; size(count)];
     with_plain_access(&open.file, || open.file.read_exact_at(&mut bytes, offset)).map_err(|_| Errno::IO)?;
 
     let mut remaining = &bytes[..];
-    for &(address, length) in buffers {
+    for &TraceeBuffer { address, length } in buffers {
         let (part, rest) = remaining.split_at(remaining.len().min(size(length)));
         memory.write(address, part).map_err(|_| Errno::FAULT)?;
         remaining = rest;
@@ -242,7 +242,7 @@ impl Tracer {
         if is_real { None } else { Some(ring) }
     }
 
-    /// Handles `io_getevents` and `io_pgetevents`.
+    /// Handles `io_getevents` and `io_pgetevents`. Delivers the events, or parks the thread if they are too few.
     pub(super) fn events_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let [context, min_events, max_events, buffer, timeout, _] = call.arguments;
@@ -257,12 +257,18 @@ impl Tracer {
         // A call that times out returns the events that it has, so it does not have to wait for more than one.
         let needed = size(if due.is_some() { min_events.min(1) } else { min_events });
         let slots: Vec<_> = ring.waiting().take(size(max_events)).collect();
-        if slots.len() < needed && due.is_none_or(|due| due > self.node_time(node)) {
+        let has_time_left = due.is_none_or(|due| due > self.node_time(node));
+        if slots.len() < needed && has_time_left {
             let mask = signal_mask(call, &self.processes[process].memory);
             // The mask may unblock a signal that is already pending.
             self.nodes[node].signaled |= mask.is_some();
             self.reset_backoff(thread);
-            return Ok(Decision::Park(Waiting::AioEvents(needed), due, OnTimeout::Return(0), mask));
+            return Ok(Decision::Park {
+                waiting: Waiting::AioEvents(needed),
+                due,
+                on_timeout: OnTimeout::Return(0),
+                mask,
+            });
         }
         self.deliver_aio_events(thread, ring, &slots, buffer)
     }

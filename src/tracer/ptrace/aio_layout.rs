@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::memory::{IOVEC_BYTES, Memory};
+use super::memory::{IOVEC_BYTES, MAX_VECTOR, Memory, TraceeBuffer};
 
 /// The operations of a request (`IOCB_CMD_*`).
 pub(super) const READ: u64 = 0;
@@ -12,8 +12,6 @@ pub(super) const FDATASYNC: u64 = 3;
 const POLL: u16 = 5;
 pub(super) const READ_VECTOR: u64 = 7;
 pub(super) const WRITE_VECTOR: u64 = 8;
-/// The maximum number of buffers in a request (`UIO_MAXIOV`).
-const MAX_BUFFERS: u64 = 1024;
 
 /// The size of `struct io_event`, and the offsets of its request's address and of its result.
 pub(super) const EVENT_BYTES: u64 = 32;
@@ -62,22 +60,22 @@ impl Request {
         self.field(IOCB_OFFSET)
     }
 
-    /// Returns the address and the length of each buffer, or `None` if their list is too long or unreadable.
-    pub(super) fn buffers(&self, memory: &Memory) -> Option<Vec<(u64, u64)>> {
+    /// Returns the request's buffers, or `None` if their list is too long or unreadable.
+    pub(super) fn buffers(&self, memory: &Memory) -> Option<Vec<TraceeBuffer>> {
         let address = self.field(IOCB_BUF);
         let count = self.field(IOCB_NBYTES);
         if !matches!(self.operation(), READ_VECTOR | WRITE_VECTOR) {
-            return Some(vec![(address, count)]);
+            return Some(vec![TraceeBuffer { address, length: count }]);
         }
 
         // In a vectored request, the two fields describe an array of `iovec`.
-        if count > MAX_BUFFERS {
+        if count > MAX_VECTOR {
             return None;
         }
         let mut buffers = Vec::new();
         for index in 0..count {
             let (start, length) = memory.read_pair(address.wrapping_add(index * IOVEC_BYTES)).ok()?;
-            buffers.push((start.cast_unsigned(), length.cast_unsigned()));
+            buffers.push(TraceeBuffer { address: start.cast_unsigned(), length: length.cast_unsigned() });
         }
         Some(buffers)
     }

@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn long_buffers_and_arrays_are_cut_and_control_characters_are_escaped() {
-        let memory = Memory::of(std::process::id().cast_signed()).expect("a process can open its own memory");
+        let memory = Memory::open(std::process::id().cast_signed()).expect("a process can open its own memory");
         let bytes = [b'\x1b'; MAX_SHOWN_BYTES as usize];
         let shown = |length| buffer(&memory, bytes.as_ptr() as u64, length).expect("the buffer is readable");
         assert_eq!(shown(1), r#""\x1b""#);

@@ -93,7 +93,7 @@ impl Tracer {
     /// Records the call that a thread is entering. Returns whether it is trapped only for the log.
     fn log_entry(&mut self, thread: ThreadId) -> io::Result<bool> {
         let Thread { tid, node, process, .. } = self.threads[thread];
-        let call = Call::of(tid)?;
+        let call = Call::read(tid)?;
         self.write_unfinished(node);
         let arguments = describe_at_entry(&call, &self.processes[process].memory);
         let log = self.log.as_mut().expect("calls are logged");
@@ -114,7 +114,7 @@ impl Tracer {
         let Some(log) = &self.log else { return false };
         match log.entered.get(&thread) {
             Some(Entered { has_ended: false, .. }) => return true,
-            Some(_) => self.log_return(thread, Call::of(self.threads[thread].tid).ok().as_ref()),
+            Some(_) => self.log_return(thread, Call::read(self.threads[thread].tid).ok().as_ref()),
             None => {}
         }
         if let Resume::Signal(signal) = resume {

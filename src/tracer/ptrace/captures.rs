@@ -10,6 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::Tracer;
+use super::memory::TraceeBuffer;
 use super::process::{Decision, Thread, ThreadId};
 use super::registers::Call;
 use crate::folders::{CAPTURED, TMP, file_name};
@@ -80,7 +81,7 @@ impl Tracer {
         let sink = self.sink.as_mut().expect("files are captured only if there is a sink");
 
         let mut written = 0;
-        for (address, length) in buffers {
+        for TraceeBuffer { address, length } in buffers {
             for offset in (0..length).step_by(PIECE_BYTES as usize) {
                 let mut piece = vec![0; (length - offset).min(PIECE_BYTES) as usize];
                 self.processes[process].memory.read_into(address + offset, &mut piece)?;

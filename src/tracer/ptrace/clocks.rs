@@ -10,13 +10,13 @@ use super::memory::VALID_NANOS;
 use super::pids::owner_of_clock;
 use super::process::{Decision, OnTimeout, Parked, ProcessId, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls, start_at_prologue};
-use super::vdso::{AT_ENTRY, AT_RANDOM, AT_SYSINFO_EHDR, ClockTable, PATCHES, auxiliary_entry};
+use super::vdso::{AT_ENTRY, AT_RANDOM, AT_SYSINFO_EHDR, ClockTable, PATCHES, UNWRITTEN_TABLE, auxiliary_entry};
 use super::{Purpose, Tracer, stream, waits};
 use crate::kernel::clocks::Clocks;
 use crate::kernel::futexes;
 use crate::kernel::polling::FREE_READS;
 use gossip_gloomers_runtime::time::{Duration, Time};
-use layout::NANOS_PER_SECOND;
+pub(super) use layout::{NANOS_PER_SECOND, NANOS_PER_TICK, RESIDENT_KIB};
 
 /// The upper bound of each node's random wall-clock offset, in nanoseconds. Without an offset, programs that seed a
 /// random generator from the time of day, such as `etcd`, would generate the same numbers on every node. The offset is
@@ -28,8 +28,6 @@ const INITIAL_CPU_TIME_NS: u64 = 1_000_000;
 const BLOCK_ALL_SIGNALS: u64 = !0;
 /// The number of random bytes to which `AT_RANDOM` points in the auxiliary vector.
 const AT_RANDOM_BYTES: usize = 16;
-/// A time table that differs from every real one, so that the next update is written.
-const UNWRITTEN_TABLE: [u64; 4] = [u64::MAX; 4];
 
 /// Creates the nodes' clocks, each with a small random wall-clock offset.
 pub(super) fn create(nodes: usize, seed: u64) -> Clocks {
@@ -114,7 +112,12 @@ impl Tracer {
         let Some(result) = self.write_time(thread, call)? else { return Ok(Decision::Pass) };
         let Some(cost) = self.clock_read_cost(thread) else { return Ok(Decision::Return(result)) };
         let due = self.node_time(self.threads[thread].node) + cost;
-        Ok(Decision::Park(Waiting::Time, Some(due), OnTimeout::ReturnTime, Some(BLOCK_ALL_SIGNALS)))
+        Ok(Decision::Park {
+            waiting: Waiting::Time,
+            due: Some(due),
+            on_timeout: OnTimeout::ReturnTime,
+            mask: Some(BLOCK_ALL_SIGNALS),
+        })
     }
 
     /// Writes the time to a call's output buffer and returns the call's result, or `None` if the clock ID is unknown.
@@ -184,8 +187,9 @@ impl Tracer {
         Ok(self.back_off(thread, FREE_READS, Decision::Return(0)))
     }
 
-    /// Patches the vDSO and the sources of randomness in a process that has just called `execve`.
-    pub(super) fn replace_clock(&mut self, process: ProcessId) -> io::Result<()> {
+    /// Patches the vDSO and the sources of randomness in a process that has just called `execve`. Also aligns its
+    /// stack, and loads the points at which its threads may be switched.
+    pub(super) fn instrument_program(&mut self, process: ProcessId) -> io::Result<()> {
         let auxiliary = std::fs::read(format!("/proc/{}/auxv", self.processes[process].pid))?;
         let node = self.processes[process].node;
         if let Some(address) = auxiliary_entry(&auxiliary, AT_RANDOM) {

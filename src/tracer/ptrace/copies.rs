@@ -5,14 +5,12 @@ use std::io::{self, Seek as _, SeekFrom};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
 use super::Tracer;
-use super::memory::Memory;
+use super::memory::{MAX_TRANSFER, Memory};
 use super::process::{Thread, ThreadId};
 use crate::folders::{MEMORY, TMP};
 
 /// The number of bytes that the tracer holds in memory while it copies.
 const PIECE_BYTES: u64 = 1 << 20;
-/// The most that Linux transfers in one call (`MAX_RW_COUNT`).
-const MAX_BYTES: u64 = 0x7fff_f000;
 
 /// The source or the target of a copy.
 struct CopyEnd {
@@ -54,7 +52,7 @@ impl Tracer {
         let target = self.open_copy_end(thread, to as i32, to_offset, tmp_device)?;
 
         let available = source.file.metadata()?.len().saturating_sub(source.start);
-        let length = requested.min(MAX_BYTES).min(available);
+        let length = requested.min(MAX_TRANSFER).min(available);
         let mut piece = Vec::new();
         for done in (0..length).step_by(PIECE_BYTES as usize) {
             piece.resize((length - done).min(PIECE_BYTES) as usize, 0);

@@ -9,6 +9,7 @@ use super::memory::VALID_NANOS;
 use super::process::{Decision, OnTimeout, Parked, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
 use super::syscalls::{self, Support};
+use super::waits::clear_poll_events;
 use crate::kernel::descriptors::WakeReason;
 use crate::kernel::polling::{FREE_POLLS, Polling};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -17,11 +18,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 const WNOHANG: u64 = 1;
 const WEXITED: u64 = 4;
 const P_PID: u64 = 1;
-const P_PIDFD: u64 = 3;
-
-/// The size of `struct pollfd`, and the offset of its `revents`.
-const POLLFD_BYTES: u64 = size_of::<libc::pollfd>() as u64;
-const POLLFD_REVENTS: u64 = std::mem::offset_of!(libc::pollfd, revents) as u64;
+pub(super) const P_PIDFD: u64 = 3;
 
 impl Tracer {
     /// Decides how to handle the system call that a thread is about to enter.
@@ -72,9 +69,9 @@ impl Tracer {
         let on_timeout = match decision {
             Decision::Return(value) => OnTimeout::Return(value),
             Decision::Yield => OnTimeout::Return(0),
-            Decision::Pass | Decision::PassUntilExit(..) | Decision::Park(..) => OnTimeout::Run,
+            Decision::Pass | Decision::PassUntilExit(..) | Decision::Park { .. } => OnTimeout::Run,
         };
-        Decision::Park(Waiting::Time, Some(self.node_time(node) + backoff), on_timeout, None)
+        Decision::Park { waiting: Waiting::Time, due: Some(self.node_time(node) + backoff), on_timeout, mask: None }
     }
 
     /// Resets the backoff of a thread that has done something other than poll.
@@ -97,7 +94,7 @@ impl Tracer {
             Children::Alive if is_poll => self.back_off(thread, FREE_POLLS, Decision::Pass),
             Children::Alive => {
                 self.reset_backoff(thread);
-                Decision::Park(Waiting::Child(wanted), None, OnTimeout::Run, None)
+                Decision::Park { waiting: Waiting::Child(wanted), due: None, on_timeout: OnTimeout::Run, mask: None }
             }
             Children::Ended | Children::None => Decision::Pass,
         }
@@ -175,7 +172,8 @@ impl Tracer {
         Ok(has_woken)
     }
 
-    /// Dispatches a parked thread's system call again.
+    /// Dispatches a parked thread's system call again, and makes the thread ready. A call that would wait
+    /// once more is left to the kernel.
     pub(super) fn run_again(&mut self, thread: ThreadId) -> io::Result<()> {
         let ThreadState::Parked(Parked { call, .. }) = &self.threads[thread].state else { return Ok(()) };
         let call = *call;
@@ -188,7 +186,7 @@ impl Tracer {
             Decision::Return(value) => {
                 self.make_ready(thread, Resume::Return(value));
             }
-            Decision::Pass | Decision::Yield | Decision::Park(..) => {
+            Decision::Pass | Decision::Yield | Decision::Park { .. } => {
                 self.let_run(thread)?;
             }
         }
@@ -214,9 +212,7 @@ impl Tracer {
             OnTimeout::Return(value) => Resume::Return(value),
             OnTimeout::ReturnTime => Resume::Return(self.write_time(thread, &call).ok().flatten().unwrap_or_default()),
             OnTimeout::NoEvents { entries, count } => {
-                for entry in 0..count {
-                    memory.write(entries + entry * POLLFD_BYTES + POLLFD_REVENTS, &0_i16.to_ne_bytes())?;
-                }
+                clear_poll_events(memory, entries, count)?;
                 Resume::Return(0)
             }
             OnTimeout::NoneSelected { sets, bytes } => {

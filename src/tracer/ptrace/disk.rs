@@ -232,6 +232,7 @@ impl Disk {
             self.finish_sync(&sync);
         }
 
+        // Like Linux, give up on the pages whose sync has failed.
         if let (Some(contents), Scope::Ranges(ranges)) = (self.contents(), scope) {
             contents.on_failed_sync(&ranges);
         }

@@ -16,13 +16,12 @@ use super::contents::WHOLE_FILE;
 use super::disk::{AdmittedWrite, Demand, Sync};
 use super::disks::OpenFile;
 use super::file_calls::{DiskWork, FollowUp, Subject, Touch};
+use super::memory::{MAX_TRANSFER, TraceeBuffer};
 use super::process::{Decision, ThreadId};
 use super::registers::Call;
 use crate::kernel::space::Allocation;
 use crate::kernel::unsynced::size;
 
-/// The maximum number of bytes that one call transfers (`MAX_RW_COUNT`).
-const MAX_TRANSFER: u64 = 0x7fff_f000;
 /// The option of `pwritev2` that overrides `O_APPEND`.
 const RWF_NOAPPEND: i32 = 0x20;
 /// The options of every write other than `pwritev2`.
@@ -70,9 +69,9 @@ pub(super) fn with_plain_access<T>(file: &File, access: impl FnOnce() -> io::Res
     result
 }
 
-/// Returns the total length of some buffers.
-pub(super) fn total_length(buffers: &[(u64, u64)]) -> u64 {
-    buffers.iter().fold(0, |sum, (_, length)| length.saturating_add(sum)).min(MAX_TRANSFER)
+/// Returns the total length of some buffers, up to the most that one call transfers.
+pub(super) fn total_length(buffers: &[TraceeBuffer]) -> u64 {
+    buffers.iter().map(|buffer| buffer.length).fold(0, u64::saturating_add).min(MAX_TRANSFER)
 }
 
 /// Returns the offset of a call that writes, or `None` if it writes at the position of the file descriptor.
@@ -158,7 +157,7 @@ impl Tracer {
         if count > 0 {
             let now = self.stamp(node);
             let written = write.range.start..write.range.start + count;
-            self.inodes.of(&write.status).allocate(&Allocation::Write(written), write.status.len(), now);
+            self.inodes.record_mut(&write.status).allocate(&Allocation::Write(written), write.status.len(), now);
         }
         write.finish(&mut self.nodes[node].disk, count)
     }
@@ -168,13 +167,13 @@ impl Tracer {
         &self,
         thread: ThreadId,
         file: &File,
-        buffers: &[(u64, u64)],
+        buffers: &[TraceeBuffer],
         range: &Range<u64>,
     ) -> Result<(), Errno> {
         let memory = &self.processes[self.threads[thread].process].memory;
         let mut bytes = vec![0; size(range.end - range.start)];
         let mut unfilled = &mut bytes[..];
-        for &(address, length) in buffers {
+        for &TraceeBuffer { address, length } in buffers {
             let (part, rest) = unfilled.split_at_mut(unfilled.len().min(size(length)));
             memory.read_into(address, part).map_err(|_| Errno::FAULT)?;
             unfilled = rest;
@@ -191,9 +190,8 @@ impl Tracer {
         self.write_to(thread, call, &open)
     }
 
-    /// Handles a call that writes to the file `open`.
+    /// Handles a call that writes to the file `open`. A write that syncs takes time, even on a file of the host.
     pub(super) fn write_to(&mut self, thread: ThreadId, call: &Call, open: &OpenFile) -> io::Result<Decision> {
-        let node = self.threads[thread].node;
         if open.private.as_ref().is_some_and(|private| self.is_captured(private)) {
             return self.capture_write(thread, call);
         }
@@ -204,7 +202,18 @@ impl Tracer {
         if open.private.is_none() || !open.is_writable() {
             return Ok(Decision::Pass);
         }
+        self.write_to_private_file(thread, call, open, options)
+    }
 
+    /// Applies the disk fault to a write with these `RWF_` options, and arranges for the write to be recorded.
+    fn write_to_private_file(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        open: &OpenFile,
+        options: i32,
+    ) -> io::Result<Decision> {
+        let node = self.threads[thread].node;
         let buffers = self.buffers(thread, call)?;
         let request = WriteRequest { offset: explicit_offset(call), count: total_length(&buffers), options };
         let write = match self.admit_write(node, open, request) {

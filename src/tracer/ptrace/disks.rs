@@ -15,7 +15,7 @@ use super::contents::FileId;
 use super::disk::{Cache, Demand};
 use super::file_calls::{DiskCall, DiskWork, FollowUp};
 use super::names::{Change, NameChange};
-use super::process::{Decision, KnownFile, Resume, Thread, ThreadId, ThreadState};
+use super::process::{Decision, KnownFile, KnownFileKey, Resume, Thread, ThreadId, ThreadState};
 use super::registers::Call;
 use crate::{Damage, DiskFault, damage};
 
@@ -219,16 +219,17 @@ impl Tracer {
         // A program usually writes and syncs one file many times in a row, so the paths of its last file are cached if
         // that has only one name. Any call with a path may rename the file, and therefore changes the key.
         let process = &self.processes[process];
-        let key = (fd, FileId::of(&status), self.path_calls);
+        let key = KnownFileKey { fd, file: FileId::of(&status), path_calls: self.path_calls };
         let known = match process.last_file.take() {
             Some(cached) if cached.key == key => cached,
             _ => {
                 let private = process.path_of(fd as i32).and_then(|path| self.sandbox.private(node, &path));
                 let name = private.as_ref().and_then(|private| self.name_on_disk(node, private, &status));
-                KnownFile { key, paths: (private, name) }
+                KnownFile { key, private, name }
             }
         };
-        let (private, name) = known.paths.clone();
+        let private = known.private.clone();
+        let name = known.name.clone();
         if status.nlink() == 1 {
             process.last_file.replace(Some(known));
         }

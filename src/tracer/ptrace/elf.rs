@@ -114,7 +114,7 @@ impl<T> FileCache<T> {
     }
 
     /// Returns the value for a file, computing it on first use. Returns `None` if the file cannot be opened.
-    pub(super) fn of(&mut self, path: &str, derive: fn(&File) -> T) -> Option<Rc<T>> {
+    pub(super) fn get_or_compute(&mut self, path: &str, derive: fn(&File) -> T) -> Option<Rc<T>> {
         let file = File::open(path).ok()?;
         let status = file.metadata().ok()?;
         Some(Rc::clone(self.0.entry((status.dev(), status.ino())).or_insert_with(|| Rc::new(derive(&file)))))

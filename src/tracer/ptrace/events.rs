@@ -13,8 +13,8 @@ use super::process::{
     AtExit, Deadline, Decision, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState,
     Waiting,
 };
-use super::registers::{CLONE_CHILD_TID, Call};
-use super::system::{self, EXIT_STOP, Until, Waited};
+use super::registers::{CLONE_CHILD_TID, Call, NO_CALL};
+use super::system::{self, EXIT_STOP, NO_EVENT, Until, WaitMode, Waited, ptrace_event};
 use super::work::Work;
 use super::{Tracer, UnreadOutputs, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
@@ -29,13 +29,6 @@ const CLONE_THREAD: u64 = libc::CLONE_THREAD as u64;
 const SET_USER_ID: u32 = 0o4000;
 /// The start of `e_ident` in a 32-bit ELF file: the magic number and `ELFCLASS32`.
 const ELF32_IDENT: [u8; 5] = *b"\x7fELF\x01";
-/// The [event](ptrace_event) of a stop that only reports a signal.
-pub(super) const NO_EVENT: c_int = 0;
-
-/// Returns the `PTRACE_EVENT_*` in the wait status of a stopped thread. See `ptrace(2)`.
-pub(super) const fn ptrace_event(status: c_int) -> c_int {
-    status >> 16
-}
 
 /// The arguments of a call that creates a thread or a process.
 #[derive(Default)]
@@ -93,6 +86,8 @@ impl Tracer {
         handled.or_else(|error| ignore_no_such_thread(error).map(|()| Some(Resume::Continue)))
     }
 
+    /// Corrects the result of a call, finishes its work on files, and starts its delay. Returns `None` if the thread
+    /// has to wait.
     fn on_call_exit(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let Some(resume) = self.on_call_end(thread)? else { return Ok(None) };
         let Some(resume) = self.finish_file_call(thread, resume)? else { return Ok(None) };
@@ -124,7 +119,7 @@ impl Tracer {
     /// Handles the entry of a trapped call. Returns `None` if the thread must not be resumed now.
     fn on_call(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let tid = self.threads[thread].tid;
-        let call = Call::of(tid)?;
+        let call = Call::read(tid)?;
         self.count_work(self.threads[thread].node, Work::Call(call.number));
         // If the call is replaced by the `mmap` of the counter page, the thread makes it again afterwards.
         if self.map_page(thread, &call)? {
@@ -135,6 +130,7 @@ impl Tracer {
         self.threads[thread].entered = Some(call);
         // The tracer may carry out the call itself, long before the next stop.
         self.mark_unread(thread);
+        // A system call shows that the thread is not stuck in the loop of Go's sweeper.
         self.threads[thread].sweeping = Polling::default();
 
         // Either step may make the thread install the filter for stdout in place of its call.
@@ -178,7 +174,7 @@ impl Tracer {
                 self.make_ready(thread, Resume::Return(0));
                 Ok(None)
             }
-            Decision::Park(waiting, requested_end, on_timeout, mask) => {
+            Decision::Park { waiting, due: requested_end, on_timeout, mask } => {
                 if matches!(waiting, Waiting::Time) {
                     // A sleep already includes wake-up latency.
                     self.threads[thread].delay = None;
@@ -251,7 +247,7 @@ impl Tracer {
             replaced: None,
             polling: Polling::default(),
             sweeping: Polling::default(),
-            last_call: -1,
+            last_call: NO_CALL,
         });
         self.processes[process].threads.push(thread);
         self.by_tid.insert(tid, thread);
@@ -268,7 +264,7 @@ impl Tracer {
             await_first_stop(new_tid)?;
         }
 
-        let arguments = CloneArguments::read(&Call::of(tid)?, &self.processes[process].memory)?;
+        let arguments = CloneArguments::read(&Call::read(tid)?, &self.processes[process].memory)?;
         let is_vfork = event == libc::PTRACE_EVENT_VFORK;
         if is_vfork {
             // The child shares its parent's memory, and must not inherit the breakpoints there.
@@ -277,6 +273,7 @@ impl Tracer {
         let spawned = self.add_clone(process, new_tid, &arguments)?;
         self.show_wake(thread, spawned);
         self.make_ready(spawned, Resume::Continue);
+        // The creator's call must return the virtual ID too.
         self.threads[thread].at_exit = Some((AtExit::Started(self.threads[spawned].virtual_tid), None));
 
         if is_vfork {
@@ -322,7 +319,7 @@ impl Tracer {
             return Ok(());
         }
         loop {
-            match system::wait(self.threads[vfork_caller].tid, true)? {
+            match system::wait(self.threads[vfork_caller].tid, WaitMode::Block)? {
                 Waited::Nothing => {}
                 Waited::NoChild => return Ok(()),
                 Waited::Changed(_, status) => {
@@ -380,7 +377,7 @@ impl Tracer {
     pub(super) fn on_program(&mut self, process: ProcessId) -> io::Result<()> {
         let Process { pid, node, .. } = self.processes[process];
         self.count_work(node, Work::Exec);
-        self.processes[process].memory = Memory::of(pid)?;
+        self.processes[process].memory = Memory::open(pid)?;
 
         let program = format!("/proc/{pid}/exe");
         let name = &self.names[node];
@@ -397,7 +394,7 @@ impl Tracer {
                 .refused(name, "executed a set-user-ID program, which ran without its owner's privileges");
         }
 
-        self.replace_clock(process)?;
+        self.instrument_program(process)?;
         self.find_standard_streams(process);
         self.patch_go_runtime(process);
         self.watch_instructions(process);
@@ -408,8 +405,9 @@ impl Tracer {
     fn on_exit(&mut self, thread: ThreadId) -> io::Result<()> {
         let Thread { tid, process, .. } = self.threads[thread];
         let status = system::event_message(tid)?;
-        let exits_alone = libc::WIFEXITED(status as i32) && Call::of(tid)?.number == libc::SYS_exit;
+        let exits_alone = libc::WIFEXITED(status as i32) && Call::read(tid)?.number == libc::SYS_exit;
         let Process { pid, .. } = self.processes[process];
+        // The robust futexes have to be released before the thread resumes, while its memory still exists.
         if exits_alone {
             self.release_robust_futexes(thread);
         } else {
@@ -541,14 +539,14 @@ fn switches_user(program: &str) -> bool {
 
 /// Waits until a new tracee has stopped for the first time.
 pub(super) fn await_first_stop(tid: pid_t) -> io::Result<()> {
-    while system::wait(tid, true)? == Waited::Nothing {}
+    while system::wait(tid, WaitMode::Block)? == Waited::Nothing {}
     Ok(())
 }
 
 /// Waits for an exiting thread to terminate, and returns its wait status.
 pub(super) fn reap(tid: pid_t) -> io::Result<c_int> {
     loop {
-        match system::wait(tid, true)? {
+        match system::wait(tid, WaitMode::Block)? {
             Waited::Nothing => {}
             Waited::NoChild => return Ok(libc::SIGKILL),
             Waited::Changed(_, status) if libc::WIFSTOPPED(status) => {

@@ -7,6 +7,7 @@ use super::aio_layout::Submission;
 use super::contents::Before;
 use super::disk::{AdmittedWrite, Sync};
 use super::names::NameChange;
+use super::sandbox::HostChange;
 use crate::kernel::space::Allocation;
 
 /// A system call on files that is running in the kernel.
@@ -88,6 +89,6 @@ pub(super) enum DiskWork {
 /// A file of the host that a call changes.
 pub(super) struct Leak {
     pub(super) path: PathBuf,
-    /// Whether the call creates the file, or `None` if it neither creates nor opens the file.
-    pub(super) is_new: Option<bool>,
+    /// Whether the call creates the file or opens it, or `None` if it does neither.
+    pub(super) change: Option<HostChange>,
 }

@@ -97,7 +97,7 @@ impl Tracer {
         let Some(FileCall { original, follow_up, touches }) = self.threads[thread].file_call.take() else {
             return Ok(Some(resume));
         };
-        let call = Call::of(tid)?;
+        let call = Call::read(tid)?;
         if let Some(original) = original {
             call.restore(tid, original)?;
         }
@@ -115,12 +115,7 @@ impl Tracer {
             _ if !has_succeeded => {}
             Some(FollowUp::DescribeFile { private, link, buffer, is_statx }) => {
                 self.correct_status(thread, &private, link.as_deref(), buffer, is_statx)?;
-                if private.starts_with(MEMORY) {
-                    self.describe_as_memory(thread, buffer, is_statx)?;
-                }
-                if self.is_captured(&private) && !is_statx {
-                    self.describe_as_terminal(thread, buffer)?;
-                }
+                self.correct_device(thread, &private, buffer, is_statx)?;
             }
             Some(FollowUp::DescribeVolume { buffer, kind }) => self.correct_volume(thread, buffer, kind)?,
             Some(FollowUp::ReportLeaks(leaks)) => self.report_leaks(node, leaks),
@@ -158,6 +153,17 @@ impl Tracer {
         let offsets: &[u64] = if is_statx { &STATX_TIMES } else { &STAT_TIMES };
         for (offset, time) in offsets.iter().zip(times) {
             self.processes[process].memory.write_pair(buffer + offset, time)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the device in the status of a file in `/dev/shm` or of a captured file.
+    fn correct_device(&self, thread: ThreadId, private: &Path, buffer: u64, is_statx: bool) -> io::Result<()> {
+        if private.starts_with(MEMORY) {
+            self.describe_as_memory(thread, buffer, is_statx)?;
+        }
+        if self.is_captured(private) && !is_statx {
+            self.describe_as_terminal(thread, buffer)?;
         }
         Ok(())
     }

@@ -81,14 +81,15 @@ impl Tracer {
         &self,
         thread: ThreadId,
         call: &Call,
-        (effect, flags): (Effect, i32),
+        effect: Effect,
+        open_flags: i32,
         paths: &[Resolved],
     ) -> io::Result<Vec<(Subject, Touch)>> {
         // The two differ only for links and renames.
         let source = &paths[0];
         let target = paths.last().expect("the call has a path");
         let touches = match effect {
-            Effect::Opens(_) => return Ok(self.touches_of_open(target, flags)),
+            Effect::Opens(_) => return Ok(self.touches_of_open(target, open_flags)),
             Effect::Creates => vec![file_touch(target, Touch::Create), folder_touch(target)],
             Effect::Links => vec![new_name_touch(source, target), folder_touch(target)],
             Effect::Removes => vec![self.removal_touch(target), folder_touch(target)],
@@ -176,7 +177,7 @@ impl Tracer {
         let accessed = to_virtual((status.atime(), status.atime_nsec()));
         let modified = to_virtual((status.mtime(), status.mtime_nsec()));
 
-        let inode = self.inodes.of(&status);
+        let inode = self.inodes.record_mut(&status);
         inode.changed = now;
         match touch {
             Touch::Create => *inode = Inode::new(now),
@@ -204,7 +205,7 @@ impl Tracer {
         let now = self.stamp(node);
         let stored = (status.mtime(), status.mtime_nsec());
         let is_real = self.is_real(stored, status);
-        let inode = self.inodes.of(status);
+        let inode = self.inodes.record_mut(status);
         if is_real && inode.modified.is_none() {
             // The file has changed without a trapped call, such as through a mapping.
             inode.modify(now);

@@ -18,8 +18,9 @@ const ARGUMENT_BYTES: u32 = 8;
 /// The offset of the high word within a 64-bit field of `seccomp_data`.
 const HIGH_WORD: u32 = 4;
 
-const STDOUT: u32 = libc::STDOUT_FILENO.cast_unsigned();
-const STDERR: u32 = libc::STDERR_FILENO.cast_unsigned();
+pub(super) const STDIN: u32 = libc::STDIN_FILENO.cast_unsigned();
+pub(super) const STDOUT: u32 = libc::STDOUT_FILENO.cast_unsigned();
+pub(super) const STDERR: u32 = libc::STDERR_FILENO.cast_unsigned();
 /// Tests whether a call's first argument is stdout or stderr.
 const IS_OUTPUT: Test = Test::Is(0, &[STDOUT, STDERR]);
 /// The distance of a jump to the next instruction. Any other distance is a number of instructions to skip.

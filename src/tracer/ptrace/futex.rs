@@ -86,7 +86,12 @@ impl Tracer {
             return Ok(self.back_off(thread, FREE_POLLS, Decision::Return(timed_out)));
         }
         self.reset_backoff(thread);
-        Ok(Decision::Park(Waiting::Futex(waiter), due, OnTimeout::Return(timed_out), None))
+        Ok(Decision::Park {
+            waiting: Waiting::Futex(waiter),
+            due,
+            on_timeout: OnTimeout::Return(timed_out),
+            mask: None,
+        })
     }
 
     /// Returns whether an interrupted futex wait can restart, because its futex word has not changed.

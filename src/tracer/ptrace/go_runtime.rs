@@ -37,14 +37,14 @@ impl Tracer {
     pub(super) fn is_in_sweeper(&self, thread: ThreadId) -> io::Result<bool> {
         let Thread { tid, process, .. } = self.threads[thread];
         let Some((address, _)) = self.processes[process].sweeper else { return Ok(false) };
-        Ok(Call::none(tid)?.position() == address + AFTER_BREAKPOINT)
+        Ok(Call::read_outside_call(tid)?.position() == address + AFTER_BREAKPOINT)
     }
 
     /// Steps a thread over the breakpoint, and parks the thread if it keeps looping.
     pub(super) fn on_sweeper_round(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let Thread { tid, process, node, .. } = self.threads[thread];
         let (address, former) = self.processes[process].sweeper.expect("the thread has hit the breakpoint");
-        let call = Call::none(tid)?;
+        let call = Call::read_outside_call(tid)?;
         call.jump(tid, address)?;
 
         // Restore the original instruction for one step. The two writes fail only if the process has been killed, which

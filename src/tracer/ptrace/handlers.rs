@@ -92,7 +92,7 @@ impl Tracer {
                 Decision::failure(Errno::AGAIN)
             }
             Some(Parked { waiting, due, on_timeout, mask, .. }) => {
-                Decision::Park(waiting, due.map(|due| due.node_time), on_timeout, mask)
+                Decision::Park { waiting, due: due.map(|due| due.node_time), on_timeout, mask }
             }
             None => Decision::Pass,
         })

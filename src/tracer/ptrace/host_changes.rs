@@ -16,7 +16,7 @@ use super::path_calls::{Effect, rename_flags};
 use super::process::{Decision, Thread, ThreadId};
 use super::registers::Call;
 use super::resolved::Resolved;
-use super::sandbox::{Crossing, exists};
+use super::sandbox::{Crossing, HostChange, exists};
 
 /// The folders in which a write leaves nothing behind that could reach another run. `/dev/shm` is an exception.
 const VIRTUAL_FOLDERS: [&str; 3] = ["/dev", "/proc", "/sys"];
@@ -39,12 +39,13 @@ impl Tracer {
     fn leak_through(&self, Resolved { path, private, .. }: &Resolved, effect: Effect) -> Option<Leak> {
         match (private, effect) {
             (None, Effect::Opens(_) | Effect::Creates) => {
-                Some(Leak { path: path.clone(), is_new: Some(!exists(path)) })
+                let change = if exists(path) { HostChange::OpenedForWriting } else { HostChange::Created };
+                Some(Leak { path: path.clone(), change: Some(change) })
             }
-            (None, _) => Some(Leak { path: path.clone(), is_new: None }),
+            (None, _) => Some(Leak { path: path.clone(), change: None }),
             // A private name may be a hard link to a file of the host.
             (Some(private), Effect::Opens(_) | Effect::Truncates | Effect::ChangesAttributes) => {
-                self.sandbox.linked_host_path(private).map(|path| Leak { path, is_new: None })
+                self.sandbox.linked_host_path(private).map(|path| Leak { path, change: None })
             }
             (Some(_), _) => None,
         }
@@ -52,9 +53,9 @@ impl Tracer {
 
     /// Reports the host's files that a node has changed.
     pub(super) fn report_leaks(&mut self, node: usize, leaks: Vec<Leak>) {
-        for Leak { path, is_new } in leaks {
-            if let Some(is_new) = is_new {
-                self.sandbox.record_host_change(&path, is_new);
+        for Leak { path, change } in leaks {
+            if let Some(change) = change {
+                self.sandbox.record_host_change(&path, change);
             }
             self.nondeterminism.unsealed.leaked(&self.names[node], &path);
         }

@@ -63,7 +63,7 @@ pub(super) struct Inodes(BTreeMap<FileId, (Option<SystemTime>, Inode)>);
 
 impl Inodes {
     /// Returns the record of the file with this real status, and creates it if the file is unknown.
-    pub(super) fn of(&mut self, status: &Metadata) -> &mut Inode {
+    pub(super) fn record_mut(&mut self, status: &Metadata) -> &mut Inode {
         let born = status.created().ok();
         let new_inode = || if status.is_dir() { Inode::new(START_OF_RUN) } else { Inode::default() };
         let (recorded_birth, inode) = self.0.entry(FileId::of(status)).or_insert_with(|| (born, new_inode()));
@@ -77,7 +77,7 @@ impl Inodes {
 
     /// Returns the first offset from `offset` on at which a file has no space.
     pub(super) fn end_of_space(&mut self, status: &Metadata, offset: u64) -> u64 {
-        let inode = self.of(status);
+        let inode = self.record_mut(status);
         if inode.is_mapped {
             inode.space.fill_holes();
         }
@@ -86,7 +86,7 @@ impl Inodes {
 
     /// Records that a file is about to be writable through a mapping.
     pub(super) fn on_map(&mut self, status: &Metadata) {
-        self.of(status).is_mapped = true;
+        self.record_mut(status).is_mapped = true;
     }
 
     /// Records that a power failure may have put data back into the holes of a file.

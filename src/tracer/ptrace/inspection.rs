@@ -6,10 +6,10 @@ use std::rc::Rc;
 
 use libc::c_int;
 
-use super::events::{NO_EVENT, ptrace_event};
-use super::outputs::STDOUT_INDEX;
-use super::process::{Process, ProcessId, Resume, Thread, ThreadId};
+use super::memory::TraceeBuffer;
+use super::process::{NodeOutput, Process, ProcessId, Resume, Thread, ThreadId};
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call};
+use super::system::{NO_EVENT, ptrace_event};
 use super::{Tracer, filter, system};
 use crate::observer::{Observer, Stop, StoppedThread};
 
@@ -106,7 +106,7 @@ impl Tracer {
         let Ok(Some(file)) = self.processes[process].descriptor(fd) else { return };
         let Ok(status) = rustix::fs::fstat(&file) else { return };
 
-        let is_stdout = self.nodes[node].outputs.get(STDOUT_INDEX) == Some(&(status.st_dev, status.st_ino));
+        let is_stdout = self.nodes[node].is_output(NodeOutput::Stdout, &status);
         if is_stdout && let Ok(unread) = rustix::io::ioctl_fionread(&file) {
             self.show(thread, |observer, stop| observer.on_write(stop, unread as usize));
         }
@@ -132,7 +132,7 @@ impl Tracer {
     fn read_logged_bytes(&self, thread: ThreadId, call: &Call) -> Option<Vec<u8>> {
         let memory = &self.processes[self.threads[thread].process].memory;
         let mut bytes = Vec::new();
-        for (address, length) in self.buffers(thread, call).ok()? {
+        for TraceeBuffer { address, length } in self.buffers(thread, call).ok()? {
             let start = bytes.len();
             let end = length.saturating_add(start as u64);
             if end > MAX_SHOWN_BYTES {
@@ -150,7 +150,7 @@ impl Tracer {
         let Some(observer) = &self.observer else { return false };
         let Thread { tid, process, .. } = self.threads[thread];
         let Process { memory, watched, .. } = &self.processes[process];
-        let Ok(registers) = Call::none(tid) else { return false };
+        let Ok(registers) = Call::read_outside_call(tid) else { return false };
         let address = registers.position().wrapping_sub(AFTER_BREAKPOINT);
         let Some((original_code, label)) = watched.get(&address) else { return false };
 
@@ -165,5 +165,5 @@ impl Tracer {
 
 /// Returns the call at whose entry a thread is stopped, if it is a write.
 fn pending_write(tid: libc::pid_t) -> Option<Call> {
-    Call::of(tid).ok().filter(|call| filter::WRITES.contains(&call.number))
+    Call::read(tid).ok().filter(|call| filter::WRITES.contains(&call.number))
 }

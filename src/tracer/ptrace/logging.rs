@@ -8,8 +8,7 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
 
 use super::filter::WRITES;
-use super::outputs::STDERR_INDEX;
-use super::process::{Parked, Thread, ThreadId, ThreadState, Waiting};
+use super::process::{NodeOutput, Parked, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
 use super::{Tracer, waits};
 use crate::kernel::descriptors::DescriptorKind;
@@ -38,11 +37,11 @@ impl Tracer {
     pub(super) fn is_stderr(&self, thread: ThreadId, fd: i32) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
         if let Some(output) = self.processes[process].known_output(fd) {
-            return output == STDERR_INDEX;
+            return output == NodeOutput::Stderr;
         }
         let Ok(Some(file)) = self.processes[process].descriptor(fd) else { return false };
         let Ok(status) = rustix::fs::fstat(file) else { return false };
-        self.nodes[node].outputs.get(STDERR_INDEX) == Some(&(status.st_dev, status.st_ino))
+        self.nodes[node].is_output(NodeOutput::Stderr, &status)
     }
 
     /// Returns whether another thread of the same node may run if `thread` is held until `end`.

@@ -16,16 +16,27 @@ const USUAL_PATH_BYTES: usize = 256;
 /// The size of a pointer in a tracee.
 pub(super) const POINTER_BYTES: u64 = 8;
 /// The size of `struct iovec`, which holds the address and the length of a buffer.
-pub(super) const IOVEC_BYTES: u64 = 16;
+pub(super) const IOVEC_BYTES: u64 = size_of::<libc::iovec>() as u64;
+/// The maximum number of buffers or messages in one vectored call (`UIO_MAXIOV`).
+pub(super) const MAX_VECTOR: u64 = 1024;
+/// The maximum number of bytes that one call transfers (`MAX_RW_COUNT`).
+pub(super) const MAX_TRANSFER: u64 = 0x7fff_f000;
 /// The valid values of `tv_nsec` in `struct timespec`.
 pub(super) const VALID_NANOS: Range<i64> = 0..1_000_000_000;
+
+/// A buffer that a tracee has passed to a system call.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TraceeBuffer {
+    pub(super) address: u64,
+    pub(super) length: u64,
+}
 
 /// A tracee's memory, accessed through `/proc/PID/mem`, which can also write to read-only pages.
 pub(super) struct Memory(Option<File>);
 
 impl Memory {
     /// Opens a process's memory. It must be reopened after `execve`.
-    pub(super) fn of(pid: pid_t) -> io::Result<Self> {
+    pub(super) fn open(pid: pid_t) -> io::Result<Self> {
         File::options().read(true).write(true).open(format!("/proc/{pid}/mem")).map(Some).map(Self)
     }
 

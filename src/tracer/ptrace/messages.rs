@@ -5,15 +5,11 @@ use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
 
-use super::memory::Memory;
+use super::memory::{MAX_TRANSFER, MAX_VECTOR, Memory};
 use super::registers::Call;
 use crate::network::{Control, Cookie};
 use gossip_gloomers_runtime::time::Time;
 
-/// The maximum number of messages per call, and of buffers per message (`UIO_MAXIOV`).
-const MAX_VECTOR: u64 = 1024;
-/// The maximum number of bytes that one call transfers (`MAX_RW_COUNT`).
-const MAX_BYTES: usize = 0x7fff_f000;
 /// The size of `struct sockaddr_storage`, which limits every address.
 const MAX_NAME_BYTES: usize = 128;
 /// The sizes of `struct msghdr`, `struct mmsghdr` and `struct cmsghdr`.
@@ -103,7 +99,7 @@ impl Message {
 
     /// Returns the total length of the buffers.
     pub(super) fn length(&self) -> usize {
-        self.buffers.iter().fold(0, |sum: usize, (_, length)| sum.saturating_add(*length)).min(MAX_BYTES)
+        self.buffers.iter().fold(0, |sum: usize, (_, length)| sum.saturating_add(*length)).min(MAX_TRANSFER as usize)
     }
 
     /// Returns whether the message has neither a destination nor control messages.
@@ -277,7 +273,7 @@ pub(super) struct Operation {
 
 impl Operation {
     /// Reads the arguments of a call that sends or receives.
-    pub(super) fn of(call: &Call, memory: &Memory, file: OwnedFd, channel: Channel) -> Result<Self, Errno> {
+    pub(super) fn read(call: &Call, memory: &Memory, file: OwnedFd, channel: Channel) -> Result<Self, Errno> {
         let sends = matches!(
             call.number,
             libc::SYS_write | libc::SYS_writev | libc::SYS_sendto | libc::SYS_sendmsg | libc::SYS_sendmmsg

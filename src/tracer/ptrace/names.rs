@@ -130,7 +130,7 @@ impl NameChange {
             Former::Folder(_, mode) => {
                 fs::create_dir(&target)?;
                 // The folder may have got the inode number of any removed file.
-                *inodes.of(&fs::metadata(&target)?) = Inode::default();
+                *inodes.record_mut(&fs::metadata(&target)?) = Inode::default();
                 fs::set_permissions(&target, mode.clone())
             }
             Former::File(_, link) => fs::rename(link, &target),

@@ -46,7 +46,7 @@ impl Tracer {
         }
 
         if kind == FileType::Fifo {
-            let is_duplicate_of_output = self.nodes[node].outputs.contains(&(status.st_dev, status.st_ino));
+            let is_duplicate_of_output = self.nodes[node].is_any_output(&status);
             if is_duplicate_of_output {
                 return Ok(Decision::Pass);
             }
@@ -78,7 +78,7 @@ impl Tracer {
         channel: Channel,
     ) -> io::Result<Decision> {
         let memory = &self.processes[self.threads[thread].process].memory;
-        let Ok(operation) = Operation::of(call, memory, file, channel) else { return Ok(Decision::Pass) };
+        let Ok(operation) = Operation::read(call, memory, file, channel) else { return Ok(Decision::Pass) };
         if !may_block(&operation) {
             return Ok(Decision::Pass);
         }
@@ -95,7 +95,7 @@ impl Tracer {
         id: SocketId,
     ) -> io::Result<Decision> {
         let memory = &self.processes[self.threads[thread].process].memory;
-        let mut operation = match Operation::of(call, memory, socket, Channel::Simulated(self.network.cookie(id))) {
+        let mut operation = match Operation::read(call, memory, socket, Channel::Simulated(self.network.cookie(id))) {
             Ok(operation) => operation,
             Err(error) => return Ok(Decision::failure(error)),
         };
@@ -180,7 +180,12 @@ impl Tracer {
             timeout
         };
         let due = max_wait.map(|wait| self.node_time(self.threads[thread].node) + wait);
-        Decision::Park(Waiting::Operation(Box::new(operation)), due, OnTimeout::Return(result), None)
+        Decision::Park {
+            waiting: Waiting::Operation(Box::new(operation)),
+            due,
+            on_timeout: OnTimeout::Return(result),
+            mask: None,
+        }
     }
 
     /// Continues the operation in which a thread is parked, if any. Returns whether it made progress.

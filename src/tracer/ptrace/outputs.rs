@@ -9,13 +9,11 @@ use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::process::Child;
 
-use super::Tracer;
-use super::process::{ProcessState, Thread, ThreadId};
-use super::registers::calls;
+use rustix::fs::Stat;
 
-/// The indices of stdout and stderr among a node's outputs.
-pub(super) const STDOUT_INDEX: usize = 0;
-pub(super) const STDERR_INDEX: usize = 1;
+use super::process::{NodeOutput, ProcessState, Thread, ThreadId};
+use super::registers::calls;
+use super::{NodeState, Tracer};
 
 /// The outputs that a node may have written to or closed since they were last read.
 #[derive(Debug, Clone, Copy, Default)]
@@ -54,6 +52,18 @@ impl StderrWriters {
     pub(super) fn of(program: &Child) -> io::Result<Self> {
         let pipe = program.stderr.as_ref().map(|pipe| pipe.as_fd().try_clone_to_owned()).transpose()?;
         Ok(Self { pipe, spans: Vec::new() })
+    }
+}
+
+impl NodeState {
+    /// Returns whether a file is the pipe of this output of the node.
+    pub(super) fn is_output(&self, output: NodeOutput, file: &Stat) -> bool {
+        self.outputs.get(output as usize) == Some(&(file.st_dev, file.st_ino))
+    }
+
+    /// Returns whether a file is the pipe of the node's stdout or stderr.
+    pub(super) fn is_any_output(&self, file: &Stat) -> bool {
+        self.outputs.contains(&(file.st_dev, file.st_ino))
     }
 }
 
@@ -114,15 +124,16 @@ impl Tracer {
         let Thread { process, entered, .. } = &self.threads[thread];
         let process = &self.processes[*process];
         let Some(call) = entered else { return UnreadOutputs::BOTH };
-        let [has_stdout, has_stderr] = process.has_outputs;
-        let sees_every_change = process.traps_all_writes && has_stdout && has_stderr;
+        let sees_every_change =
+            process.traps_all_writes && process.known_outputs.stdout && process.known_outputs.stderr;
         if !sees_every_change {
             return UnreadOutputs::BOTH;
         }
 
         match call.number {
             libc::SYS_write | libc::SYS_writev => match process.known_output(call.arguments[0] as i32) {
-                Some(output) => UnreadOutputs { stdout: output == STDOUT_INDEX, stderr: output == STDERR_INDEX },
+                Some(NodeOutput::Stdout) => UnreadOutputs { stdout: true, stderr: false },
+                Some(NodeOutput::Stderr) => UnreadOutputs { stdout: false, stderr: true },
                 None => UnreadOutputs::BOTH,
             },
             // These are the frequent calls that write to no file.

@@ -19,7 +19,7 @@ use super::process::{Decision, Thread, ThreadId};
 use super::procfs::Replacement;
 use super::registers::Call;
 use super::resolved::Resolved;
-use super::sandbox::{Need, Sandbox, exists};
+use super::sandbox::{FinalLink, Need, Sandbox, exists};
 use effects::writes;
 
 /// The size of the space for each redirected argument in a process's scratch memory, in bytes.
@@ -65,6 +65,17 @@ struct Usage {
     follows: bool,
     /// Whether the tracer corrects the status that the call returns.
     describes: bool,
+}
+
+impl Usage {
+    /// Returns what the kernel does with a symbolic link at the end of `path`. It always follows a link before a final
+    /// slash, unless the call changes that name.
+    fn final_link(self, path: &Path) -> FinalLink {
+        let bytes = path.as_os_str().as_bytes();
+        let has_final_slash = bytes.ends_with(b"/") || bytes.ends_with(b"/.");
+        let changes_name = matches!(self.need, Some(Need::Name | Need::Move));
+        if self.follows || (has_final_slash && !changes_name) { FinalLink::Follow } else { FinalLink::Keep }
+    }
 }
 
 /// A system call that takes paths.
@@ -155,7 +166,7 @@ impl Tracer {
         }
         let Lookups { paths, replaced, temporary_file } = lookups;
 
-        let touches = self.touches_of(thread, call, (effect, open_flags), &paths)?;
+        let touches = self.touches_of(thread, call, effect, open_flags, &paths)?;
         let follow_up = match temporary_file {
             Some(file) => Some(FollowUp::Remove(file)),
             None => match self.prepare_effect(node, call, effect, open_flags, &paths) {
@@ -335,28 +346,30 @@ impl Tracer {
             return Resolved { path, private, is_inherited: false, unnamed: None, redirect };
         }
 
-        // The kernel follows a link before a final slash, unless the call changes that name.
-        let bytes = given.path.as_os_str().as_bytes();
-        let has_final_slash = bytes.ends_with(b"/") || bytes.ends_with(b"/.");
-        let changes_name = matches!(usage.need, Some(Need::Name | Need::Move));
-        let follows = usage.follows || (has_final_slash && !changes_name);
-        let caller = (node, self.processes[process].pid);
-        let target = self.sandbox.resolve(caller, &given.folder, redirect.as_ref().unwrap_or(&given.path), follows);
+        let pid = self.processes[process].pid;
+        let passed_path = redirect.as_ref().unwrap_or(&given.path);
+        let target = self.sandbox.resolve(node, pid, &given.folder, passed_path, usage.final_link(&given.path));
+        let is_inherited = match (self.sandbox.private_of_resolved(node, &target), usage.need) {
+            (Some(private), Some(need)) => self.make_changeable(node, &target, &private, need),
+            _ => false,
+        };
 
-        let mut is_inherited = false;
-        if let Some(private) = self.sandbox.private_of_resolved(node, &target)
-            && let Some(need) = usage.need
-        {
-            is_inherited = !self.sandbox.is_written(&private) && self.sandbox.for_tracer(&private).is_file();
-            if let Err(error) = self.sandbox.allow_change(&private, need) {
-                let refusal = format!("could not rename the folder {}: {error}", target.display());
-                self.nondeterminism.refused(&self.names[node], &refusal);
-            }
-        }
-
+        // Making the file changeable may have exposed it, so its place is looked up again.
         let detour = self.detour_for_given(given, &target);
         let private = self.sandbox.private_of_resolved(node, &target);
         Resolved { path: target, private, is_inherited, unnamed: None, redirect: redirect.or(detour) }
+    }
+
+    /// Prepares the private file `target` for a change, and warns if that fails. Returns whether it is a regular file
+    /// that the run has inherited from the host and had not changed yet.
+    fn make_changeable(&mut self, node: usize, target: &Path, private: &Path, need: Need) -> bool {
+        // This comes first, because `allow_change` may copy the file into the run.
+        let is_inherited = !self.sandbox.is_written(private) && self.sandbox.for_tracer(private).is_file();
+        if let Err(error) = self.sandbox.allow_change(private, need) {
+            let refusal = format!("could not rename the folder {}: {error}", target.display());
+            self.nondeterminism.refused(&self.names[node], &refusal);
+        }
+        is_inherited
     }
 
     /// Returns the path with which the kernel arrives at `target`, if `given` does not lead there.
@@ -435,7 +448,7 @@ impl Tracer {
 
         if binds {
             let open_flags = 0;
-            let touches = self.touches_of(thread, call, (Effect::Creates, open_flags), paths)?;
+            let touches = self.touches_of(thread, call, Effect::Creates, open_flags, paths)?;
             self.touch_on_success(thread, touches);
         }
         Ok(())

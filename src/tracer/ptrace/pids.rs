@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use super::Tracer;
 use super::process::{AtExit, Decision, PidLocation, ProcessId, ProcessState, Thread, ThreadId};
 use super::registers::{Call, calls};
+use super::system::CLOCK_KIND_BITS;
 
 /// The `fcntl` commands that involve a PID. The PID identifies a lock holder or the recipient of a file descriptor's
 /// signals.
@@ -56,8 +57,6 @@ impl IdKind {
     }
 }
 
-/// The ID of a CPU clock is the complement of a PID or TID, followed by this many bits for the kind of clock.
-const CLOCK_KIND_BITS: u32 = 3;
 const CLOCK_KIND_MASK: i32 = (1 << CLOCK_KIND_BITS) - 1;
 /// The kind of clock whose ID contains a file descriptor instead (`CLOCKFD`).
 const DEVICE_CLOCK: i32 = 3;

@@ -19,7 +19,7 @@ use super::points::Points;
 use super::program::{Breakpoint, RandomSites, Watched};
 use super::registers::{ArgumentChange, BREAKPOINT, Call};
 use super::siginfo::Layout;
-use super::vdso::ClockTable;
+use super::vdso::{ClockTable, UNWRITTEN_TABLE};
 pub(super) use crate::kernel::clocks::Deadline;
 use crate::kernel::descriptors::DescriptorKind;
 use crate::kernel::futexes::Waiter;
@@ -52,8 +52,7 @@ pub(super) struct Process {
     pub(super) traps_stdout: bool,
     /// Whether the kernel has accepted that filter.
     pub(super) traps_all_writes: bool,
-    /// Whether file descriptor 1 is known to be the node's stdout, and 2 its stderr.
-    pub(super) has_outputs: [bool; 2],
+    pub(super) known_outputs: KnownOutputs,
     /// Whether the program started without a stdout, so that any file that it opens may become its stdout.
     pub(super) lacks_stdout: bool,
     /// A duplicate of file descriptor 0, for as long as that is known to be the node's stdin.
@@ -77,12 +76,36 @@ pub(super) struct Process {
     pub(super) vfork_caller: Option<ThreadId>,
 }
 
+/// One of a node's output pipes. The value is its index in the node's list of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum NodeOutput {
+    Stdout = 0,
+    Stderr = 1,
+}
+
+/// Whether a process's file descriptor 1 is known to be its node's stdout, and 2 its stderr.
+#[derive(Default)]
+pub(super) struct KnownOutputs {
+    pub(super) stdout: bool,
+    pub(super) stderr: bool,
+}
+
 /// The paths of an open file that has only one name.
 pub(super) struct KnownFile {
-    /// The file descriptor, its file, and the number of path calls before the lookup.
-    pub(super) key: (u64, FileId, u64),
-    /// The private path, and the path within the node's folder.
-    pub(super) paths: (Option<PathBuf>, Option<PathBuf>),
+    pub(super) key: KnownFileKey,
+    /// The private path, unless the file is the host's.
+    pub(super) private: Option<PathBuf>,
+    /// The path within the node's folder, if the file is there.
+    pub(super) name: Option<PathBuf>,
+}
+
+/// A [`KnownFile`] is valid for as long as these values stay the same.
+#[derive(PartialEq, Eq)]
+pub(super) struct KnownFileKey {
+    pub(super) fd: u64,
+    pub(super) file: FileId,
+    /// The number of calls with a path so far.
+    pub(super) path_calls: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,15 +125,15 @@ impl Process {
             pid,
             virtual_pid,
             parent: None,
-            memory: Memory::of(pid)?,
+            memory: Memory::open(pid)?,
             handle: Some(pidfd_open(checked_pid, PidfdFlags::empty())?),
             clock_table: ClockTable::None,
-            table: [u64::MAX; 4],
+            table: UNWRITTEN_TABLE,
             reads_over_budget: 0,
             reported: 0,
             traps_stdout: false,
             traps_all_writes: false,
-            has_outputs: [false; 2],
+            known_outputs: KnownOutputs::default(),
             lacks_stdout: false,
             stdin: None,
             last_file: RefCell::default(),
@@ -156,11 +179,17 @@ impl Process {
         fd == libc::STDIN_FILENO && self.stdin.is_some()
     }
 
-    /// Returns 0 for a file descriptor that is known to be the node's stdout, and 1 for its stderr.
-    pub(super) const fn known_output(&self, fd: i32) -> Option<usize> {
-        match (fd, self.has_outputs) {
-            (libc::STDOUT_FILENO, [true, _]) => Some(0),
-            (libc::STDERR_FILENO, [_, true]) => Some(1),
+    /// Returns the process's file descriptors, or none if the process is gone.
+    pub(super) fn open_descriptors(&self) -> impl Iterator<Item = i32> {
+        let entries = std::fs::read_dir(format!("/proc/{}/fd", self.pid)).into_iter().flatten();
+        entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+    }
+
+    /// Returns the output of the node to which a file descriptor is known to refer, if any.
+    pub(super) const fn known_output(&self, fd: i32) -> Option<NodeOutput> {
+        match fd {
+            libc::STDOUT_FILENO if self.known_outputs.stdout => Some(NodeOutput::Stdout),
+            libc::STDERR_FILENO if self.known_outputs.stderr => Some(NodeOutput::Stderr),
             _ => None,
         }
     }
@@ -196,9 +225,7 @@ pub(super) fn find_descriptor(
     }
 
     for &process in node_processes {
-        let Ok(entries) = std::fs::read_dir(format!("/proc/{}/fd", processes[process].pid)) else { continue };
-        let open_fds = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        for fd in open_fds {
+        for fd in processes[process].open_descriptors() {
             if let Some(duplicate) = duplicate_if_match(process, fd) {
                 return Some((process, fd, duplicate));
             }
@@ -219,7 +246,7 @@ pub(super) struct Thread {
     /// The call that was woken because a file descriptor became ready, until the thread runs.
     pub(super) woken: Option<Parked>,
     /// The action to take and the argument to restore when the current system call returns.
-    pub(super) at_exit: Option<(AtExit, ArgumentChange)>,
+    pub(super) at_exit: Option<(AtExit, Option<ArgumentChange>)>,
     /// The current system call, if it concerns files and needs attention when it returns.
     pub(super) file_call: Option<FileCall>,
     /// Whether a `SIGSTOP` with which the tracer wanted to examine the thread is still pending.
@@ -373,10 +400,16 @@ pub(super) enum Decision {
     /// Let the kernel run the call.
     Pass,
     /// Let the kernel run the call, optionally with a changed argument, and act when it returns.
-    PassUntilExit(AtExit, ArgumentChange),
-    /// Hold the call at its entry. The fields are the awaited event, the deadline, the timeout action and the signal
-    /// mask.
-    Park(Waiting, Option<Time>, OnTimeout, Option<u64>),
+    PassUntilExit(AtExit, Option<ArgumentChange>),
+    /// Hold the call at its entry until the awaited event or the deadline.
+    Park {
+        waiting: Waiting,
+        /// The deadline on the node's clock.
+        due: Option<Time>,
+        on_timeout: OnTimeout,
+        /// The signal mask that replaces the thread's own during the wait.
+        mask: Option<u64>,
+    },
     /// Skip the call and reschedule the thread.
     Yield,
 }
@@ -390,7 +423,7 @@ impl Decision {
 
     /// Returns the decision that lets a call run with `value` as its argument at `index`.
     pub(super) const fn pass_with_argument(index: usize, value: u64) -> Self {
-        Self::PassUntilExit(AtExit::Nothing, Some((index, value)))
+        Self::PassUntilExit(AtExit::Nothing, Some(ArgumentChange { index, value }))
     }
 
     /// Returns the decision that makes a call fail with `error`.

@@ -12,19 +12,15 @@ use libc::pid_t;
 use rand::RngExt as _;
 use rustix::io::Errno;
 
+use super::clocks::{NANOS_PER_SECOND, NANOS_PER_TICK, RESIDENT_KIB};
 use super::path_calls::Effect;
 use super::pids::OUTSIDE_PID;
 use super::process::{Decision, ProcessId, ProcessState, Thread, ThreadId, ThreadState};
 use super::registers::Call;
 use super::{Tracer, mount_table};
 
-/// The resident memory that every process appears to have, in KiB. `getrusage` reports the same value.
-const RESIDENT_KIB: u64 = 10_240;
 /// The virtual memory that every process appears to have, in KiB. The real size can differ by a page between two runs.
 const VIRTUAL_KIB: u64 = 102_400;
-/// The unit of the times in `/proc`, in nanoseconds.
-const TICK_NS: u64 = 10_000_000;
-const SECOND_NS: u64 = 1_000_000_000;
 /// The memory of the machine. `sysinfo` reports the same values.
 const MEMINFO: &str = "\
 MemTotal:        8388608 kB\nMemFree:         4194304 kB\nMemAvailable:    4194304 kB\nBuffers:               0 kB\n\
@@ -166,8 +162,8 @@ impl Tracer {
             "/proc/sys/kernel/random/boot_id" => uuid(u128::from(self.seed) << 64 | node as u128),
             "/proc/uptime" => {
                 let uptime_ns = self.monotonic_ns(node);
-                let hundredths = uptime_ns % SECOND_NS / TICK_NS;
-                format!("{}.{hundredths:02} 0.00\n", uptime_ns / SECOND_NS)
+                let hundredths = uptime_ns % NANOS_PER_SECOND / NANOS_PER_TICK;
+                format!("{}.{hundredths:02} 0.00\n", uptime_ns / NANOS_PER_SECOND)
             }
             "/proc/loadavg" => "0.00 0.00 0.00 1/100 1\n".to_owned(),
             "/proc/meminfo" => MEMINFO.to_owned(),
@@ -180,8 +176,8 @@ impl Tracer {
     fn machine_stat_file(&self, node: usize) -> String {
         let cpus = u64::from(self.switches.cpus);
         let uptime_ns = self.monotonic_ns(node);
-        let idle_ticks = uptime_ns / TICK_NS;
-        let boot_time = (self.clocks.real_ns(node, self.now) - uptime_ns) / SECOND_NS;
+        let idle_ticks = uptime_ns / NANOS_PER_TICK;
+        let boot_time = (self.clocks.real_ns(node, self.now) - uptime_ns) / NANOS_PER_SECOND;
 
         let mut lines = vec![format!("cpu  0 0 0 {} 0 0 0 0 0 0\n", cpus * idle_ticks)];
         lines.extend((0..cpus).map(|cpu| format!("cpu{cpu} 0 0 0 {idle_ticks} 0 0 0 0 0 0\n")));
@@ -224,8 +220,8 @@ impl Tracer {
             3 => state_letter.to_owned(),
             4..=6 => self.virtual_pid_field(node, real), // ppid, pgrp, session
             8 => "-1".to_owned(),                        // tpgid
-            14 => (cpu_time_ns / TICK_NS).to_string(),   // utime
-            22 => (start_ns / TICK_NS).to_string(),      // starttime
+            14 => (cpu_time_ns / NANOS_PER_TICK).to_string(), // utime
+            22 => (start_ns / NANOS_PER_TICK).to_string(), // starttime
             23 => (VIRTUAL_KIB * 1024).to_string(),      // vsize
             24 => pages(RESIDENT_KIB).to_string(),       // rss
             // These depend on the host: tty_nr, flags to cmajflt, stime to nice, kstkesp, kstkeip, wchan, processor,

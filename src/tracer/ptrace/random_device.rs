@@ -49,7 +49,7 @@ impl Tracer {
     /// Patches the function if the file at `path` has it. `load_address` tells where the process has loaded that file.
     fn replace_device(&mut self, process: ProcessId, path: &str, load_address: impl Fn(&Device) -> u64) {
         if !GETRANDOM_STUB.is_empty()
-            && let Some(Some(device)) = self.devices.of(path, find).as_deref()
+            && let Some(Some(device)) = self.devices.get_or_compute(path, find).as_deref()
         {
             let address = load_address(device).wrapping_add(device.offset);
             // The write fails if the process has been killed. A later wait reports its exit.

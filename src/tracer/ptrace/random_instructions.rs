@@ -23,7 +23,7 @@ impl Tracer {
     /// `entry`. Returns whether there are any candidates.
     pub(super) fn find_random_instructions(&mut self, process: ProcessId, entry: u64) -> bool {
         let path = format!("/proc/{}/exe", self.processes[process].pid);
-        let found = self.random_instructions.of(&path, RandomSites::search).unwrap_or_default();
+        let found = self.random_instructions.get_or_compute(&path, RandomSites::search).unwrap_or_default();
         let addresses = found.addresses.iter().map(|offset| entry.wrapping_add(*offset)).collect();
         self.processes[process].random_instructions = RandomSites { addresses, ..*found };
         for thread in self.processes[process].threads.clone() {
@@ -49,7 +49,7 @@ impl Tracer {
             return Ok(false);
         }
 
-        let registers = Call::none(tid)?;
+        let registers = Call::read_outside_call(tid)?;
         let bytes = process.memory.read(registers.position()).ok();
         let Some(instruction) = bytes.and_then(RandomInstruction::decode) else { return Ok(false) };
         self.nondeterminism.has_hardware_randomness |= process.random_instructions.are_too_many;

@@ -11,6 +11,7 @@ use rustix::fs::{FileType, OFlags, major, minor};
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, socket_timeout};
 
+use super::memory::{IOVEC_BYTES, MAX_VECTOR, TraceeBuffer};
 use super::process::{Decision, OnTimeout, Parked, Resume, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
 use super::{Tracer, ignore_no_such_thread};
@@ -20,12 +21,9 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// The flag that makes a single socket call nonblocking.
 const DONT_WAIT: u64 = libc::MSG_DONTWAIT as u64;
-/// The maximum number of buffers in one vectored call (`UIO_MAXIOV`).
-const MAX_BUFFERS: u64 = 1024;
 /// The maximum number of random bytes written to one buffer.
 const MAX_RANDOM: u64 = 1 << 20;
-/// The size of `struct iovec`, and the offset of its length, which follows the address.
-const IOVEC_BYTES: u64 = size_of::<libc::iovec>() as u64;
+/// The offset of the length in `struct iovec`, which starts with the address.
 const IOVEC_LENGTH_OFFSET: u64 = std::mem::offset_of!(libc::iovec, iov_len) as u64;
 /// The size of the number of expirations that a read from a timerfd returns.
 const EXPIRATIONS_BYTES: u64 = 8;
@@ -85,7 +83,7 @@ impl Tracer {
         if self.timer_of(descriptor).is_none() {
             return Ok(None);
         }
-        let Some(&(address, length)) = self.buffers(thread, call)?.first() else { return Ok(None) };
+        let Some(&TraceeBuffer { address, length }) = self.buffers(thread, call)?.first() else { return Ok(None) };
         if length < EXPIRATIONS_BYTES {
             return Ok(None);
         }
@@ -108,6 +106,7 @@ impl Tracer {
         let now = self.node_time(self.threads[thread].node);
         let wanted = vec![(descriptor, PollFlags::IN)];
         let (descriptor, _) = &wanted[0];
+        // A regular file never blocks, so it needs no poll.
         let is_ready = kind == DescriptorKind::File || self.is_ready(thread, &wanted)?;
         let blocking = if is_ready { Blocking::Never } else { blocking(call, descriptor, kind, now) };
 
@@ -192,24 +191,27 @@ impl Tracer {
         Ok(Decision::Pass)
     }
 
-    /// Returns the address and length of each buffer passed to `read`, `write` or a related call.
-    pub(super) fn buffers(&self, thread: ThreadId, call: &Call) -> io::Result<Vec<(u64, u64)>> {
+    /// Returns the buffers passed to `read`, `write` or a related call.
+    pub(super) fn buffers(&self, thread: ThreadId, call: &Call) -> io::Result<Vec<TraceeBuffer>> {
         let [_, address, length, ..] = call.arguments;
         if matches!(call.number, libc::SYS_read | libc::SYS_pread64 | libc::SYS_write | libc::SYS_pwrite64) {
-            return Ok(vec![(address, length)]);
+            return Ok(vec![TraceeBuffer { address, length }]);
         }
 
         // The other calls take an array of `length` elements of `struct iovec`.
         let memory = &self.processes[self.threads[thread].process].memory;
-        let iovecs = (0..length.min(MAX_BUFFERS)).map(|index| address + index * IOVEC_BYTES);
-        iovecs.map(|iovec| Ok((memory.read_u64(iovec)?, memory.read_u64(iovec + IOVEC_LENGTH_OFFSET)?))).collect()
+        let read_iovec = |index| {
+            let iovec = address + index * IOVEC_BYTES;
+            Ok(TraceeBuffer { address: memory.read_u64(iovec)?, length: memory.read_u64(iovec + IOVEC_LENGTH_OFFSET)? })
+        };
+        (0..length.min(MAX_VECTOR)).map(read_iovec).collect()
     }
 
     /// Emulates a read from `/dev/random` or `/dev/urandom`.
     fn read_random(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         self.reset_backoff(thread);
         let mut sum = 0;
-        for (address, length) in self.buffers(thread, call)? {
+        for TraceeBuffer { address, length } in self.buffers(thread, call)? {
             sum += self.fill_random(thread, address, length)?;
         }
         Ok(Decision::Return(sum))
@@ -265,9 +267,10 @@ impl Tracer {
 
 /// Returns how long a read that starts at `now` may block.
 fn blocking(call: &Call, descriptor: &OwnedFd, kind: DescriptorKind, now: Time) -> Blocking {
-    let flags = match call.number {
-        libc::SYS_recvfrom | libc::SYS_recvmmsg => call.arguments[3],
-        libc::SYS_recvmsg => call.arguments[2],
+    let flags = match (call.number, call.arguments) {
+        (libc::SYS_recvfrom | libc::SYS_recvmmsg, [_, _, _, flags, ..]) | (libc::SYS_recvmsg, [_, _, flags, ..]) => {
+            flags
+        }
         _ => 0,
     };
     let status = rustix::fs::fcntl_getfl(descriptor).unwrap_or(OFlags::empty());

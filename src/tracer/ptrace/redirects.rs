@@ -11,14 +11,11 @@ use std::rc::Rc;
 
 use rustix::fs::{FileType, fstat};
 
-use super::process::{AtExit, Decision, Process, ProcessId, Thread, ThreadId};
+use super::Tracer;
+use super::filter::{self, STDERR, STDIN, STDOUT};
+use super::process::{AtExit, Decision, KnownOutputs, NodeOutput, Process, ProcessId, Thread, ThreadId};
 use super::registers::{Call, calls};
-use super::{Tracer, filter};
 use crate::kernel::descriptors::DescriptorKind;
-
-const STDIN: u32 = 0;
-const STDOUT: u32 = 1;
-const STDERR: u32 = 2;
 
 /// Encodes a `struct sock_fprog` that is to be placed at `address`, followed by the instructions to which it points.
 fn encode_filter(instructions: &[libc::sock_filter], address: u64) -> Vec<u8> {
@@ -30,12 +27,6 @@ fn encode_filter(instructions: &[libc::sock_filter], address: u64) -> Vec<u8> {
         bytes.extend(instruction.k.to_ne_bytes());
     }
     bytes
-}
-
-/// Returns whether a file descriptor is open, and its file has these device and inode numbers.
-fn refers_to(descriptor: Option<&OwnedFd>, file: Option<&(u64, u64)>) -> bool {
-    let Some(descriptor) = descriptor else { return false };
-    fstat(descriptor).is_ok_and(|status| file == Some(&(status.st_dev, status.st_ino)))
 }
 
 /// Returns whether a call may close or replace the file descriptor `fd`.
@@ -50,35 +41,30 @@ fn closes(call: &Call, fd: u32) -> bool {
 }
 
 impl Tracer {
-    /// Examines the standard streams of a process that has just called `execve`.
+    /// Records which standard streams of a process that has just called `execve` are those of its node.
     pub(super) fn find_standard_streams(&mut self, process: ProcessId) {
         let state = &self.processes[process];
         let [stdin, stdout, stderr] = [0, 1, 2].map(|fd| state.descriptor(fd).ok().flatten());
-        let node_outputs = &self.nodes[state.node].outputs;
-        let has_stdout = refers_to(stdout.as_ref(), node_outputs.first());
-        let has_stderr = refers_to(stderr.as_ref(), node_outputs.get(1));
+        let is_output = |file: Option<&OwnedFd>, output| {
+            let Some(file) = file else { return false };
+            fstat(file).is_ok_and(|status| self.nodes[state.node].is_output(output, &status))
+        };
+        let known_outputs = KnownOutputs {
+            stdout: is_output(stdout.as_ref(), NodeOutput::Stdout),
+            stderr: is_output(stderr.as_ref(), NodeOutput::Stderr),
+        };
         let node_stdin = stdin.filter(|file| self.kind_of(state.node, file) == DescriptorKind::Input);
 
         self.processes[process].stdin = node_stdin.map(Rc::new);
         self.processes[process].lacks_stdout = stdout.is_none();
-        self.processes[process].has_outputs = [has_stdout, has_stderr];
+        self.processes[process].known_outputs = known_outputs;
     }
 
     /// Prepares for a call that may close or replace a standard stream. Returns a decision if the thread must first
     /// install the filter for stdout.
     pub(super) fn guard_standard_streams(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
         let Thread { process, node, .. } = self.threads[thread];
-        for fd in (STDIN..=STDERR).filter(|fd| closes(call, *fd)) {
-            // Processes can share their table of file descriptors, so all of them forget the stream.
-            for &affected in &self.nodes[node].processes {
-                let Process { stdin, has_outputs: [has_stdout, has_stderr], .. } = &mut self.processes[affected];
-                match fd {
-                    STDIN => *stdin = None,
-                    STDOUT => *has_stdout = false,
-                    _ => *has_stderr = false,
-                }
-            }
-        }
+        self.forget_closed_streams(node, call);
 
         // With power failures, every write to a file must be seen. Only a lone thread with its original stdout can do
         // without the filter then.
@@ -89,6 +75,21 @@ impl Tracer {
         let needs_filter =
             closes(call, STDOUT) || self.processes[process].lacks_stdout || filter::SPAWNS.contains(&call.number);
         if needs_filter { self.trap_stdout(thread, call) } else { Ok(None) }
+    }
+
+    /// Records that the standard streams that a call may close or replace are no longer known to be the node's.
+    fn forget_closed_streams(&mut self, node: usize, call: &Call) {
+        for fd in (STDIN..=STDERR).filter(|fd| closes(call, *fd)) {
+            // Processes can share their table of file descriptors, so all of them forget the stream.
+            for &affected in &self.nodes[node].processes {
+                let Process { stdin, known_outputs, .. } = &mut self.processes[affected];
+                match fd {
+                    STDIN => *stdin = None,
+                    STDOUT => known_outputs.stdout = false,
+                    _ => known_outputs.stderr = false,
+                }
+            }
+        }
     }
 
     /// Handles `dup2` or `dup3` onto a standard stream. If needed, the process first installs another filter, which its
@@ -105,7 +106,7 @@ impl Tracer {
         let is_private = self.open_file(thread, source_fd)?.is_some_and(|open| open.private.is_some());
         let status = self.processes[process].descriptor(source_fd as i32)?.and_then(|file| fstat(file).ok());
         let may_block = status.is_some_and(|status| {
-            let is_node_output = self.nodes[node].outputs.contains(&(status.st_dev, status.st_ino));
+            let is_node_output = self.nodes[node].is_any_output(&status);
             !is_node_output && matches!(FileType::from_raw_mode(status.st_mode), FileType::Fifo | FileType::Socket)
         });
         if !is_private && !may_block {

@@ -24,10 +24,14 @@ pub(super) use arch::{
 };
 
 /// The index of a system call argument and its new value.
-pub(super) type ArgumentChange = Option<(usize, u64)>;
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ArgumentChange {
+    pub(super) index: usize,
+    pub(super) value: u64,
+}
 
-/// The system call number that makes the kernel skip a call.
-const NO_CALL: i64 = -1;
+/// The number that stands for no system call. It makes the kernel skip a call.
+pub(super) const NO_CALL: i64 = -1;
 /// The length of the longest instruction that must not be single-stepped, which is `RDRAND` with two prefixes.
 const EXAMINED_CODE_BYTES: usize = 5;
 
@@ -41,7 +45,7 @@ pub(super) struct Call {
 
 impl Call {
     /// Reads the system call at which a thread is stopped.
-    pub(super) fn of(tid: pid_t) -> io::Result<Self> {
+    pub(super) fn read(tid: pid_t) -> io::Result<Self> {
         let registers = system::registers(tid)?;
         let arguments = arch::ARGUMENTS.map(|argument| registers[argument]);
         Ok(Self { number: registers[arch::NUMBER].cast_signed(), arguments, registers })
@@ -81,9 +85,9 @@ impl Call {
     }
 
     /// Changes an argument of the call. [`Call::finish`] restores the original value.
-    pub(super) fn change(&self, tid: pid_t, change: ArgumentChange) -> io::Result<()> {
+    pub(super) fn change(&self, tid: pid_t, change: Option<ArgumentChange>) -> io::Result<()> {
         let mut registers = self.registers;
-        set(&mut registers, change);
+        set_argument(&mut registers, change);
         system::set_registers(tid, &registers)
     }
 
@@ -93,9 +97,9 @@ impl Call {
     }
 
     /// At the call's exit, restores an argument and then sets the result, because the two may share a register.
-    pub(super) fn finish(&self, tid: pid_t, result: i64, former: ArgumentChange) -> io::Result<()> {
+    pub(super) fn finish(&self, tid: pid_t, result: i64, former: Option<ArgumentChange>) -> io::Result<()> {
         let mut registers = self.registers;
-        set(&mut registers, former);
+        set_argument(&mut registers, former);
         registers[arch::RESULT] = result.cast_unsigned();
         system::set_registers(tid, &registers)
     }
@@ -112,8 +116,8 @@ impl Call {
     }
 
     /// Reads the registers of a thread that is stopped outside of a system call.
-    pub(super) fn none(tid: pid_t) -> io::Result<Self> {
-        Ok(Self { number: NO_CALL, ..Self::of(tid)? })
+    pub(super) fn read_outside_call(tid: pid_t) -> io::Result<Self> {
+        Ok(Self { number: NO_CALL, ..Self::read(tid)? })
     }
 
     /// Sets the instruction pointer.
@@ -172,8 +176,8 @@ pub(super) fn on_step(before: &Call, after: &Call, memory: &Memory) -> io::Resul
 }
 
 /// Sets an argument of a system call.
-fn set(registers: &mut Registers, change: ArgumentChange) {
-    if let Some((index, value)) = change {
+fn set_argument(registers: &mut Registers, change: Option<ArgumentChange>) {
+    if let Some(ArgumentChange { index, value }) = change {
         registers[arch::ARGUMENTS[index]] = value;
     }
 }

@@ -6,13 +6,12 @@ use libc::pid_t;
 use rustix::io::Errno;
 
 use super::Tracer;
+use super::decide::P_PIDFD;
 use super::process::{AtExit, Parked, PidLocation, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{ArgumentChange, Call, calls};
 use super::siginfo::{self, SIGINFO, SIGNALFD_SIGINFO};
 use gossip_gloomers_runtime::time::Time;
 
-/// The `waitid` ID type that selects a child by pidfd.
-const P_PIDFD: u64 = 3;
 /// The kernel's internal error code that restarts a call if the signal handler has `SA_RESTART`, and otherwise becomes
 /// `EINTR`.
 const ERESTARTSYS: i32 = 512;
@@ -23,41 +22,55 @@ const INVALID_POINTER: u64 = u64::MAX;
 
 impl Tracer {
     /// Lets a call run in the kernel, and arranges any correction of its result. `due` is the call's deadline if it was
-    /// parked.
+    /// parked. Also keeps track of the pending signals that `epoll` has reported.
     pub(super) fn enter(&mut self, thread: ThreadId, call: &Call, due: Option<Time>) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
-        let [first, second, third, ..] = call.arguments;
-        let (at_exit, change) = match call.number {
-            libc::SYS_wait4 => (AtExit::Awaited { info: None }, self.translate_awaited_pid(thread, call)),
-            libc::SYS_waitid => (AtExit::Awaited { info: Some(third) }, self.translate_awaited_pid(thread, call)),
-            libc::SYS_rt_sigtimedwait if second != 0 => {
-                (AtExit::CorrectSiginfo { address: second, layout: SIGINFO }, None)
+        let reads_signals = self.nodes[node].reads_signals;
+        let at_exit = match (call.number, call.arguments) {
+            (libc::SYS_wait4 | libc::SYS_waitid, _) => return self.enter_wait(thread, call),
+            (libc::SYS_accept | libc::SYS_accept4, _) => return self.enter_accept(thread, call),
+            (calls::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2, [fd, ..]) if reads_signals => {
+                return self.on_epoll(thread, fd as i32);
             }
-            libc::SYS_read if self.nodes[node].reads_signals && self.is_signalfd(process, first as i32) => {
+            (libc::SYS_rt_sigtimedwait, [_, address, ..]) if address != 0 => {
+                AtExit::CorrectSiginfo { address, layout: SIGINFO }
+            }
+            (libc::SYS_read, [fd, address, ..]) if reads_signals && self.is_signalfd(process, fd as i32) => {
                 // After this read, an edge-triggered `epoll` may report the same signals again.
                 self.processes[process].reported = 0;
-                (AtExit::CorrectSiginfo { address: second, layout: SIGNALFD_SIGINFO }, None)
-            }
-            calls::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2
-                if self.nodes[node].reads_signals =>
-            {
-                self.on_epoll(thread, first as i32)?;
-                return Ok(());
+                AtExit::CorrectSiginfo { address, layout: SIGNALFD_SIGINFO }
             }
             // `ppoll` needs no correction, because C libraries hide its remaining timeout from the program.
-            calls::SYS_select | libc::SYS_pselect6 => match self.timeout_of(thread, call)? {
-                Some(full_timeout) => (AtExit::WriteRemaining { due: due.unwrap_or(full_timeout) }, None),
-                None => return Ok(()),
-            },
-            libc::SYS_copy_file_range if self.sandbox.has_namespaces() => (AtExit::Copied, None),
-            libc::SYS_accept | libc::SYS_accept4 => match self.simulated_listener(thread, call) {
-                // The kernel gets a null pointer, because the tracer writes the peer's simulated address itself.
-                Some(listener) => (AtExit::Accepted { listener, place: [second, third] }, Some((POINTER_ARGUMENT, 0))),
-                None => (AtExit::AcceptedReal, None),
-            },
+            (calls::SYS_select | libc::SYS_pselect6, _) => {
+                let Some(full_timeout) = self.timeout_of(thread, call)? else { return Ok(()) };
+                AtExit::WriteRemaining { due: due.unwrap_or(full_timeout) }
+            }
+            // The kernel may refuse a copy only because `/tmp` is an overlay.
+            (libc::SYS_copy_file_range, _) if self.sandbox.has_namespaces() => AtExit::Copied,
             _ => return Ok(()),
         };
-        self.pass_until_exit(thread, call, at_exit, change)
+        self.pass_until_exit(thread, call, at_exit, None)
+    }
+
+    /// Lets `wait4` or `waitid` run with the real ID of the child, and has the reported ID translated back.
+    fn enter_wait(&mut self, thread: ThreadId, call: &Call) -> io::Result<()> {
+        let info = match (call.number, call.arguments) {
+            (libc::SYS_waitid, [_, _, info, ..]) => Some(info),
+            _ => None,
+        };
+        let real_id = self.translate_awaited_pid(thread, call);
+        self.pass_until_exit(thread, call, AtExit::Awaited { info }, real_id)
+    }
+
+    /// Lets `accept` run, and has the new connection examined when it returns.
+    fn enter_accept(&mut self, thread: ThreadId, call: &Call) -> io::Result<()> {
+        let Some(listener) = self.simulated_listener(thread, call) else {
+            return self.pass_until_exit(thread, call, AtExit::AcceptedReal, None);
+        };
+        // The kernel gets a null pointer, because the tracer writes the peer's simulated address itself.
+        let [_, address, length, ..] = call.arguments;
+        let null_address = ArgumentChange { index: POINTER_ARGUMENT, value: 0 };
+        self.pass_until_exit(thread, call, AtExit::Accepted { listener, place: [address, length] }, Some(null_address))
     }
 
     /// Lets a parked call run in the kernel, and returns its parked state. A simulated socket call is interrupted
@@ -95,11 +108,12 @@ impl Tracer {
         // A socket call with a timeout is never restarted. See signal(7).
         let at_exit = AtExit::Interrupted { restarts: due.is_none() };
         // The kernel restarts only a call that it has run. With an invalid pointer, the call has no effect.
-        self.pass_until_exit(thread, &call, at_exit, Some((POINTER_ARGUMENT, INVALID_POINTER)))
+        let invalid_pointer = ArgumentChange { index: POINTER_ARGUMENT, value: INVALID_POINTER };
+        self.pass_until_exit(thread, &call, at_exit, Some(invalid_pointer))
     }
 
     /// Returns the argument change that replaces the virtual PID or process group ID in a wait call with the real one.
-    fn translate_awaited_pid(&self, thread: ThreadId, call: &Call) -> ArgumentChange {
+    fn translate_awaited_pid(&self, thread: ThreadId, call: &Call) -> Option<ArgumentChange> {
         // `waitid` takes the type of the ID before the ID itself.
         let id_index = match call.number {
             libc::SYS_waitid if call.arguments[0] == P_PIDFD => return None,
@@ -111,7 +125,7 @@ impl Tracer {
         let virtual_id = call.arguments[id_index] as pid_t;
         let pid = self.real_process_id(self.threads[thread].node, virtual_id.checked_abs()?)?;
         let real_id = if virtual_id < 0 { -pid } else { pid };
-        Some((id_index, i64::from(real_id).cast_unsigned()))
+        Some(ArgumentChange { index: id_index, value: i64::from(real_id).cast_unsigned() })
     }
 
     /// Lets a call run with an argument changed, and records what to do when it returns.
@@ -120,9 +134,9 @@ impl Tracer {
         thread: ThreadId,
         call: &Call,
         at_exit: AtExit,
-        change: ArgumentChange,
+        change: Option<ArgumentChange>,
     ) -> io::Result<()> {
-        let former = change.map(|(index, _)| (index, call.arguments[index]));
+        let former = change.map(|change| ArgumentChange { value: call.arguments[change.index], ..change });
         if change.is_some() {
             call.change(self.threads[thread].tid, change)?;
         }
@@ -136,7 +150,7 @@ impl Tracer {
         let Some((at_exit, original_argument)) = self.threads[thread].at_exit.take() else {
             return Ok(Some(Resume::Continue));
         };
-        let call = Call::of(tid)?;
+        let call = Call::read(tid)?;
         if let Some(result) = self.run_exit_action(thread, &call, at_exit)? {
             let changes_registers = original_argument.is_some() || result != call.result();
             if changes_registers {

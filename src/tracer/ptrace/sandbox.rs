@@ -8,7 +8,8 @@ mod crossings;
 mod links;
 mod overlay;
 
-pub(super) use crossings::{Crossing, Place};
+pub(super) use crossings::{Crossing, HostChange, Place};
+pub(super) use links::FinalLink;
 pub(super) use overlay::Need;
 
 use std::collections::BTreeSet;

@@ -8,7 +8,7 @@
 use libc::{c_int, pid_t};
 
 /// The size of both `siginfo_t` and `signalfd_siginfo`, in bytes.
-pub(super) const SIZE: usize = 128;
+pub(super) const SIZE: usize = super::system::SIGINFO_BYTES;
 /// The offset added to a reserved `si_code` so that the kernel accepts it.
 pub(super) const CODE_DISGUISE: i32 = -1_000_000;
 /// `SI_KERNEL`.

@@ -94,7 +94,7 @@ impl Tracer {
     /// Emulates the instruction at which a thread has stopped if it reads the cycle counter. Returns whether it did.
     fn emulate_cycle_counter(&mut self, thread: ThreadId) -> io::Result<bool> {
         let Thread { tid, process, node, .. } = self.threads[thread];
-        let call = Call::of(tid)?;
+        let call = Call::read(tid)?;
         let Some(instruction) = CycleCounter::at(&self.processes[process].memory, call.position()) else {
             return Ok(false);
         };
@@ -243,10 +243,12 @@ impl Tracer {
         self.nodes[node].signaled = true;
 
         Ok(match call.number {
-            calls::SYS_pause => Decision::Park(Waiting::Time, None, OnTimeout::Run, None),
+            calls::SYS_pause => {
+                Decision::Park { waiting: Waiting::Time, due: None, on_timeout: OnTimeout::Run, mask: None }
+            }
             libc::SYS_rt_sigsuspend => {
                 let mask = memory.read_u64(set_address)?;
-                Decision::Park(Waiting::Time, None, OnTimeout::Run, Some(mask))
+                Decision::Park { waiting: Waiting::Time, due: None, on_timeout: OnTimeout::Run, mask: Some(mask) }
             }
             _ => {
                 let set = memory.read_u64(set_address)?;
@@ -255,7 +257,12 @@ impl Tracer {
                 if due == Some(self.node_time(node)) {
                     return Ok(Decision::Pass);
                 }
-                Decision::Park(Waiting::Signals(set), due, OnTimeout::Return(-i64::from(libc::EAGAIN)), None)
+                Decision::Park {
+                    waiting: Waiting::Signals(set),
+                    due,
+                    on_timeout: OnTimeout::Return(-i64::from(libc::EAGAIN)),
+                    mask: None,
+                }
             }
         })
     }

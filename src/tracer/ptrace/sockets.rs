@@ -34,12 +34,6 @@ fn find(processes: &[Process], nodes: &[NodeState], place: &SocketLocation) -> O
     find_descriptor(processes, node_processes, (place.process, place.fd), is_match).map(|(_, _, descriptor)| descriptor)
 }
 
-/// Returns the file descriptors of a process, or none if the process is gone.
-fn open_descriptors(process: &Process) -> impl Iterator<Item = i32> {
-    let entries = std::fs::read_dir(format!("/proc/{}/fd", process.pid)).into_iter().flatten();
-    entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-}
-
 /// Returns the `O_*` flags of a process's file descriptor, which `fdinfo` shows in octal.
 fn descriptor_flags(process: &Process, fd: i32) -> Option<i32> {
     let info = std::fs::read_to_string(format!("/proc/{}/fdinfo/{fd}", process.pid)).ok()?;
@@ -230,7 +224,7 @@ impl Tracer {
     pub(super) fn socket_table(&self, node: usize) -> Vec<SocketEntry> {
         let mut table = BTreeMap::new();
         for process in self.nodes[node].processes.iter().map(|process| &self.processes[*process]) {
-            for fd in open_descriptors(process) {
+            for fd in process.open_descriptors() {
                 if let Ok(Some(socket)) = process.descriptor(fd)
                     && let Some(id) = self.simulated(&socket)
                     && let Ok(status) = fstat(&socket)
@@ -392,7 +386,7 @@ impl Tracer {
         self.reset_backoff(thread);
         let due = timeout.map(|timeout| self.node_time(node) + timeout);
         let on_timeout = OnTimeout::Return(-i64::from(libc::EINPROGRESS));
-        Ok(Decision::Park(Waiting::Connection(connection), due, on_timeout, None))
+        Ok(Decision::Park { waiting: Waiting::Connection(connection), due, on_timeout, mask: None })
     }
 
     /// Notes that a node tried to reach a host outside the test.

@@ -12,7 +12,7 @@ use libc::c_int;
 use super::memory::Memory;
 use super::process::{Thread, ThreadId};
 use super::registers::{Call, on_step};
-use super::system::{self, INTERRUPTED, Registers, STEPPED, TRAPPED, Until, Waited};
+use super::system::{self, INTERRUPTED, Registers, STEPPED, TRAPPED, Until, WaitMode, Waited};
 use super::{Tracer, ignore_no_such_thread};
 
 /// The maximum number of instructions in a loop that is recognized as spinning. A loop of a few lines of Python takes
@@ -34,29 +34,38 @@ pub(super) enum Activity {
 impl Tracer {
     /// Stops a running thread, and finds out whether it spins. Without `may_step`, it is assumed to compute.
     pub(super) fn examine(&mut self, thread: ThreadId, may_step: bool) -> io::Result<Activity> {
+        if let Some(other_activity) = self.stop_for_examination(thread)? {
+            return Ok(other_activity);
+        }
+        let Thread { tid, process, .. } = self.threads[thread];
+        let registers = Call::read_outside_call(tid)?;
+        if may_step { detect_spin(tid, &registers, &self.processes[process].memory) } else { Ok(Activity::Computes) }
+    }
+
+    /// Sends `SIGSTOP` to a running thread, and waits. Returns `None` once the signal has stopped the thread, or else
+    /// what has happened to the thread first.
+    fn stop_for_examination(&mut self, thread: ThreadId) -> io::Result<Option<Activity>> {
         let Thread { tid, process, .. } = self.threads[thread];
         system::signal_thread(self.processes[process].pid, tid, libc::SIGSTOP).or_else(ignore_no_such_thread)?;
         loop {
             match next_stop(tid)? {
-                Some(INTERRUPTED) => break,
+                Some(INTERRUPTED) => return Ok(None),
                 // The thread reached a system call first. The pending signal would interrupt that call, so the thread
                 // takes the signal now, and makes the call afterwards.
                 Some(TRAPPED) => {
-                    Call::of(tid)?.restart(tid)?;
+                    Call::read(tid)?.restart(tid)?;
                     system::resume(tid, Until::NextEvent, 0)?;
                 }
                 // The stop was only for the log, and the thread is running again.
                 Some(status) if self.absorb_stop(thread, status)? => {}
                 other => {
-                    // After a breakpoint, the thread may be single-stepped, and the signal then has to preempt it.
+                    // The signal is still pending, and is ignored when it arrives. The exception is a breakpoint, after
+                    // which the thread may be single-stepped, and the signal has to preempt it.
                     self.threads[thread].has_stray_stop = other != Some(STEPPED);
-                    return Ok(other.map_or(Activity::Gone, Activity::Stopped));
+                    return Ok(Some(other.map_or(Activity::Gone, Activity::Stopped)));
                 }
             }
         }
-
-        let registers = Call::none(tid)?;
-        if may_step { detect_spin(tid, &registers, &self.processes[process].memory) } else { Ok(Activity::Computes) }
     }
 }
 
@@ -72,7 +81,7 @@ fn detect_spin(tid: libc::pid_t, start: &Call, memory: &Memory) -> io::Result<Ac
             None => return Ok(Activity::Gone),
         }
 
-        let after = Call::none(tid)?;
+        let after = Call::read_outside_call(tid)?;
         on_step(&before, &after, memory)?;
         cycles.push(after.registers());
         if cycles.has_repeated() {
@@ -86,7 +95,7 @@ fn detect_spin(tid: libc::pid_t, start: &Call, memory: &Memory) -> io::Result<Ac
 /// Waits for a thread to stop, and returns its wait status.
 fn next_stop(tid: libc::pid_t) -> io::Result<Option<c_int>> {
     loop {
-        match system::wait(tid, true)? {
+        match system::wait(tid, WaitMode::Block)? {
             Waited::Changed(_, status) => return Ok(Some(status)),
             Waited::NoChild => return Ok(None),
             Waited::Nothing => {}

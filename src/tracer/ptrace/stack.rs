@@ -16,7 +16,7 @@ impl Process {
     /// Moves the stack of a process that has just called `execve`. The stack holds only `argc`, the pointers to the
     /// strings and the auxiliary vector, which all lie below `end`. The strings stay in their place.
     pub(super) fn align_stack(&self, end: u64) -> io::Result<()> {
-        let registers = Call::none(self.pid)?;
+        let registers = Call::read_outside_call(self.pid)?;
         let start = registers.stack_pointer();
         let aligned = start - start % STACK_ALIGNMENT;
         let mut vectors = vec![0; end.saturating_sub(start) as usize];

@@ -9,8 +9,9 @@ use libc::pid_t;
 use rustix::net::SocketAddrAny;
 
 use super::process::{Resume, Thread, ThreadId, ThreadState};
+use super::registers::NO_CALL;
 use super::spins::Activity;
-use super::system::{self, INTERRUPTED, Waited};
+use super::system::{self, INTERRUPTED, WaitMode, Waited};
 use super::unsealed::Unsealed;
 use super::{Tracer, UnreadOutputs, ignore_no_such_thread, syscalls};
 use crate::kernel::descriptors::WakeReason;
@@ -53,10 +54,6 @@ const MAX_NAMED_CALLS: usize = 8;
 const NO_THREAD: pid_t = 0;
 /// The ID with which a wait accepts any thread.
 const ANY_THREAD: pid_t = -1;
-/// The number that stands for a system call that could not be identified.
-const UNKNOWN_CALL: i64 = -1;
-/// The position of the ptrace event in a wait status.
-const EVENT_SHIFT: u32 = 16;
 /// The letters in `/proc/PID/stat` for interruptible and uninterruptible sleep.
 const ASLEEP: char = 'S';
 const IN_DEVICE_WAIT: char = 'D';
@@ -170,13 +167,6 @@ impl Nondeterminism {
     }
 }
 
-/// Whether [`Tracer::handle_thread_events`] blocks until there is an event.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum FirstEvent {
-    Awaited,
-    Polled,
-}
-
 /// What the checks of a running thread have found since it was resumed.
 struct StallWatch {
     /// The number of consecutive checks that have found the thread asleep.
@@ -257,7 +247,7 @@ impl Tracer {
     fn wait_for_stop_or_tick(&mut self, thread: ThreadId, watch: &mut StallWatch) -> io::Result<Option<i32>> {
         let tid = self.threads[thread].tid;
         loop {
-            match self.ticks.wait(tid, true)? {
+            match self.ticks.wait(tid, WaitMode::Block)? {
                 Waited::Changed(_, status) => {
                     let was_only_for_log = self.absorb_stop(thread, status)?;
                     if !was_only_for_log {
@@ -271,7 +261,7 @@ impl Tracer {
                 }
                 Waited::Nothing => break,
                 // The thread no longer exists under its ID, so wait for an event of any thread.
-                Waited::NoChild => match self.handle_thread_events(FirstEvent::Awaited, tid)? {
+                Waited::NoChild => match self.handle_thread_events(WaitMode::Block, tid)? {
                     Some(status) => return Ok(Some(status)),
                     None => break,
                 },
@@ -280,7 +270,7 @@ impl Tracer {
 
         // The thread may have stopped just after the timer tick. The timing of ticks must not affect whether the
         // thread is resumed immediately.
-        self.handle_thread_events(FirstEvent::Polled, tid)
+        self.handle_thread_events(WaitMode::Poll, tid)
     }
 
     /// Moves on without a thread that is asleep in the kernel. That makes the run nondeterministic, unless the thread
@@ -292,7 +282,7 @@ impl Tracer {
 
         let call = BlockedCall::read(self.processes[process].pid, tid);
         let number = call.map(|call| call.number);
-        self.threads[thread].last_call = number.unwrap_or(UNKNOWN_CALL);
+        self.threads[thread].last_call = number.unwrap_or(NO_CALL);
         if !call.is_some_and(|call| self.is_writing(thread, call)) {
             self.nondeterminism.untrapped += 1;
             self.nondeterminism.call = number;
@@ -362,7 +352,7 @@ impl Tracer {
         if !matches!(call.number, libc::SYS_write | libc::SYS_writev) {
             return false;
         }
-        rustix::fs::fstat(descriptor).is_ok_and(|file| self.nodes[node].outputs.contains(&(file.st_dev, file.st_ino)))
+        rustix::fs::fstat(descriptor).is_ok_and(|file| self.nodes[node].is_any_output(&file))
     }
 
     /// Advances time after a busy thread has been interrupted, and reschedules the thread.
@@ -430,12 +420,12 @@ impl Tracer {
         ))
     }
 
-    /// Handles the pending events of threads other than `running`.
+    /// Handles the pending events of threads other than `running`. Only the first wait may block.
     /// Returns the wait status of `running` if it has stopped.
-    fn handle_thread_events(&mut self, first_event: FirstEvent, running: pid_t) -> io::Result<Option<i32>> {
-        let mut block = first_event == FirstEvent::Awaited;
-        while let Waited::Changed(tid, status) = self.ticks.wait(ANY_THREAD, block)? {
-            block = false;
+    fn handle_thread_events(&mut self, first_wait: WaitMode, running: pid_t) -> io::Result<Option<i32>> {
+        let mut mode = first_wait;
+        while let Waited::Changed(tid, status) = self.ticks.wait(ANY_THREAD, mode)? {
+            mode = WaitMode::Poll;
             let Some(&thread) = self.by_tid.get(&tid) else {
                 // This is a new thread. Its parent's clone event will follow, and the handler for that event looks the
                 // thread up in `early`.
@@ -452,7 +442,7 @@ impl Tracer {
                 continue;
             }
 
-            let is_exiting = libc::WIFSTOPPED(status) && status >> EVENT_SHIFT == libc::PTRACE_EVENT_EXIT;
+            let is_exiting = libc::WIFSTOPPED(status) && system::ptrace_event(status) == libc::PTRACE_EVENT_EXIT;
             if is_exiting {
                 system::resume(tid, system::Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
             } else if let Some(resume) = self.on_stop(thread, status)? {
@@ -468,7 +458,7 @@ impl Tracer {
         if self.untracked.is_empty() {
             return Ok(false);
         }
-        self.handle_thread_events(FirstEvent::Polled, NO_THREAD)?;
+        self.handle_thread_events(WaitMode::Poll, NO_THREAD)?;
         for thread in std::mem::take(&mut self.untracked) {
             let Thread { tid, process, node, state: ThreadState::Untracked, .. } = self.threads[thread] else {
                 continue;
@@ -529,7 +519,7 @@ impl Tracer {
         if !self.ticks.take() {
             return Ok(false);
         }
-        self.handle_thread_events(FirstEvent::Polled, NO_THREAD)?;
+        self.handle_thread_events(WaitMode::Poll, NO_THREAD)?;
         Ok(self.has_ready_threads() || self.nodes.iter().any(|state| state.signaled))
     }
 }

@@ -250,7 +250,7 @@ impl Tracer {
         breakpoints.clear();
         // With one CPU, threads are never switched, so no points are needed.
         let file = if self.switches.cpus > 1 {
-            self.switches.files.of(&format!("/proc/{pid}/exe"), FilePoints::read)
+            self.switches.files.get_or_compute(&format!("/proc/{pid}/exe"), FilePoints::read)
         } else {
             None
         };
@@ -262,8 +262,9 @@ impl Tracer {
     /// A [polling sleep](POLLING_SLEEPS) is extended, and recorded so that [`Tracer::before_turn`] can cut it short.
     pub(super) fn extend_polling_sleep(&mut self, thread: ThreadId, call: &Call, due: Time) -> Time {
         let node = self.threads[thread].node;
-        // With a second argument, an interrupted sleep would report more remaining time than it was asked to take.
-        let is_plain_sleep = call.number == libc::SYS_nanosleep && call.arguments[1] == 0;
+        // If the caller wants the remaining time, an interrupted sleep would report more than it was asked to take.
+        let [_, remaining_address, ..] = call.arguments;
+        let is_plain_sleep = call.number == libc::SYS_nanosleep && remaining_address == 0;
         if self.switches.cpus == 1 || !is_plain_sleep || self.threads(node) == Threads::Single {
             return due;
         }
@@ -273,6 +274,7 @@ impl Tracer {
         }
 
         let state = &mut self.switches.nodes[node];
+        // The sleep after one that was cut short keeps its length.
         if state.skips_next_extension {
             state.skips_next_extension = false;
             return due;
@@ -386,7 +388,7 @@ impl Tracer {
     /// Handles a `SIGTRAP`. If the thread hit a breakpoint, removes and returns it, and rewinds the thread to it.
     pub(super) fn on_trap(&mut self, thread: ThreadId) -> io::Result<Option<Breakpoint>> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let call = Call::none(tid)?;
+        let call = Call::read_outside_call(tid)?;
         let address = call.position().wrapping_sub(AFTER_BREAKPOINT);
         let Some(breakpoint) = self.take_breakpoint(process, address) else { return Ok(None) };
         call.jump(tid, address)?;
@@ -399,7 +401,7 @@ impl Tracer {
         let Breakpoint { mut steps, planned, .. } = breakpoint;
         let Thread { tid, process, node, .. } = self.threads[thread];
         self.threads[thread].state = ThreadState::Running;
-        let mut before = Call::none(tid)?;
+        let mut before = Call::read_outside_call(tid)?;
         // A plan names the very instruction at which to suspend the thread.
         if planned.is_some() {
             return Ok(self.suspend(thread, &before, planned));
@@ -427,7 +429,7 @@ impl Tracer {
             }
 
             // To step over a call, let the thread run, and take the remaining steps when the function returns.
-            let after = Call::none(tid)?;
+            let after = Call::read_outside_call(tid)?;
             let Process { points, memory, .. } = &self.processes[process];
             if let Some(return_address) = on_step(&before, &after, memory)?
                 && self.switches.sample_step_over(points.kind_at(after.position()))

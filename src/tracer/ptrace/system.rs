@@ -34,8 +34,10 @@ const REGISTER_REQUESTS: Option<(Request, Request)> = None;
 pub(super) const HARDWARE_BREAKPOINTS: usize = if cfg!(target_arch = "x86_64") { 4 } else { 0 };
 /// The offset of `u_debugreg` in `struct user`, for `PTRACE_POKEUSER` on x86-64.
 const DEBUG_REGISTERS: usize = 848;
-const SIGINFO_BYTES: usize = size_of::<libc::siginfo_t>();
+pub(super) const SIGINFO_BYTES: usize = size_of::<libc::siginfo_t>();
 
+/// The ID of a CPU clock is the complement of a PID or TID, followed by this many bits for the kind of clock.
+pub(super) const CLOCK_KIND_BITS: u32 = 3;
 /// The position of the ptrace event in a wait status.
 const EVENT_SHIFT: u32 = 16;
 /// The bit that `PTRACE_O_TRACESYSGOOD` adds to the signal of a stop at a system call.
@@ -49,6 +51,21 @@ pub(super) const STEPPED: c_int = libc::W_STOPCODE(libc::SIGTRAP);
 pub(super) const TRAPPED: c_int = libc::PTRACE_EVENT_SECCOMP << EVENT_SHIFT | STEPPED;
 /// The wait status at the exit of a system call, under `PTRACE_O_TRACESYSGOOD`.
 pub(super) const EXIT_STOP: c_int = libc::W_STOPCODE(libc::SIGTRAP | SYSCALL_STOP_BIT);
+
+/// The [event](ptrace_event) of a stop that only reports a signal.
+pub(super) const NO_EVENT: c_int = 0;
+
+/// Returns the `PTRACE_EVENT_*` in the wait status of a stopped thread. See `ptrace(2)`.
+pub(super) const fn ptrace_event(status: c_int) -> c_int {
+    status >> EVENT_SHIFT
+}
+
+/// Whether [`wait`] blocks until a thread changes state.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum WaitMode {
+    Block,
+    Poll,
+}
 
 /// The result of [`wait`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,7 +115,7 @@ pub(super) fn trace_on_spawn(command: &mut Command, filter: &'static [sock_filte
 fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
     let length = u16::try_from(filter.len()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
     let program = sock_fprog { len: length, filter: filter.as_ptr().cast_mut() };
-    block_signal(libc::SIGCHLD, false);
+    unblock_signal(libc::SIGCHLD);
     // SAFETY: only the last call takes a pointer. It points to `program`, which outlives the call and is only read.
     unsafe {
         check(libc::ptrace(libc::PTRACE_TRACEME))?;
@@ -147,10 +164,8 @@ type Request = libc::c_uint;
 pub(super) fn user_time(pid: pid_t) -> Option<std::time::Duration> {
     /// The low bits of a process's clock ID that select its user time (`CPUCLOCK_VIRT` in the kernel).
     const USER_TIME: libc::clockid_t = 1;
-    /// The position of the inverted PID in that ID (`make_process_cpuclock` in the kernel).
-    const PID_SHIFT: u32 = 3;
 
-    let clock = (!pid << PID_SHIFT) | USER_TIME;
+    let clock = (!pid << CLOCK_KIND_BITS) | USER_TIME;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the kernel writes one `timespec` to `time`.
     let result = unsafe { libc::clock_gettime(clock, &raw mut time) };
@@ -243,9 +258,13 @@ pub(super) fn event_message(tid: pid_t) -> io::Result<c_ulong> {
 }
 
 /// Waits for one of this thread's tracees, or for any of them if `tid` is -1.
-pub(super) fn wait(tid: pid_t, block: bool) -> io::Result<Waited> {
+pub(super) fn wait(tid: pid_t, mode: WaitMode) -> io::Result<Waited> {
     let mut status = 0;
-    let flags = libc::__WALL | libc::__WNOTHREAD | if block { 0 } else { libc::WNOHANG };
+    let mode_flag = match mode {
+        WaitMode::Block => 0,
+        WaitMode::Poll => libc::WNOHANG,
+    };
+    let flags = libc::__WALL | libc::__WNOTHREAD | mode_flag;
     // SAFETY: the kernel writes one integer.
     match unsafe { libc::waitpid(tid, &raw mut status, flags) } {
         0 => Ok(Waited::Nothing),
@@ -279,13 +298,22 @@ pub(super) fn interrupt_calls_on(signal: c_int) -> io::Result<()> {
         action.sa_sigaction = do_nothing as extern "C" fn(c_int) as usize;
         check(libc::sigaction(signal, &raw const action, std::ptr::null_mut()).into())?;
     }
-    block_signal(signal, false);
+    unblock_signal(signal);
     Ok(())
 }
 
-/// Blocks or unblocks a signal for the current thread, and returns whether it was blocked before.
-pub(super) fn block_signal(signal: c_int, block: bool) -> bool {
-    let how = if block { libc::SIG_BLOCK } else { libc::SIG_UNBLOCK };
+/// Blocks a signal for the current thread, and returns whether it was blocked before.
+pub(super) fn block_signal(signal: c_int) -> bool {
+    change_signal_mask(libc::SIG_BLOCK, signal)
+}
+
+/// Unblocks a signal for the current thread.
+pub(super) fn unblock_signal(signal: c_int) {
+    change_signal_mask(libc::SIG_UNBLOCK, signal);
+}
+
+/// Applies `SIG_BLOCK` or `SIG_UNBLOCK` to one signal, and returns whether it was blocked before.
+fn change_signal_mask(how: c_int, signal: c_int) -> bool {
     // SAFETY: both sets are locals that the calls fill before they are read.
     unsafe {
         let mut set: libc::sigset_t = std::mem::zeroed();
@@ -320,14 +348,14 @@ pub fn withhold_descriptors() {
 
 /// Blocks `SIGCHLD`, which every ptrace stop raises, for the current thread and the threads that it spawns later.
 pub fn block_sigchld() {
-    block_signal(libc::SIGCHLD, true);
+    block_signal(libc::SIGCHLD);
 }
 
 /// Keeps an untraced command from inheriting the effect of [`block_sigchld`] or of a tracer. With `SIGCHLD` blocked,
 /// some programs wait forever for their own children.
 pub fn unblock_sigchld_on_spawn(command: &mut Command) {
     let unblock = || {
-        block_signal(libc::SIGCHLD, false);
+        unblock_signal(libc::SIGCHLD);
         Ok(())
     };
     // SAFETY: between fork and exec the closure makes system calls only; it neither allocates nor locks.

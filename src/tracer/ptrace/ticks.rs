@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use libc::pid_t;
 
-use super::system::{self, Waited};
+use super::system::{self, WaitMode, Waited};
 
 /// The ticks for the thread that has created this value.
 pub(super) struct Ticks {
@@ -65,15 +65,15 @@ impl Ticks {
     }
 
     /// Like [`system::wait`], but a tick interrupts the wait.
-    pub(super) fn wait(&self, tid: pid_t, block: bool) -> io::Result<Waited> {
+    pub(super) fn wait(&self, tid: pid_t, mode: WaitMode) -> io::Result<Waited> {
         lock(&self.shared).is_waiting = true;
-        let waited = system::wait(tid, block);
+        let waited = system::wait(tid, mode);
         let mut shared = lock(&self.shared);
         shared.is_waiting = false;
         if shared.was_signaled {
             shared.was_signaled = false;
             // A signal that came too late for the wait may still be pending. This call delivers it.
-            system::block_signal(signal(), false);
+            system::unblock_signal(signal());
         }
         waited
     }
@@ -106,7 +106,9 @@ mod tests {
         let mut shell = Command::new("/bin/sh").stdin(Stdio::piped()).spawn().expect("start a shell");
         for _ in 0..2 {
             assert_eq!(poll(&mut [], Some(&Timespec { tv_sec: 0, tv_nsec: 10_000_000 })), Ok(0));
-            assert!(ticks.wait(shell.id().cast_signed(), true).is_ok_and(|waited| waited == Waited::Nothing));
+            assert!(
+                ticks.wait(shell.id().cast_signed(), WaitMode::Block).is_ok_and(|waited| waited == Waited::Nothing)
+            );
             assert!(ticks.take());
         }
         shell.wait().expect("the shell exits at the end of its input");
@@ -117,7 +119,7 @@ mod tests {
         // Ticks without a pause could arrive faster than the thread handles them, and it would never go on.
         let ticks = Ticks::every_ms(1).expect("start the ticks");
         while ticks.count() < 200 {
-            assert!(ticks.wait(-1, false).is_ok());
+            assert!(ticks.wait(-1, WaitMode::Poll).is_ok());
             assert_eq!(poll(&mut [], Some(&Timespec { tv_sec: 0, tv_nsec: 0 })), Ok(0));
         }
     }

@@ -8,14 +8,12 @@ use super::process::{Decision, ProcessId, Thread, ThreadId};
 use super::registers::{Call, calls};
 use super::siginfo::SignalInfo;
 use super::system;
-use super::waits::{TimeFormat, microseconds};
+use super::waits::{ABSOLUTE, TimeFormat, microseconds};
 use super::{Tracer, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
 use crate::kernel::timers::{Expired, Notification, Timer, TimerId};
 use gossip_gloomers_runtime::time::Duration;
 
-/// `TFD_TIMER_ABSTIME` and `TIMER_ABSTIME`.
-const ABSOLUTE: u64 = 1;
 /// The offset of `it_value` in `struct itimerspec` and `struct itimerval`. It follows `it_interval`.
 const VALUE_OFFSET: u64 = std::mem::offset_of!(libc::itimerspec, it_value) as u64;
 /// The offsets of `sigev_signo`, `sigev_notify` and `sigev_notify_thread_id` in `struct sigevent`, which starts with

@@ -20,6 +20,8 @@ pub(super) const PAGE: u64 = 4096;
 const CODE_ALIGNMENT: usize = 64;
 /// The size of the time table, which holds a `timespec` each for the wall clock and the monotonic clock.
 const TABLE_BYTES: usize = 32;
+/// A time table that differs from every real one, so that the next update is written.
+pub(super) const UNWRITTEN_TABLE: [u64; 4] = [u64::MAX; 4];
 
 /// The location of the table from which a process's patched vDSO reads the time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

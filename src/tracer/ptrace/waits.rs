@@ -6,6 +6,7 @@ use std::os::fd::OwnedFd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::Tracer;
+use super::memory::Memory;
 use super::process::{Decision, OnTimeout, Parked, PollEvent, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls};
 use crate::kernel::descriptors::{self, Blocking, DescriptorKind, WaitOutcome, WakeReason};
@@ -14,8 +15,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// `FD_SETSIZE`, the limit of `select`.
 const MAX_SELECTED: usize = 1024;
-/// `TIMER_ABSTIME`.
-const ABSOLUTE: u64 = 1;
+/// `TIMER_ABSTIME` and `TFD_TIMER_ABSTIME`.
+pub(super) const ABSOLUTE: u64 = 1;
 /// The index of the timeout among the arguments of `select` and `pselect6`.
 const SELECT_TIMEOUT_ARGUMENT: usize = 4;
 /// The maximum number of entries that are read for `poll`.
@@ -146,7 +147,7 @@ impl Tracer {
         let decision = match outcome {
             WaitOutcome::Polls => return self.back_off(thread, FREE_POLLS, Decision::Pass),
             WaitOutcome::Runs => Decision::Pass,
-            WaitOutcome::Waits(due) => Decision::Park(waiting, due, on_timeout, mask),
+            WaitOutcome::Waits(due) => Decision::Park { waiting, due, on_timeout, mask },
         };
         self.reset_backoff(thread);
         decision
@@ -251,7 +252,7 @@ impl Tracer {
             return Ok(self.back_off(thread, FREE_POLLS, Decision::Return(0)));
         }
         self.reset_backoff(thread);
-        Ok(Decision::Park(Waiting::Time, due, OnTimeout::Return(0), None))
+        Ok(Decision::Park { waiting: Waiting::Time, due, on_timeout: OnTimeout::Return(0), mask: None })
     }
 }
 
@@ -259,6 +260,16 @@ impl Tracer {
 fn decode_pollfd(bytes: [u8; POLLFD_BYTES]) -> (i32, PollFlags) {
     let [fd @ .., events_0, events_1, _, _] = bytes;
     (i32::from_ne_bytes(fd), PollFlags::from_bits_retain(u16::from_ne_bytes([events_0, events_1])))
+}
+
+/// Clears `revents` in each `struct pollfd` of the array at `entries`.
+pub(super) fn clear_poll_events(memory: &Memory, entries: u64, count: u64) -> io::Result<()> {
+    const REVENTS_OFFSET: u64 = std::mem::offset_of!(libc::pollfd, revents) as u64;
+    for index in 0..count {
+        let entry = entries + index * POLLFD_BYTES as u64;
+        memory.write(entry + REVENTS_OFFSET, &0_i16.to_ne_bytes())?;
+    }
+    Ok(())
 }
 
 /// Like `FD_ISSET`. A file descriptor beyond the end of the set is not in it.

@@ -1,10 +1,12 @@
 //! The kernel's structures in which system calls report a time. Some of them are larger in musl, so the sizes and
 //! offsets do not come from the libc crate.
 
-pub(super) const NANOS_PER_SECOND: u64 = 1_000_000_000;
+pub(in crate::ptrace) const NANOS_PER_SECOND: u64 = 1_000_000_000;
 const NANOS_PER_MICRO: u64 = 1_000;
 /// The length of a clock tick (`USER_HZ` is 100).
-const NANOS_PER_TICK: u64 = 10_000_000;
+pub(in crate::ptrace) const NANOS_PER_TICK: u64 = 10_000_000;
+/// The resident memory that every process appears to have, in KiB.
+pub(in crate::ptrace) const RESIDENT_KIB: u64 = 10_240;
 
 /// A `struct timezone` for UTC.
 pub(super) const UTC: [u8; 8] = [0; 8];
@@ -37,11 +39,10 @@ pub(super) const fn ticks(nanos: u64) -> i64 {
 pub(super) fn rusage(user_time_ns: u64) -> [u8; RUSAGE_BYTES] {
     const UTIME_OFFSET: usize = 0;
     const MAXRSS_OFFSET: usize = 32;
-    const PEAK_MEMORY_KIB: i64 = 10_240;
 
     let mut usage = [0; RUSAGE_BYTES];
     put_timeval(&mut usage, UTIME_OFFSET, user_time_ns);
-    put(&mut usage, MAXRSS_OFFSET, &PEAK_MEMORY_KIB.to_ne_bytes());
+    put(&mut usage, MAXRSS_OFFSET, &RESIDENT_KIB.to_ne_bytes());
     usage
 }
 

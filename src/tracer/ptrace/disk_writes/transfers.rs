@@ -7,12 +7,12 @@ use rustix::event::PollFlags;
 use rustix::fs::{FileType, OFlags, fcntl_getfl, fstat};
 use rustix::io::ioctl_fionread;
 
-use super::{MAX_TRANSFER, NO_OPTIONS, WriteRequest};
+use super::{NO_OPTIONS, WriteRequest};
 use crate::kernel::descriptors::DescriptorKind;
 use crate::ptrace::Tracer;
 use crate::ptrace::disks::OpenFile;
 use crate::ptrace::file_calls::{DiskWork, FileCall};
-use crate::ptrace::memory::Memory;
+use crate::ptrace::memory::{MAX_TRANSFER, Memory};
 use crate::ptrace::process::{Decision, OnTimeout, Thread, ThreadId, Waiting};
 use crate::ptrace::registers::Call;
 
@@ -71,7 +71,9 @@ impl Tracer {
 
         match self.data_to_transfer(thread, call, source_file, source_offset)? {
             // The state of the file and of the disk counts when the data arrives.
-            SourceData::Pending(waiting) => Ok(Decision::Park(waiting, None, OnTimeout::Run, None)),
+            SourceData::Pending(waiting) => {
+                Ok(Decision::Park { waiting, due: None, on_timeout: OnTimeout::Run, mask: None })
+            }
             SourceData::Available(available) => {
                 let count = call.arguments[count_index(call)].min(available);
                 let request = WriteRequest { offset: target_offset, count, options: NO_OPTIONS };

@@ -35,6 +35,13 @@ pub(in crate::ptrace) enum Crossing {
     Rename(RenameFlags),
 }
 
+/// What a run has done to a file of the host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::ptrace) enum HostChange {
+    Created,
+    OpenedForWriting,
+}
+
 /// A name that is used only once, through which a file passes between the run and the host.
 struct StagedName {
     /// The path as the overlay sees it.
@@ -54,8 +61,8 @@ fn identity(status: &Metadata) -> Identity {
 pub(super) struct HostFiles {
     borrowed_folder: PathBuf,
     borrowed_count: usize,
-    /// The files that the run has opened for writing or created, and whether it has created them.
-    changed: HashMap<Identity, bool>,
+    /// The run's first change to each file.
+    changed: HashMap<Identity, HostChange>,
     /// The host's path of each file that also has a private name.
     linked: HashMap<Identity, PathBuf>,
 }
@@ -69,7 +76,7 @@ impl HostFiles {
     fn is_created(&self, path: &Path) -> bool {
         let Ok(status) = fs::symlink_metadata(path) else { return false };
         let is_created = |entry: io::Result<fs::DirEntry>| entry.is_ok_and(|entry| self.is_created(&entry.path()));
-        self.changed.get(&identity(&status)) == Some(&true)
+        self.changed.get(&identity(&status)) == Some(&HostChange::Created)
             && (!status.is_dir() || fs::read_dir(path).is_ok_and(|mut entries| entries.all(is_created)))
     }
 
@@ -138,9 +145,9 @@ fn rename(from: &Path, to: &Path, flags: RenameFlags) -> io::Result<()> {
 
 impl Sandbox {
     /// Records that the run has created a file of the host, or has opened one for writing.
-    pub(in crate::ptrace) fn record_host_change(&mut self, path: &Path, is_new: bool) {
+    pub(in crate::ptrace) fn record_host_change(&mut self, path: &Path, change: HostChange) {
         if let Ok(status) = fs::symlink_metadata(path) {
-            self.host_files.changed.entry(identity(&status)).or_insert(is_new);
+            self.host_files.changed.entry(identity(&status)).or_insert(change);
         }
     }
 
@@ -245,7 +252,7 @@ impl Sandbox {
         // The staged name is removed even if the link has failed.
         fs::remove_file(&staged.in_overlay)?;
         linked?;
-        self.record_host_change(host, true);
+        self.record_host_change(host, HostChange::Created);
         Ok(())
     }
 
@@ -257,7 +264,7 @@ impl Sandbox {
         if flags.contains(RenameFlags::EXCHANGE) {
             // The staged name now holds the file that was private.
             fs::rename(&staged.on_host, host)?;
-            self.record_host_change(host, true);
+            self.record_host_change(host, HostChange::Created);
         }
         Ok(is_borrowed)
     }
@@ -271,7 +278,7 @@ impl Sandbox {
             fs::rename(&staged.in_overlay, &source).ok();
             return Err(error);
         }
-        self.record_host_change(host, true);
+        self.record_host_change(host, HostChange::Created);
         Ok(())
     }
 

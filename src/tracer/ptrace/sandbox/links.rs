@@ -13,22 +13,30 @@ use crate::folders::TMP;
 /// The number of links that Linux follows in one path (`MAXSYMLINKS`). With more, the call fails.
 const MAX_LINKS: usize = 40;
 
+/// What a lookup does with a symbolic link at the end of its path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::ptrace) enum FinalLink {
+    Follow,
+    Keep,
+}
+
 impl Sandbox {
     /// Returns the absolute path without symbolic links at which the process `pid` arrives if it passes `path` to the
-    /// kernel in `folder`. A link at the end is followed only if `follows` is set. The file need not exist.
+    /// kernel in `folder`. The file need not exist.
     pub(in crate::ptrace) fn resolve(
         &self,
-        (node, pid): (usize, pid_t),
+        node: usize,
+        pid: pid_t,
         folder: &Path,
         path: &Path,
-        follows: bool,
+        final_link: FinalLink,
     ) -> PathBuf {
         // Programs know the host's `/tmp` as `/tmp` too, so its mount point is treated as a link.
         let start = match folder.strip_prefix(host_tmp()) {
             Ok(rest) => Path::new(TMP).join(rest),
             Err(_) => folder.to_owned(),
         };
-        follow(start, path, follows, |path| {
+        follow(start, path, final_link, |path| {
             // Reading these links would give the PID of the tracer.
             if path == Path::new("/proc/self") || path == Path::new("/proc/thread-self") {
                 return Some(pid.to_string().into());
@@ -44,9 +52,8 @@ impl Sandbox {
     }
 }
 
-/// Walks along `path` from the folder `start`, which has no links. `target_of` returns the target of a link. A link at
-/// the end is followed only if `follows` is set.
-fn follow(start: PathBuf, path: &Path, follows: bool, target_of: impl Fn(&Path) -> Option<PathBuf>) -> PathBuf {
+/// Walks along `path` from the folder `start`, which has no links. `target_of` returns the target of a link.
+fn follow(start: PathBuf, path: &Path, final_link: FinalLink, target_of: impl Fn(&Path) -> Option<PathBuf>) -> PathBuf {
     let mut reached = start;
     let mut pending = reversed_names(path);
     let mut links = 0;
@@ -58,7 +65,7 @@ fn follow(start: PathBuf, path: &Path, follows: bool, target_of: impl Fn(&Path) 
 
         // The first name of an absolute path is `/`, which replaces `reached`.
         reached.push(name);
-        let may_follow = follows || !pending.is_empty();
+        let may_follow = final_link == FinalLink::Follow || !pending.is_empty();
         if may_follow
             && links < MAX_LINKS
             && let Some(target) = target_of(&reached)
@@ -85,15 +92,15 @@ mod tests {
     fn links_are_followed_before_dots_and_up_to_the_limit() {
         let links = [("/a/up", "../b/c"), ("/a/root", "/d"), ("/d/next", "../a/up"), ("/a/loop", "loop")];
         let target_of = |path: &Path| links.iter().find(|(link, _)| path == Path::new(link)).map(|it| it.1.into());
-        for (path, follows, expected) in [
-            ("up", true, "/b/c"),
-            ("up", false, "/a/up"),
-            ("./up/../x", false, "/b/x"),
-            ("/a/root/next/new", false, "/b/c/new"),
-            ("../../..", true, "/"),
-            ("loop", true, "/a/loop"),
+        for (path, final_link, expected) in [
+            ("up", FinalLink::Follow, "/b/c"),
+            ("up", FinalLink::Keep, "/a/up"),
+            ("./up/../x", FinalLink::Keep, "/b/x"),
+            ("/a/root/next/new", FinalLink::Keep, "/b/c/new"),
+            ("../../..", FinalLink::Follow, "/"),
+            ("loop", FinalLink::Follow, "/a/loop"),
         ] {
-            assert_eq!(follow("/a".into(), path.as_ref(), follows, target_of), Path::new(expected), "{path}");
+            assert_eq!(follow("/a".into(), path.as_ref(), final_link, target_of), Path::new(expected), "{path}");
         }
     }
 }

@@ -37,9 +37,5 @@ fn the_reference_page_is_current() {
         write!(expected, "\n## {heading}\n\n{head}\n").expect("a string can grow");
         expected.extend(calls.iter().map(row));
     }
-    if std::env::var_os("GOLDEN").is_some_and(|mode| mode == "write") {
-        std::fs::write(&path, expected).expect("the page is writable");
-    } else {
-        assert!(page == expected, "docs/system-calls.md is out of date; run this test with GOLDEN=write");
-    }
+    test_support::golden::assert_file(&path, &expected);
 }
