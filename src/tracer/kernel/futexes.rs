@@ -146,6 +146,7 @@ impl FutexCall {
         if self.is_private { FutexKey::Private(self.caller.process, address) } else { memory.word(address) }
     }
 
+    /// Returns the call's timeout. As in Linux, only that of `WAIT` is relative, and `LOCK_PI` ignores the clock flag.
     fn timeout(&self) -> FutexTimeout {
         if self.timeout_address == 0 {
             return FutexTimeout::Never;
@@ -308,6 +309,8 @@ impl Futexes {
         woken
     }
 
+    /// Releases the locks that the thread `tid` owns, and adds the threads to wake to `woken`.
+    ///
     /// Walks a `robust_list_head`, which holds a circular list of entries, the offset from each entry to its futex
     /// word, and the lock that the thread was in the middle of acquiring or releasing.
     fn walk_robust_list(
@@ -401,6 +404,7 @@ impl WakeOperation {
         (self.0 >> bits.start).cast_signed() & mask
     }
 
+    /// Extracts a field and extends its sign, by shifting it to the top of the word and back down.
     fn signed_field(self, bits: Range<u32>) -> i32 {
         let bits_above = u32::BITS - bits.end;
         (self.0 << bits_above).cast_signed() >> (bits_above + bits.start)

@@ -33,8 +33,14 @@ impl Ranges {
         self.0.insert(range.start, range.end);
     }
 
+    /// Removes a range. The ranges that it overlaps keep their parts before and after it.
     fn remove(&mut self, range: Range<u64>) {
-        while let Some(found) = self.next(range.start).filter(|found| found.start.max(range.start) < range.end) {
+        if range.is_empty() {
+            return;
+        }
+        while let Some(found) = self.next(range.start)
+            && found.start < range.end
+        {
             self.0.remove(&found.start);
             self.insert(found.start..range.start);
             self.insert(range.end..found.end);

@@ -168,7 +168,7 @@ impl Timers {
         self.wake_times.iter().filter(|(id, _)| can_expire(id)).map(|(_, at)| *at).min()
     }
 
-    /// Expires and returns the due timers on the nodes that `can_run` accepts.
+    /// Expires and returns the due timers on the nodes that `can_run` accepts, and rearms the periodic ones.
     pub(crate) fn expire(&mut self, now: Time, clocks: &Clocks, can_run: impl Fn(usize) -> bool) -> Vec<Expired> {
         let due: Vec<_> = self.wake_times.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
         let mut expired = Vec::new();
@@ -178,18 +178,22 @@ impl Timers {
             let has_expired = timer.count_expirations(clocks.time(timer.node, now));
             self.arm(id, timer, clocks);
 
-            // Time must pass before the next wake-up. That also holds if the expiration had been counted already,
-            // because the program has read the timer since it was scheduled.
-            let min_delay = if has_expired { MIN_PERIOD } else { Duration::from_nanos(1) };
-            let soonest = now + min_delay;
-            if let Some(at) = self.wake_times.get_mut(&id) {
-                *at = soonest.max(*at);
-            }
             if has_expired {
+                self.postpone_wake_up(id, now + MIN_PERIOD);
                 expired.push(Expired { id, timer, before });
+            } else {
+                // Reading the timer has counted this expiration already. Time must still pass before the next wake-up.
+                self.postpone_wake_up(id, now + Duration::from_nanos(1));
             }
         }
         expired
+    }
+
+    /// Keeps an armed timer from waking a thread before `earliest`.
+    fn postpone_wake_up(&mut self, id: TimerId, earliest: Time) {
+        if let Some(wake_time) = self.wake_times.get_mut(&id) {
+            *wake_time = earliest.max(*wake_time);
+        }
     }
 
     /// Records that a timer's signal is being sent, and discards the earlier expirations, whose number is `before`. The

@@ -141,9 +141,12 @@ impl Unsynced {
     /// Makes the changes up to `serial` durable: the writes as far as they lie in `range`, and all reshapes.
     pub(crate) fn sync(&mut self, range: &Range<u64>, serial: Serial) {
         self.keep_reshapes(self.reshapes.partition_point(|reshape| reshape.serial <= serial));
+
+        // A durable reshape sets the durable length, and the synced writes can then extend it.
         let synced = self.writes.iter().filter(|write| write.serial <= serial);
         let ends = synced.filter_map(|write| overlap(&write.range, range)).map(|part| part.end);
         self.durable_length = ends.fold(self.durable_length, u64::max);
+
         self.remove_writes(range, serial);
         self.bytes = self.writes.iter().map(Write::bytes).chain(self.reshapes.iter().map(Reshape::bytes)).sum();
     }
@@ -192,7 +195,8 @@ impl Unsynced {
         for write in self.writes.iter().rev() {
             let page = pages.get_mut(&write.page()).expect("the caller has read the page");
             let former = write.former();
-            page[size(write.range.start - write.page())..][..former.len()].copy_from_slice(&former);
+            let start_in_page = size(write.range.start - write.page());
+            page[start_in_page..start_in_page + former.len()].copy_from_slice(&former);
         }
     }
 
@@ -210,15 +214,11 @@ impl Unsynced {
         // The writes of a queue reach the disk in order. Usually each page has its own queue. That would rarely leave
         // a prefix of all writes, so a third of the failures have a single queue.
         let has_single_queue = rng.random_ratio(1, 3) || self.is_one_append();
-        let mut queues = BTreeMap::<u64, Vec<Write>>::new();
-        for write in self.writes {
-            let key = if has_single_queue { 0 } else { write.page() };
-            queues.entry(key).or_default().push(write);
-        }
 
         let mut length = self.durable_length;
-        for queue in queues.into_values() {
+        for queue in disk_queues(self.writes, has_single_queue) {
             let cutoff = WriteCutoff::choose(&queue, has_single_queue, rng);
+            // Writes may overlap, so the newest is undone first. The file ends with the last byte that survives.
             for write in queue.iter().rev() {
                 let lost_from = cutoff.first_lost_offset(write);
                 if let Some(kept) = overlap(&write.range, &(0..lost_from)) {
@@ -235,7 +235,8 @@ impl Unsynced {
     /// Makes a random prefix of the reshapes durable. Removes and returns the other reshapes and the writes that follow
     /// them, newest first.
     fn lose_reshapes(&mut self, rng: &mut ChaCha8Rng) -> Vec<Lost> {
-        // Most bugs show only if a truncation survives without the writes that follow it.
+        // Most bugs show only if a truncation survives without the writes that follow it. So at least half of the
+        // failures keep all reshapes.
         let keeps_all: bool = rng.random();
         let count = self.reshapes.len();
         let kept = if keeps_all { count } else { rng.random_range(0..=count) };
@@ -250,6 +251,16 @@ impl Unsynced {
         self.keep_reshapes(kept);
         lost
     }
+}
+
+/// Divides writes into one queue for each page, or puts them all into a single queue. Each queue keeps their order.
+fn disk_queues(writes: VecDeque<Write>, has_single_queue: bool) -> impl Iterator<Item = Vec<Write>> {
+    let mut queues = BTreeMap::<u64, Vec<Write>>::new();
+    for write in writes {
+        let key = if has_single_queue { 0 } else { write.page() };
+        queues.entry(key).or_default().push(write);
+    }
+    queues.into_values()
 }
 
 /// The write at which a power failure stops a queue, and the file offset from which that write is lost.
@@ -273,7 +284,8 @@ impl WriteCutoff {
 
         let is_torn = always_tears || rng.random();
         let offset = if is_torn { rng.random_range(first.range.start..last.range.end) } else { 0 };
-        // Little of a mapped page may have changed, so tearing it would usually keep the change.
+        // A write tears between sectors. A mapped page is kept or lost as a whole: often only a few of its bytes have
+        // changed, and a tear would usually keep them.
         let atomic_bytes = if first.is_mapped { PAGE } else { SECTOR };
         Self { serial: first.serial, offset: offset - offset % atomic_bytes }
     }
