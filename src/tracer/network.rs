@@ -300,7 +300,7 @@ impl Network {
         self.last_socket
     }
 
-    /// Records where a program holds a socket.
+    /// Records where a program holds a socket, and indexes the socket by its current cookie.
     pub(crate) fn place(&mut self, id: SocketId, location: SocketLocation) {
         let former = self.socket_mut(id).location.replace(location);
         if let Some(former) = former {
@@ -376,7 +376,7 @@ impl Network {
 
     /// Sends the data that programs have written, and delivers the data that has arrived by `now`.
     pub(crate) fn exchange(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<ExchangeEffects> {
-        self.release(now);
+        self.release_held_packets(now);
         for (connection, side) in self.stuck.clone() {
             self.deliver(connection, side, now, find);
         }
@@ -389,7 +389,7 @@ impl Network {
         }
     }
 
-    /// Processes the events that are due, and returns whether there were any.
+    /// Processes the due events, but sets aside the arrivals over held links. Returns whether any event was due.
     fn process_due_events(&mut self, now: Time, find: FindSocket<'_>) -> bool {
         let mut was_any_due = false;
         while let Some(entry) = self.events.first_entry()
@@ -448,10 +448,11 @@ impl Network {
                 self.flush(connection, side, now);
             }
 
-            // Sockets with a full window stay readable, so stop once a pass makes no progress.
-            let has_progressed = self.last_event != last_event_before;
+            // A full batch may have left ready sockets out. But sockets with a full window stay ready forever, so
+            // another pass follows only if this one has scheduled an event.
+            let has_scheduled = self.last_event != last_event_before;
             let is_last_batch = ready.len() < MAX_EPOLL_EVENTS;
-            if is_last_batch || !has_progressed {
+            if is_last_batch || !has_scheduled {
                 return Ok(());
             }
         }
@@ -497,9 +498,10 @@ impl Network {
     fn transmit(&mut self, id: ConnectionId, from: usize, segment: Option<Segment>, now: Time) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let link = connection.link_from(from);
-        let port = connection.sides[SERVER].address.port();
         let has_peer_vanished = connection.sides[opposite(from)].has_vanished();
         let sender = &mut connection.sides[from];
+
+        // The program can change `TCP_USER_TIMEOUT` at any time, so the stream gets the current value.
         let socket = sender.socket.and_then(|socket| self.sockets.get(&socket));
         sender.stream.user_timeout = socket.and_then(|socket| socket.options.user_timeout());
 
@@ -523,7 +525,14 @@ impl Network {
         if let Some(at) = refused_at {
             self.refuse(id, opposite(from), at, now);
         }
+        self.schedule_stream_events(id, from, events, now);
+    }
 
+    /// Schedules the events that follow from one side's attempts to send, and records the transfers among them.
+    fn schedule_stream_events(&mut self, id: ConnectionId, from: usize, events: Vec<StreamEvent>, now: Time) {
+        let connection = &self.connections[&id];
+        let link = connection.link_from(from);
+        let port = connection.sides[SERVER].address.port();
         for event in events {
             match event {
                 StreamEvent::Arrives(at, segment) => {

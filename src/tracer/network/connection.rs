@@ -145,8 +145,10 @@ impl Socket {
         self.options.number(SEND_BUFFER).unwrap_or(WINDOW)
     }
 
-    /// Closes the tracer's endpoint, so that the underlying Unix socket reports `POLLHUP`. It also reports `POLLERR` if
-    /// the endpoint has unread data, which is arranged if and only if the socket has an error.
+    /// Closes the tracer's endpoint, so that the underlying Unix socket reports `POLLHUP` and is spent.
+    ///
+    /// Linux adds `POLLERR` if the endpoint is closed with unread data. So the endpoint is first drained if the socket
+    /// has no error, and is sent a byte if it has one.
     pub(super) fn hang_up(&mut self, unix_socket: Option<&OwnedFd>) {
         let Some(endpoint) = self.endpoint.take() else { return };
         self.underlying = Underlying::Spent;
@@ -157,8 +159,8 @@ impl Socket {
         }
     }
 
-    /// Returns what a read does when there is no more data: it ends, fails, or waits with `EAGAIN`. A read that
-    /// `has_data` leaves the pending error for the next call.
+    /// Decides how a read continues when there is no more data: it ends (`Ok`), waits (`EAGAIN`) or fails. `has_data`
+    /// says whether the read has got some bytes already. Reporting the pending error clears it.
     pub(crate) fn end_of_data(&mut self, unix_socket: &OwnedFd, has_data: bool) -> Result<(), Errno> {
         let is_connected = matches!(self.state, SocketState::Connecting(_) | SocketState::Established(..));
         if self.is_listening() {
@@ -197,7 +199,11 @@ impl Socket {
         // A socket that is shut down in both directions hangs up whether or not it is closed. The search for it is
         // slow, and needed only if closing it resets the connection.
         let close_resets = self.options.resets_on_close() || !self.late_data.is_empty();
-        if close_resets && self.location.as_ref().and_then(find).is_none() { Some(CloseKind::Clean) } else { None }
+        if !close_resets {
+            return None;
+        }
+        let is_open = self.location.as_ref().and_then(find).is_some();
+        if is_open { None } else { Some(CloseKind::Clean) }
     }
 }
 
@@ -252,19 +258,21 @@ impl Network {
         socket.late_data.drain(..late_count);
     }
 
-    /// Returns how many bytes a program may pass to [`Network::send`], which is 0 if its buffer is full. A write that
-    /// `has_sent` some data leaves the pending error for the next call.
+    /// Returns how many bytes a program may pass to [`Network::send`], which is 0 if its buffer is full. To keep the
+    /// data in order, it first takes the earlier writes that wait in the Unix socket.
+    ///
+    /// A socket that cannot send reports and clears its pending error. If the write `has_sent` some data already, the
+    /// error is left for the next call.
     pub(crate) fn room(&mut self, id: SocketId, unix_socket: &OwnedFd, has_sent: bool) -> Result<usize, Errno> {
         let socket = self.socket_mut(id);
         match socket.state {
             SocketState::Connecting(_) => Err(Errno::AGAIN),
             SocketState::Established(connection, side) if !socket.is_write_shut => {
                 let window = socket.window();
-                // Earlier data that waits in the Unix socket goes first.
-                self.pull(id, window);
-                let open = window.saturating_sub(self.connections[&connection].sides[side].in_flight);
-                if open > 0 {
-                    return Ok(open);
+                self.take_written(id, window);
+                let free_bytes = window.saturating_sub(self.connections[&connection].sides[side].in_flight);
+                if free_bytes > 0 {
+                    return Ok(free_bytes);
                 }
 
                 // While the window is full, the Unix socket buffers the data.
@@ -297,29 +305,27 @@ impl Network {
         Ok(bytes.len())
     }
 
-    /// Takes the data that waits in a program's Unix socket, until `window` bytes are in flight. If the program has
-    /// closed the socket, returns whether it left data unread.
-    fn pull(&mut self, id: SocketId, window: usize) -> Option<CloseKind> {
-        let Socket { state: SocketState::Established(connection, index), endpoint: Some(endpoint), .. } =
-            &self.sockets[&id]
-        else {
-            return None;
-        };
-        let side = &mut self.connections.get_mut(connection).expect("the socket is connected").sides[*index];
-        while side.in_flight < window {
-            match recv(endpoint, &mut self.chunk[..MAX_SEGMENT], RecvFlags::DONTWAIT) {
+    /// Queues the data that waits in a program's Unix socket for the next [flush](Network::flush), until `window` bytes
+    /// are in flight. Returns how the program has closed the socket, or `None` if no close was seen.
+    fn take_written(&mut self, id: SocketId, window: usize) -> Option<CloseKind> {
+        let socket = &self.sockets[&id];
+        let SocketState::Established(connection, side) = socket.state else { return None };
+        let endpoint = socket.endpoint.as_ref()?;
+        let sender = &mut self.connections.get_mut(&connection).expect("the socket is connected").sides[side];
+
+        while sender.in_flight < window {
+            let length = match recv(endpoint, &mut self.chunk[..MAX_SEGMENT], RecvFlags::DONTWAIT) {
+                Ok((0, _)) => return Some(CloseKind::Clean),
+                Ok((length, _)) => length,
                 Err(Errno::AGAIN | Errno::INTR) => break,
                 // Closing a Unix socket with unread data gives its peer an error.
                 Err(_) => return Some(CloseKind::WithUnreadData),
-                Ok((0, _)) => return Some(CloseKind::Clean),
-                Ok((taken, _)) => {
-                    side.in_flight += taken;
-                    side.unsent.extend_from_slice(&self.chunk[..taken]);
-                    self.unsent.insert((*connection, *index));
-                    // The program may be waiting for the socket to become writable.
-                    self.effects.nodes.insert(side.node);
-                }
-            }
+            };
+            sender.in_flight += length;
+            sender.unsent.extend_from_slice(&self.chunk[..length]);
+            self.unsent.insert((connection, side));
+            // The program may be waiting for the socket to become writable.
+            self.effects.nodes.insert(sender.node);
         }
         None
     }
@@ -343,7 +349,7 @@ impl Network {
         } else if socket.is_write_shut {
             socket.detect_close_after_shutdown(endpoint, find)
         } else {
-            self.pull(id, socket.window())
+            self.take_written(id, socket.window())
         };
         if let Some(close_kind) = close_kind {
             self.on_closed(id, close_kind, now);
@@ -376,7 +382,7 @@ impl Network {
     /// Sends a FIN after all data that a program has written. If the peer's FIN has arrived, the connection ends.
     pub(super) fn finish_writing(&mut self, id: SocketId, unix_socket: &OwnedFd, now: Time) {
         let SocketState::Established(connection, side) = self.sockets[&id].state else { return };
-        self.pull(id, usize::MAX);
+        self.take_written(id, usize::MAX);
         self.flush(connection, side, now);
         self.transmit(connection, side, Some(Segment::Fin), now);
         let socket = &self.sockets[&id];
@@ -386,7 +392,8 @@ impl Network {
             return;
         }
 
-        // This byte stays unread, because `hang_up` cannot write one once the Unix socket is shut down.
+        // To show a later reset as `POLLERR`, `hang_up` needs an unread byte in the endpoint. That byte is sent now,
+        // because the caller is about to shut the Unix socket down for writing.
         send(unix_socket, &[0], SEND_FLAGS).ok();
         if let Some(endpoint) = &socket.endpoint {
             // The endpoint stays readable from now on, so watch only for hang-ups and errors.
@@ -440,7 +447,8 @@ impl Network {
         }
     }
 
-    /// Hands data to a program's socket, and returns how many bytes it took.
+    /// Hands data to a program's socket, and returns how many bytes it took. Fails with `EAGAIN` if the socket is full,
+    /// and with `ECONNRESET` if it is shut down in both directions.
     fn on_data(&mut self, id: SocketId, bytes: &[u8]) -> Result<usize, Errno> {
         let socket = self.sockets.get_mut(&id).expect("the side has a socket");
         let endpoint = socket.endpoint.as_ref().expect("a connected socket has an endpoint");
@@ -494,7 +502,7 @@ impl Network {
         }
     }
 
-    /// Tells a program that its socket's connection has ended, with or without an error.
+    /// Tells a program that its socket's connection has ended, with or without an error. Frees an ephemeral port.
     pub(super) fn close(&mut self, id: SocketId, error: Option<Errno>, unix_socket: Option<&OwnedFd>) {
         self.release_ephemeral_port(id);
         let socket = self.socket_mut(id);

@@ -37,11 +37,12 @@ impl Socket {
             // An earlier error would make the send fail.
             socket_error(unix_socket).ok();
             send(unix_socket, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
+            // The endpoint now has unread data. It disconnects to raise the error, and reconnects for later traffic.
             connect_unspec(endpoint).and_then(|()| connect(endpoint, name)).ok();
         }
     }
 
-    /// Removes one token from the underlying Unix socket.
+    /// Removes the token, the empty datagram that keeps the Unix socket readable. Leaves its `POLLERR` as it is.
     fn remove_token(&self, unix_socket: &OwnedFd) {
         let receive = || recv(unix_socket, &mut [0; 0], RecvFlags::DONTWAIT);
         // A pending error takes precedence over the token, and reporting it clears it.
@@ -51,8 +52,10 @@ impl Socket {
         }
     }
 
-    /// Queues a datagram unless the mailbox is full. Each datagram is a new event for an edge-triggered `epoll`, so it
-    /// replaces the token that keeps the Unix socket readable.
+    /// Queues a datagram unless the mailbox is full, and raises a new event for an edge-triggered `epoll`.
+    ///
+    /// While datagrams are queued, the Unix socket holds one empty datagram, the token, which keeps it readable.
+    /// Sending a fresh token raises the event, so an earlier token is removed first.
     fn queue_datagram(&mut self, datagram: Datagram, find: FindSocket<'_>) {
         let had_token = self.mailbox.next().is_some();
         let is_queued = self.mailbox.push(datagram, MailboxQueue::Received, &self.options);
@@ -77,20 +80,24 @@ impl Socket {
         }
     }
 
-    /// Returns the next datagram, and removes it unless `peeks` is set.
+    /// Returns the next datagram, and removes it unless `peeks` is set. A pending error is reported and cleared first.
     pub(crate) fn receive_datagram(&mut self, unix_socket: &OwnedFd, peeks: bool) -> Result<Datagram, Errno> {
         if let Some(error) = self.take_error(unix_socket) {
             return Err(error);
         }
-        let datagram = if peeks { self.mailbox.next().cloned() } else { self.mailbox.pop(MailboxQueue::Received) };
-        // A socket that is shut down for reading stays readable.
-        if datagram.is_some() && self.mailbox.next().is_none() && !self.is_read_shut {
+        if peeks {
+            return self.mailbox.next().cloned().ok_or(Errno::AGAIN);
+        }
+
+        let datagram = self.mailbox.pop(MailboxQueue::Received).ok_or(Errno::AGAIN)?;
+        let stays_readable = self.mailbox.next().is_some() || self.is_read_shut;
+        if !stays_readable {
             self.remove_token(unix_socket);
         }
-        datagram.ok_or(Errno::AGAIN)
+        Ok(datagram)
     }
 
-    /// Removes and returns the next refused datagram (`MSG_ERRQUEUE`).
+    /// Removes and returns the next refused datagram (`MSG_ERRQUEUE`). The socket has an error while more remain.
     pub(crate) fn receive_refusal(&mut self, unix_socket: &OwnedFd) -> Result<Datagram, Errno> {
         let datagram = self.mailbox.pop(MailboxQueue::Refused).ok_or(Errno::AGAIN)?;
         if self.mailbox.has_refusals() {
@@ -103,7 +110,7 @@ impl Socket {
         Ok(datagram)
     }
 
-    /// Empties the queue of refused datagrams.
+    /// Empties the queue of refused datagrams, and clears `POLLERR` unless an error is pending.
     pub(super) fn discard_refusals(&mut self, unix_socket: &OwnedFd) {
         while self.mailbox.pop(MailboxQueue::Refused).is_some() {}
         if self.error.is_none() {
@@ -117,17 +124,24 @@ impl Network {
     pub(crate) fn open_mailbox(&mut self, id: SocketId, unix_socket: &OwnedFd) -> Result<(), Errno> {
         if self.sockets[&id].endpoint.is_none() {
             self.prune_endpoints();
-            self.socket_mut(id).ensure_named(unix_socket)?;
-            let endpoint = local_socket(SocketType::DGRAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
-            connect(unix_socket, &autobind(&endpoint)?)?;
-            connect(&endpoint, self.sockets[&id].name.as_ref().expect("the socket was named above"))?;
-            epoll::add(&self.epoll, &endpoint, epoll::EventData::new_u64(id), epoll::EventFlags::IN)?;
-            self.socket_mut(id).endpoint = Some(endpoint);
-            self.mailboxes.insert(id);
+            self.attach_datagram_endpoint(id, unix_socket)?;
         }
+        // Linux reports a lack of ephemeral UDP ports as `EAGAIN`.
         self.ensure_port(id).map_err(|_| Errno::AGAIN)?;
         let Socket { node, local, .. } = self.sockets[&id];
         self.ports(Protocol::Udp).on_listen(node, local.port());
+        Ok(())
+    }
+
+    /// Creates the tracer's endpoint for a UDP socket, connects the two to each other, and watches the endpoint.
+    fn attach_datagram_endpoint(&mut self, id: SocketId, unix_socket: &OwnedFd) -> Result<(), Errno> {
+        self.socket_mut(id).ensure_named(unix_socket)?;
+        let endpoint = local_socket(SocketType::DGRAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
+        connect(unix_socket, &autobind(&endpoint)?)?;
+        connect(&endpoint, self.sockets[&id].name.as_ref().expect("the socket was named above"))?;
+        epoll::add(&self.epoll, &endpoint, epoll::EventData::new_u64(id), epoll::EventFlags::IN)?;
+        self.socket_mut(id).endpoint = Some(endpoint);
+        self.mailboxes.insert(id);
         Ok(())
     }
 
@@ -185,7 +199,8 @@ impl Network {
             return Err(Errno::PIPE);
         }
 
-        // On Linux, each datagram that leaves is a new `EPOLLOUT` event. So is setting the size of the buffer.
+        // On Linux, each datagram that leaves raises a new `EPOLLOUT` event. This datagram bypasses the Unix socket, so
+        // the event is raised by setting the size of its buffer.
         if let Some(unix_socket) = unix_socket {
             set_socket_send_buffer_size(unix_socket, MAX_BUFFER_BYTES as usize).ok();
         }

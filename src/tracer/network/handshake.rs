@@ -36,13 +36,7 @@ impl Network {
             SocketState::Listening { queue, .. } => std::mem::take(queue),
             SocketState::Idle => {
                 socket.ensure_named(unix_socket)?;
-                self.ensure_port(id)?;
-                let Socket { node, local, .. } = self.sockets[&id];
-                // Sockets with `SO_REUSEADDR` can bind to the same port, but only one of them can listen.
-                if self.is_port_taken(id, local.port()) {
-                    return Err(Errno::ADDRINUSE);
-                }
-                self.ports(Protocol::Tcp).on_listen(node, local.port());
+                self.claim_listening_port(id)?;
                 VecDeque::new()
             }
             SocketState::Connecting(_)
@@ -55,6 +49,18 @@ impl Network {
         let limit = usize::try_from(backlog).map_or(MAX_BACKLOG, |backlog| backlog.min(MAX_BACKLOG));
         self.socket_mut(id).state = SocketState::Listening { queue, backlog: limit };
         listen(unix_socket, backlog)
+    }
+
+    /// Records that a TCP socket listens on its port. An unbound socket gets an ephemeral port first.
+    fn claim_listening_port(&mut self, id: SocketId) -> Result<(), Errno> {
+        self.ensure_port(id)?;
+        let Socket { node, local, .. } = self.sockets[&id];
+        // Sockets with `SO_REUSEADDR` can bind to the same port, but only one of them can listen.
+        if self.is_port_taken(id, local.port()) {
+            return Err(Errno::ADDRINUSE);
+        }
+        self.ports(Protocol::Tcp).on_listen(node, local.port());
+        Ok(())
     }
 
     /// Implements `connect` for TCP. Returns the connection that a blocking call must wait for, or `None` if the call
@@ -128,21 +134,13 @@ impl Network {
     /// Returns a TCP socket to the idle state, and resets its connections.
     pub(crate) fn disconnect(&mut self, id: SocketId, unix_socket: &OwnedFd, now: Time) {
         let former = std::mem::replace(&mut self.socket_mut(id).state, SocketState::Idle);
+        // An idle socket keeps the port that it has bound, and a closed one has released its ephemeral port already.
         if !matches!(former, SocketState::Idle | SocketState::Closed) {
             self.release_ephemeral_port(id);
         }
         match former {
             SocketState::Idle | SocketState::Associated(_) | SocketState::Closed => {}
-            SocketState::Listening { queue, .. } => {
-                // Shutting down wakes the threads that wait for the socket, and keeps `accept` from blocking.
-                shutdown(unix_socket, Shutdown::Both).ok();
-                // Reset the connections that wait to be accepted, as a close with unread data does.
-                while accept_with(unix_socket, SocketFlags::CLOEXEC).is_ok() {}
-                for waiting in queue {
-                    self.on_closed(waiting, CloseKind::WithUnreadData, now);
-                }
-                self.socket_mut(id).underlying = Underlying::Spent;
-            }
+            SocketState::Listening { queue, .. } => self.stop_listening(id, unix_socket, queue, now),
             SocketState::Connecting(connection) => {
                 self.connections.remove(&connection);
                 self.effects.completed_connects.push((id, connection, Err(Errno::CONNRESET)));
@@ -157,6 +155,20 @@ impl Network {
         // The hang-up comes after the error, which it shows as `POLLERR`.
         self.socket_mut(id).hang_up(Some(unix_socket));
         self.make_idle(id);
+    }
+
+    /// Shuts a listener's Unix socket down for good, and resets the connections in its accept queue.
+    fn stop_listening(&mut self, id: SocketId, unix_socket: &OwnedFd, queue: VecDeque<SocketId>, now: Time) {
+        // Shutting down wakes the threads that wait for the socket, and keeps `accept` from blocking.
+        shutdown(unix_socket, Shutdown::Both).ok();
+        // Empty the kernel's queue. Each accepted socket is dropped, which closes it.
+        while accept_with(unix_socket, SocketFlags::CLOEXEC).is_ok() {}
+
+        // A close with unread data sends a reset.
+        for unaccepted in queue {
+            self.on_closed(unaccepted, CloseKind::WithUnreadData, now);
+        }
+        self.socket_mut(id).underlying = Underlying::Spent;
     }
 
     /// Forgets everything about a socket's former connection except its error and its port.
@@ -250,7 +262,10 @@ impl Network {
         self.send_handshake(id, SERVER, retries, now, Event::SynReply(id, reply));
     }
 
-    /// Handles the arrival of the server's reply to a SYN.
+    /// Ends a client's handshake with the server's reply to its SYN, or with a timeout.
+    ///
+    /// A blocking `connect` returns a failure itself, which leaves its socket idle. After a handshake in the
+    /// background, the socket hangs up instead, and keeps the error for the program to fetch.
     pub(super) fn on_syn_reply(
         &mut self,
         connection: ConnectionId,
@@ -323,6 +338,7 @@ impl Network {
         let id = self.insert(Socket {
             endpoint: Some(endpoint),
             local,
+            // Port 0 makes the socket release its hold on the listener's port when the connection ends.
             requested: SocketAddr::new(requested.ip(), 0),
             options: options.clone(),
             state: SocketState::Established(connection, SERVER),
@@ -331,6 +347,7 @@ impl Network {
         self.hold_port(id, local.port());
         self.sockets[&id].size_buffers(None);
         self.side_mut(connection, SERVER).socket = Some(id);
+        // The client may have lost power since it sent the last packet of the handshake.
         self.start_keepalive(connection, SERVER, now);
 
         self.unaccepted.insert(id, self.connections[&connection].sides[CLIENT].address);

@@ -90,7 +90,7 @@ impl Network {
     }
 
     /// Makes the packets of the released links due, ahead of all packets that arrive later.
-    pub(super) fn release(&mut self, now: Time) {
+    pub(super) fn release_held_packets(&mut self, now: Time) {
         let released = self.held.iter_mut().filter(|(link, _)| !self.paths.links.is_held(link.from, link.to));
         for HeldPacket { key, arrival, transfer } in released.flat_map(|(_, packets)| packets.drain(..)) {
             if let Some(transfer) = transfer.and_then(|index| self.transfers.get_mut(index)) {

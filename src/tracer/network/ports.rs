@@ -130,8 +130,8 @@ impl Network {
         open
     }
 
-    /// Allocates an ephemeral port that is unused on all nodes, if there is one.
-    fn free_port(&mut self, protocol: Protocol) -> Option<u16> {
+    /// Returns the next ephemeral port in the cycle that is unused on all nodes. Tries each port at most once.
+    fn allocate_port(&mut self, protocol: Protocol) -> Option<u16> {
         for _ in FIRST_EPHEMERAL..=LAST_EPHEMERAL {
             let ports = self.ports(protocol);
             let port = ports.next;
@@ -169,7 +169,7 @@ impl Network {
         if socket.binding.is_some() {
             return Ok(());
         }
-        let port = self.free_port(socket.protocol()).ok_or(Errno::ADDRINUSE)?;
+        let port = self.allocate_port(socket.protocol()).ok_or(Errno::ADDRINUSE)?;
         self.hold_port(id, port);
         Ok(())
     }

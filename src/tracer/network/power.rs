@@ -24,15 +24,16 @@ impl Network {
         let connections: Vec<_> = self.connections.keys().copied().collect();
         for id in connections {
             let sides = &self.connections[&id].sides;
+            // A side that vanished in an earlier power failure needs no change.
             let Some(side) = sides.iter().position(|it| it.node == node && !it.has_vanished()) else { continue };
-            let client = sides[CLIENT].socket.and_then(|socket| self.sockets.get(&socket));
-            if client.is_some_and(|client| matches!(client.state, SocketState::Connecting(_))) {
+            if self.is_connecting(&sides[CLIENT]) {
                 // The client repeats its SYN, which the node may answer after its restart.
                 continue;
             }
 
             let peer = &sides[opposite(side)];
             if peer.node == node {
+                // Both sides have lost power, so neither is left to notice.
                 self.connections.remove(&id);
             } else {
                 leaves_half_open |= peer.socket.is_some();
@@ -40,6 +41,12 @@ impl Network {
             }
         }
         leaves_half_open
+    }
+
+    /// Returns whether a client still waits for the reply to its SYN.
+    fn is_connecting(&self, client: &Side) -> bool {
+        let socket = client.socket.and_then(|id| self.sockets.get(&id));
+        socket.is_some_and(|socket| matches!(socket.state, SocketState::Connecting(_)))
     }
 
     /// Ends one side of a connection silently, and starts the timers through which its peer may notice.
@@ -106,6 +113,7 @@ impl Network {
         }
 
         if let Delivery::Arrives { after, .. } = self.paths.cross(link, now) {
+            // The peer's machine has restarted, and no longer knows the connection.
             self.refuse(id, opposite(from), now + after, now);
         }
         self.schedule_probe(id, from, sent + 1, now);

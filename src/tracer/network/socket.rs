@@ -161,8 +161,8 @@ impl Socket {
         self.options.is_on(V6_ONLY)
     }
 
-    /// Returns and clears the pending error, like `SO_ERROR`. The underlying Unix socket reports
-    /// `POLLERR` for as long as it has an error of its own.
+    /// Returns and clears the pending error, like `SO_ERROR`. Also clears the `POLLERR` of the underlying Unix socket,
+    /// unless refused datagrams remain queued.
     pub(crate) fn take_error(&mut self, unix_socket: &OwnedFd) -> Option<Errno> {
         let error = self.error.take()?;
         if !self.mailbox.has_refusals() {

@@ -82,6 +82,7 @@ impl Network {
 
         let socket = self.socket_mut(id);
         match socket.state {
+            // A listener never writes, so only a shutdown for reading stops it.
             SocketState::Listening { .. } if how == Shutdown::Write => Ok(()),
             SocketState::Listening { .. } | SocketState::Connecting(_) => {
                 self.disconnect(id, unix_socket, now);
@@ -117,11 +118,12 @@ impl Network {
             self.finish_writing(id, unix_socket, now);
         }
 
+        // At least one direction is shut down by now, through this call or an earlier event.
         let socket = &self.sockets[&id];
         match (socket.is_read_shut, socket.is_write_shut) {
             (true, true) => shutdown(unix_socket, Shutdown::Both),
             (true, false) => shutdown(unix_socket, Shutdown::Read),
-            // The Unix socket must stay able to send, because that is how it gets an error for `POLLERR`.
+            // For UDP, the Unix socket must stay writable: `show_error` raises `POLLERR` by sending on it.
             (false, _) if socket.is_datagram => Ok(()),
             (false, _) => shutdown(unix_socket, Shutdown::Write),
         }
@@ -180,10 +182,13 @@ impl Network {
     ) -> Result<Option<Vec<u8>>, Errno> {
         let is_connected = self.peer(id).is_some();
         let socket = self.socket_mut(id);
+        let (level, _) = option;
+        if !has_level(level, socket.family, socket.is_datagram) {
+            // In Linux, IPv4 and IPv6 report an unknown level with different errors.
+            return Err(if socket.family == Family::V4 { Errno::OPNOTSUPP } else { Errno::NOPROTOOPT });
+        }
+
         let number = match option {
-            (level, _) if !has_level(level, socket.family, socket.is_datagram) => {
-                return Err(if socket.family == Family::V4 { Errno::OPNOTSUPP } else { Errno::NOPROTOOPT });
-            }
             (SOL_SOCKET, libc::SO_ERROR) => socket.take_error(unix_socket).map_or(0, Errno::raw_os_error),
             (SOL_SOCKET, libc::SO_DOMAIN) => socket.family.number(),
             (SOL_SOCKET, libc::SO_PROTOCOL) if socket.is_datagram => libc::IPPROTO_UDP,

@@ -112,7 +112,8 @@ impl Stream {
         self.last_arrival
     }
 
-    /// Sends the queued segments in order, until one of them is not acknowledged.
+    /// Sends the queued segments in order, until one of them is not acknowledged or exceeds the user timeout. The last
+    /// event then says whether to retry or to give up. `cross` decides the outcome of each attempt.
     fn transmit(&mut self, now: Time, cross: &mut dyn FnMut() -> Delivery) -> Vec<StreamEvent> {
         let mut events = Vec::new();
         while !self.unacknowledged.is_empty() {
