@@ -95,7 +95,7 @@ impl Diagnosis {
             return Locations::default();
         }
         let (evidence, explanations) = (test.evidence(), &self.findings.explanations);
-        let trace = ShortTrace::of(&evidence, self.findings.trace_subject());
+        let trace = ShortTrace::new(&evidence, self.findings.trace_subject());
         let replayed = (replay == ReplayPolicy::IfNeeded && !interrupts::is_raised()).then(|| {
             let _activity = Activity::begin("replaying the test to find source lines");
             let is_cut_short = test.outcome.aborted_by.is_some();
@@ -119,10 +119,10 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     if has_passed || test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
     }
-    let trace = ShortTrace::of(&evidence, findings.trace_subject());
+    let trace = ShortTrace::new(&evidence, findings.trace_subject());
     let lines = rows(&trace, &evidence, &Locations::default());
     if findings.first().is_some_and(|first| needs_story(test, first.topic, lines.len())) {
-        findings.story = Story::of(&evidence, &findings.trace_subject());
+        findings.story = Story::for_subject(&evidence, &findings.trace_subject());
     }
 
     let is_small_plan = test.config.scenario.plan().is_some() && findings.story.is_none();
@@ -179,7 +179,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         endless_poll: outcome.endless_poll().map(str::to_owned),
         settled_at_ns: outcome.extended.settled_at.and_then(|at| at.as_nanos().try_into().ok()),
         history_end_us: history_end_us.filter(|_| outcome.whole_history.is_some()),
-        stalled_majority: required_trial.and_then(StalledMajority::of),
+        stalled_majority: required_trial.and_then(StalledMajority::from_trial),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
         client_programs: Some(config.client_hosts()).filter(|hosts| !hosts.is_empty()).map(|hosts| ClientProgramInfo {
@@ -187,7 +187,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
             failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned(),
         }),
         malformed_reply: outcome.extended.errors.malformed_reply.clone(),
-        diverged_register: outcome.extended.convergence.as_ref().and_then(DivergedRegister::of),
+        diverged_register: outcome.extended.convergence.as_ref().and_then(DivergedRegister::from_convergence),
         violations: locate::assertions::violations(config, outcome),
         fact_violations: outcome.extended.facts.as_ref().map(|facts| facts.violations.clone()).unwrap_or_default(),
     }

@@ -8,6 +8,8 @@ use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Value as Json;
 
+use crate::words::unquoted;
+
 /// The space that a part gets before any part gets more. It is enough for a number, a type or both ends of a list.
 const MIN_CHARS: usize = 24;
 /// The depth below which JSON is simply cut off. Each level shortens a part twice, so this also limits the time.
@@ -24,53 +26,92 @@ pub enum Focus {
 
 impl Focus {
     pub(crate) fn item(key: Option<&Value>, value: Option<&Value>) -> Self {
-        let text = |value: &Value| value.as_str().map_or_else(|| value.to_json(), str::to_owned);
-        Self::Item { key: key.map(text), value: value.map(text) }
+        Self::Item { key: key.map(unquoted), value: value.map(unquoted) }
     }
 
-    /// Returns the positions of the parts of `json` that are in focus, each with the focus within that part. A value
-    /// may occur twice, as a duplicate or as an offset and a message, so both its first and its last place count.
-    fn descend(&self, json: &Json) -> Vec<(usize, Self)> {
-        let parts = parts(json);
+    /// Returns the parts of `json` that are in focus.
+    fn descend(&self, json: &Json) -> Vec<FocusedPart> {
         match self {
-            Self::Item { key, value } => {
-                let within = |name| key.as_deref().filter(|key| name != Some(*key) && !is_micro_op_on(json, key));
-                let rank = |place: usize| {
-                    let (name, part) = parts[place];
-                    let is_keyed = key.is_some() && within(name).is_none();
-                    u8::from(is_keyed) + matches(part, within(name), value.as_deref())
-                };
-                let ranks: Vec<_> = (0..parts.len()).map(rank).collect();
-                let best = ranks.iter().max();
-                let is_best = |rank: &u8| *rank > 0 && Some(rank) == best;
-                let mut places: Vec<_> =
-                    [ranks.iter().position(is_best), ranks.iter().rposition(is_best)].into_iter().flatten().collect();
-                places.dedup();
-                let inner =
-                    |place: usize| Self::Item { key: within(parts[place].0).map(str::to_owned), value: value.clone() };
-                places.into_iter().map(|place| (place, inner(place))).collect()
-            }
-            Self::Difference(other) => {
-                let counterpart = |place: usize| parts[place].0.map_or(&other[place], |name| &other[name]);
-                let place = (0..parts.len()).find(|place| parts[*place].1 != counterpart(*place));
-                place.map(|place| (place, Self::Difference(counterpart(place).clone()))).into_iter().collect()
-            }
+            Self::Item { key, value } => best_matches(json, key.as_deref(), value.as_deref()),
+            Self::Difference(other) => Vec::from_iter(first_difference(json, other)),
         }
     }
 }
 
-/// Returns how many of `key` and `value` occur in `json`. If there is a key, the value counts only within its data.
-fn matches(json: &Json, key: Option<&str>, value: Option<&str>) -> u8 {
-    if key.is_none() && value.is_some_and(|value| is_scalar(json, value)) {
-        return 1;
-    }
-    let of_part = |(name, part)| match key {
-        Some(key) if name == Some(key) || is_micro_op_on(json, key) => 1 + matches(part, None, value),
-        _ => matches(part, key, value),
-    };
-    parts(json).into_iter().map(of_part).max().unwrap_or_default()
+/// An element of a list, or a member of an object with its name.
+#[derive(Clone, Copy)]
+struct JsonPart<'a> {
+    name: Option<&'a str>,
+    value: &'a Json,
 }
 
+impl JsonPart<'_> {
+    /// Returns whether this part of `parent` holds data of `key`.
+    fn belongs_to(self, parent: &Json, key: &str) -> bool {
+        self.name == Some(key) || is_micro_op_on(parent, key)
+    }
+
+    fn is_message_type(self) -> bool {
+        self.name == Some("type")
+    }
+}
+
+/// The index of a part that is in focus, and the focus within that part.
+struct FocusedPart {
+    index: usize,
+    focus: Focus,
+}
+
+/// Returns the first and the last of the parts that match a key and a value best. Both count, because a value may occur
+/// twice, as a duplicate or as an offset and a message.
+fn best_matches(json: &Json, key: Option<&str>, value: Option<&str>) -> Vec<FocusedPart> {
+    let parts = parts(json);
+    let scores: Vec<_> = parts.iter().map(|part| match_score(json, *part, key, value)).collect();
+    let best_score = scores.iter().copied().max().unwrap_or_default();
+    if best_score == 0 {
+        return Vec::new();
+    }
+
+    let mut best_indices = (0..parts.len()).filter(|&index| scores[index] == best_score);
+    let first_and_last = [best_indices.next(), best_indices.next_back()];
+    let mut focused = Vec::new();
+    for index in first_and_last.into_iter().flatten() {
+        // Within the data of the key, only the value remains to be found.
+        let remaining_key = key.filter(|key| !parts[index].belongs_to(json, key));
+        let focus = Focus::Item { key: remaining_key.map(str::to_owned), value: value.map(str::to_owned) };
+        focused.push(FocusedPart { index, focus });
+    }
+    focused
+}
+
+/// Returns how many of `key` and `value` a part of `parent` has. If there is a key, the value counts only within its
+/// data.
+fn match_score(parent: &Json, part: JsonPart<'_>, key: Option<&str>, value: Option<&str>) -> u8 {
+    match (key, value) {
+        (Some(key), _) if part.belongs_to(parent, key) => 1 + match_score(parent, part, None, value),
+        (None, Some(value)) if is_scalar(part.value, value) => 1,
+        _ => {
+            let children = parts(part.value).into_iter();
+            children.map(|child| match_score(part.value, child, key, value)).max().unwrap_or_default()
+        }
+    }
+}
+
+/// Returns the first part of `json` that differs from its counterpart in `other`.
+fn first_difference(json: &Json, other: &Json) -> Option<FocusedPart> {
+    for (index, part) in parts(json).into_iter().enumerate() {
+        let counterpart = match part.name {
+            Some(name) => &other[name],
+            None => &other[index],
+        };
+        if part.value != counterpart {
+            return Some(FocusedPart { index, focus: Focus::Difference(counterpart.clone()) });
+        }
+    }
+    None
+}
+
+/// Returns whether `json` is the string or the number with this text.
 fn is_scalar(json: &Json, text: &str) -> bool {
     json.as_str() == Some(text) || json.as_number().is_some_and(|number| number.to_string() == text)
 }
@@ -81,26 +122,41 @@ fn is_micro_op_on(json: &Json, key: &str) -> bool {
 }
 
 /// Returns the elements of a list, or the members of an object with their names.
-fn parts(json: &Json) -> Vec<(Option<&str>, &Json)> {
-    let members = json.as_object().into_iter().flatten().map(|(name, member)| (Some(name.as_str()), member));
-    json.as_array().into_iter().flatten().map(|element| (None, element)).chain(members).collect()
+fn parts(json: &Json) -> Vec<JsonPart<'_>> {
+    match json {
+        Json::Array(elements) => elements.iter().map(|value| JsonPart { name: None, value }).collect(),
+        Json::Object(members) => members.iter().map(|(name, value)| JsonPart { name: Some(name), value }).collect(),
+        Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) => Vec::new(),
+    }
+}
+
+fn fits(text: &str, max_chars: usize) -> bool {
+    text.chars().nth(max_chars).is_none()
 }
 
 /// Returns text unchanged if it has at most `max_chars` characters, and otherwise an excerpt of about that length.
 pub(crate) fn excerpt(text: &str, max_chars: usize, focus: &[Focus]) -> String {
-    if text.chars().nth(max_chars).is_none() {
+    if fits(text, max_chars) {
         return text.to_owned();
     }
-    serde_json::from_str(text).map_or_else(|_| both_ends(text, max_chars), |json| shorten(&json, max_chars, focus, 0))
+    match serde_json::from_str(text) {
+        Ok(json) => shorten(&json, max_chars, focus, 0),
+        Err(_) => both_ends(text, max_chars),
+    }
 }
 
 /// Omits the middle of a text that has more than `max_chars` characters. The end often holds the conclusion.
 pub(crate) fn both_ends(text: &str, max_chars: usize) -> String {
-    let (mut text, starts) = (text.to_owned(), text.char_indices().map(|(start, _)| start).collect::<Vec<_>>());
-    if starts.len() > max_chars {
-        text.replace_range(starts[max_chars / 2]..starts[starts.len() - max_chars.div_ceil(2)], "…");
+    let length = text.chars().count();
+    if length <= max_chars {
+        return text.to_owned();
     }
-    text
+
+    let head_length = max_chars / 2;
+    let tail_length = max_chars - head_length;
+    let head: String = text.chars().take(head_length).collect();
+    let tail: String = text.chars().skip(length - tail_length).collect();
+    format!("{head}…{tail}")
 }
 
 /// Returns an [`excerpt`] of a message's body.
@@ -108,54 +164,117 @@ pub(crate) fn body_excerpt(record: &MessageRecord, max_chars: usize, focus: &[Fo
     excerpt(&record.full_body(), max_chars, focus)
 }
 
+/// Formats `json`, which lies `depth` levels below the root, in about `max_chars` characters.
 fn shorten(json: &Json, max_chars: usize, focus: &[Focus], depth: usize) -> String {
-    let (whole, parts) = (json.to_string(), parts(json));
-    if parts.is_empty() || depth == MAX_DEPTH || whole.chars().nth(max_chars).is_none() {
+    let whole = json.to_string();
+    let parts = parts(json);
+    if parts.is_empty() || depth == MAX_DEPTH || fits(&whole, max_chars) {
         return truncate_chars(&whole, max_chars);
     }
-    let focused: Vec<_> = focus.iter().flat_map(|focus| focus.descend(json)).collect();
-    let distance = |place: usize| focused.iter().map(|(at, _)| at.abs_diff(place)).min();
-    let show = |place: usize, max_chars: usize| {
-        let (name, part) = parts[place];
-        let name = name.map(|name| truncate_chars(&Json::from(name).to_string(), MIN_CHARS) + ":").unwrap_or_default();
-        let focus: Vec<_> = focused.iter().filter(|(at, _)| *at == place).map(|(_, it)| it.clone()).collect();
-        let room = max_chars.saturating_sub(name.chars().count()).max(MIN_CHARS);
-        name + &shorten(part, room, &focus, depth + 1)
-    };
-    let mut order: Vec<usize> = (0..parts.len()).collect();
-    order.sort_by_cached_key(|&place| match parts[place] {
-        _ if distance(place) == Some(0) => 0,
-        (Some("type"), _) => 1,
-        (Some(_), member) => 1 + member.to_string().len(),
-        (None, _) => distance(place).unwrap_or_else(|| place.min(parts.len() - 1 - place)),
-    });
 
-    // First choose the parts, each in a short form, and then give the remaining space to the first of them.
-    let (mut shown, mut left) = (Vec::new(), max_chars.saturating_sub("[…,…]".chars().count()));
-    for place in order {
-        let is_focused = distance(place) == Some(0);
-        let text = show(place, if is_focused { max_chars / (focused.len() + 1) } else { MIN_CHARS });
-        let length = text.chars().count() + 1;
-        if length > left && !is_focused && !shown.is_empty() && parts[place].0 != Some("type") {
-            break;
+    let focused = focus.iter().flat_map(|focus| focus.descend(json)).collect();
+    let container = LongContainer { parts, focused, depth };
+    let contents = container.join(container.select(max_chars));
+    if json.is_array() { format!("[{contents}]") } else { format!("{{{contents}}}") }
+}
+
+/// A list or an object that is too long to show in full.
+struct LongContainer<'a> {
+    parts: Vec<JsonPart<'a>>,
+    focused: Vec<FocusedPart>,
+    depth: usize,
+}
+
+/// The index of a part that an excerpt keeps, and its shortened text.
+struct ShownPart {
+    index: usize,
+    text: String,
+}
+
+impl LongContainer<'_> {
+    fn is_focused(&self, index: usize) -> bool {
+        self.focused.iter().any(|it| it.index == index)
+    }
+
+    /// Returns a sort key that is lowest for the parts in focus. In an object, the type and the shortest members come
+    /// next. In a list, the elements nearest to the focus do, or else those nearest to either end.
+    fn rank(&self, index: usize) -> usize {
+        let part = self.parts[index];
+        if self.is_focused(index) {
+            0
+        } else if part.is_message_type() {
+            1
+        } else if part.name.is_some() {
+            1 + part.value.to_string().len()
+        } else {
+            let distance_to_focus = self.focused.iter().map(|it| it.index.abs_diff(index)).min();
+            let distance_to_end = index.min(self.parts.len() - 1 - index);
+            distance_to_focus.unwrap_or(distance_to_end)
         }
-        left = left.saturating_sub(length);
-        shown.push((place, text));
     }
-    for (place, text) in &mut shown {
-        let room = left + text.chars().count();
-        *text = show(*place, room);
-        left = room.saturating_sub(text.chars().count());
+
+    /// Chooses the parts to show, and shortens them so that together they take about `max_chars` characters.
+    fn select(&self, max_chars: usize) -> Vec<ShownPart> {
+        let mut by_rank: Vec<usize> = (0..self.parts.len()).collect();
+        by_rank.sort_by_cached_key(|&index| self.rank(index));
+        // Each part in focus gets one share of the space, and one share is left for all other parts.
+        let focused_chars = max_chars / (self.focused.len() + 1);
+        let mut spare_chars = max_chars.saturating_sub("[…,…]".chars().count());
+
+        // Take as many parts as fit in their short form.
+        let mut shown = Vec::new();
+        for index in by_rank {
+            let is_focused = self.is_focused(index);
+            let text = self.format_part(index, if is_focused { focused_chars } else { MIN_CHARS });
+            let length_with_comma = text.chars().count() + 1;
+            let is_required = is_focused || shown.is_empty() || self.parts[index].is_message_type();
+            if length_with_comma > spare_chars && !is_required {
+                break;
+            }
+            spare_chars = spare_chars.saturating_sub(length_with_comma);
+            shown.push(ShownPart { index, text });
+        }
+
+        // Let them grow into the remaining space, in the same order.
+        for part in &mut shown {
+            let room = spare_chars + part.text.chars().count();
+            part.text = self.format_part(part.index, room);
+            spare_chars = room.saturating_sub(part.text.chars().count());
+        }
+        shown
     }
-    shown.sort_unstable();
-    let (mut pieces, mut next) = (Vec::new(), 0);
-    for (place, text) in &shown {
-        pieces.extend((*place > next).then_some("…"));
-        pieces.push(text.as_str());
-        next = place + 1;
+
+    /// Formats an element, or a member with its name, in about `max_chars` characters.
+    fn format_part(&self, index: usize, max_chars: usize) -> String {
+        let JsonPart { name, value } = self.parts[index];
+        let label = match name {
+            Some(name) => truncate_chars(&Json::from(name).to_string(), MIN_CHARS) + ":",
+            None => String::new(),
+        };
+
+        let focus: Vec<_> = self.focused.iter().filter(|it| it.index == index).map(|it| it.focus.clone()).collect();
+        let room = max_chars.saturating_sub(label.chars().count()).max(MIN_CHARS);
+        label + &shorten(value, room, &focus, self.depth + 1)
     }
-    pieces.extend((next < parts.len()).then_some("…"));
-    if json.is_array() { format!("[{}]", pieces.join(",")) } else { format!("{{{}}}", pieces.join(",")) }
+
+    /// Joins the shown parts in their original order, with `…` for each run of omitted parts.
+    fn join(&self, mut shown: Vec<ShownPart>) -> String {
+        shown.sort_unstable_by_key(|part| part.index);
+
+        let mut pieces = Vec::new();
+        let mut next_index = 0;
+        for part in &shown {
+            if part.index > next_index {
+                pieces.push("…");
+            }
+            pieces.push(&part.text);
+            next_index = part.index + 1;
+        }
+        if next_index < self.parts.len() {
+            pieces.push("…");
+        }
+        pieces.join(",")
+    }
 }
 
 #[cfg(test)]

@@ -93,6 +93,7 @@ use gossip_gloomers_simulator::judge::{AddedFindings, Disturbance};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::workload::Data;
 
+use crate::evidence::OpTime as _;
 use crate::excerpt::Focus;
 pub use crate::words;
 
@@ -275,13 +276,13 @@ impl Explanation {
 }
 
 impl ExplanationStep {
-    fn of(claim: Claim, sentence: String) -> Self {
+    fn new(claim: Claim, sentence: String) -> Self {
         Self { claim, time_us: None, node: None, op: None, messages: Vec::new(), sites: Vec::new(), sentence }
     }
 
     /// Creates a step about an operation in the history.
     fn operation(op: &Op, node: &str, sentence: String) -> Self {
-        Self::of(Claim::Operation { kind: op.kind.name() }, sentence).at(op.time / 1_000).on(node).by(op)
+        Self::new(Claim::Operation { kind: op.kind.name() }, sentence).at(op.time_us()).on(node).by(op)
     }
 
     /// Creates a step about an operation. `describe` builds the sentence from the node's name, and the operation's
@@ -294,7 +295,7 @@ impl ExplanationStep {
     /// Creates a step about a message and its fate. The step's time is the message's send time.
     fn sent(evidence: &Evidence<'_>, record: &MessageRecord, sentence: String) -> Self {
         let claim = Claim::Sent { to: record.dest.to_string(), fate: record.fates.first().map(|(_, fate)| *fate) };
-        Self::of(claim, sentence).at(evidence.us(record.sent)).with([record.id])
+        Self::new(claim, sentence).at(evidence.us(record.sent)).with([record.id])
     }
 
     fn outage(evidence: &Evidence<'_>, outage: &Outage) -> Self {
@@ -307,7 +308,9 @@ impl ExplanationStep {
                 format!(" The kill was a power failure, which undid {} and {last}.", first.join(", "))
             }
         };
-        Self::of(Claim::Outage, format!("{}.{power}", outage.describe_from_start())).at(outage.from_us).on(&outage.node)
+        Self::new(Claim::Outage, format!("{}.{power}", outage.describe_from_start()))
+            .at(outage.from_us)
+            .on(&outage.node)
     }
 
     /// Creates a [note](StepFact::Note) about runs other than the one being explained.
@@ -363,7 +366,7 @@ impl StepFact {
     /// Returns a step that states this fact.
     fn step(self) -> ExplanationStep {
         let sentence = self.sentence();
-        ExplanationStep::of(Claim::Remark { fact: Box::new(self) }, sentence)
+        ExplanationStep::new(Claim::Remark { fact: Box::new(self) }, sentence)
     }
 }
 
@@ -396,8 +399,8 @@ fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> 
     let involved = steps.iter().filter(|step| step.op.is_some() || !step.messages.is_empty());
     let mut nodes = involved.filter_map(|step| step.node.as_ref()).filter(|name| evidence.is_node(name));
     let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
-    let is_silent = evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty();
-    let must_agree = are_several && evidence.setting.workload.descriptor().data != Data::Ids;
+    let is_silent = !evidence.has_server_messages() && !evidence.has_socket_data();
+    let must_agree = are_several && evidence.workload_data() != Data::Ids;
     if !must_agree || !is_silent {
         return None;
     }
@@ -454,19 +457,21 @@ impl Question {
     pub fn answer(&self, evidence: &Evidence<'_>) -> Result<Vec<Explanation>, QuestionError> {
         match self {
             Self::Value { key, value } => {
-                let data = evidence.setting.workload.descriptor().data;
+                let data = evidence.workload_data();
                 let only = |journey: Option<Explanation>| journey.into_iter().collect::<Vec<_>>();
                 let explanations = match (data, key) {
                     (Data::Nothing | Data::Opaque, _) => return Err(QuestionError::NoValues),
-                    (Data::Set, None) => sets::journey(evidence, value),
-                    (Data::Ids, None) => only(ids::journey(evidence, value)),
-                    (Data::Counter, None) => only(counters::journey(evidence, value)),
+                    (Data::Set, None) => sets::explain_value(evidence, value),
+                    (Data::Ids, None) => only(ids::explain_value(evidence, value)),
+                    (Data::Counter, None) => only(counters::explain_value(evidence, value)),
                     (Data::Set | Data::Ids | Data::Counter, Some(_)) => {
                         return Err(QuestionError::UnexpectedKey);
                     }
-                    (Data::Logs, Some(key)) => only(logs::journey(evidence, key, value)),
-                    (Data::Registers, Some(key)) => only(registers::journey(evidence, key, value)),
-                    (Data::Lists | Data::Versions, Some(key)) => only(transactions::journey(evidence, key, value)),
+                    (Data::Logs, Some(key)) => only(logs::explain_value(evidence, key, value)),
+                    (Data::Registers, Some(key)) => only(registers::explain_value(evidence, key, value)),
+                    (Data::Lists | Data::Versions, Some(key)) => {
+                        only(transactions::explain_value(evidence, key, value))
+                    }
                     (Data::Logs | Data::Registers | Data::Lists | Data::Versions, None) => {
                         return Err(QuestionError::MissingKey);
                     }
@@ -478,10 +483,10 @@ impl Question {
                 }
                 Ok(explanations)
             }
-            Self::Operation(index) => requests::operation(evidence, *index)
+            Self::Operation(index) => requests::explain_operation(evidence, *index)
                 .map(|operation| vec![operation])
                 .ok_or(QuestionError::UnknownOperation(*index)),
-            Self::Node(name) => requests::node(evidence, name)
+            Self::Node(name) => requests::explain_node(evidence, name)
                 .map(|node| vec![node])
                 .ok_or_else(|| QuestionError::UnknownNode(name.clone())),
         }
@@ -508,7 +513,7 @@ impl ExplainedAnomalies {
     /// Explains the problems visible in the journal and the anomalies in the checker's report. If a node crashed, the
     /// report is ignored, unless it has an anomaly that the crash cannot have caused.
     #[must_use]
-    pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
+    pub fn explain(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
         let report =
             report.filter(|it| evidence.journal.crashes().is_empty() || Self::is_invalid_despite_crash(evidence, *it));
         let mut of_values =
@@ -532,7 +537,7 @@ impl ExplainedAnomalies {
     pub(crate) fn is_invalid_despite_crash(evidence: &Evidence<'_>, report: &dyn CheckReport) -> bool {
         let follows_history = evidence.setting.history_end_us.is_some();
         !evidence.journal.crashes().is_empty()
-            && (follows_history || evidence.setting.workload.descriptor().data.is_checkable_after_crash())
+            && (follows_history || evidence.workload_data().is_checkable_after_crash())
             && (report.verdict() == Verdict::False || report.extended_verdict() == Some(Verdict::False))
     }
 
@@ -541,7 +546,8 @@ impl ExplainedAnomalies {
         let counts = report.verdict() != Verdict::True;
         let has_failed = counts || report.extended_verdict() == Some(Verdict::False);
         let paragraphs = if has_failed { report.paragraphs() } else { Vec::new() };
-        let cases = Self::first(paragraphs, |paragraph| Some(Explanation::with_operations(evidence, paragraph)));
+        let cases =
+            Self::explain_first(paragraphs, |paragraph| Some(Explanation::with_operations(evidence, paragraph)));
         Self { decisive: if counts { cases.decisive } else { 0 }, ..cases }
     }
 
@@ -549,28 +555,28 @@ impl ExplainedAnomalies {
     /// the operations are unknown.
     fn of_values(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
         if let Some(error) = report.downcast_ref::<CheckError>() {
-            return Some(Self::first([error], |error| unexplained::undecided(evidence, error)));
+            return Some(Self::explain_first([error], |error| unexplained::undecided(evidence, error)));
         }
         if !clients::are_nodes_known(evidence) {
             return None;
         }
-        Some(match evidence.setting.workload.descriptor().data {
-            Data::Nothing => Self::first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {
-                let steps = requests::operation(evidence, wrong.reply_index?)?.steps;
+        Some(match evidence.workload_data() {
+            Data::Nothing => Self::explain_first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {
+                let steps = requests::explain_operation(evidence, wrong.reply_index?)?.steps;
                 Some(Explanation::new(Topic::WrongEcho, wrong.sentence(), steps))
             }),
-            Data::Ids => ids::cases(evidence, report.downcast_ref()?),
-            Data::Set => sets::cases(evidence, report.downcast_ref()?),
-            Data::Counter => counters::cases(evidence, report.downcast_ref()?),
-            Data::Logs => logs::cases(evidence, report.downcast_ref()?),
-            Data::Registers => registers::cases(evidence, report.downcast_ref()?),
-            Data::Lists | Data::Versions => transactions::cases(evidence, report.downcast_ref()?),
+            Data::Ids => ids::explain_anomalies(evidence, report.downcast_ref()?),
+            Data::Set => sets::explain_anomalies(evidence, report.downcast_ref()?),
+            Data::Counter => counters::explain_anomalies(evidence, report.downcast_ref()?),
+            Data::Logs => logs::explain_anomalies(evidence, report.downcast_ref()?),
+            Data::Registers => registers::explain_anomalies(evidence, report.downcast_ref()?),
+            Data::Lists | Data::Versions => transactions::explain_anomalies(evidence, report.downcast_ref()?),
             Data::Opaque => return None,
         })
     }
 
     /// Explains the first `MAX_EXPLAINED` anomalies and counts the rest.
-    fn first<T>(all: impl IntoIterator<Item = T>, explain: impl FnMut(T) -> Option<Explanation>) -> Self {
+    fn explain_first<T>(all: impl IntoIterator<Item = T>, explain: impl FnMut(T) -> Option<Explanation>) -> Self {
         let mut all = all.into_iter();
         let explanations: Vec<_> = all.by_ref().filter_map(explain).take(MAX_EXPLAINED).collect();
         let decisive = explanations.len();

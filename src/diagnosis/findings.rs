@@ -77,7 +77,7 @@ impl Findings {
     pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, is_strict: bool) -> Self {
         let added = AddedFindings::of(results.map_or(&[], |results| &results.added));
         let ExplainedAnomalies { explanations, omitted: left, decisive, strict, .. } =
-            ExplainedAnomalies::of(evidence, results.map(|results| &*results.workload), added);
+            ExplainedAnomalies::explain(evidence, results.map(|results| &*results.workload), added);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
         // After a crash or a flood that cut the test short, every other finding may be a consequence, but a violated
         // assertion or fact may be the cause.
@@ -93,7 +93,7 @@ impl Findings {
     /// Returns every available explanation, even for a valid run.
     pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
         let ExplainedAnomalies { mut explanations, omitted: left, has_workload_anomalies: have_values, .. } =
-            ExplainedAnomalies::of(evidence, report, added);
+            ExplainedAnomalies::explain(evidence, report, added);
         if !have_values && evidence.journal.crashes().is_empty() {
             explanations.extend(cost(evidence));
         }

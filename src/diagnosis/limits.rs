@@ -9,6 +9,8 @@
 
 use std::ops::RangeInclusive;
 
+use gossip_gloomers_simulator::runner::TestConfig;
+
 /// The default limit on the number of runs in the search for a cause.
 pub const MAX_RUNS: usize = 200;
 
@@ -29,6 +31,13 @@ const MAX_STARTUP_WORK: u64 = 60_000_000;
 /// The number of runs that the search for a cause gets however slowly the programs start. This is enough to narrow a
 /// few partitions down to one message.
 const MIN_RUNS: usize = 40;
+
+/// A test, and the work that one run of it is expected to take.
+#[derive(Debug, Clone)]
+pub struct CostedTest {
+    pub config: TestConfig,
+    pub work: u64,
+}
 
 /// The work of one or several runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -70,7 +70,7 @@ impl Locations {
         if !config.has_programs() {
             return Self::default();
         }
-        let mut sources = Sources::of(&config.executables());
+        let mut sources = Sources::new(&config.executables());
         let mut sites = failures(explanations, &mut sources);
         let messages = sends::named(evidence, explanations, traced);
         let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
@@ -87,7 +87,7 @@ impl Locations {
         let mut waits = waits::moments(evidence, &suspicions);
         waits.extend(waits::of_hung_client(evidence));
         let recorder = Rc::new(RefCell::new(StackRecorder::new(sends, waits)));
-        recorder.borrow_mut().reports = ReportSearch::of(evidence, MAX_INSPECTED);
+        recorder.borrow_mut().reports = ReportSearch::new(evidence, MAX_INSPECTED);
         // A flood is expensive to replay. Crashes, facts and thread switches are not tied to selected moments.
         if evidence.setting.has_slow_flood && crashes.is_empty() && facts == 0 && config.processors == 1 {
             // A test has a journal only from its first operation on.
@@ -118,7 +118,7 @@ impl Locations {
         if !config.has_programs() {
             return Self::default();
         }
-        Self { sites: failures(explanations, &mut Sources::of(&config.executables())), ..Self::default() }
+        Self { sites: failures(explanations, &mut Sources::new(&config.executables())), ..Self::default() }
     }
 
     /// Finds the source lines for a test that could not start: where a node crashed, waits or computes.
@@ -127,7 +127,7 @@ impl Locations {
         if !config.has_programs() {
             return Self::default();
         }
-        let mut sources = Sources::of(&config.executables());
+        let mut sources = Sources::new(&config.executables());
         let (node, mut sites) = if let Some((node, output_tail)) = culprit(error) {
             let sites = failure(node, &output_tail.stderr, &mut sources).into_iter().collect();
             (config.hosts().iter().position(|name| name == node), sites)

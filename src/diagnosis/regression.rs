@@ -11,12 +11,12 @@ use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use crate::diagnose::FinishedTest;
-use crate::limits::{Cost, MAX_RUNS};
+use crate::limits::{Cost, CostedTest, MAX_RUNS};
 use crate::shrink::{RegressionTarget, Shrunk};
 use crate::trials::{JudgedRun, run_and_judge};
 use crate::workers::IsCanceled;
 pub use sampling::SeedTally;
-use sampling::{Contender, sample, sample_at_once};
+use sampling::{Contender, SampledRun, sample, sample_at_once};
 
 /// The distance between the seeds of the shrinker and those of each candidate.
 const SEED_STRIDE: u64 = 10_000;
@@ -61,7 +61,7 @@ fn try_to_make(
     if target.is_none() {
         let JudgedRun { outcome, judgement } =
             run(minimal, &|found, _| minimal.ends_at(found) && kind.is_none_or(|kind| kind == found))?;
-        target = RegressionTarget::of(&FinishedTest::new(minimal, outcome), &judgement, kind);
+        target = RegressionTarget::from_run(&FinishedTest::new(minimal, outcome), &judgement, kind);
     }
     let Some(RegressionTarget { goal, kind, failure, needs, needs_strict, expects_flood, work }) = target else {
         return Some(Regression::Unreliable(SeedTally::default()));
@@ -76,11 +76,11 @@ fn try_to_make(
         !goal.iter().any(|goal| goal.explain(&test, &judgement).is_some_and(|it| goal.has_rival(&it)))
     };
 
-    let plans = candidates::of_plan(minimal).into_iter().map(|config| (config, work));
+    let plans = candidates::of_plan(minimal).into_iter().map(|config| CostedTest { config, work });
     let (mut configs, mut contenders) = (Vec::new(), Vec::new());
-    let alternatives = shrunk.alternatives.iter().map(|(config, work)| (config, *work));
+    let alternatives = shrunk.alternatives.iter().map(|it| (&it.config, it.work));
     let larger = alternatives.chain([original]).flat_map(|(config, work)| candidates::of_whole_test(config, work));
-    for (mut config, work) in plans.chain(larger.filter(|_| minimal.virtual_time)) {
+    for CostedTest { mut config, work } in plans.chain(larger.filter(|_| minimal.virtual_time)) {
         config.rules.is_strict |= needs_strict;
         if !configs.contains(&config) && config.problems().is_empty() {
             contenders.push(Contender::new(work, candidates::has_drawback(&config)));
@@ -98,7 +98,7 @@ fn try_to_make(
         // Only a whole run shows whether each step finds its message.
         let judged = run(&config, &|found, _| *found == kind && !candidates::needs_message(&config))?;
         let cost = Cost { work: judged.outcome.work, startup_work: judged.outcome.startup_work };
-        Some((is_hit(&config, judged), cost))
+        Some(SampledRun { is_hit: is_hit(&config, judged), cost })
     };
     let winner = if minimal.virtual_time {
         sample(&mut contenders, effort, trial)

@@ -29,7 +29,7 @@ use gossip_gloomers_simulator::runner::{NodeSource, TestConfig, is_requested};
 
 use crate::diagnose::FinishedTest;
 use crate::explain::{Explanation, Topic};
-use crate::limits::{Cost, EarlyStop, Limits};
+use crate::limits::{Cost, CostedTest, EarlyStop, Limits};
 use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge};
 use crate::workers::IsCanceled;
 use goal::ShrinkGoal;
@@ -76,7 +76,7 @@ pub struct Shrunk {
     /// must not call it minimal.
     pub is_reduced: bool,
     /// Larger tests that had the finding too and may depend less on their seed, each with its work.
-    pub alternatives: Vec<(TestConfig, u64)>,
+    pub alternatives: Vec<CostedTest>,
 }
 
 /// Returns whether a test can be replayed exactly, or may be once it has only one processor.
@@ -103,8 +103,8 @@ pub struct ShrinkStart {
 impl ShrinkStart {
     /// Returns the start of a search for this `kind` of failure, or by default for the first finding.
     pub fn of(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
-        let (goal, first) = ShrinkGoal::of(test, judgement, kind)?;
-        let original = Reproduction::of(test, &first, judgement.failure(), false);
+        let (goal, first) = ShrinkGoal::from_run(test, judgement, kind)?;
+        let original = Reproduction::from_run(test, &first, judgement.failure(), false);
         let is_declined = first.topic == Topic::Refused || goal.is_statistical() && !original.has_unexpected_errors;
         let rules = SearchRules {
             min_nodes: 1,
@@ -135,7 +135,7 @@ impl ShrinkStart {
             latency_threshold = search.shrink().ok().flatten();
             search.profile.print_if_requested();
         } else if !rules.is_statistical {
-            let guesses = guesses::of(&search.best);
+            let guesses = guesses::smaller_tests(&search.best);
             search.restart_from(guesses.clone()).ok()?;
             (search.trials.runs, search.trials.early_stop) = (guesses.len(), Some(EarlyStop::RealTime));
         }
@@ -188,8 +188,10 @@ fn try_variant(
     let first = goal.explain(&test, &judgement).filter(|first| is_any_hang || goal.is_shown_by(first));
     let first = first.filter(|first| rules.allows_late_violation || !is_late_violation(first, &test));
     let keep = |first| Reproduction {
-        target: (!config.virtual_time).then(|| RegressionTarget::of(&test, &judgement, Some(&goal.kind))).flatten(),
-        ..Reproduction::of(&test, first, judgement.failure(), config.scenario.plan().is_some())
+        target: (!config.virtual_time)
+            .then(|| RegressionTarget::from_run(&test, &judgement, Some(&goal.kind)))
+            .flatten(),
+        ..Reproduction::from_run(&test, first, judgement.failure(), config.scenario.plan().is_some())
     };
     Ok((first.as_ref().map(keep).map_or(Trial::Other, Trial::Fails), cost))
 }

@@ -61,7 +61,7 @@ pub fn has_host(evidence: &Evidence<'_>, name: &str) -> bool {
 
 /// Returns one row for each event that passes the filter. Only socket transfers are folded, and nothing is cut.
 pub fn whole(evidence: &Evidence<'_>, places: &SendPlaces<'_>, filter: &Filter) -> Vec<String> {
-    let mut events = events::of(evidence);
+    let mut events = events::collect(evidence);
     events.retain(|event| !(event.is_setup && event.message().is_some()) && filter.admits(evidence, event));
     let rows = folding::fold(&events, &vec![FoldRole::Other; events.len()], Folding::Transfers);
     let writer = RowWriter { evidence, events: &events, places, focus: None };

@@ -2,14 +2,19 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::OpKind;
 pub use gossip_gloomers_checker::words::{MAX_LISTED, counted, list, singular_or_plural};
 use serde::Serialize;
 
+pub(crate) const US_PER_MS: i64 = 1_000;
+
 /// Formats microseconds as seconds, such as `1.31 s`.
 #[must_use]
 pub fn seconds(us: i64) -> String {
-    let hundredths = (us.unsigned_abs() + 5_000) / 10_000;
+    const US_PER_HUNDREDTH: u64 = 10_000;
+
+    let hundredths = (us.unsigned_abs() + US_PER_HUNDREDTH / 2) / US_PER_HUNDREDTH;
     let sign = if us < 0 && hundredths > 0 { "-" } else { "" };
     format!("{sign}{}.{:02} s", hundredths / 100, hundredths % 100)
 }
@@ -28,8 +33,14 @@ pub(super) fn after_time(us: i64) -> String {
 #[must_use]
 pub fn duration(us: i64) -> String {
     match us {
-        10_000..1_000_000 => format!("{} ms", (us + 500) / 1_000),
-        0..10_000 => format!("{}.{} ms", us / 1_000, us % 1_000 / 100),
+        0..10_000 => {
+            let tenths_of_ms = us * 10 / US_PER_MS;
+            format!("{}.{} ms", tenths_of_ms / 10, tenths_of_ms % 10)
+        }
+        10_000..1_000_000 => {
+            let rounded_ms = (us + US_PER_MS / 2) / US_PER_MS;
+            format!("{rounded_ms} ms")
+        }
         _ => seconds(us),
     }
 }
@@ -53,13 +64,21 @@ impl Display for NodeList {
     }
 }
 
-/// Returns the nodes in `some`, ordered as in `all`.
+/// Returns the `selected` nodes in the order of the `cluster`.
 #[must_use]
-pub fn of_nodes(some: &[&str], all: &[String]) -> NodeList {
-    let mut places: Vec<_> = some.iter().filter_map(|name| all.iter().position(|node| node == name)).collect();
-    places.sort_unstable();
-    let is_range = places.windows(2).all(|two| two[0] + 1 == two[1]);
-    NodeList { names: places.into_iter().map(|place| all[place].clone()).collect(), is_range }
+pub fn node_list(selected: &[&str], cluster: &[String]) -> NodeList {
+    let mut indices: Vec<_> = selected.iter().filter_map(|name| cluster.iter().position(|node| node == name)).collect();
+    indices.sort_unstable();
+    let is_range = indices.windows(2).all(|pair| pair[0] + 1 == pair[1]);
+    NodeList { names: indices.into_iter().map(|index| cluster[index].clone()).collect(), is_range }
+}
+
+/// Returns the text of a string, and any other value as JSON.
+pub(crate) fn unquoted(value: &Value) -> String {
+    match value.as_str() {
+        Some(text) => text.to_owned(),
+        None => value.to_json(),
+    }
 }
 
 /// Formats a count as `once`, `twice` or `3 times`.
@@ -83,11 +102,11 @@ pub fn subject_and_verb(count: usize) -> String {
 }
 
 /// Returns the sentence that ends a list of `total` items, if only the first `shown` of them are listed.
-pub(crate) fn not_shown(total: usize, shown: usize, what: &str) -> Option<String> {
+pub(crate) fn not_shown(total: usize, shown: usize, noun: &str) -> Option<String> {
     if total <= shown {
         return None;
     }
-    Some(format!("Not shown: {}.", counted(total - shown, &format!("more {what}"))))
+    Some(format!("Not shown: {}.", counted(total - shown, &format!("more {noun}"))))
 }
 
 /// Formats the outcome of an operation and its error, such as `fail (no leader)`, and says what `info` means.
@@ -127,7 +146,7 @@ mod tests {
     #[test]
     fn consecutive_nodes_are_shown_as_a_range() {
         let all: Vec<_> = (0..25).map(|number| format!("n{number}")).collect();
-        let named = |some: &[&str]| of_nodes(some, &all).to_string();
+        let named = |some: &[&str]| node_list(some, &all).to_string();
         assert_eq!([named(&["n2", "n0", "n1"]), named(&["n1", "n0"])], ["n0 through n2", "n0 and n1"]);
         assert_eq!([named(&["n0", "n2", "n3"]), named(&["n9"])], ["n0, n2 and n3", "n9"]);
         assert_eq!(named(&all.iter().map(String::as_str).collect::<Vec<_>>()), "n0 through n24");

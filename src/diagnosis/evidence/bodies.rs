@@ -19,9 +19,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
-use gossip_gloomers_simulator::services::Services;
-use gossip_gloomers_simulator::workload::roles::{ENVELOPE, Role, Roles};
-use serde_json::Value as Json;
+use gossip_gloomers_simulator::workload::roles::{Role, Roles};
+
+use super::scalars::{Keying, Scalar, is_number, visit_scalars};
+use crate::words::unquoted;
 
 /// A value to trace, and its key if the workload has keys. Both are JSON text, except that a string key is unquoted so
 /// that it also matches JSON object keys.
@@ -36,20 +37,37 @@ pub struct TracedItem {
 impl TracedItem {
     /// Creates an item without a key.
     #[must_use]
-    pub fn of(value: &Value) -> Self {
+    pub fn unkeyed(value: &Value) -> Self {
         Self { key: None, value: text_of(value) }
     }
 
     /// Creates an item that belongs to a key.
     #[must_use]
     pub fn keyed(key: &Value, value: &Value) -> Self {
-        Self { key: Some(key.as_str().map_or_else(|| key.to_json(), str::to_owned)), value: text_of(value) }
+        Self { key: Some(unquoted(key)), value: text_of(value) }
     }
 }
 
 /// Returns a value as JSON text, treating a numeric string such as `"4"` as the number 4.
 fn text_of(value: &Value) -> String {
-    value.as_str().filter(|text| is_number(text)).map_or_else(|| value.to_json(), str::to_owned)
+    match value.as_str() {
+        Some(text) if is_number(text) => text.to_owned(),
+        Some(_) | None => value.to_json(),
+    }
+}
+
+fn keying_of<'i>(mut items: impl Iterator<Item = &'i TracedItem>) -> Keying {
+    if items.any(|item| item.key.is_some()) { Keying::Keyed } else { Keying::Unkeyed }
+}
+
+/// Returns the items that a scalar could represent: one per candidate key, or a single one if values have no keys.
+fn candidate_items(scalar: &Scalar<'_>, keying: Keying) -> impl Iterator<Item = TracedItem> {
+    let keyed = scalar.keys().map(|key| TracedItem { key: Some(key.clone()), value: scalar.text.to_owned() });
+    let unkeyed = match keying {
+        Keying::Keyed => None,
+        Keying::Unkeyed => Some(TracedItem { key: None, value: scalar.text.to_owned() }),
+    };
+    keyed.chain(unkeyed)
 }
 
 /// At a value path, at most one scalar in this many may be something that no client had sent yet.
@@ -65,9 +83,13 @@ const RECENT_RATIO: usize = 10;
 /// not received it.
 const UNRECEIVED_RATIO: usize = 4;
 
-/// Returns whether `last` lags well behind `other`.
-const fn lags_behind(last: u64, other: u64) -> bool {
-    last * LAG_THRESHOLD.1 < other * LAG_THRESHOLD.0
+/// A path may hold deltas only if its numbers occur more often than this on average.
+const DELTA_REPETITIONS: usize = 2;
+
+/// Returns whether `number` lags well behind `other`.
+const fn lags_behind(number: u64, other: u64) -> bool {
+    let (numerator, denominator) = LAG_THRESHOLD;
+    number * denominator < other * numerator
 }
 
 /// Statistics about the scalars at one path in one message type.
@@ -79,7 +101,7 @@ struct PathStats {
     distinct: BTreeSet<u64>,
     /// The number of distinct numbers whose first sender had not received them from a client or another node.
     unreceived: usize,
-    others: usize,
+    non_numbers: usize,
     /// Whether the protocol defines this path as holding values.
     is_defined: bool,
     /// The count of numbers seen after the clients' values had reached [`MIN_JUDGED_VALUE`].
@@ -95,30 +117,44 @@ struct PathStats {
 }
 
 impl PathStats {
+    /// Returns whether nearly every scalar was a value that a client had already sent.
     fn is_plausible(&self) -> bool {
         self.unknown * TOLERANCE <= self.seen
     }
 
-    /// Returns the largest number if the path holds only consecutive numbers that start at 0 or 1.
-    fn count(&self) -> Option<u64> {
-        let (first, last) = (*self.distinct.first()?, *self.distinct.last()?);
-        (self.others == 0 && first <= 1 && self.distinct.len() as u64 == last - first + 1).then_some(last)
+    /// Returns whether the path holds only numbers, the smallest of which is 0 or 1.
+    fn starts_low(&self) -> bool {
+        self.non_numbers == 0 && matches!(self.distinct.first(), Some(0 | 1))
     }
 
-    /// Records a number from a message. `newest` is the largest value that clients had sent by then, and `is_given`
+    /// Returns whether the path counts up from 0 or 1 without gaps, and stops well below `largest_anywhere`.
+    fn is_counter(&self, largest_anywhere: u64) -> bool {
+        let (Some(&first), Some(&last)) = (self.distinct.first(), self.distinct.last()) else { return false };
+        let has_no_gaps = last - first < self.distinct.len() as u64;
+        self.starts_low() && has_no_gaps && lags_behind(last, largest_anywhere)
+    }
+
+    /// Records a number from a message. `newest` is the largest value that clients had sent by then, and `was_received`
     /// returns whether the sender had received the number.
-    fn note(&mut self, message: usize, number: u64, newest: u64, is_given: impl FnOnce() -> bool) {
+    fn add_number(&mut self, message_index: usize, number: u64, newest: u64, was_received: impl FnOnce() -> bool) {
         if newest >= MIN_JUDGED_VALUE {
             self.judged += 1;
-            self.recent += usize::from(!lags_behind(number, newest));
+            if !lags_behind(number, newest) {
+                self.recent += 1;
+            }
         }
-        if let Some((_, before)) = self.latest.filter(|(other, _)| *other == message) {
+
+        if let Some((previous_index, previous_number)) = self.latest
+            && previous_index == message_index
+        {
             self.is_list = true;
-            self.repeats |= before == number;
+            self.repeats |= previous_number == number;
         }
-        self.latest = Some((message, number));
-        if self.distinct.insert(number) {
-            self.unreceived += usize::from(!is_given());
+        self.latest = Some((message_index, number));
+
+        let is_new = self.distinct.insert(number);
+        if is_new && !was_received() {
+            self.unreceived += 1;
         }
     }
 
@@ -130,65 +166,127 @@ impl PathStats {
 
     /// Returns whether the path keeps repeating small numbers even though the clients have moved on to larger values. A
     /// list counts only if it repeats a number within one message, which a set of values would not do.
-    fn are_deltas(&self) -> bool {
-        let is_small = self.others == 0 && self.distinct.first().is_some_and(|first| *first <= 1);
-        is_small && !self.keeps_up() && self.seen > 2 * self.distinct.len() && (self.repeats || !self.is_list)
+    fn holds_deltas(&self) -> bool {
+        let is_repetitive = self.seen > DELTA_REPETITIONS * self.distinct.len();
+        let may_be_set = self.is_list && !self.repeats;
+        self.starts_low() && is_repetitive && !may_be_set && !self.keeps_up()
     }
 }
 
-/// The values that clients sent, with times in nanoseconds.
+/// The values that clients sent.
 #[derive(Debug, Default)]
 pub struct ClientValues<'a> {
     /// The time at which each item was first sent.
-    items: HashMap<TracedItem, u64>,
+    items: HashMap<TracedItem, Time>,
     /// The time at which each number was first sent to each node.
-    numbers: HashMap<(&'a str, u64), u64>,
+    numbers: HashMap<(&'a str, u64), Time>,
 }
 
 impl<'a> ClientValues<'a> {
     /// Records an item that a client sent to a node.
-    pub(crate) fn note(&mut self, node: &'a str, item: TracedItem, at: u64) {
+    pub(super) fn add(&mut self, node: &'a str, item: TracedItem, sent: Time) {
         if let Ok(number) = item.value.parse() {
-            self.note_number(node, number, at);
+            self.add_receipt(node, number, sent);
         }
-        self.items.entry(item).or_insert(at);
+        self.items.entry(item).or_insert(sent);
     }
 
-    fn note_number(&mut self, node: &'a str, number: u64, at: u64) {
-        let first = self.numbers.entry((node, number)).or_insert(at);
-        *first = at.min(*first);
+    fn add_receipt(&mut self, node: &'a str, number: u64, time: Time) {
+        let earliest = self.numbers.entry((node, number)).or_insert(time);
+        *earliest = time.min(*earliest);
     }
 
     /// Records every value in requests that come from a scenario rather than the workload.
-    pub(crate) fn learn(&mut self, roles: &Roles, requests: impl Iterator<Item = &'a MessageRecord>) {
-        let has_keys = self.has_keys();
+    pub(super) fn add_requests(&mut self, roles: &Roles, requests: impl Iterator<Item = &'a MessageRecord>) {
+        let keying = keying_of(self.items.keys());
         for request in requests {
-            walk(roles, has_keys, request, &mut |scalar| {
-                scalar.items(has_keys).for_each(|item| self.note(&request.dest, item, request.sent.as_nanos()));
+            visit_scalars(roles, keying, request, &mut |scalar| {
+                for item in candidate_items(scalar, keying) {
+                    self.add(&request.dest, item, request.sent);
+                }
             });
         }
     }
 
-    fn has_keys(&self) -> bool {
-        self.items.keys().any(|item| item.key.is_some())
+    fn was_sent(&self, item: &TracedItem, until: Time) -> bool {
+        self.items.get(item).is_some_and(|earliest| *earliest <= until)
     }
 
-    fn has(&self, item: &TracedItem, at: u64) -> bool {
-        self.items.get(item).is_some_and(|first| *first <= at)
+    fn was_received(&self, node: &str, number: u64, until: Time) -> bool {
+        self.numbers.get(&(node, number)).is_some_and(|earliest| *earliest <= until)
     }
 
-    /// Returns the running maximum of the numbers sent, as (time, maximum) pairs.
-    pub(crate) fn greatest(&self) -> Vec<(u64, u64)> {
-        let numbers = self.items.iter().filter_map(|(item, at)| Some((*at, item.value.parse().ok()?)));
-        let mut numbers: Vec<(u64, u64)> = numbers.collect();
-        numbers.sort_unstable();
-        let mut greatest = 0;
-        for (_, number) in &mut numbers {
-            greatest = greatest.max(*number);
-            *number = greatest;
+    /// Returns the running maximum of the numbers that have been recorded so far.
+    pub(super) fn running_maximum(&self) -> RunningMaximum {
+        let numbers = self.items.iter().filter_map(|(item, sent)| Some((*sent, item.value.parse().ok()?)));
+        let mut by_time: Vec<(Time, u64)> = numbers.collect();
+        by_time.sort_unstable();
+
+        let mut maximum = 0;
+        for (_, number) in &mut by_time {
+            maximum = maximum.max(*number);
+            *number = maximum;
         }
-        numbers
+        RunningMaximum { by_time }
     }
+}
+
+/// The largest number that clients had sent by each time. It is 0 before the first number.
+pub(super) struct RunningMaximum {
+    by_time: Vec<(Time, u64)>,
+}
+
+impl RunningMaximum {
+    fn at(&self, time: Time) -> u64 {
+        let count = self.by_time.partition_point(|(sent, _)| *sent <= time);
+        self.by_time[..count].last().map_or(0, |(_, maximum)| *maximum)
+    }
+
+    fn at_end(&self) -> u64 {
+        self.by_time.last().map_or(0, |(_, maximum)| *maximum)
+    }
+}
+
+/// Gathers the statistics of every path in the messages, which must be in send order.
+fn path_statistics<'a>(
+    roles: &Roles,
+    records: impl Iterator<Item = &'a MessageRecord>,
+    mut client_values: ClientValues<'a>,
+    workload_maximum: &RunningMaximum,
+) -> BTreeMap<String, PathStats> {
+    let keying = keying_of(client_values.items.keys());
+    let mut paths: BTreeMap<String, PathStats> = BTreeMap::new();
+    for (message_index, record) in records.enumerate() {
+        let arrival = record.arrivals().next();
+        let newest = workload_maximum.at(record.sent);
+        visit_scalars(roles, keying, record, &mut |scalar| {
+            // `entry` alone would allocate a key for every scalar.
+            let stats = match paths.get_mut(scalar.path) {
+                Some(stats) => stats,
+                None => paths.entry(scalar.path.to_owned()).or_default(),
+            };
+            stats.seen += 1;
+            stats.is_defined = scalar.role == Some(Role::Values);
+            if !candidate_items(scalar, keying).any(|item| client_values.was_sent(&item, record.sent)) {
+                stats.unknown += 1;
+            }
+
+            let Ok(number) = scalar.text.parse() else {
+                stats.non_numbers += 1;
+                return;
+            };
+            let was_received = || client_values.was_received(&record.src, number, record.sent);
+            stats.add_number(message_index, number, newest, was_received);
+
+            // If the number may be a value, the receiver can pass it on in later messages.
+            if stats.is_plausible()
+                && let Some(arrival) = arrival
+            {
+                client_values.add_receipt(&record.dest, number, arrival);
+            }
+        });
+    }
+    paths
 }
 
 /// The paths that hold values. A path is a message type followed by a location in the body, such as `gossip.values[]`.
@@ -199,59 +297,30 @@ pub struct ValuePaths {
 }
 
 impl ValuePaths {
-    /// Infers the value paths from the messages. `greatest` is the [running maximum](ClientValues::greatest) of the
-    /// workload's values. It excludes a scenario's values, because a scenario may send arbitrary numbers.
-    #[must_use]
-    pub fn find<'a>(
+    /// Infers the value paths: those that hold what clients had sent, and are neither counters nor deltas.
+    pub(super) fn infer<'a>(
         roles: Roles,
         records: impl Iterator<Item = &'a MessageRecord>,
-        mut given: ClientValues<'a>,
-        greatest: &[(u64, u64)],
+        client_values: ClientValues<'a>,
+        workload_maximum: &RunningMaximum,
     ) -> Self {
-        let has_keys = given.has_keys();
-        let mut paths: BTreeMap<String, PathStats> = BTreeMap::new();
-        for (index, record) in records.enumerate() {
-            let sent = record.sent.as_nanos();
-            let arrived = record.arrivals().next().map(Time::as_nanos);
-            let newest =
-                greatest[..greatest.partition_point(|(at, _)| *at <= sent)].last().map_or(0, |(_, newest)| *newest);
-            let mut note = |scalar @ &Scalar { path, text, role, .. }: &Scalar<'_>| {
-                let is_value = scalar.items(has_keys).any(|item| given.has(&item, sent));
-                if !paths.contains_key(path) {
-                    paths.insert(path.to_owned(), PathStats::default());
-                }
-                let scalars = paths.get_mut(path).expect("the path was inserted above");
-                scalars.seen += 1;
-                scalars.is_defined = role == Some(Role::Values);
-                scalars.unknown += usize::from(!is_value);
-                let Ok(number) = text.parse() else {
-                    scalars.others += 1;
-                    return;
-                };
-                let is_given = || given.numbers.get(&(&record.src, number)).is_some_and(|at| *at <= sent);
-                scalars.note(index, number, newest, is_given);
-                if let Some(at) = arrived.filter(|_| scalars.is_plausible()) {
-                    given.note_number(&record.dest, number, at);
-                }
-            };
-            walk(&roles, has_keys, record, &mut note);
-        }
-        paths.retain(|_, scalars| scalars.is_plausible());
-        let numbers = paths.values().filter_map(|scalars| scalars.distinct.last()).max().copied().unwrap_or_default();
-        let is_behind = !paths.values().any(PathStats::keeps_up);
-        let is_small = greatest.last().is_none_or(|(_, newest)| *newest < MIN_JUDGED_VALUE);
-        let is_other = |scalars: &PathStats| {
+        let mut paths = path_statistics(&roles, records, client_values, workload_maximum);
+        paths.retain(|_, stats| stats.is_plausible());
+
+        if workload_maximum.at_end() < MIN_JUDGED_VALUE {
             // In a small test any path may lag, so only reject paths where a node sent a number that it had not
             // received.
-            if is_small {
-                return scalars.unreceived > 0;
-            }
-            let is_count = scalars.count().is_some_and(|last| lags_behind(last, numbers));
-            is_count || is_behind && scalars.are_deltas()
-        };
-        paths.retain(|_, scalars| scalars.is_defined || !is_other(scalars));
-        let paths = paths.into_keys().collect();
-        Self { roles, paths }
+            paths.retain(|_, stats| stats.is_defined || stats.unreceived == 0);
+        } else {
+            let largest = paths.values().filter_map(|stats| stats.distinct.last()).max().copied().unwrap_or_default();
+            // Deltas are suspected only if no path follows the growth of the clients' values.
+            let may_send_deltas = !paths.values().any(PathStats::keeps_up);
+            paths.retain(|_, stats| {
+                let is_lookalike = stats.is_counter(largest) || (may_send_deltas && stats.holds_deltas());
+                stats.is_defined || !is_lookalike
+            });
+        }
+        Self { roles, paths: paths.into_keys().collect() }
     }
 
     /// Returns whether no value path was found.
@@ -272,24 +341,30 @@ impl ValuePaths {
         records: impl Iterator<Item = &'a MessageRecord>,
         items: &[TracedItem],
     ) -> Vec<Vec<usize>> {
-        let mut by_value: HashMap<&str, Vec<usize>> = HashMap::new();
-        for (number, item) in items.iter().enumerate() {
-            by_value.entry(&item.value).or_default().push(number);
+        let keying = keying_of(items.iter());
+        let mut items_by_value: HashMap<&str, Vec<usize>> = HashMap::new();
+        for (item_index, item) in items.iter().enumerate() {
+            items_by_value.entry(&item.value).or_default().push(item_index);
         }
+
         let mut carriers = vec![Vec::new(); items.len()];
-        for (index, record) in records.enumerate() {
-            let is_candidate = record.array.is_some() || by_value.keys().any(|text| mentions(&record.body, text));
+        for (message_index, record) in records.enumerate() {
+            // A long array is stored outside the body, where the prefilter cannot see it.
+            let is_candidate = record.array.is_some() || items_by_value.keys().any(|text| mentions(&record.body, text));
             if !is_candidate {
                 continue;
             }
-            walk(&self.roles, items.iter().any(|item| item.key.is_some()), record, &mut |scalar| {
-                let Some(numbers) = by_value.get(scalar.text).filter(|_| self.paths.contains(scalar.path)) else {
+
+            visit_scalars(&self.roles, keying, record, &mut |scalar| {
+                let Some(item_indices) = items_by_value.get(scalar.text) else { return };
+                if !self.paths.contains(scalar.path) {
                     return;
-                };
-                for number in numbers {
-                    let is_in_scope = items[*number].key.as_ref().is_none_or(|key| scalar.keys().any(|it| it == key));
-                    if is_in_scope && carriers[*number].last() != Some(&index) {
-                        carriers[*number].push(index);
+                }
+                for &item_index in item_indices {
+                    let matches_key = items[item_index].key.as_ref().is_none_or(|key| scalar.has_key(key));
+                    let is_listed = carriers[item_index].last() == Some(&message_index);
+                    if matches_key && !is_listed {
+                        carriers[item_index].push(message_index);
                     }
                 }
             });
@@ -300,131 +375,10 @@ impl ValuePaths {
 
 /// Returns whether a body may contain the value. This cheap prefilter allows for strings that are escaped differently.
 fn mentions(body: &str, value: &str) -> bool {
-    let inner = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
-    inner.map_or_else(|| body.contains(value), |inner| body.contains(inner) || body.contains('\\'))
-}
-
-/// A number, string or member name that may be a value.
-struct Scalar<'w> {
-    path: &'w str,
-    /// The scalar as JSON text.
-    text: &'w str,
-    role: Option<Role>,
-    /// The candidate keys among the scalar's siblings and ancestors.
-    around: &'w [String],
-    /// The scalar's own index in `around`, because a scalar cannot be its own key.
-    own: Option<usize>,
-}
-
-impl Scalar<'_> {
-    fn keys(&self) -> impl Iterator<Item = &String> {
-        self.around.iter().enumerate().filter(|(place, _)| Some(*place) != self.own).map(|(_, key)| key)
+    match value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(string) => body.contains(string) || body.contains('\\'),
+        None => body.contains(value),
     }
-
-    /// Returns the items that the scalar could represent: one per candidate key, if values have keys.
-    fn items(&self, has_keys: bool) -> impl Iterator<Item = TracedItem> {
-        let keys = self.keys().cloned().map(Some).chain((!has_keys).then_some(None));
-        keys.map(|key| TracedItem { key, value: self.text.to_owned() })
-    }
-}
-
-/// Parses every string that contains a JSON object or array, because some programs encode their data twice.
-fn parse_nested_json(value: &mut Json) {
-    if let Json::String(text) = value
-        && text.starts_with(['{', '['])
-        && let Ok(inner) = serde_json::from_str(text)
-    {
-        *value = inner;
-    }
-    match value {
-        Json::Array(elements) => elements.iter_mut().for_each(parse_nested_json),
-        Json::Object(members) => members.values_mut().for_each(parse_nested_json),
-        Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) => {}
-    }
-}
-
-/// Path suffixes for an array within an array. It is treated as a tuple, whose first four elements each get a path.
-const TUPLE: [&str; 4] = ["[0]", "[1]", "[2]", "[3]"];
-
-/// Visits every scalar in a message body that may be a value.
-fn walk(roles: &Roles, has_keys: bool, record: &MessageRecord, visit: &mut dyn FnMut(&Scalar<'_>)) {
-    let Ok(Json::Object(mut members)) = serde_json::from_str(&record.body) else { return };
-    let kind = record.header.kind.as_deref().unwrap_or("?").to_owned();
-    members.retain(|name, _| !ENVELOPE.contains(&name.as_str()));
-    members.values_mut().for_each(parse_nested_json);
-    let is_of_service = [&record.src, &record.dest].iter().any(|name| Services::NAMES.contains(&&***name));
-    let role = |name: &str| roles.get(is_of_service, &kind, name);
-    let mut walk = Walk { has_keys, around: Vec::new(), visit };
-    let places: Vec<_> = members.iter().map(|(name, member)| walk.key(member, role(name))).collect();
-    for ((name, member), own) in members.iter().zip(places) {
-        let (path, role, depth) = (format!("{kind}.{name}"), role(name), walk.around.len());
-        walk.around.extend(has_keys.then(|| name.clone()));
-        walk.value(&path, member, role, own);
-        if let Some(array) = record.array.as_ref().filter(|_| member.as_array().is_some_and(Vec::is_empty)) {
-            let (path, role) = (path + "[]", role.and_then(|role| role.of_element(0)));
-            array.list().iter().for_each(|element| walk.scalar(&path, itoa::Buffer::new().format(element), role, None));
-        }
-        walk.around.truncate(depth);
-    }
-}
-
-struct Walk<'v> {
-    has_keys: bool,
-    around: Vec<String>,
-    visit: &'v mut dyn FnMut(&Scalar<'_>),
-}
-
-impl Walk<'_> {
-    /// Records a candidate key for sibling and nested values, and returns the key's index in `around`.
-    fn key(&mut self, key: &Json, role: Option<Role>) -> Option<usize> {
-        let may_be = self.has_keys && role.is_none_or(|role| role == Role::Key) && (key.is_string() || key.is_number());
-        self.around.push(may_be.then(|| key.as_str().map_or_else(|| key.to_string(), str::to_owned))?);
-        Some(self.around.len() - 1)
-    }
-
-    fn scalar(&mut self, path: &str, text: &str, role: Option<Role>, own: Option<usize>) {
-        if role.is_none_or(|role| role == Role::Values) {
-            (self.visit)(&Scalar { path, text, role, around: &self.around, own });
-        }
-    }
-
-    fn value(&mut self, path: &str, value: &Json, role: Option<Role>, own: Option<usize>) {
-        let depth = self.around.len();
-        match value {
-            Json::String(text) if is_number(text) => self.scalar(path, text, role, own),
-            Json::Number(_) | Json::String(_) => self.scalar(path, &value.to_string(), role, own),
-            Json::Array(elements) => {
-                let (role, all) = (|index| role?.of_element(index), elements.iter().enumerate());
-                // In `{"9": [1, 4, 8]}`, the numbers are values of key 9, not keys for each other.
-                let as_key = |index| if path.ends_with('*') { Some(Role::Values) } else { role(index) };
-                let places: Vec<_> = all.clone().map(|(index, element)| self.key(element, as_key(index))).collect();
-                let any = format!("{path}[]");
-                for ((index, element), own) in all.zip(places) {
-                    let of_tuple = TUPLE.get(index).filter(|_| path.ends_with(']')).map(|end| format!("{path}{end}"));
-                    self.value(of_tuple.as_ref().unwrap_or(&any), element, role(index), own);
-                }
-            }
-            Json::Object(members) => {
-                let (of_names, role) = (role.and_then(Role::of_names), role.and_then(Role::of_members));
-                let places: Vec<_> = members.values().map(|member| self.key(member, role)).collect();
-                let (names, beside) = (format!("{path}{{}}"), self.around.len());
-                for ((name, member), own) in members.iter().zip(places) {
-                    // A member name may itself be data, so visit it in addition to using it in the path.
-                    let data = Json::from(name.as_str());
-                    self.value(&names, &data, of_names, None);
-                    self.key(&data, of_names);
-                    self.value(&format!("{path}.{}", if is_number(name) { "*" } else { name }), member, role, own);
-                    self.around.truncate(beside);
-                }
-            }
-            Json::Null | Json::Bool(_) => {}
-        }
-        self.around.truncate(depth);
-    }
-}
-
-fn is_number(key: &str) -> bool {
-    !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
 //! Links each operation to its own requests, and each request to its replies.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 
-use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_simulator::network::{MessageRecord, client_id};
 
-use super::{Evidence, span};
+use super::Evidence;
+use super::messages::RecordExt as _;
+use super::operations::ClientOp;
 
 /// The messages of one operation.
 #[derive(Debug, Default)]
@@ -26,77 +27,143 @@ pub(super) struct ClientMessages {
 }
 
 impl ClientMessages {
-    fn of(evidence @ Evidence { journal, setting, .. }: &Evidence<'_>) -> Self {
-        let threads: HashMap<usize, usize> = journal.threads().iter().copied().collect();
-        let mut by_thread = vec![Vec::new(); setting.concurrency];
-        for (index, record) in journal.records().iter().enumerate() {
-            let client = client_id(&record.src).or_else(|| client_id(&record.dest));
-            let thread = client.and_then(|number| threads.get(&number));
-            if let Some(messages) = thread.and_then(|thread| by_thread.get_mut(*thread)) {
-                messages.push(index);
-            }
-        }
-        let mut requests: HashMap<_, Vec<_>> = HashMap::new();
-        for (operation, id) in &journal.requests {
-            requests.entry(*operation).or_default().extend(journal.records().binary_search_by_key(id, |it| it.id));
-        }
-        if journal.requests.is_empty() {
-            requests = inferred_requests(evidence, &by_thread);
-        }
+    fn new(evidence: &Evidence<'_>) -> Self {
+        let by_thread = messages_by_thread(evidence);
+        let requests = if evidence.journal.requests.is_empty() {
+            inferred_requests(evidence, &by_thread)
+        } else {
+            recorded_requests(evidence)
+        };
         Self { by_thread, requests }
     }
+}
+
+/// Returns, for each client thread, the journal indices of the messages from and to its clients.
+fn messages_by_thread(evidence: &Evidence<'_>) -> Vec<Vec<usize>> {
+    let thread_by_client: HashMap<usize, usize> = evidence.journal.threads().iter().copied().collect();
+    let mut by_thread = vec![Vec::new(); evidence.setting.concurrency];
+    for (index, record) in evidence.journal.records().iter().enumerate() {
+        if let Some(client) = client_id(&record.src).or_else(|| client_id(&record.dest))
+            && let Some(&thread) = thread_by_client.get(&client)
+            && let Some(messages) = by_thread.get_mut(thread)
+        {
+            messages.push(index);
+        }
+    }
+    by_thread
+}
+
+/// Gives each operation the requests that the journal attributes to it, as far as the journal has kept them.
+fn recorded_requests(evidence: &Evidence<'_>) -> HashMap<u64, Vec<usize>> {
+    let mut requests: HashMap<_, Vec<_>> = HashMap::new();
+    for (operation, message_id) in &evidence.journal.requests {
+        if let Ok(index) = evidence.journal.records().binary_search_by_key(message_id, |it| it.id) {
+            requests.entry(*operation).or_default().push(index);
+        }
+    }
+    requests
 }
 
 /// Gives each operation the next requests of its thread. Client programs choose their own requests, and the journals of
 /// earlier releases do not say whose they are.
 fn inferred_requests(evidence: &Evidence<'_>, by_thread: &[Vec<usize>]) -> HashMap<u64, Vec<usize>> {
-    let records = evidence.journal.records();
-    let sent = |index: &usize| evidence.us(records[*index].sent);
-    let requests = |messages: &Vec<usize>| {
-        let mut seen = HashSet::new();
-        let is_original = |index: &usize| {
-            let MessageRecord { src, header, .. } = &records[*index];
-            evidence.is_client(src)
-                && (evidence.setting.client_programs.is_some() || seen.insert((src, &header.msg_id)))
-        };
-        messages.iter().copied().filter(is_original).collect::<Vec<_>>().into_iter().peekable()
-    };
-    let mut unassigned: Vec<_> = by_thread.iter().map(requests).collect();
-    let own = evidence.history.pairs().filter_map(|operation| {
-        let (next, (from, to)) = (unassigned.get_mut(evidence.thread(operation.0)?)?, span(operation).into_inner());
-        while next.next_if(|it| sent(it) < from).is_some() {}
+    let mut unassigned: Vec<_> = by_thread.iter().map(|messages| original_requests(evidence, messages)).collect();
+    let mut requests = HashMap::new();
+    for operation in evidence.operations() {
+        if let Some(thread) = evidence.thread(operation.invocation)
+            && let Some(queue) = unassigned.get_mut(thread)
+        {
+            requests.insert(operation.invocation.index, take_requests(evidence, queue, operation));
+        }
+    }
+    requests
+}
+
+/// Selects the requests among the journal indices of a thread's messages, without the copies that nodes passed on.
+fn original_requests(evidence: &Evidence<'_>, messages: &[usize]) -> VecDeque<usize> {
+    // Only the built-in clients are known to use each `msg_id` once.
+    let may_reuse_ids = evidence.setting.client_programs.is_some();
+    let mut seen = HashSet::new();
+    let mut requests = VecDeque::new();
+    for &index in messages {
+        let record = &evidence.journal.records()[index];
+        if !evidence.is_client(&record.src) {
+            continue;
+        }
+        if may_reuse_ids || seen.insert((&record.src, &record.header.msg_id)) {
+            requests.push_back(index);
+        }
+    }
+    requests
+}
+
+/// Takes the requests of an operation from the front of its thread's queue, and discards any earlier ones.
+fn take_requests(evidence: &Evidence<'_>, queue: &mut VecDeque<usize>, operation: ClientOp<'_>) -> Vec<usize> {
+    let sent_us = |index: usize| evidence.us(evidence.journal.records()[index].sent);
+    while queue.front().is_some_and(|&index| sent_us(index) < operation.start_us()) {
+        queue.pop_front();
+    }
+
+    let mut requests = Vec::new();
+    while let Some(&index) = queue.front()
+        && sent_us(index) <= operation.end_us()
+    {
         // A further request at the instant of the completion belongs to the next operation.
-        let first = next.next_if(|it| sent(it) <= to);
-        let further = std::iter::from_fn(|| next.next_if(|it| sent(it) < to));
-        Some((operation.0.index, first.into_iter().chain(further).collect()))
-    });
-    own.collect()
+        if !requests.is_empty() && sent_us(index) == operation.end_us() {
+            break;
+        }
+        requests.push(index);
+        queue.pop_front();
+    }
+    requests
 }
 
 impl<'a> Evidence<'a> {
-    /// Returns the messages of an operation.
-    pub(crate) fn exchange(&self, invocation: &Op, completion: Option<&Op>) -> Exchange<'a> {
-        let ClientMessages { by_thread, requests } = self.client_messages.get_or_init(|| ClientMessages::of(self));
-        let messages = self.thread(invocation).and_then(|thread| by_thread.get(thread));
-        let Some((messages, own)) = messages.zip(requests.get(&invocation.index)) else { return Exchange::default() };
-        let (records, end) = (self.journal.records(), *span((invocation, completion)).end());
-        let later = &messages[messages.partition_point(|index| own.first().is_none_or(|first| index < first))..];
+    /// Returns the messages of an operation, from its first request to its completion.
+    pub(crate) fn exchange(&self, operation: ClientOp<'_>) -> Exchange<'a> {
+        let ClientMessages { by_thread, requests } = self.client_messages.get_or_init(|| ClientMessages::new(self));
         let mut exchange = Exchange::default();
-        for index in later.iter().take_while(|index| self.us(records[**index].sent) <= end) {
-            let (record, mut requests) = (&records[*index], exchange.requests.iter());
-            if own.contains(index) {
+        let Some(thread) = self.thread(operation.invocation) else { return exchange };
+        let Some(thread_messages) = by_thread.get(thread) else { return exchange };
+        let Some(request_indices) = requests.get(&operation.invocation.index) else { return exchange };
+        let Some(first_request) = request_indices.first() else { return exchange };
+
+        let start = thread_messages.partition_point(|index| index < first_request);
+        for &index in &thread_messages[start..] {
+            let record = &self.journal.records()[index];
+            if self.us(record.sent) > operation.end_us() {
+                break;
+            }
+
+            if request_indices.contains(&index) {
                 exchange.requests.push(record);
-            } else if requests.clone().any(|it| it.src == record.dest && record.header.replies_to(&it.header)) {
+            } else if exchange.requests.iter().any(|request| record.answers(request)) {
                 exchange.replies.push(record);
-            } else if requests.any(|it| it.src == record.src && it.header.msg_id == record.header.msg_id) {
+            } else if exchange.requests.iter().any(|request| is_copy_of(record, request)) {
                 exchange.passed_on.push(record);
             }
         }
         exchange
     }
 
+    /// Returns the reply to the operation whose invocation or completion has this index.
+    pub fn reply_of(&self, index: u64) -> Option<&'a MessageRecord> {
+        let operation = self.operation(index)?;
+        let replies = self.exchange(operation).replies;
+
+        // A poll is followed by a commit, whose reply says nothing about the result.
+        let result_type = format!("{}_ok", operation.name());
+        let with_result = replies.iter().rfind(|reply| reply.kind().as_ref() == Some(&result_type));
+        with_result.or(replies.last()).copied()
+    }
+
     /// Returns whether the node of an operation passed its request on to another node.
     pub(crate) fn is_passed_on(&self, index: u64) -> bool {
-        self.pair(index).is_some_and(|(begin, end)| !self.exchange(begin, end).passed_on.is_empty())
+        self.operation(index).is_some_and(|operation| !self.exchange(operation).passed_on.is_empty())
     }
+}
+
+/// Returns whether a message has the sender and the `msg_id` of a request, as a copy that a node passes on does.
+fn is_copy_of(record: &MessageRecord, request: &MessageRecord) -> bool {
+    record.src == request.src && record.header.msg_id == request.header.msg_id
 }

@@ -18,7 +18,7 @@ pub struct PartitionSpan {
 }
 
 impl PartitionSpan {
-    pub(crate) fn of(span: &FaultSpan) -> Self {
+    pub(crate) fn from_span(span: &FaultSpan) -> Self {
         let refused = span.links.iter().map(|links| (links.receiver.clone(), links.senders.clone())).collect();
         Self { from_us: span.start.us(), to_us: span.over().map(HistoryPoint::us), refused }
     }
@@ -43,19 +43,14 @@ impl PartitionSpan {
     /// Returns a name such as `the partition [n0 n3 | n1 n2 n4]`.
     #[must_use]
     pub fn name(&self) -> String {
-        self.sides().map_or_else(
-            || {
-                let affected = self.refused.iter().filter(|(_, senders)| !senders.is_empty());
-                let each: Vec<_> = affected
-                    .map(|(node, senders)| format!("{node} cannot receive from {}", senders.join(" ")))
-                    .collect();
-                format!("the partition [{}]", each.join("; "))
-            },
-            |sides| {
-                let sides: Vec<_> = sides.iter().map(|side| side.join(" ")).collect();
-                format!("the partition [{}]", sides.join(" | "))
-            },
-        )
+        if let Some([left, right]) = self.sides() {
+            return format!("the partition [{} | {}]", left.join(" "), right.join(" "));
+        }
+
+        let affected = self.refused.iter().filter(|(_, senders)| !senders.is_empty());
+        let clauses: Vec<_> =
+            affected.map(|(node, senders)| format!("{node} cannot receive from {}", senders.join(" "))).collect();
+        format!("the partition [{}]", clauses.join("; "))
     }
 
     /// Returns a description such as `the partition [n0 n3 | n1 n2 n4], which lasted from 0.90 s to 8.20 s`.
@@ -69,18 +64,26 @@ impl PartitionSpan {
         }
     }
 
-    /// Returns the two sides, if the partition splits the cluster cleanly in two.
+    /// Returns the two sides, ordered by their first nodes, if the partition splits the cluster cleanly in two.
     fn sides(&self) -> Option<[Vec<&str>; 2]> {
-        let (_, first) = self.refused.iter().find(|(_, senders)| !senders.is_empty())?;
-        let is_far = |node: &str| first.iter().any(|sender| sender == node);
-        let far: Vec<&str> = self.refused.iter().map(|(node, _)| &**node).filter(|node| is_far(node)).collect();
-        let near: Vec<&str> = self.refused.iter().map(|(node, _)| &**node).filter(|node| !is_far(node)).collect();
-        let is_split = self.refused.iter().all(|(node, senders)| {
-            let others = if is_far(node) { &near } else { &far };
-            senders.len() == others.len() && senders.iter().all(|sender| others.contains(&&**sender))
-        });
-        let starts = |side: &[&str]| self.refused.iter().position(|(node, _)| side.contains(&&**node));
-        is_split.then(|| if starts(&near) < starts(&far) { [near, far] } else { [far, near] })
+        // In a clean split, the senders that any one node refuses are the side far from it.
+        let (_, far_senders) = self.refused.iter().find(|(_, senders)| !senders.is_empty())?;
+        let is_far = |node: &str| far_senders.iter().any(|sender| sender == node);
+        let nodes = self.refused.iter().map(|(node, _)| node.as_str());
+        let (far, near): (Vec<_>, Vec<_>) = nodes.clone().partition(|node| is_far(node));
+
+        for (node, senders) in &self.refused {
+            let other_side = if is_far(node) { &near } else { &far };
+            let refuses_exactly_other_side =
+                senders.len() == other_side.len() && senders.iter().all(|sender| other_side.contains(&sender.as_str()));
+            if !refuses_exactly_other_side {
+                return None;
+            }
+        }
+
+        let mut sides = [far, near];
+        sides.sort_by_key(|side| nodes.clone().position(|node| side.contains(&node)));
+        Some(sides)
     }
 }
 
@@ -114,11 +117,19 @@ pub struct Outage {
 }
 
 impl Outage {
-    fn of(span: &FaultSpan) -> Option<Self> {
-        let pause = (span.kind.family() == Family::Pause).then_some(OutageKind::Paused);
+    /// Returns `None` unless the span is the kill or the pause of a host.
+    fn from_span(span: &FaultSpan) -> Option<Self> {
+        let stop = if span.is_kill {
+            OutageKind::Killed
+        } else if span.kind.family() == Family::Pause {
+            OutageKind::Paused
+        } else {
+            return None;
+        };
+
         Some(Self {
             node: span.host.clone()?,
-            stop: if span.is_kill { OutageKind::Killed } else { pause? },
+            stop,
             from_us: span.start.us(),
             to_us: span.over().map(HistoryPoint::us),
             is_fail_stop: span.kind == SpanKind::FailStop,
@@ -135,27 +146,35 @@ impl Outage {
     /// Returns a description such as `n2 was killed at 3.10 s and restarted at 5.00 s`.
     #[must_use]
     pub fn describe(&self) -> String {
-        self.describe_with_start(&format!(" at {}", seconds(self.from_us)))
+        format!("{} {} at {} and {}", self.node, self.stop_phrase(), seconds(self.from_us), self.end_phrase())
     }
 
     /// Returns the description without the start time, for a step that displays that time itself.
     pub(crate) fn describe_from_start(&self) -> String {
-        self.describe_with_start("")
+        let conjunction = if self.to_us.is_some() { ", then" } else { " and" };
+        format!("{} {}{conjunction} {}", self.node, self.stop_phrase(), self.end_phrase())
     }
 
-    fn describe_with_start(&self, start: &str) -> String {
-        let (stopped, resumed) = match self.stop {
-            OutageKind::Killed if self.is_fail_stop => ("exited after a disk error", "restarted"),
-            OutageKind::Killed => ("was killed", "restarted"),
-            OutageKind::Paused => ("was paused", "resumed"),
+    const fn stop_phrase(&self) -> &'static str {
+        match self.stop {
+            OutageKind::Killed if self.is_fail_stop => "exited after a disk error",
+            OutageKind::Killed => "was killed",
+            OutageKind::Paused => "was paused",
+        }
+    }
+
+    /// Returns the words that continue the [`Self::stop_phrase`], such as `restarted at 5.00 s`.
+    fn end_phrase(&self) -> String {
+        // "Exited" has no "was" for the second verb to share.
+        let auxiliary = if self.is_fail_stop { "was " } else { "" };
+        let verb = match self.stop {
+            OutageKind::Killed => "restarted",
+            OutageKind::Paused => "resumed",
         };
-        let was = if self.is_fail_stop { "was " } else { "" };
-        let end = self.to_us.map_or_else(
-            || format!("not {resumed} before the history ended"),
-            |to| format!("{resumed} at {}", seconds(to)),
-        );
-        let then = if start.is_empty() && self.to_us.is_some() { ", then" } else { " and" };
-        format!("{} {stopped}{start}{then} {was}{end}", self.node)
+        match self.to_us {
+            Some(to_us) => format!("{auxiliary}{verb} at {}", seconds(to_us)),
+            None => format!("{auxiliary}not {verb} before the history ended"),
+        }
     }
 }
 
@@ -177,8 +196,8 @@ impl Faults {
         let spans = FaultSpans::of(history);
         let cuts = spans.all().iter().filter(|span| span.kind.family() == Family::Partition);
         Self {
-            partitions: cuts.map(PartitionSpan::of).collect(),
-            outages: spans.all().iter().filter_map(Outage::of).collect(),
+            partitions: cuts.map(PartitionSpan::from_span).collect(),
+            outages: spans.all().iter().filter_map(Outage::from_span).collect(),
             spans,
         }
     }
@@ -195,10 +214,24 @@ impl Faults {
         self.outages.iter().filter(move |outage| outage.node == node).filter(overlaps)
     }
 
+    /// Returns whether a node was dead or paused at any time in an interval.
+    pub(crate) fn has_outage(&self, node: &str, from_us: i64, to_us: i64) -> bool {
+        self.outages_of(node, from_us, to_us).next().is_some()
+    }
+
+    /// Returns the kills that kept a node down at any time in an interval, even if they came before it.
+    pub(crate) fn kills_overlapping<'a>(
+        &'a self,
+        node: &'a str,
+        from_us: i64,
+        to_us: i64,
+    ) -> impl Iterator<Item = &'a Outage> {
+        self.outages_of(node, from_us, to_us).filter(|outage| outage.stop == OutageKind::Killed)
+    }
+
     /// Returns the first kill of a node within an interval.
     pub fn kill_of<'a>(&'a self, node: &'a str, from_us: i64, to_us: i64) -> Option<&'a Outage> {
-        self.outages_of(node, from_us, to_us)
-            .find(|outage| outage.stop == OutageKind::Killed && outage.from_us >= from_us)
+        self.kills_overlapping(node, from_us, to_us).find(|kill| kill.from_us >= from_us)
     }
 }
 

@@ -37,6 +37,9 @@ impl Display for Place {
         if let Some(function) = &self.function {
             write!(f, " in {function}")?;
         }
-        self.source.as_ref().map_or(Ok(()), |source| write!(f, "{SOURCE_SEPARATOR}{source}"))
+        if let Some(source) = &self.source {
+            write!(f, "{SOURCE_SEPARATOR}{source}")?;
+        }
+        Ok(())
     }
 }

@@ -19,7 +19,7 @@ use crate::evidence::place::Place;
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub struct RunInfo {
     /// The workload.
-    #[serde(serialize_with = "name", deserialize_with = "named")]
+    #[serde(serialize_with = "serialize_workload", deserialize_with = "deserialize_workload")]
     pub workload: WorkloadKind,
     /// The names of the nodes.
     pub nodes: Vec<String>,
@@ -95,12 +95,12 @@ impl RunInfo {
     }
 }
 
-fn name<S: Serializer>(workload: impl Borrow<WorkloadKind>, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(workload.borrow().name())
+fn serialize_workload<S: Serializer>(workload: impl Borrow<WorkloadKind>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(workload.borrow().name())
 }
 
-fn named<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadKind, D::Error> {
-    WorkloadKind::named(&String::deserialize(from)?).map_err(serde::de::Error::custom)
+fn deserialize_workload<'de, D: Deserializer<'de>>(deserializer: D) -> Result<WorkloadKind, D::Error> {
+    WorkloadKind::named(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }
 
 /// A violation with its place in the source code. It is stored with the run, because the sources may change later.
@@ -133,7 +133,8 @@ pub struct StalledMajority {
 }
 
 impl StalledMajority {
-    pub fn of(trial: &MajorityTrial) -> Option<Self> {
+    /// Returns `None` unless the trial stalled.
+    pub fn from_trial(trial: &MajorityTrial) -> Option<Self> {
         let MajorityResult::Stalled { has_written, .. } = trial.result else { return None };
         Some(Self { minority: trial.minority.clone(), operations: trial.operations.clone(), has_written })
     }
@@ -145,15 +146,36 @@ pub struct DivergedRegister {
     /// The register's key.
     pub key: i64,
     /// The two nodes, each with its value if it has one.
-    pub replicas: [(String, Option<i64>); 2],
+    pub replicas: [ReplicaValue; 2],
+}
+
+/// The value that a node has in a register. It is stored as a pair.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicaValue {
+    pub node: String,
+    pub value: Option<i64>,
+}
+
+impl Serialize for ReplicaValue {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.node, self.value).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ReplicaValue {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (node, value) = Deserialize::deserialize(deserializer)?;
+        Ok(Self { node, value })
+    }
 }
 
 impl DivergedRegister {
     /// Returns the register that a comparison of the replicas found, if it found one.
-    pub fn of(convergence: &Convergence) -> Option<Self> {
+    pub fn from_convergence(convergence: &Convergence) -> Option<Self> {
         let Convergence::Different(Divergence::Values { key, unique_values, .. }) = convergence else { return None };
-        let replicas =
-            unique_values.each_ref().map(|(node, values)| (node.clone(), values.first().and_then(Value::as_int)));
+        let replicas = unique_values
+            .each_ref()
+            .map(|(node, values)| ReplicaValue { node: node.clone(), value: values.first().and_then(Value::as_int) });
         Some(Self { key: key.as_int()?, replicas })
     }
 }

@@ -2,12 +2,11 @@
 
 use crate::evidence::Evidence;
 use crate::evidence::run_info::LocatedViolation;
-use crate::explain::crashes::last_received;
+use crate::explain::crashes::last_input_steps;
 use crate::explain::{
     Explanation, ExplanationStep, ObservedSymptom, Place, Site, SiteEvent, StepFact, Topic, hosts, sort_by_time,
 };
 use crate::words::seconds;
-use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::assertions::Violation;
 
 /// A host's last input is listed only if it came within this time before the violation.
@@ -20,7 +19,7 @@ pub fn violated_assertions(evidence: &Evidence<'_>) -> Vec<Explanation> {
 
 fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &LocatedViolation) -> Explanation {
     let Violation { assertion, host, time_us, details, other_hosts, .. } = violation;
-    let mut steps = context(evidence, host, *time_us);
+    let mut steps = steps_before_violation(evidence, host, *time_us);
     let fact = StepFact::AssertionViolated { node: host.clone(), others: other_hosts.clone() };
     steps.push(fact.step().at(*time_us).on(host));
     let site = |place: &Place| Site { event: SiteEvent::Asserted { node: host.clone() }, places: vec![place.clone()] };
@@ -35,19 +34,17 @@ fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &Loca
 
 /// Returns the steps that precede a violation: the latest partition, the latest kill or pause, the fault of the host's
 /// disk, and the host's last input.
-pub(super) fn context(evidence: &Evidence<'_>, host: &str, time_us: i64) -> Vec<ExplanationStep> {
+pub(super) fn steps_before_violation(evidence: &Evidence<'_>, host: &str, time_us: i64) -> Vec<ExplanationStep> {
     let faults = evidence.faults();
     let partition = faults.partitions.iter().rfind(|cut| cut.from_us <= time_us && !cut.is_empty());
     let partition = partition.map(|cut| StepFact::Partition { cut: cut.clone() }.step().at(cut.from_us));
     let outages = faults.outages.iter().filter(|outage| outage.from_us <= time_us);
     let outage = outages.max_by_key(|outage| (outage.from_us, outage.node == host));
-    let mut steps = hosts::steps(evidence, |node| node == host, time_us..=time_us);
+    let mut steps = hosts::fault_steps(evidence, |node| node == host, time_us..=time_us);
     steps.extend(partition.into_iter().chain(outage.map(|outage| ExplanationStep::outage(evidence, outage))));
-    if evidence.truncated_at().is_none_or(|end| time_us < end) {
-        // The time was rounded down to microseconds.
-        let end_us = (evidence.journal.zero_ns() / 1_000).saturating_add_signed(time_us);
-        let end = Time::from_nanos(end_us.saturating_mul(1_000).saturating_add(999));
-        let inputs = last_received(evidence, host, end, &format!("{host} received"));
+    if evidence.is_recorded_until(time_us) {
+        let end = evidence.latest_report_time(time_us);
+        let inputs = last_input_steps(evidence, host, end, &format!("{host} received"));
         steps.extend(inputs.into_iter().filter(|step| step.time_us >= Some(time_us.saturating_sub(MAX_INPUT_AGE_US))));
     }
     sort_by_time(&mut steps);

@@ -5,12 +5,11 @@ use std::collections::{HashMap, HashSet};
 
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_simulator::network::MessageRecord;
-use gossip_gloomers_simulator::services::Services;
 use gossip_gloomers_simulator::workload::Data;
 use serde_json::Value as Json;
 
 use crate::evidence::bodies::TracedItem;
-use crate::evidence::{Evidence, OpPair, span};
+use crate::evidence::{ClientOp, Evidence, RecordExt as _, is_service};
 use crate::excerpt::{Focus, excerpt};
 use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, OutageKind, ServiceCall, StepFact};
 
@@ -61,7 +60,7 @@ impl KvCall<'_> {
     }
 
     /// Returns the request in the form that hints and remarks use.
-    pub(super) fn named(&self) -> ServiceCall {
+    pub(super) fn to_service_call(&self) -> ServiceCall {
         let (node, service) = (self.node.to_owned(), self.service.to_owned());
         ServiceCall { node, service, key: self.key.to_string(), message: self.request.id }
     }
@@ -75,11 +74,11 @@ impl KvCall<'_> {
     /// key, or a single service key that holds a map of all workload keys.
     fn of_key(&self, key: &str) -> Option<&Json> {
         let new = if let CallKind::Refused(new) = &self.action { new } else { self.stored()? };
-        new.get(key).or_else(|| is_for(&self.key, key).then_some(new))
+        new.get(key).or_else(|| names_key(&self.key, key).then_some(new))
     }
 
     /// Returns whether the call tried to store this item, alone or in a list.
-    pub(super) fn has(&self, TracedItem { key, value }: &TracedItem) -> bool {
+    pub(super) fn tries_to_store(&self, TracedItem { key, value }: &TracedItem) -> bool {
         let (Some(new), Ok(value)) = (key.as_ref().and_then(|key| self.of_key(key)), value.parse()) else {
             return false;
         };
@@ -131,11 +130,11 @@ impl CallProblem {
 
     /// Returns whether one of the finding's calls, including any read that it was based on, happened during one of
     /// `ops`.
-    fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[OpPair<'_>]) -> bool {
+    fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[ClientOp<'_>]) -> bool {
         // Where clients overwrite values by design, being overwritten is normal, so only the overwriting call counts.
-        let overwrites = matches!(evidence.setting.workload.descriptor().data, Data::Registers | Data::Versions);
-        let has = |op: &OpPair<'_>, (node, times): &(String, [i64; 2])| {
-            node == evidence.node_of(op.0) && times.iter().all(|us| span(*op).contains(us))
+        let overwrites = matches!(evidence.workload_data(), Data::Registers | Data::Versions);
+        let has = |op: &ClientOp<'_>, (node, times): &(String, [i64; 2])| {
+            node == evidence.node_of(op.invocation) && times.iter().all(|us| op.span_us().contains(us))
         };
         self.calls.iter().take(if overwrites { 1 } else { 2 }).any(|call| ops.iter().any(|op| has(op, call)))
     }
@@ -154,7 +153,7 @@ impl CallProblem {
 }
 
 /// Returns whether a service key's name contains a numeric workload key, as `log-9` contains 9.
-pub(super) fn is_for(name: &Json, key: &str) -> bool {
+pub(super) fn names_key(name: &Json, key: &str) -> bool {
     name.to_string().split(|letter: char| !letter.is_ascii_digit()).any(|number| number == key)
 }
 
@@ -188,12 +187,11 @@ fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a Mess
 }
 
 /// Returns all calls in the order in which the services handled them.
-pub(super) fn all<'a>(evidence: &Evidence<'a>) -> Vec<KvCall<'a>> {
+pub(super) fn reconstruct<'a>(evidence: &Evidence<'a>) -> Vec<KvCall<'a>> {
     let mut open: HashMap<(&str, &str, _), &MessageRecord> = HashMap::new();
     let mut calls = Vec::new();
-    let is_service = |name: &str| Services::NAMES.contains(&name);
     let records = evidence.journal.records().iter();
-    for record in records.filter(|record| is_service(&record.src) || is_service(&record.dest)) {
+    for record in records.filter(|record| record.involves_service()) {
         if is_service(&record.dest) {
             if let Some(id) = &record.header.msg_id {
                 open.insert((&record.src, &record.dest, id), record);
@@ -209,17 +207,23 @@ pub(super) fn all<'a>(evidence: &Evidence<'a>) -> Vec<KvCall<'a>> {
 }
 
 /// Returns the calls that an operation's node made during the operation. Some may belong to concurrent operations.
-pub(super) fn during<'c, 'a>(evidence: &Evidence<'_>, calls: &'c [KvCall<'a>], op: OpPair<'_>) -> Vec<&'c KvCall<'a>> {
-    let later = calls[calls.partition_point(|call| call.at_us < *span(op).start())..].iter();
-    later.take_while(|call| span(op).contains(&call.at_us)).filter(|call| call.node == evidence.node_of(op.0)).collect()
+pub(super) fn during<'c, 'a>(
+    evidence: &Evidence<'_>,
+    calls: &'c [KvCall<'a>],
+    op: ClientOp<'_>,
+) -> Vec<&'c KvCall<'a>> {
+    let later = calls[calls.partition_point(|call| call.at_us < op.start_us())..].iter();
+    later
+        .take_while(|call| op.span_us().contains(&call.at_us))
+        .filter(|call| call.node == evidence.node_of(op.invocation))
+        .collect()
 }
 
 /// Returns the stale reads and faulty writes in chronological order.
-pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<CallProblem> {
+pub(super) fn find_problems(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<CallProblem> {
     let mut states: HashMap<(&str, String), KeyHistory<'_>> = HashMap::new();
     let mut last_read: HashMap<(&str, &str, String), &KvCall<'_>> = HashMap::new();
-    let only_adds = evidence.setting.workload.descriptor().data == Data::Counter
-        && evidence.history.pairs().all(|(add, _)| add.value.as_int().is_none_or(|by| by >= 0));
+    let only_adds = evidence.workload_data() == Data::Counter && evidence.has_only_increments();
     let mut findings = Vec::new();
     for call in calls {
         let key = call.key.to_string();
@@ -246,11 +250,11 @@ pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<Cal
 
 /// Returns the findings related to these operations. A stale read counts only if the node relied on it, that is, if the
 /// read was the node's last call for that key during the operation.
-pub(super) fn about(
+pub(super) fn problems_during(
     evidence: &Evidence<'_>,
     calls: &[KvCall<'_>],
     all: &[CallProblem],
-    ops: &[OpPair<'_>],
+    ops: &[ClientOp<'_>],
 ) -> Vec<CallProblem> {
     let each: Vec<_> = ops.iter().map(|op| during(evidence, calls, *op)).collect();
     let calls = each.iter().enumerate().flat_map(|(op, own)| own.iter().map(move |call| (op, call)));
@@ -261,23 +265,30 @@ pub(super) fn about(
     all.iter().filter(is_own).cloned().collect()
 }
 
-/// Returns, for each key, the message ID and value of the last reply to a read that the node received.
-pub(super) fn last_read_replies<'c>(calls: &'c [KvCall<'_>], node: &str) -> HashMap<&'c Json, (u64, Option<&'c Json>)> {
+/// A service's reply to a read.
+pub(super) struct ServiceReadReply<'c> {
+    pub(super) message_id: u64,
+    /// `None` if the key did not exist.
+    pub(super) value: Option<&'c Json>,
+}
+
+/// Returns, for each key, the last reply to a read that the node received.
+pub(super) fn last_read_replies<'c>(calls: &'c [KvCall<'_>], node: &str) -> HashMap<&'c Json, ServiceReadReply<'c>> {
     let reads = calls.iter().filter(|call| call.node == node && call.action == CallKind::Read);
     let reads = reads.filter(|read| read.reply.has_arrived());
-    reads.map(|read| (&read.key, (read.reply.id, read.value.as_ref()))).collect()
+    reads.map(|read| (&read.key, ServiceReadReply { message_id: read.reply.id, value: read.value.as_ref() })).collect()
 }
 
 /// Returns a hint if a value was acknowledged although its cas failed and no other call stored it.
 pub(super) fn never_stored(
     evidence: &Evidence<'_>,
     calls: &[KvCall<'_>],
-    op: OpPair<'_>,
+    op: ClientOp<'_>,
     item: &TracedItem,
 ) -> Option<Hint> {
-    let refused = during(evidence, calls, op).into_iter().rfind(|call| call.has(item))?;
-    let is_lost = evidence.truncated_at().is_none() && !calls.iter().any(|it| it.stored().is_some() && it.has(item));
-    let op = op.1.filter(|end| is_lost && end.kind == OpKind::Ok)?.index;
+    let refused = during(evidence, calls, op).into_iter().rfind(|call| call.tries_to_store(item))?;
+    let is_lost = !evidence.is_truncated() && !calls.iter().any(|it| it.stored().is_some() && it.tries_to_store(item));
+    let op = op.completion.filter(|end| is_lost && end.kind == OpKind::Ok)?.index;
     let (node, cas) = (refused.node.to_owned(), evidence.when(refused.request));
     Some(Hint::ValueNeverStored { node, key: item.key.clone()?, value: item.value.clone(), cas, op })
 }
@@ -329,8 +340,7 @@ fn overwritten(
         Some(CallProblem::new(kind, call, writer, fact, &messages))
     };
     // The client requests sent to the node before the write, newest first.
-    let records = evidence.journal.records();
-    let before = records[..records.partition_point(|record| record.id < request.id)].iter().rev();
+    let before = evidence.messages_before(request).iter().rev();
     let asked = before.filter(|it| &*it.dest == *node && evidence.is_client(&it.src));
     let init = || asked.clone().find(|it| it.arrivals().any(|at| at <= request.sent));
     let is_known = |read: &&KvCall<'_>| {

@@ -6,7 +6,7 @@
 use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_simulator::runner::ClientFailure;
 
-use crate::evidence::{Evidence, OpPair};
+use crate::evidence::{ClientOp, Evidence};
 use crate::excerpt::excerpt;
 use crate::explain::operations::error_of;
 use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
@@ -26,21 +26,21 @@ pub(super) fn are_nodes_known(evidence: &Evidence<'_>) -> bool {
 /// Explains the failure of a client program, unless it is a crash, which has an explanation of its own.
 pub(super) fn failure(evidence: &Evidence<'_>) -> Option<Explanation> {
     let ClientFailure { name, what, .. } = evidence.setting.client_programs.as_ref()?.failure.as_ref()?;
-    let last = evidence.history.pairs().filter(|(begin, _)| evidence.client_of(begin) == Some(name)).last();
-    let steps = operations(evidence, last.map(|(begin, _)| begin.index));
-    let has_crashed = evidence.journal.crashes().iter().any(|crash| *crash.node == **name);
+    let last = evidence.operations().filter(|it| evidence.client_of(it.invocation) == Some(name)).last();
+    let steps = operations(evidence, last.map(|it| it.invocation.index));
+    let has_crashed = evidence.has_crashed(name);
     (!has_crashed).then(|| Explanation::new(Topic::Client, format!("{name} {what}"), steps))
 }
 
 /// Returns the invocation and the completion of each operation that has one of these indices, in the order of time.
 pub(super) fn operations(evidence: &Evidence<'_>, indices: impl IntoIterator<Item = u64>) -> Vec<ExplanationStep> {
-    let mut pairs: Vec<OpPair<'_>> = Vec::new();
-    for pair in indices.into_iter().filter_map(|index| evidence.pair(index)) {
-        if pairs.len() < MAX_OPERATIONS && pairs.iter().all(|(begin, _)| begin.index != pair.0.index) {
+    let mut pairs: Vec<ClientOp<'_>> = Vec::new();
+    for pair in indices.into_iter().filter_map(|index| evidence.operation(index)) {
+        if pairs.len() < MAX_OPERATIONS && pairs.iter().all(|it| it.invocation.index != pair.invocation.index) {
             pairs.push(pair);
         }
     }
-    let mut ops: Vec<_> = pairs.into_iter().flat_map(|(begin, end)| std::iter::once(begin).chain(end)).collect();
+    let mut ops: Vec<_> = pairs.into_iter().flat_map(ClientOp::entries).collect();
     ops.sort_by_key(|op| op.index);
     let mut steps =
         ops.into_iter().map(|op| ExplanationStep::from_op(evidence, op, |node| describe(evidence, op, node))).collect();
@@ -57,7 +57,7 @@ fn describe(evidence: &Evidence<'_>, op: &Op, node: &str) -> String {
         let argument = if op.value.is_nil() { String::new() } else { format!(" {value}") };
         return format!("{client} invoked {f}{argument}{}", on_node(evidence, node));
     }
-    let is_result = evidence.pair(op.index).is_some_and(|(begin, _)| begin.value != op.value);
+    let is_result = evidence.operation(op.index).is_some_and(|it| it.invocation.value != op.value);
     let result = if is_result { format!(" with {value}") } else { String::new() };
     let error = error_of(op).map(|error| format!(": {error}")).unwrap_or_default();
     format!("{client}'s {f} completed as {kind}{result}{error}")

@@ -7,14 +7,15 @@ use gossip_gloomers_checker::history::{OpKind, TxnStep, txn_steps};
 use serde_json::Value as Json;
 
 use crate::evidence::bodies::TracedItem;
-use crate::evidence::{Evidence, OpPair};
+use crate::evidence::{ClientOp, Evidence};
 use crate::explain::Hint;
 use crate::explain::calls::{self, KvCall};
 use crate::explain::operations::written_items;
 
 /// Returns the first hint that matches the service calls of these transactions.
-pub(super) fn hints(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_>]) -> Vec<Hint> {
-    let mut writes = named.iter().flat_map(|txn| written_items(txn.0).into_iter().map(move |item| (*txn, item)));
+pub(super) fn hints(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[ClientOp<'_>]) -> Vec<Hint> {
+    let mut writes =
+        named.iter().flat_map(|txn| written_items(txn.invocation).into_iter().map(move |item| (*txn, item)));
     let hint = writes.find_map(|(txn, item)| {
         aborted(evidence, calls, txn, &item).or_else(|| calls::never_stored(evidence, calls, txn, &item))
     });
@@ -23,9 +24,10 @@ pub(super) fn hints(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPa
 }
 
 /// Returns a hint if a transaction stored a write and then failed.
-fn aborted(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>, item: &TracedItem) -> Option<Hint> {
-    let end = txn.1.filter(|end| end.kind == OpKind::Fail)?;
-    let stored = calls::during(evidence, calls, txn).into_iter().find(|it| it.stored().is_some() && it.has(item))?;
+fn aborted(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>, item: &TracedItem) -> Option<Hint> {
+    let end = txn.completion.filter(|end| end.kind == OpKind::Fail)?;
+    let stored =
+        calls::during(evidence, calls, txn).into_iter().find(|it| it.stored().is_some() && it.tries_to_store(item))?;
     Some(Hint::WrittenBeforeAbort {
         node: stored.node.to_owned(),
         key: item.key.clone()?,
@@ -38,9 +40,9 @@ fn aborted(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>, item:
 
 /// Returns a hint if a retried transaction stored a map of all keys, and the map has a value that the transaction's
 /// reads omit.
-fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Option<Hint> {
-    let (reader, own, attempts) = (txn.1?, written_items(txn.0), calls::during(evidence, calls, txn));
-    let mut attempts = attempts.into_iter().filter(|call| own.last().is_some_and(|item| call.has(item)));
+fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> Option<Hint> {
+    let (reader, own, attempts) = (txn.completion?, written_items(txn.invocation), calls::during(evidence, calls, txn));
+    let mut attempts = attempts.into_iter().filter(|call| own.last().is_some_and(|item| call.tries_to_store(item)));
     let (failed, stored) =
         (attempts.next().filter(|it| it.stored().is_none())?, attempts.find(|it| it.stored().is_some())?);
     let missed =
@@ -50,7 +52,7 @@ fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Op
             let mut values = new.as_array().map_or(from_ref(new), Vec::as_slice).iter();
             let item = |value: &Json| TracedItem { key: Some(key.clone()), value: value.to_string() };
             let is_read = |value: &Json| read.as_array().map_or(read == *value, |list| list.contains(value));
-            values.find(|it| !is_read(it) && !own.contains(&item(it)) && !failed.has(&item(it))).map(item)
+            values.find(|it| !is_read(it) && !own.contains(&item(it)) && !failed.tries_to_store(&item(it))).map(item)
         })?;
     let (node, op) = (stored.node.to_owned(), reader.index);
     let [failed, succeeded] = [failed, stored].map(|call| evidence.when(call.request));
@@ -59,13 +61,13 @@ fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Op
 
 /// Returns a hint if a transaction accessed several service keys in separate calls, and another transaction made a
 /// conflicting call in between.
-fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_>]) -> Option<Hint> {
-    let of = |txn: &OpPair<'_>| {
+fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[ClientOp<'_>]) -> Option<Hint> {
+    let of = |txn: &ClientOp<'_>| {
         let (keys, writes): (Vec<_>, _) =
-            (txn_steps(&txn.0.value).map(|step| step.key.to_json()).collect(), written_items(txn.0));
+            (txn_steps(&txn.invocation.value).map(|step| step.key.to_json()).collect(), written_items(txn.invocation));
         let is_own = |call: &&KvCall<'_>| match call.stored() {
-            Some(_) => writes.iter().any(|item| call.has(item)),
-            None => call.action == calls::CallKind::Read && keys.iter().any(|key| calls::is_for(&call.key, key)),
+            Some(_) => writes.iter().any(|item| call.tries_to_store(item)),
+            None => call.action == calls::CallKind::Read && keys.iter().any(|key| calls::names_key(&call.key, key)),
         };
         calls::during(evidence, calls, *txn).into_iter().filter(is_own).collect::<Vec<_>>()
     };
@@ -76,6 +78,10 @@ fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_
         let conflicts =
             |other: &KvCall<'_>| own.iter().any(|it| it.key == other.key && it.stored().or(other.stored()).is_some());
         let between = others.find(|other| (first.at_us..=last.at_us).contains(&other.at_us) && conflicts(other))?;
-        Some(Hint::KeyByKey { first: first.named(), last: last.named(), between: between.named() })
+        Some(Hint::KeyByKey {
+            first: first.to_service_call(),
+            last: last.to_service_call(),
+            between: between.to_service_call(),
+        })
     })
 }

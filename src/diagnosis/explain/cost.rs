@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, HashSet};
 
 use gossip_gloomers_checker::check::set_full::{StableElement, stable_elements};
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
-use crate::evidence::Evidence;
-use crate::explain::journey::Journey;
-use crate::explain::sets::subjects;
+use crate::evidence::times::ms_to_us;
+use crate::evidence::{Evidence, OpTime as _};
+use crate::explain::journey::{FirstReceipt, Journey};
+use crate::explain::sets::trace_elements;
 use crate::explain::{Explanation, ExplanationStep, StepFact, Topic, TypeCount};
 use crate::words::duration;
 
@@ -28,20 +28,19 @@ const MIN_GROWN_BYTES: usize = 500;
 /// stable or the servers exchanged no messages.
 #[must_use]
 pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
-    if evidence.setting.workload.descriptor().data != Data::Set || evidence.server_messages().next().is_none() {
+    if evidence.workload_data() != Data::Set || !evidence.has_server_messages() {
         return None;
     }
     let stable = stable_elements(evidence.history);
     let StableElement { value: slowest, latency_ms: latency } = stable.last()?;
     // The journal of a long run is truncated, so skip values that may still have been spreading when it ended.
     let truncated_at = evidence.journal.truncated_at().servers.map(|end| evidence.us(end));
-    let begun_by = truncated_at.map_or(i64::MAX, |end| end - latency * 1_000);
-    let begun =
-        evidence.history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke && op.time / 1_000 <= begun_by);
-    let begun: HashSet<_> = begun.map(|(_, op)| op.value.identity()).collect();
+    let begun_by = truncated_at.map_or(i64::MAX, |end| end - ms_to_us(*latency));
+    let begun = evidence.invocations().filter(|op| op.time_us() <= begun_by);
+    let begun: HashSet<_> = begun.map(|op| op.value.identity()).collect();
     let shown = stable.iter().rev().map(|it| &it.value).filter(|value| begun.contains(&value.identity()));
     let values: Vec<Value> = shown.take(MAX_VALUES).cloned().collect();
-    let subjects = subjects(evidence, &values);
+    let subjects = trace_elements(evidence, &values);
     let first = subjects.first().filter(|_| values.first() == Some(slowest));
     let mut steps: Vec<ExplanationStep> =
         first.and_then(|slowest| delay_breakdown(evidence, &slowest.journey)).into_iter().collect();
@@ -54,7 +53,7 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     let title = if *latency == 0 {
         format!("no values were lost, and no read found one missing for 1 ms or more; value {name} is an example")
     } else {
-        let took = duration(latency * 1_000);
+        let took = duration(ms_to_us(*latency));
         format!(
             "no values were lost; the slowest, {name}, was last missing from a read {took} after it was acknowledged"
         )
@@ -64,12 +63,14 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
 
 /// Splits the time that a value took to reach the last node into time in transit and time waiting on nodes.
 fn delay_breakdown(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<ExplanationStep> {
-    let (last, (at, _)) = journey.holders.iter().max_by_key(|(name, (at, _))| (*at, *name))?;
+    let (last, last_receipt) = journey.holders.iter().max_by_key(|(name, receipt)| (receipt.time, *name))?;
     let (mut hops, mut in_transit, mut holds) = (0_usize, 0, Vec::new());
     let mut node = *last;
     // Each hop leads back to a node that had the value earlier, so there are at most as many hops as nodes.
-    while let Some((arrived, record)) = journey.had(node).filter(|(_, record)| !evidence.is_client(&record.src)) {
-        let (since, _) = journey.had(&record.src).filter(|(since, _)| *since <= record.sent)?;
+    while let Some(FirstReceipt { time: arrived, message: record }) =
+        journey.first_receipt(node).filter(|receipt| !evidence.is_client(&receipt.message.src))
+    {
+        let since = journey.first_receipt(&record.src).filter(|receipt| receipt.time <= record.sent)?.time;
         hops += 1;
         in_transit += evidence.us(arrived) - evidence.us(record.sent);
         holds.push((evidence.us(record.sent) - evidence.us(since), &*record.src));
@@ -80,7 +81,7 @@ fn delay_breakdown(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<Exp
     }
     let (longest, holder) = holds.iter().max()?;
     let held = holds.iter().map(|(us, _)| us).sum();
-    let at = evidence.us(*at);
+    let at = evidence.us(last_receipt.time);
     let arrival = StepFact::LastArrival {
         node: (*last).to_owned(),
         time_us: at,
@@ -101,8 +102,8 @@ fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> ExplanationStep {
     }
     let mut counts: Vec<_> = counts.into_iter().map(|(kind, count)| (count, kind)).collect();
     counts.sort_unstable_by(|one, other| other.cmp(one));
-    let invocations = evidence.history.ops().iter().filter(|op| op.is_invocation());
-    let operations = invocations.filter(|op| until.is_none_or(|until| op.time / 1_000 <= until)).count();
+    let invocations = evidence.invocations();
+    let operations = invocations.filter(|op| until.is_none_or(|until| op.time_us() <= until)).count();
     let omitted = counts.len().saturating_sub(MAX_KINDS);
     let counts = counts.into_iter().take(MAX_KINDS).map(|(count, message_type)| TypeCount { message_type, count });
     StepFact::MessagesPerOperation { operations, until_us: until, counts: counts.collect(), omitted }.step()
@@ -112,7 +113,7 @@ fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> ExplanationStep {
 fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<ExplanationStep> {
     let all: usize = journeys.iter().map(|journey| journey.carriers.len()).sum();
     let is_late = |journey: &Journey<'_>, record: &MessageRecord| {
-        journey.had(&record.dest).is_some_and(|(_, first)| first.id != record.id)
+        journey.first_receipt(&record.dest).is_some_and(|receipt| receipt.message.id != record.id)
     };
     let late = journeys.iter().map(|journey| journey.carriers.iter().filter(|of| is_late(journey, of)).count());
     let (redundant, needed_per_value) = (late.sum(), evidence.setting.nodes.len() - 1);

@@ -7,11 +7,11 @@ use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::crash_output::{CrashIdentity, cause};
 use gossip_gloomers_simulator::network::{CrashRecord, Journal, MessageRecord};
 
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, RecordExt as _};
 use crate::excerpt::body_excerpt;
-use crate::explain::requests::{message_step, reply_to};
+use crate::explain::requests::message_step;
 use crate::explain::{Claim, Explanation, ExplanationStep, ObservedSymptom, StepFact, Topic};
-use crate::words::{duration, of_nodes, seconds};
+use crate::words::{duration, node_list, seconds};
 
 /// The maximum number of causes in the one-line summary.
 const MAX_CAUSES: usize = 2;
@@ -58,24 +58,23 @@ impl<'a> CrashGroup<'a> {
 
     /// Lists possible triggers of the first crash: the messages received just before it, and a request without a reply.
     fn last(&self, evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
-        let (CrashRecord { node, at, .. }, records) = (self.first, evidence.journal.records());
-        if evidence.truncated_at().is_some_and(|end| end <= evidence.us(*at)) {
+        let CrashRecord { node, at, .. } = self.first;
+        if !evidence.is_recorded_until(evidence.us(*at)) {
             return Vec::new();
         }
-        let mut received = last_received(evidence, node, *at, "Its last input before the crash was");
+        let mut received = last_input_steps(evidence, node, *at, "Its last input before the crash was");
         let data = evidence.journal.transfers().iter().filter(|it| it.dest == *node && it.src != *node);
         let last_data = data.flat_map(MessageRecord::arrivals).filter(|came| came <= at).max();
         // Socket data is input too, but its content is not recorded.
         received.retain(|step| last_data.map(|came| evidence.us(came)) <= step.time_us);
         let is_recent =
             received.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < MAX_CRASH_DELAY_US);
-        let own = records.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it));
+        let own = evidence.sent_by(node).rev().filter(|it| evidence.is_between_servers(it));
         // A node with a dead thread can still send after its crash.
-        let asked = own.filter(|it| it.sent <= *at && !it.header.is_reply() && it.header.msg_id.is_some());
+        let asked = own.filter(|it| it.sent <= *at && it.is_request());
         let is_open = |request: &&MessageRecord| {
-            let reply = reply_to(evidence, records, request);
-            let has_failed = |it: &MessageRecord| !it.fates.is_empty() && !it.has_arrived();
-            let is_lost = has_failed(request) || reply.is_some_and(has_failed);
+            let reply = evidence.reply_to(request);
+            let is_lost = request.is_dropped() || reply.is_some_and(MessageRecord::is_dropped);
             is_lost || !is_recent && reply.is_none_or(|it| it.arrivals().all(|came| came > *at))
         };
         // If a request was retried, only the last attempt counts.
@@ -90,10 +89,10 @@ impl<'a> CrashGroup<'a> {
 
     fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
         let CrashRecord { node, status, stderr_excerpt: wrote, .. } = self.first;
-        let nodes = of_nodes(&self.nodes, &evidence.setting.hosts());
+        let nodes = node_list(&self.nodes, &evidence.setting.hosts());
         let title = format!("{nodes} crashed ({status}){}", self.when(evidence));
         let log = StepFact::LogFile { node: node.to_string() }.step();
-        let steps = self::wrote(node, wrote).chain(self.last(evidence)).chain([log]);
+        let steps = stderr_steps(node, wrote).chain(self.last(evidence)).chain([log]);
         let steps = steps.map(|step| step.on(node)).collect();
         let symptom = ObservedSymptom::Output(CrashIdentity::report_group(wrote, status));
         Explanation { symptom, ..Explanation::new(Topic::Crashed, title, steps) }
@@ -101,7 +100,7 @@ impl<'a> CrashGroup<'a> {
 }
 
 /// Returns an excerpt from a node's stderr as a heading and one step per line.
-pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = ExplanationStep> {
+pub(super) fn stderr_steps(node: &str, lines: &[String]) -> impl Iterator<Item = ExplanationStep> {
     let heading = StepFact::Stderr { node: node.to_owned(), is_empty: lines.is_empty() };
     std::iter::once(heading)
         .chain(lines.iter().map(|line| StepFact::StderrLine { line: line.clone() }))
@@ -119,7 +118,7 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanati
 pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
     let (all, nodes) = (CrashGroup::of(evidence.journal), &evidence.setting.nodes);
     let causes = all.iter().take(MAX_CAUSES).map(|group| {
-        let crashed = of_nodes(&group.nodes, &evidence.setting.hosts());
+        let crashed = node_list(&group.nodes, &evidence.setting.hosts());
         let cause = cause(&group.first.stderr_excerpt).map_or_else(String::new, |cause| format!(": {cause}"));
         format!("{crashed} crashed{} ({}){cause}", group.when(evidence), group.first.status)
     });
@@ -133,8 +132,8 @@ pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
 
 /// Lists the last messages delivered to a node at or before `end`. If several arrived at the same instant, all are
 /// listed, because we cannot tell which one the node read last.
-pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, words: &str) -> Vec<ExplanationStep> {
-    let received = evidence.journal.records().iter().filter(|record| &*record.dest == node);
+pub(super) fn last_input_steps(evidence: &Evidence<'_>, node: &str, end: Time, words: &str) -> Vec<ExplanationStep> {
+    let received = evidence.sent_to(node);
     let mut received: Vec<_> =
         received.flat_map(|it| it.arrivals().filter(|at| *at <= end).map(move |at| (at, it))).collect();
     received.sort_by_key(|(at, record)| (*at, record.id));
@@ -153,7 +152,7 @@ pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, word
         let body = if bytes > MAX_BODY { format!("{body} ({bytes} bytes)") } else { body };
         let words = if place > first { "At the same instant, it received" } else { words };
         let sentence = format!("{words} {body} from {src} (message {id}){again}.");
-        ExplanationStep::of(Claim::Had, sentence).at(at).on(node).with([*id])
+        ExplanationStep::new(Claim::Had, sentence).at(at).on(node).with([*id])
     };
     (first..received.len()).take(MAX_RECEIVED).map(step).collect()
 }

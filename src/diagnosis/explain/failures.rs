@@ -8,7 +8,7 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 
 use crate::evidence::Evidence;
 use crate::explain::operations::error_of;
-use crate::explain::requests::{is_ordinary, operation};
+use crate::explain::requests::{explain_operation, is_ordinary};
 use crate::explain::{Explanation, MAX_EXPLAINED, ObservedSymptom, Topic};
 
 /// The explanations of the first unsuccessful operation for each combination of operation name and error.
@@ -80,8 +80,8 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
     let never_succeeded: Vec<_> = stats.never_succeeded().map(|(f, _)| f).collect();
     let mut groups: Vec<FailureGroup<'_>> = Vec::new();
     let mut positions = HashMap::new();
-    for (begin, end) in evidence.history.pairs() {
-        let Some(end) = end.filter(|end| end.kind != OpKind::Ok) else { continue };
+    for operation in evidence.operations() {
+        let Some(end) = operation.completion.filter(|end| end.kind != OpKind::Ok) else { continue };
         let Some(error) = error_of(end) else { continue };
 
         let is_decisive = evidence.setting.is_total || never_succeeded.contains(&&*end.f);
@@ -98,7 +98,7 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
         let group = &mut groups[position];
         group.count += 1;
         if let Some(reply) = &evidence.setting.malformed_reply
-            && reply.operation == begin.index
+            && reply.operation == operation.invocation.index
         {
             group.first = end;
             group.malformed_reply = Some(&reply.description);
@@ -109,7 +109,7 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
 
 impl FailureGroup<'_> {
     fn explain(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> Option<Explanation> {
-        let mut explanation = operation(evidence, self.first.index)?;
+        let mut explanation = explain_operation(evidence, self.first.index)?;
         explanation.symptom =
             ObservedSymptom::FailedOperation { f: self.first.f.to_string(), error: self.error.clone() };
         if let Some(description) = self.malformed_reply {
@@ -126,7 +126,7 @@ impl FailureGroup<'_> {
     /// Returns the title of a group with several operations.
     fn title(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> String {
         let Self { first: Op { f, .. }, error, count, .. } = self;
-        let all = evidence.history.pairs().filter(|(begin, _)| begin.f == *f).count();
+        let all = evidence.operations_named(f).count();
         if *count == all {
             format!("none of the {all} {f} operations succeeded ({error}). The first was:")
         } else if count + stats.by_f[&**f].ok < all {

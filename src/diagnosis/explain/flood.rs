@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::evidence::Evidence;
 use crate::excerpt::excerpt;
-use crate::explain::requests::{error_text, message_step, reply_to};
+use crate::explain::requests::{error_text, message_step};
 use crate::explain::{Explanation, ExplanationStep, Topic};
 
 /// The number of copies from which one message is named. Otherwise the flood is described by its message type.
@@ -48,13 +48,12 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
             (of_kind, what)
         }
     };
-    let at_least = if evidence.truncated_at().is_some() { "in the recorded part of the test, " } else { "" };
+    let at_least = if evidence.is_truncated() { "in the recorded part of the test, " } else { "" };
     let times: Vec<_> = messages.iter().map(|message| evidence.us(message.sent)).collect();
     let later = &messages[first_shown(&times)..];
     let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
     let step = |copy: &&MessageRecord| {
-        let error =
-            reply_to(evidence, evidence.journal.records(), copy).filter(|it| it.header.kind_or_empty() == "error");
+        let error = evidence.reply_to(copy).filter(|it| it.header.kind_or_empty() == "error");
         let refusal = error.map(|error| format!(", and refused with {}", error_text(error)));
         message_step(evidence, copy, &refusal.unwrap_or_default())
     };

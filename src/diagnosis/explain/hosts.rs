@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, HistoryPoint};
 
 use crate::evidence::Evidence;
-use crate::explain::{Explanation, OutageKind, Topic};
+use crate::explain::{Explanation, Topic};
 use crate::explain::{ExplanationStep, StepFact};
 use crate::words::{at_time, not_shown};
 
@@ -14,7 +14,7 @@ const MAX_FAULTS: usize = 4;
 
 /// Returns a step for each disk fault and backward clock jump that a selected node had during an interval, in time
 /// order.
-pub(super) fn steps(
+pub(super) fn fault_steps(
     evidence: &Evidence<'_>,
     is_selected: impl Fn(&str) -> bool,
     during: RangeInclusive<i64>,
@@ -41,7 +41,7 @@ pub(super) fn add_context(evidence: &Evidence<'_>, explained: &mut Vec<Explanati
     let (Some(from), Some(to)) = (times.clone().min(), times.max()) else { return };
     let has_unknown_paths = evidence.has_unknown_paths();
     let is_involved = |node: &str| has_unknown_paths || explained.iter().any(|step| step.node.as_deref() == Some(node));
-    let mut added = steps(evidence, is_involved, from..=to);
+    let mut added = fault_steps(evidence, is_involved, from..=to);
     added.retain(|step| !explained.contains(step));
     let omitted = not_shown(added.len(), MAX_FAULTS, "disk or clock fault");
     for step in added.into_iter().take(MAX_FAULTS) {
@@ -62,13 +62,13 @@ pub(super) fn mention_kill_without_disk(
     let is_named = |node: &String| steps.iter().any(|step| step.node.as_ref() == Some(node));
     // The journey of a value names every node that had it.
     let nodes = evidence.setting.nodes.iter().filter(|node| is_named(node) || *topic != Topic::Anomaly("lost"));
-    let outages = nodes.flat_map(|node| evidence.faults().outages_of(node, i64::MIN, end));
+    let kills = nodes.flat_map(|node| evidence.faults().kills_overlapping(node, i64::MIN, end));
     // An earlier kill erased no copy of the value, but its writer may have forgotten where to send it.
     let writer = steps.iter().find(|it| it.op.is_some()).and_then(|it| it.node.as_ref());
     let counts_before_write =
         |node: &String| *topic != Topic::NotLinearizable && (*topic != Topic::Anomaly("lost") || writer == Some(node));
-    let kill = outages
-        .filter(|it| it.stop == OutageKind::Killed && (it.from_us >= start || counts_before_write(&it.node)))
+    let kill = kills
+        .filter(|it| it.from_us >= start || counts_before_write(&it.node))
         .min_by_key(|it| (!is_named(&it.node), it.from_us < start, it.from_us.abs_diff(start)));
     // A server stores its data in the node's folder even without `--durable`. Client programs and recorded socket
     // traffic are the signs of a server.

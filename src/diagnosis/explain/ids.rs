@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use gossip_gloomers_checker::check::unique_ids::UniqueIdsReport;
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_checker::history::Op;
 
 use crate::evidence::faults::Outage;
-use crate::evidence::{Evidence, OpPair};
+use crate::evidence::times::ns_to_us;
+use crate::evidence::{ClientOp, Evidence, OpTime as _};
 use crate::explain::calls::{self, CallKind, CallProblem, KvCall};
 use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Topic};
 use crate::words::{list, not_shown, times};
@@ -19,11 +20,11 @@ const MAX_REQUESTS: usize = 4;
 const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
 
 /// Explains each duplicate ID.
-pub(super) fn cases(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> ExplainedAnomalies {
-    let calls = calls::all(evidence);
-    let findings = calls::findings(evidence, &calls);
+pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> ExplainedAnomalies {
+    let calls = calls::reconstruct(evidence);
+    let findings = calls::find_problems(evidence, &calls);
     let floats = as_floats(evidence);
-    ExplainedAnomalies::first(&report.duplicated, |(id, _)| {
+    ExplainedAnomalies::explain_first(&report.duplicated, |(id, _)| {
         let mut explanation = explain(evidence, &calls, &findings, id);
         // Rounding can make sequences equal. Any other hint accounts for the duplicate by itself.
         if matches!(explanation.hints[..], [] | [Hint::SameIdsOnEachNode { .. }]) {
@@ -34,16 +35,16 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> Explai
 }
 
 /// Shows which nodes generated an ID. Returns `None` if no node did.
-pub(super) fn journey(evidence: &Evidence<'_>, id: &Value) -> Option<Explanation> {
+pub(super) fn explain_value(evidence: &Evidence<'_>, id: &Value) -> Option<Explanation> {
     let explanation = explain(evidence, &[], &[], id);
     let topic = if explanation.steps.len() > 1 { explanation.topic } else { Topic::Id };
     (!explanation.steps.is_empty()).then_some(Explanation { topic, ..explanation })
 }
 
 fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], findings: &[CallProblem], id: &Value) -> Explanation {
-    let is_match = |(_, end): &OpPair<'_>| end.is_some_and(|end| end.kind == OpKind::Ok && end.value == *id);
-    let pairs: Vec<_> = evidence.history.pairs().filter(is_match).collect();
-    let (generated, name): (Vec<&Op>, _) = (pairs.iter().filter_map(|(_, end)| *end).collect(), id.to_json());
+    let is_match = |op: &ClientOp<'_>| op.success().is_some_and(|end| end.value == *id);
+    let pairs: Vec<_> = evidence.operations().filter(is_match).collect();
+    let (generated, name): (Vec<&Op>, _) = (pairs.iter().filter_map(|it| it.completion).collect(), id.to_json());
     let nodes: BTreeSet<&str> = generated.iter().map(|end| evidence.node_of(end)).collect();
     let title = format!("ID {name} was generated {} on {}", times(generated.len()), list(&nodes));
     let step = |end: &&Op| {
@@ -56,12 +57,12 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], findings: &[CallProble
     steps.extend(not_shown(generated.len(), MAX_REQUESTS, "duplicate").map(ExplanationStep::remark));
     let mut hints: Vec<Hint> = Vec::new();
     if let [first, second, ..] = generated[..] {
-        let kill = evidence.faults().kill_of(evidence.node_of(first), first.time / 1_000, second.time / 1_000);
+        let kill = evidence.faults().kill_of(evidence.node_of(first), first.time_us(), second.time_us());
         if let Some(kill) = kill.filter(|_| nodes.len() == 1) {
             steps.insert(1, ExplanationStep::outage(evidence, kill));
             hints.extend(repeated_after_restart(evidence, second, kill));
         }
-        let findings = calls::about(evidence, calls, findings, &pairs);
+        let findings = calls::problems_during(evidence, calls, findings, &pairs);
         steps.extend(findings.first().map(|finding| finding.step.clone()));
         hints.extend(calls::hints(&findings));
         hints.extend(pairs.iter().find_map(|op| refused(evidence, calls, *op)));
@@ -78,15 +79,19 @@ fn of_node<'e>(evidence: &'e Evidence<'_>, end: &'e Op) -> impl DoubleEndedItera
 }
 
 /// Returns a hint if the ID was returned right after a failed cas.
-fn refused(evidence: &Evidence<'_>, calls: &[KvCall<'_>], op: OpPair<'_>) -> Option<Hint> {
+fn refused(evidence: &Evidence<'_>, calls: &[KvCall<'_>], op: ClientOp<'_>) -> Option<Hint> {
     let own = Some(calls::during(evidence, calls, op)).filter(|own| own.iter().all(|call| call.stored().is_none()))?;
     let last = own.last().filter(|call| matches!(call.action, CallKind::Refused(_)))?;
-    Some(Hint::IdAfterFailedCas { node: last.node.to_owned(), cas: evidence.when(last.request), op: op.1?.index })
+    Some(Hint::IdAfterFailedCas {
+        node: last.node.to_owned(),
+        cas: evidence.when(last.request),
+        op: op.completion?.index,
+    })
 }
 
 /// Returns a hint if, after a kill, the node repeated earlier IDs in the same order.
 fn repeated_after_restart(evidence: &Evidence<'_>, end: &Op, kill: &Outage) -> Option<Hint> {
-    let (before, after): (Vec<_>, Vec<_>) = of_node(evidence, end).partition(|op| op.time / 1_000 <= kill.from_us);
+    let (before, after): (Vec<_>, Vec<_>) = of_node(evidence, end).partition(|op| op.time_us() <= kill.from_us);
     let place = before.iter().position(|op| after.first().is_some_and(|next| next.value == op.value))?;
     let [first, last, next] = [before[0], before.last()?, after[0]].map(|op| op.value.to_json());
     let repeats = before[place..].iter().zip(&after).take(MAX_REQUESTS).all(|(old, new)| old.value == new.value);
@@ -106,7 +111,7 @@ fn clock_based(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
     let rate = (0..=9).map(|power| 10_i128.pow(power)).find(|rate| rise > 1 && is_clock(*rate))?;
     let apart = (two[1].time - two[0].time).abs();
     let (node, per_second) = (evidence.node_of(first).to_owned(), i64::try_from(rate).ok()?);
-    let hint = Hint::IdsFromClock { node, per_second, apart_us: apart / 1_000 };
+    let hint = Hint::IdsFromClock { node, per_second, apart_us: ns_to_us(apart) };
     (i128::from(apart) < 1_000_000_000 / rate + 1_000_000).then_some(hint)
 }
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
-use crate::evidence::Evidence;
 use crate::evidence::bodies::TracedItem;
 use crate::evidence::faults::{OutageKind, PartitionSpan};
+use crate::evidence::{ClientOp, Evidence, OpTime as _};
 use crate::explain::requests::describe_fate;
 use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic, outcome_step};
 use crate::words::{counted, duration, list, seconds, singular_or_plural, subject_and_verb, times};
@@ -21,13 +21,20 @@ const MAX_HOLDERS: usize = 4;
 /// The maximum number of steps about undelivered messages.
 const MAX_GROUPS: usize = 4;
 
+/// The delivery with which a server first got a value.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct FirstReceipt<'a> {
+    pub(super) time: Time,
+    pub(super) message: &'a MessageRecord,
+}
+
 /// The path of a value through the cluster.
 #[derive(Debug)]
 pub(super) struct Journey<'a> {
     /// The messages between servers that carry the value, in send order.
     pub(super) carriers: Vec<&'a MessageRecord>,
     /// For each server, when it first received the value and in which message.
-    pub(super) holders: BTreeMap<&'a str, (Time, &'a MessageRecord)>,
+    pub(super) holders: BTreeMap<&'a str, FirstReceipt<'a>>,
     /// Messages that carry the value although the journal does not show their sender receiving it.
     pub(super) unexplained: Vec<&'a MessageRecord>,
 }
@@ -35,8 +42,8 @@ pub(super) struct Journey<'a> {
 /// A value's journey, together with the client operations that added the value.
 #[derive(Debug)]
 pub(super) struct TracedValue<'a> {
-    /// The operations that add the value, as invocation and completion.
-    pub(super) adds: Vec<(&'a Op, Option<&'a Op>)>,
+    /// The operations that add the value.
+    pub(super) adds: Vec<ClientOp<'a>>,
     pub(super) journey: Journey<'a>,
     /// Whether values can be recognized in any message between servers.
     pub(super) is_traceable: bool,
@@ -45,19 +52,19 @@ pub(super) struct TracedValue<'a> {
 impl<'a> TracedValue<'a> {
     /// Traces the `wanted` values. `adds` lists the operations that add each value, and `items` extracts the values
     /// that an operation sends.
-    pub(super) fn of(
+    pub(super) fn trace_all(
         evidence: &Evidence<'a>,
         items: impl Fn(&Op) -> Vec<TracedItem>,
         wanted: &[TracedItem],
-        adds: &[Vec<(&'a Op, Option<&'a Op>)>],
+        adds: &[Vec<ClientOp<'a>>],
     ) -> Vec<Self> {
-        let paths = evidence.paths(items);
+        let paths = evidence.value_paths(items);
         let carriers = evidence.carriers(paths, wanted);
-        let of = |(adds, mut carriers): (&Vec<(&'a Op, Option<&'a Op>)>, Vec<&'a MessageRecord>)| {
+        let of = |(adds, mut carriers): (&Vec<ClientOp<'a>>, Vec<&'a MessageRecord>)| {
             // A match in a message sent before the first add is a coincidence.
-            let begun = adds.iter().map(|(add, _)| add.time / 1_000).min().unwrap_or_default();
+            let begun = adds.iter().map(|it| it.start_us()).min().unwrap_or_default();
             carriers.retain(|record| evidence.us(record.sent) >= begun);
-            let requests = adds.iter().flat_map(|(add, end)| evidence.exchange(add, *end).requests);
+            let requests = adds.iter().flat_map(|add| evidence.exchange(*add).requests);
             let journey = Journey::follow(&requests.collect::<Vec<_>>(), carriers);
             Self { adds: adds.clone(), journey, is_traceable: !paths.is_empty() }
         };
@@ -66,25 +73,25 @@ impl<'a> TracedValue<'a> {
 
     /// Returns the first acknowledgment.
     pub(super) fn acknowledgment(&self) -> Option<&'a Op> {
-        self.adds.iter().find_map(|(_, end)| end.filter(|end| end.kind == OpKind::Ok))
+        self.adds.iter().find_map(|it| it.success())
     }
 
     /// Explains how the value reached each node.
     pub(super) fn explain_path(&self, evidence: &Evidence<'_>, name: &str) -> Explanation {
         let mut steps = Vec::new();
-        let begun = self.adds.first().map_or(0, |(add, _)| add.time / 1_000);
-        if let Some((add, _)) = self.adds.first() {
+        let begun = self.adds.first().map_or(0, |it| it.start_us());
+        if let Some(ClientOp { invocation: add, .. }) = self.adds.first() {
             let node = evidence.node_of(add);
             let sentence = format!("A client sent value {name} to {node} (operation {}).", add.index);
             steps.push(ExplanationStep::operation(add, node, sentence));
         }
         steps.extend(self.journey.hops(evidence, begun, "the value"));
         steps.extend(self.journey.unknown_source(evidence));
-        if !self.is_traceable && evidence.server_messages().next().is_some() {
+        if !self.is_traceable && evidence.has_server_messages() {
             steps.push(StepFact::ValuesNotVisible.step());
         }
-        if let Some(end) = self.adds.first().and_then(|(_, end)| *end) {
-            let took = duration(end.time / 1_000 - begun);
+        if let Some(end) = self.adds.first().and_then(|it| it.completion) {
+            let took = duration(end.time_us() - begun);
             let mut step = outcome_step(evidence.node_of(end), end, name);
             step.sentence = format!("{} The operation took {took}.", step.sentence);
             steps.push(step);
@@ -108,7 +115,7 @@ struct UndeliveredGroup<'a> {
 impl<'a> Journey<'a> {
     /// Follows a value from the client requests that added it through the messages that carry it.
     pub(super) fn follow(requests: &[&'a MessageRecord], carriers: Vec<&'a MessageRecord>) -> Self {
-        let mut holders: BTreeMap<&str, (Time, &MessageRecord)> = BTreeMap::new();
+        let mut holders: BTreeMap<&str, FirstReceipt<'_>> = BTreeMap::new();
         // Within one instant, deliveries are ordered before sends.
         let arrivals = requests.iter().chain(&carriers);
         let arrivals = arrivals.flat_map(|record| record.arrivals().map(|at| (at, false, *record)));
@@ -117,7 +124,7 @@ impl<'a> Journey<'a> {
         let mut unexplained = Vec::new();
         for (at, is_sending, record) in events {
             if !is_sending {
-                holders.entry(&*record.dest).or_insert((at, record));
+                holders.entry(&*record.dest).or_insert(FirstReceipt { time: at, message: record });
             } else if !holders.contains_key(&*record.src) {
                 unexplained.push(record);
             }
@@ -126,7 +133,7 @@ impl<'a> Journey<'a> {
     }
 
     /// Returns when a server first received the value, and in which message.
-    pub(super) fn had(&self, node: &str) -> Option<(Time, &'a MessageRecord)> {
+    pub(super) fn first_receipt(&self, node: &str) -> Option<FirstReceipt<'a>> {
         self.holders.get(node).copied()
     }
 
@@ -202,7 +209,7 @@ impl<'a> Journey<'a> {
             self.not_sent(evidence, node, sent, sentence).at(healed.unwrap_or(sent))
         } else {
             self.silence(evidence, node).unwrap_or_else(|| {
-                let since = self.holders.values().map(|(at, _)| evidence.us(*at)).min().unwrap_or_default();
+                let since = self.holders.values().map(|receipt| evidence.us(receipt.time)).min().unwrap_or_default();
                 let holders: Vec<_> = self.holders.keys().filter(|name| evidence.is_node(name)).collect();
                 let reached = if holders.is_empty() { "no node".to_owned() } else { list(holders) };
                 let sentence = format!("The value reached {reached} but was never sent to {node}.");
@@ -216,16 +223,16 @@ impl<'a> Journey<'a> {
     /// the journal cannot prove the claim.
     fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since: i64, sentence: String) -> ExplanationStep {
         let kinds: Vec<_> = self.carriers.iter().filter(|it| &*it.dest == node).map(|it| it.kind()).collect();
-        if evidence.truncated_at().is_some() {
+        if evidence.is_truncated() {
             StepFact::JournalIncomplete.step()
         } else if evidence.has_other_messages(node, since, &kinds) {
             let is_visible = !self.carriers.is_empty();
             StepFact::OtherMessages { node: node.to_owned(), since_us: since, is_visible }.step()
         } else if evidence.setting.has_ended_early() {
             let sentence = format!("The test ended early, while {node} still lacked the value.");
-            ExplanationStep::of(Claim::NotSent, sentence).on(node)
+            ExplanationStep::new(Claim::NotSent, sentence).on(node)
         } else {
-            ExplanationStep::of(Claim::NotSent, sentence).on(node)
+            ExplanationStep::new(Claim::NotSent, sentence).on(node)
         }
     }
 
@@ -236,7 +243,9 @@ impl<'a> Journey<'a> {
         transfers.first()?;
         let unknown = Some(StepFact::OwnSockets.step());
         let mut holders = self.holders.iter().filter(|(name, _)| transfers.iter().any(|sent| *sent.src == ***name));
-        let (Some((holder, (since, _))), None) = (holders.next(), holders.next()) else { return unknown };
+        let (Some((holder, FirstReceipt { time: since, .. })), None) = (holders.next(), holders.next()) else {
+            return unknown;
+        };
         let ways = transfers.iter().filter(|sent| &*sent.src == *holder && &*sent.dest == node);
         let until = match ways.flat_map(MessageRecord::arrivals).filter(|at| at >= since).min() {
             Some(at) if at.since(*since) < MIN_SILENCE => return unknown,
@@ -245,12 +254,13 @@ impl<'a> Journey<'a> {
             None => "for the rest of the test".to_owned(),
         };
         let sentence = format!("No socket data from {holder} reached {node} {until}.");
-        Some(ExplanationStep::of(Claim::NotSent, sentence).on(node).at(evidence.us(*since)))
+        Some(ExplanationStep::new(Claim::NotSent, sentence).on(node).at(evidence.us(*since)))
     }
 
     /// Lists when each server received the value, except for servers that received it from a client.
     pub(super) fn holder_steps(&self, evidence: &Evidence<'_>, what: &str) -> Vec<ExplanationStep> {
-        let mut holders: Vec<_> = self.holders.iter().map(|(name, (at, record))| (*at, *name, *record)).collect();
+        let mut holders: Vec<_> =
+            self.holders.iter().map(|(name, receipt)| (receipt.time, *name, receipt.message)).collect();
         holders.retain(|(_, _, record)| !evidence.is_client(&record.src));
         holders.sort_by_key(|(at, name, _)| (*at, *name));
         let all = holders.len();
@@ -261,7 +271,7 @@ impl<'a> Journey<'a> {
                 let at = evidence.us(at);
                 let (id, from) = (record.id, &record.src);
                 let sentence = format!("{name} received {what} from {from} (message {id}).");
-                ExplanationStep::of(Claim::Had, sentence).at(at).on(name).with([id])
+                ExplanationStep::new(Claim::Had, sentence).at(at).on(name).with([id])
             })
             .collect();
         if all > MAX_HOLDERS {
@@ -280,7 +290,8 @@ impl<'a> Journey<'a> {
 
     /// Lists each hop in arrival order, with its sender, receiver and delay.
     pub(super) fn hops(&self, evidence: &Evidence<'_>, begun_us: i64, what: &str) -> Vec<ExplanationStep> {
-        let mut hops: Vec<_> = self.holders.iter().map(|(name, (at, record))| (*at, *name, *record)).collect();
+        let mut hops: Vec<_> =
+            self.holders.iter().map(|(name, receipt)| (receipt.time, *name, receipt.message)).collect();
         hops.sort_by_key(|(at, name, _)| (*at, *name));
         let mut groups: Vec<(i64, &MessageRecord, Vec<&str>, Vec<u64>)> = Vec::new();
         for (at, name, record) in hops {
@@ -295,7 +306,7 @@ impl<'a> Journey<'a> {
         }
         let step = |(at, record, names, ids): (i64, &MessageRecord, Vec<&str>, Vec<u64>)| {
             let (sent, src) = (evidence.us(record.sent), &record.src);
-            let since = self.holders.get(&**src).map(|(since, _)| evidence.us(*since));
+            let since = self.holders.get(&**src).map(|receipt| evidence.us(receipt.time));
             let held = since.map_or(String::new(), |since| format!(" held it for {} and then", duration(sent - since)));
             let kind = record.kind().map_or_else(|| "a message".to_owned(), |kind| format!("`{kind}`"));
             let (id, count) = (list(&ids), singular_or_plural(ids.len(), "message", "messages"));
@@ -305,7 +316,7 @@ impl<'a> Journey<'a> {
                  took {took}."
             );
             let node = if let [only] = names[..] { Some(only.to_owned()) } else { None };
-            ExplanationStep { node, ..ExplanationStep::of(Claim::Had, sentence).at(at).with(ids) }
+            ExplanationStep { node, ..ExplanationStep::new(Claim::Had, sentence).at(at).with(ids) }
         };
         groups.into_iter().map(step).collect()
     }
@@ -318,19 +329,15 @@ impl<'a> Journey<'a> {
         what: &str,
         until: i64,
     ) -> Vec<ExplanationStep> {
-        let Some((at, record)) = self.had(node) else { return Vec::new() };
+        let Some(FirstReceipt { time: at, message: record }) = self.first_receipt(node) else { return Vec::new() };
         let (since, id) = (evidence.us(at), record.id);
         let from = if evidence.is_client(&record.src) { "a client" } else { &*record.src };
         let sentence = format!("{node} received {what} from {from} (message {id}).");
-        let mut steps = vec![ExplanationStep::of(Claim::Had, sentence).at(since).on(node).with([id])];
-        let kills: Vec<_> = evidence
-            .faults()
-            .outages_of(node, since, until)
-            .filter(|outage| outage.stop == OutageKind::Killed)
-            .collect();
+        let mut steps = vec![ExplanationStep::new(Claim::Had, sentence).at(since).on(node).with([id])];
+        let kills: Vec<_> = evidence.faults().kills_overlapping(node, since, until).collect();
         steps.extend(kills.iter().map(|outage| ExplanationStep::outage(evidence, outage)));
         // The node may have passed the value on to another node, in data that is not recorded.
-        if !evidence.journal.transfers().is_empty() {
+        if evidence.has_socket_data() {
             steps.push(StepFact::OwnSockets.step());
             return steps;
         }
@@ -360,7 +367,7 @@ impl<'a> Journey<'a> {
             (Some(_), Some(record)) => {
                 let at = record.arrivals().last().map_or(since, |at| evidence.us(at));
                 let sentence = format!("{node} received the value again (message {}).", record.id);
-                steps.push(ExplanationStep::of(Claim::Had, sentence).at(at).on(node).with([record.id]));
+                steps.push(ExplanationStep::new(Claim::Had, sentence).at(at).on(node).with([record.id]));
             }
         }
         steps
@@ -369,14 +376,12 @@ impl<'a> Journey<'a> {
     /// Reports which other nodes had the value, and whether they were killed.
     fn others(&self, evidence: &Evidence<'_>, node: &str, until: i64) -> Option<ExplanationStep> {
         let is_node = |name: &str| name != node && evidence.is_node(name);
-        let holders = self.holders.iter().filter(|(name, (at, _))| is_node(name) && evidence.us(*at) <= until);
-        let was_killed = |name: &str, at: Time| {
-            let mut outages = evidence.faults().outages_of(name, evidence.us(at), until);
-            outages.any(|outage| outage.stop == OutageKind::Killed)
-        };
-        let (killed, alive): (Vec<_>, Vec<_>) = holders.partition(|(name, (at, _))| was_killed(name, *at));
+        let holders = self.holders.iter().filter(|(name, receipt)| is_node(name) && evidence.us(receipt.time) <= until);
+        let was_killed =
+            |name: &str, at: Time| evidence.faults().kills_overlapping(name, evidence.us(at), until).next().is_some();
+        let (killed, alive): (Vec<_>, Vec<_>) = holders.partition(|(name, receipt)| was_killed(name, receipt.time));
         let names =
-            |all: Vec<(&&str, &(Time, &MessageRecord))>| all.into_iter().map(|(name, _)| (*name).to_owned()).collect();
+            |all: Vec<(&&str, &FirstReceipt<'_>)>| all.into_iter().map(|(name, _)| (*name).to_owned()).collect();
         match (killed.is_empty(), alive.is_empty()) {
             (true, true) => None,
             (false, true) => Some(StepFact::HoldersKilled { nodes: names(killed) }.step()),

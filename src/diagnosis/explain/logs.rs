@@ -15,21 +15,21 @@ use index::{LogIndex, PolledEntry};
 use polls::Poll;
 
 use crate::evidence::bodies::TracedItem;
-use crate::evidence::{Evidence, OpPair};
+use crate::evidence::{ClientOp, Evidence, OpTime as _};
 use crate::excerpt::Focus;
 use crate::explain::journey::TracedValue;
 use crate::explain::requests::local_reply;
 use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, StepFact, Topic, calls, sort_by_time,
 };
-use crate::words::list;
+use crate::words::{list, unquoted};
 
 /// The maximum number of operations listed for one log entry.
 const MAX_LISTED: usize = 2;
 
 /// Explains all anomalies, starting with those that decide the verdict and are most likely to be the root cause.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other cases are about poll results")]
-pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedAnomalies {
+pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedAnomalies {
     let mut all = Vec::new();
     for (anomaly, case) in
         report.anomalies().flat_map(|name| report.meaningful_cases(name).map(move |case| (name, case)))
@@ -57,20 +57,20 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
     }
     all.sort_by_key(|(rank, ..)| *rank);
     let decisive = all.iter().take(MAX_EXPLAINED).filter(|((is_allowed, _), ..)| !is_allowed).count();
-    let calls = calls::all(evidence);
-    let findings = calls::findings(evidence, &calls);
-    let index = &LogIndex::of(evidence);
+    let calls = calls::reconstruct(evidence);
+    let findings = calls::find_problems(evidence, &calls);
+    let index = &LogIndex::new(evidence);
     let traced = all.iter().take(MAX_EXPLAINED).map(|(.., case, key, messages)| (*key, traced_message(case, messages)));
     let mut subjects = subjects(index, &traced.collect::<Vec<_>>()).into_iter();
-    let mut cases = ExplainedAnomalies::first(all, |(_, anomaly, case, key, messages)| {
+    let mut cases = ExplainedAnomalies::explain_first(all, |(_, anomaly, case, key, messages)| {
         let subject = subjects.next().expect("every case has a narrative, so only the first cases are explained");
         let (title, value, mut steps) = narrate(index, case, key, messages, subject)?;
         let sends: Vec<_> = messages.iter().flat_map(|message| index.sends(key, message)).collect();
         // An entry that no poll returned should have been in the poll that the steps show, unless it was displaced.
-        let last = steps.iter().rev().find_map(|step| evidence.pair(step.op?).filter(|(begin, _)| begin.f == "poll"));
+        let last = steps.iter().rev().find_map(|step| evidence.operation(step.op?).filter(|it| it.name() == "poll"));
         let last = last.filter(|_| matches!(case, LogCase::Unseen(_)) && !is_displaced(index, key, &messages[0]));
-        let mut findings = calls::about(evidence, &calls, &findings, &[&sends[..], last.as_slice()].concat());
-        findings.retain(|it| !it.is_stale() || calls::is_for(&it.key, &text(key)));
+        let mut findings = calls::problems_during(evidence, &calls, &findings, &[&sends[..], last.as_slice()].concat());
+        findings.retain(|it| !it.is_stale() || calls::names_key(&it.key, &unquoted(key)));
         steps.extend(findings.first().map(|finding| finding.step.clone()));
         let unstored = |message| {
             let item = TracedItem::keyed(key, message);
@@ -87,7 +87,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
         let hints = messages.iter().find_map(unstored).or_else(of_polls).into_iter().chain(calls::hints(&findings));
         let hints = hints.collect();
         Some(Explanation {
-            key: Some(text(key)),
+            key: Some(unquoted(key)),
             value: value.map(Value::to_json),
             hints,
             ..Explanation::new(Topic::Anomaly(anomaly), title, steps)
@@ -113,7 +113,7 @@ fn wrong_commits(report: &KafkaReport) -> impl Iterator<Item = Explanation> {
 
 /// Returns whether a poll returned another value at the offset that an entry was assigned.
 fn is_displaced(index: &LogIndex<'_>, key: &Value, message: &Value) -> bool {
-    let own = index.sends(key, message).into_iter().find_map(|(_, end)| offset(end?, key, message));
+    let own = index.sends(key, message).into_iter().find_map(|send| offset(send.completion?, key, message));
     index.polled(key).any(|entry| Some(entry.offset) == own && entry.message != *message)
 }
 
@@ -157,7 +157,7 @@ fn polled(op: &Op) -> Vec<(Value, i64, Value)> {
 }
 
 /// Returns the values that an operation sends.
-pub(super) fn items(op: &Op) -> Vec<TracedItem> {
+fn sent_items(op: &Op) -> Vec<TracedItem> {
     sent(op).map(|(key, _, message)| TracedItem::keyed(&key, &message)).collect()
 }
 
@@ -172,31 +172,28 @@ fn subjects<'a>(index: &LogIndex<'a>, entries: &[(&Value, Option<&Value>)]) -> V
     let present = entries.iter().filter_map(|(key, message)| Some((*key, (*message)?)));
     let (wanted, adds): (Vec<_>, Vec<_>) =
         present.map(|(key, message)| (TracedItem::keyed(key, message), index.sends(key, message))).unzip();
-    let traced = if wanted.is_empty() { Vec::new() } else { TracedValue::of(index.evidence, items, &wanted, &adds) };
+    let traced =
+        if wanted.is_empty() { Vec::new() } else { TracedValue::trace_all(index.evidence, sent_items, &wanted, &adds) };
     let mut traced = traced.into_iter();
     entries.iter().map(|(_, message)| message.and_then(|_| traced.next())).collect()
 }
 
 /// Explains the path of a log entry. Returns `None` if no client sent it.
-pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Option<Explanation> {
+pub(super) fn explain_value(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Option<Explanation> {
     // The workload's keys are numeric strings, but users type them without quotes.
     let key = &key.as_int().map_or_else(|| key.clone(), |number| Value::str(number.to_string()));
-    let index = &LogIndex::of(evidence);
+    let index = &LogIndex::new(evidence);
     let subject = subjects(index, &[(key, Some(message))]).pop()?.filter(|it| !it.adds.is_empty())?;
-    let mut explanation = subject.explain_path(evidence, &text(message));
-    explanation.key = Some(text(key));
+    let mut explanation = subject.explain_path(evidence, &unquoted(message));
+    explanation.key = Some(unquoted(key));
     explanation.steps.extend(poll_steps(index, key, message, None));
     Some(explanation)
 }
 
-fn text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_json(), str::to_owned)
-}
-
 /// Lists the sends of an entry and the offsets that they were assigned.
 fn send_steps(index: &LogIndex<'_>, key: &Value, message: &Value) -> Vec<ExplanationStep> {
-    let step = |(begin, end): OpPair<'_>| {
-        let op = end.unwrap_or(begin);
+    let step = |send: ClientOp<'_>| {
+        let op = send.last_entry();
         let offset = offset(op, key, message).map_or_else(String::new, |offset| format!(" at offset {offset}"));
         let verb = match op.kind {
             OpKind::Ok => "acknowledged",
@@ -204,7 +201,7 @@ fn send_steps(index: &LogIndex<'_>, key: &Value, message: &Value) -> Vec<Explana
             OpKind::Info | OpKind::Invoke => "gave no definite reply to",
         };
         ExplanationStep::from_op(index.evidence, op, |node| {
-            format!("{node} {verb} value {} for log {}{offset}", text(message), text(key))
+            format!("{node} {verb} value {} for log {}{offset}", unquoted(message), unquoted(key))
         })
     };
     index.sends(key, message).into_iter().take(MAX_LISTED).map(step).collect()
@@ -224,7 +221,7 @@ fn polls(
     let (evidence, mut nodes) = (index.evidence, HashSet::new());
     let wanted = index.polled(key).filter(move |entry| is_wanted(entry.offset, &entry.message));
     wanted.filter_map(move |PolledEntry { op, offset, message, .. }| {
-        let words = |node: &str| format!("A poll on {node} returned value {} at offset {offset}", text(message));
+        let words = |node: &str| format!("A poll on {node} returned value {} at offset {offset}", unquoted(message));
         nodes.insert(evidence.node_of(op)).then(|| ExplanationStep::from_op(evidence, op, words))
     })
 }
@@ -234,7 +231,7 @@ fn poll_steps(index: &LogIndex<'_>, key: &Value, message: &Value, offset: Option
     let polls = polls(index, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
     let steps: Vec<_> = polls.take(MAX_LISTED).collect();
     if steps.is_empty() && !index.evidence.setting.has_ended_early() {
-        vec![StepFact::NotPolled { value: text(message), offset }.step()]
+        vec![StepFact::NotPolled { value: unquoted(message), offset }.step()]
     } else {
         steps
     }
@@ -254,7 +251,8 @@ fn narrate<'c>(
     let ended = |op: &Op, what: &str| ExplanationStep::from_op(index.evidence, op, |node| format!("{what} on {node}"));
     Some(match case {
         LogCase::InconsistentOffsets { key, offset, values, .. } => {
-            let title = format!("offset {offset} of log {} holds values {}", text(key), list(values.iter().map(text)));
+            let title =
+                format!("offset {offset} of log {} holds values {}", unquoted(key), list(values.iter().map(unquoted)));
             let each = values.iter().flat_map(|message| {
                 let sends = send_steps(index, key, message).into_iter();
                 sends.chain(poll_steps(index, key, message, Some(*offset)))
@@ -262,33 +260,37 @@ fn narrate<'c>(
             (title, None, each.collect())
         }
         LogCase::Duplicate { key, value, offsets } => {
-            let title = format!("value {} in log {} was reported at offsets {}", text(value), text(key), list(offsets));
+            let title =
+                format!("value {} in log {} was reported at offsets {}", unquoted(value), unquoted(key), list(offsets));
             let polls = offsets.iter().flat_map(|offset| poll_steps(index, key, value, Some(*offset)));
             (title, Some(value), send_steps(index, key, value).into_iter().chain(polls).collect())
         }
         LogCase::LostWrite { key, value, max_read, .. } => {
             let how = if max_read.is_some() { "polls moved past it" } else { "no poll returned it" };
-            let title = format!("value {} in log {} was lost: {how}", text(value), text(key));
+            let title = format!("value {} in log {} was lost: {how}", unquoted(value), unquoted(key));
             (title, Some(value), never_polled(index, key, value, subject, max_read.as_deref()))
         }
         LogCase::AbortedRead { key, value, reader, .. } => {
-            let title = format!("value {} in log {} was polled although its send failed", text(value), text(key));
+            let title =
+                format!("value {} in log {} was polled although its send failed", unquoted(value), unquoted(key));
             let mut steps = send_steps(index, key, value);
-            steps.push(ended(reader, &format!("A poll returned value {}", text(value))));
+            steps.push(ended(reader, &format!("A poll returned value {}", unquoted(value))));
             (title, Some(value), steps)
         }
         LogCase::RealtimeCycle { key, value, sent, polled } => {
-            let title = format!("value {} in log {} was polled before it was sent", text(value), text(key));
+            let title = format!("value {} in log {} was polled before it was sent", unquoted(value), unquoted(key));
             (title, Some(value), vec![ended(polled, "The poll completed"), ended(sent, "The send completed")])
         }
         LogCase::PrecommittedRead { key, value, op } => {
-            let title = format!("value {} in log {} was polled by the operation that sent it", text(value), text(key));
+            let title =
+                format!("value {} in log {} was polled by the operation that sent it", unquoted(value), unquoted(key));
             (title, Some(value), vec![ended(op, "The operation completed")])
         }
         LogCase::Sequence(sequence) => narrate_skip(index, sequence, subject),
         LogCase::Unseen(_) => {
             let message = messages.first()?;
-            let title = format!("value {} in log {} was acknowledged but never polled", text(message), text(key));
+            let title =
+                format!("value {} in log {} was acknowledged but never polled", unquoted(message), unquoted(key));
             (title, Some(message), never_polled(index, key, message, subject, None))
         }
         LogCase::CycleExists { .. } | LogCase::EmptyGraph => return None,
@@ -302,15 +304,19 @@ fn narrate_skip<'c>(
     subject: Option<TracedValue<'_>>,
 ) -> Narrative<'c> {
     let MessagePair { key, values: [first, second], skipped, ops, .. } = sequence;
-    let (evidence, log) = (index.evidence, text(key));
+    let (evidence, log) = (index.evidence, unquoted(key));
     let title = if skipped.is_empty() {
-        format!("in log {log}, value {} followed {}, although its offset is not higher", text(second), text(first))
+        format!(
+            "in log {log}, value {} followed {}, although its offset is not higher",
+            unquoted(second),
+            unquoted(first)
+        )
     } else {
         format!(
             "in log {log}, value {} directly followed {}, skipping {}",
-            text(second),
-            text(first),
-            list(skipped.iter().map(text))
+            unquoted(second),
+            unquoted(first),
+            list(skipped.iter().map(unquoted))
         )
     };
     let mut steps = Vec::new();
@@ -318,11 +324,18 @@ fn narrate_skip<'c>(
         steps.extend(send_steps(index, key, message));
     }
     if let (Some(message), Some(op)) = (skipped.first(), ops.last()) {
-        let (node, until) = (evidence.node_of(op), op.time / 1_000);
+        let (node, until) = (evidence.node_of(op), op.time_us());
         let subject = subject.filter(|subject| subject.is_traceable);
-        let lacks = |subject: &TracedValue<'_>| subject.journey.had(node).is_none_or(|(at, _)| evidence.us(at) > until);
+        let lacks = |subject: &TracedValue<'_>| {
+            subject.journey.first_receipt(node).is_none_or(|receipt| evidence.us(receipt.time) > until)
+        };
         if let Some(subject) = subject.filter(lacks) {
-            steps.extend(subject.journey.explain_missing(evidence, node, &format!("value {}", text(message)), until));
+            steps.extend(subject.journey.explain_missing(
+                evidence,
+                node,
+                &format!("value {}", unquoted(message)),
+                until,
+            ));
         }
     }
     for op in ops {
@@ -331,8 +344,9 @@ fn narrate_skip<'c>(
         let gap = of_log.iter().position(|(.., message)| message == first).filter(|_| ops.len() == 1);
         let of_log = of_log.into_iter().skip(gap.unwrap_or_default());
         let of_log: Vec<_> =
-            of_log.map(|(_, offset, message)| format!("{} (offset {offset})", text(&message))).collect();
-        let sends: Vec<_> = sent(op).filter(|(other, ..)| other == key).map(|(.., message)| text(&message)).collect();
+            of_log.map(|(_, offset, message)| format!("{} (offset {offset})", unquoted(&message))).collect();
+        let sends: Vec<_> =
+            sent(op).filter(|(other, ..)| other == key).map(|(.., message)| unquoted(&message)).collect();
         let what = match (of_log.is_empty(), sends.is_empty()) {
             (false, _) => {
                 format!("polled {}{}", if gap > Some(0) { "earlier entries, then " } else { "" }, list(of_log))
@@ -350,23 +364,22 @@ fn narrate_skip<'c>(
 }
 
 /// Returns a hint if two nodes assigned the same offset locally, although other sends do involve another server.
-fn two_owners(evidence: &Evidence<'_>, sends: &[OpPair<'_>]) -> Option<Hint> {
-    let is_done = |send: &OpPair<'_>| send.0.f == "send" && send.1.is_some_and(|end| end.kind == OpKind::Ok);
+fn two_owners(evidence: &Evidence<'_>, sends: &[ClientOp<'_>]) -> Option<Hint> {
+    let is_done = |send: &ClientOp<'_>| send.name() == "send" && send.has_succeeded();
     let [one, other] =
-        [sends.first()?, sends.get(1)?].map(|it| local_reply(evidence, *it).filter(|_| is_done(it)).and(it.1));
+        [sends.first()?, sends.get(1)?].map(|it| local_reply(evidence, *it).filter(|_| is_done(it)).and(it.completion));
     let (one, other) = one.zip(other).filter(|(one, other)| evidence.node_of(one) != evidence.node_of(other))?;
     let place = |end: &Op| sent(end).next().map(|(_, offset, _)| offset);
     (place(one) == place(other)).then_some(())?;
-    let mut all = evidence.history.pairs().filter(is_done).take(MAX_EXPLAINED);
-    let asked =
-        all.find(|send| local_reply(evidence, *send).is_none()).filter(|_| evidence.truncated_at().is_none())?;
+    let mut all = evidence.operations().filter(is_done).take(MAX_EXPLAINED);
+    let asked = all.find(|send| local_reply(evidence, *send).is_none()).filter(|_| !evidence.is_truncated())?;
     let nodes = [one, other].map(|end| evidence.node_of(end).to_owned());
-    Some(Hint::TwoOwners { nodes, ops: [one.index, other.index], forwarded_op: asked.1?.index })
+    Some(Hint::TwoOwners { nodes, ops: [one.index, other.index], forwarded_op: asked.completion?.index })
 }
 
 /// Returns a hint if a poll reply skipped an entry's offset but included later offsets.
 fn skipped_offset_hint(index: &LogIndex<'_>, polls: &[Poll<'_>], key: &Value, message: &Value) -> Option<Hint> {
-    let end = index.sends(key, message).into_iter().find_map(|(_, end)| end.filter(|it| it.kind == OpKind::Ok))?;
+    let end = index.sends(key, message).into_iter().find_map(ClientOp::success)?;
     let offset = offset(end, key, message)?;
     let mut passing = polls.iter().filter_map(|poll| {
         let is_left_out = || poll.exchange.from <= offset && !poll.returned.contains(&offset);
@@ -411,13 +424,13 @@ fn never_polled(
     let evidence = index.evidence;
     let mut steps = send_steps(index, key, message);
     let adds = index.sends(key, message);
-    let name = text(message);
+    let name = unquoted(message);
     let phrase = format!("value {name}");
-    let acknowledged = adds.iter().find_map(|(_, end)| end.filter(|end| end.kind == OpKind::Ok));
+    let acknowledged = adds.iter().find_map(|it| it.success());
     if let Some(end) = acknowledged {
         let own = offset(end, key, message);
         steps.extend(polls(index, key, |at, other| Some(at) == own && other != message).next());
-        let (node, at) = (evidence.node_of(end), end.time / 1_000);
+        let (node, at) = (evidence.node_of(end), end.time_us());
         steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(|it| ExplanationStep::outage(evidence, it)));
     }
     let poll = acknowledged.and_then(|end| {
@@ -427,13 +440,13 @@ fn never_polled(
     if let Some(subject) = subject.filter(|subject| subject.is_traceable) {
         if let Some(op) = max_read.map(|furthest| poll.map_or(furthest, |(poll, _)| poll.end)) {
             let node = evidence.node_of(op);
-            if subject.journey.had(node).is_none() {
-                steps.extend(subject.journey.explain_missing(evidence, node, &phrase, op.time / 1_000));
+            if subject.journey.first_receipt(node).is_none() {
+                steps.extend(subject.journey.explain_missing(evidence, node, &phrase, op.time_us()));
             }
         } else {
             steps.extend(subject.journey.holder_steps(evidence, &phrase));
         }
-    } else if evidence.server_messages().any(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest)) {
+    } else if evidence.has_messages_between_nodes() {
         steps.push(StepFact::LogsNotVisible.step());
     }
     sort_by_time(&mut steps);

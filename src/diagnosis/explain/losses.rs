@@ -11,10 +11,10 @@ use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Map;
 
-use crate::evidence::Evidence;
 use crate::evidence::bodies::TracedItem;
-use crate::explain::journey::{Journey, TracedValue};
-use crate::explain::operations::{added_items, has};
+use crate::evidence::{Evidence, OpTime as _};
+use crate::explain::journey::{FirstReceipt, Journey, TracedValue};
+use crate::explain::operations::{added_items, read_includes};
 use crate::explain::{BatchValue, Claim, ExplanationStep, Hint, Witness, stuck};
 
 /// A sender that has been silent for less than this multiple of its longest retry interval may just be backing off.
@@ -34,25 +34,26 @@ fn size(record: &MessageRecord) -> Option<usize> {
 
 /// Returns a hint if a node demonstrably had the value, and then lost it after receiving a message that lacked it.
 pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, node: &str) -> Option<Hint> {
-    let given = evidence.us(journey.had(node)?.0);
-    let later = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > given).filter_map(|(_, end)| end);
+    let given = evidence.us(journey.first_receipt(node)?.time);
+    let later = evidence.completions_invoked_after(given);
     let reads: Vec<_> =
         later.filter(|op| op.f == "read" && op.kind == OpKind::Ok && evidence.node_of(op) == node).collect();
-    let lacking = reads.iter().find(|read| !has(read, value))?;
-    let earlier = reads.iter().filter(|read| read.time < lacking.time && has(read, value));
-    let read = earlier.map(|it| (it.time / 1_000, Witness::Op(it.index)));
+    let lacking = reads.iter().find(|read| !read_includes(read, value))?;
+    let earlier = reads.iter().filter(|read| read.time < lacking.time && read_includes(read, value));
+    let read = earlier.map(|it| (it.time_us(), Witness::Op(it.index)));
     // Forwarding a value immediately, or on its own, does not prove that the node stored it.
     let sent = journey.carriers.iter().map(|it| (evidence.us(it.sent), *it));
-    let sent = sent
-        .filter(|(us, it)| &*it.src == node && (given + 1..lacking.time / 1_000).contains(us) && size(it).is_some());
+    let sent =
+        sent.filter(|(us, it)| &*it.src == node && (given + 1..lacking.time_us()).contains(us) && size(it).is_some());
     let sent = sent.map(|(us, it)| (us, Witness::Message(it.id)));
-    let (shown, witness) = read.chain(sent).filter(|(us, ..)| *us < lacking.time / 1_000).max()?;
-    let until = lacking.time / 1_000;
+    let (shown, witness) = read.chain(sent).filter(|(us, ..)| *us < lacking.time_us()).max()?;
+    let until = lacking.time_us();
     let is_between =
         |it: &&MessageRecord| &*it.dest == node && it.arrivals().any(|at| (shown..=until).contains(&evidence.us(at)));
     let carriers: HashSet<u64> = journey.carriers.iter().map(|carrier| carrier.id).collect();
     let is_without = |it: &&MessageRecord| !carriers.contains(&it.id);
-    let holds_values = |it: &&MessageRecord| it.kind().is_some_and(|kind| evidence.paths(added_items).are_in(&kind));
+    let holds_values =
+        |it: &&MessageRecord| it.kind().is_some_and(|kind| evidence.value_paths(added_items).are_in(&kind));
     let without = evidence.server_messages().filter(is_between).filter(is_without).find(holds_values)?;
     let hint = Hint::ValueReplaced {
         node: node.to_owned(),
@@ -64,14 +65,14 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
         message_type: without.kind()?,
         replacement: evidence.when(without),
     };
-    let was_out = evidence.faults().outages_of(node, shown, until).next().is_some();
-    (!was_out && evidence.truncated_at().is_none()).then_some(hint)
+    let was_out = evidence.faults().has_outage(node, shown, until);
+    (!was_out && !evidence.is_truncated()).then_some(hint)
 }
 
 /// Returns a hint if the node that acknowledged a value was killed before any copy that it sent had arrived.
 pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) -> Option<Hint> {
-    let end = subject.acknowledgment().filter(|_| subject.is_traceable && evidence.truncated_at().is_none())?;
-    let (node, at) = (evidence.node_of(end), end.time / 1_000);
+    let end = subject.acknowledgment().filter(|_| subject.is_traceable && !evidence.is_truncated())?;
+    let (node, at) = (evidence.node_of(end), end.time_us());
     let death = evidence.faults().kill_of(node, at, i64::MAX).filter(|outage| !outage.is_fail_stop)?;
     let is_out =
         |it: &&MessageRecord| &*it.src == node && it.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us);
@@ -87,15 +88,15 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) ->
 /// may not be meant to forward it.
 pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
     let is_without = |it: &&MessageRecord| {
-        let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);
-        has_it && journey.had(&it.dest).is_none() && it.has_arrived() && evidence.is_node(&it.dest)
+        let has_it = journey.first_receipt(&it.src).is_some_and(|receipt| receipt.time < it.sent);
+        has_it && journey.first_receipt(&it.dest).is_none() && it.has_arrived() && evidence.is_node(&it.dest)
     };
     let carrying =
-        |it: &'a MessageRecord| Some((it, it.kind().filter(|kind| evidence.paths(added_items).are_in(kind))?));
+        |it: &'a MessageRecord| Some((it, it.kind().filter(|kind| evidence.value_paths(added_items).are_in(kind))?));
     let all = evidence.server_messages().filter(is_without).filter_map(carrying);
     let (record @ MessageRecord { src, dest, .. }, kind) = all.min_by_key(|(it, _)| origin != Some(&*it.src))?;
-    let since = journey.had(src).map_or(record.sent, |(since, _)| since);
-    let is_plain = evidence.truncated_at().is_none() && !evidence.has_other_messages(dest, 0, &[Some(kind.clone())]);
+    let since = journey.first_receipt(src).map_or(record.sent, |receipt| receipt.time);
+    let is_plain = !evidence.is_truncated() && !evidence.has_other_messages(dest, 0, &[Some(kind.clone())]);
     let all_arrived = journey.carriers.iter().all(|record| record.has_arrived());
     (is_plain && all_arrived && evidence.is_node(src) && stuck::is_healthy(evidence, src, since)).then(|| {
         let (node, to, batch) = (src.to_string(), dest.to_string(), evidence.when(record));
@@ -106,19 +107,24 @@ pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, 
 /// Returns a hint if a node received the value in a small batch and kept only part of the batch.
 pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, read: &Op) -> Option<Hint> {
     let node = evidence.node_of(read);
-    let (at, record) = journey.had(node).filter(|_| evidence.faults().outages.is_empty())?;
+    let FirstReceipt { time: at, message: record } =
+        journey.first_receipt(node).filter(|_| evidence.faults().outages.is_empty())?;
     let lists = |it: &MessageRecord| {
         let members = json::value(&it.body).ok().and_then(|body| Some(body.entries()?.to_vec())).unwrap_or_default();
         members.into_iter().filter_map(|(_, member)| Some(member.items()?.map(Cow::into_owned).collect::<Vec<_>>()))
     };
     let batch = lists(record).find(|list| list.contains(value)).filter(|batch| batch.len() <= MAX_BATCH)?;
-    let earlier = evidence.successes().filter(|op| op.time / 1_000 < evidence.us(at) && evidence.node_of(op) == node);
+    let earlier = evidence.successes().filter(|op| op.time_us() < evidence.us(at) && evidence.node_of(op) == node);
     let added: Vec<_> = earlier.filter(|op| !added_items(op).is_empty()).map(|op| op.value.clone()).collect();
     let came =
         evidence.server_messages().filter(|it| &*it.dest == node && it.id != record.id && it.kind() == record.kind());
     let came: Vec<_> = came.filter(|it| it.arrivals().any(|came| came <= at)).collect();
     let before: Vec<_> = came.into_iter().rev().take(MAX_COMPARED).flat_map(lists).flatten().chain(added).collect();
-    let of = |it: &Value| BatchValue { value: it.to_json(), is_read: has(read, it), was_known: before.contains(it) };
+    let of = |it: &Value| BatchValue {
+        value: it.to_json(),
+        is_read: read_includes(read, it),
+        was_known: before.contains(it),
+    };
     let values: Vec<_> = batch.iter().map(of).collect();
     values.iter().any(|it| it.is_read).then(|| Hint::PartOfBatch { node: node.to_owned(), message: record.id, values })
 }
@@ -127,13 +133,13 @@ pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
 /// have only values from its own clients, because a node that accepts other values may have had this one between reads.
 pub(super) fn never_returned(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, read: &Op) -> Option<Hint> {
     let node = evidence.node_of(read);
-    let (at, record) = journey.had(node).filter(|(_, record)| evidence.is_node(&record.src))?;
+    let FirstReceipt { time: at, message: record } =
+        journey.first_receipt(node).filter(|receipt| evidence.is_node(&receipt.message.src))?;
     let is_own = |op: &&Op| evidence.node_of(op) == node;
-    let added: HashSet<_> =
-        evidence.history.pairs().map(|(begin, _)| begin).filter(is_own).flat_map(added_items).collect();
-    if read.value.items().into_iter().flatten().any(|item| !added.contains(&TracedItem::of(&item)))
-        || evidence.successes().filter(is_own).any(|op| op.f == "read" && has(op, value))
-        || evidence.faults().kill_of(node, evidence.us(at), read.time / 1_000).is_some()
+    let added: HashSet<_> = evidence.invocations().filter(is_own).flat_map(added_items).collect();
+    if read.value.items().into_iter().flatten().any(|item| !added.contains(&TracedItem::unkeyed(&item)))
+        || evidence.successes().filter(is_own).any(|op| op.f == "read" && read_includes(op, value))
+        || evidence.faults().kill_of(node, evidence.us(at), read.time_us()).is_some()
     {
         return None;
     }

@@ -2,30 +2,31 @@
 
 use std::collections::BTreeMap;
 
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, OpTime as _};
 use crate::explain::operations::is_update;
-use crate::explain::unexplained::{is_served, quoted};
+use crate::explain::unexplained::{is_served, quote_operations};
 use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
 
 /// Explains the check `majority`, which failed for the reason `why`. Returns `None` if no stall was recorded.
 pub(crate) fn stalled_majority(evidence: &Evidence<'_>, why: &str) -> Option<Explanation> {
     let stall = evidence.setting.stalled_majority.as_ref()?;
-    let cut = evidence.history.ops().iter().find(|op| op.index == stall.operations.start)?;
+    let cut = evidence.history_entry(stall.operations.start)?;
 
     // A correct node may refuse the first requests, which come during the election.
     let mut last_unserved = BTreeMap::new();
-    for (begin, end) in evidence.history.pairs().filter(|(begin, _)| stall.operations.contains(&begin.index)) {
-        let node = evidence.node_of(begin);
+    for operation in evidence.operations().filter(|it| stall.operations.contains(&it.invocation.index)) {
+        let node = evidence.node_of(operation.invocation);
         let is_cut_off = stall.minority.iter().any(|name| name == node);
-        let is_of_stalled_type = if stall.has_written { !is_update(begin) } else { is_update(begin) };
-        if !is_cut_off && is_of_stalled_type && !end.is_some_and(is_served) {
-            last_unserved.insert(node, (begin, end));
+        let is_of_stalled_type =
+            if stall.has_written { !is_update(operation.invocation) } else { is_update(operation.invocation) };
+        if !is_cut_off && is_of_stalled_type && !operation.completion.is_some_and(is_served) {
+            last_unserved.insert(node, operation);
         }
     }
 
     let sentence = format!("A partition cut {} off from the other nodes.", stall.minority.join(" and "));
-    let mut steps = vec![ExplanationStep::remark(sentence).at(cut.time / 1_000)];
-    steps.extend(quoted(evidence, last_unserved.into_values().collect(), &[]));
+    let mut steps = vec![ExplanationStep::remark(sentence).at(cut.time_us())];
+    steps.extend(quote_operations(evidence, last_unserved.into_values().collect(), &[]));
     sort_by_time(&mut steps);
     Some(Explanation::new(Topic::FailedCheck, why.to_owned(), steps))
 }

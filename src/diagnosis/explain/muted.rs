@@ -2,7 +2,7 @@
 
 use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
 
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, RecordExt as _};
 use crate::explain::{Explanation, ExplanationStep, Hint, ObservedSymptom, StepFact, Topic};
 use crate::words::seconds;
 
@@ -44,8 +44,7 @@ fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
 
 /// Returns whether a client got the reply to its request, and so did not time out.
 fn was_answered(evidence: &Evidence<'_>, request: &MessageRecord) -> bool {
-    let is_reply = |it: &MessageRecord| it.dest == request.src && it.header.replies_to(&request.header);
-    evidence.journal.records().iter().any(|it| is_reply(it) && it.has_arrived())
+    evidence.journal.records().iter().any(|it| it.answers(request) && it.has_arrived())
 }
 
 fn late(evidence: &Evidence<'_>, client: &str, request: &MessageRecord, at: i64) -> ExplanationStep {

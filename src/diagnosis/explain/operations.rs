@@ -20,11 +20,11 @@ pub(super) fn error_of(end: &Op) -> Option<String> {
 
 /// Returns the values that an operation adds to a set.
 pub(super) fn added_items(op: &Op) -> Vec<TracedItem> {
-    if matches!(&*op.f, "add" | "broadcast") { vec![TracedItem::of(&op.value)] } else { Vec::new() }
+    if matches!(&*op.f, "add" | "broadcast") { vec![TracedItem::unkeyed(&op.value)] } else { Vec::new() }
 }
 
 /// Returns whether a read of a set returned the value.
-pub(super) fn has(read: &Op, value: &Value) -> bool {
+pub(super) fn read_includes(read: &Op, value: &Value) -> bool {
     match (&read.value, value) {
         (Value::Ints(ints), Value::Int(wanted)) => ints.iter().any(|int| int == *wanted),
         (list, _) => list.items().is_some_and(|mut items| items.any(|item| *item == *value)),
@@ -32,13 +32,13 @@ pub(super) fn has(read: &Op, value: &Value) -> bool {
 }
 
 /// Returns the key and value of each write in a transaction.
-pub(super) fn writes(op: &Op) -> impl Iterator<Item = (&Value, &Value)> {
+pub(super) fn txn_writes(op: &Op) -> impl Iterator<Item = (&Value, &Value)> {
     txn_steps(&op.value).filter(TxnStep::is_write).map(|step| (step.key, step.value))
 }
 
 /// Returns the values that a transaction writes, each with its key.
 pub(super) fn written_items(op: &Op) -> Vec<TracedItem> {
-    writes(op).map(|(key, value)| TracedItem::keyed(key, value)).collect()
+    txn_writes(op).map(|(key, value)| TracedItem::keyed(key, value)).collect()
 }
 
 /// Returns whether an operation asks a node to change its data.

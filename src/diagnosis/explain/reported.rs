@@ -4,7 +4,7 @@ use gossip_gloomers_simulator::cluster::assertions::Location;
 use gossip_gloomers_simulator::cluster::facts::{FactReport, FactViolation};
 
 use crate::evidence::Evidence;
-use crate::explain::assertions::context;
+use crate::explain::assertions::steps_before_violation;
 use crate::explain::{Explanation, ObservedSymptom, Place, Site, SiteEvent, StepFact, Topic, sort_by_time};
 
 /// Returns one explanation for each violation, in the order in which they were found.
@@ -19,7 +19,7 @@ fn explain(evidence: &Evidence<'_>, violation: &FactViolation) -> Explanation {
         let remark = StepFact::FactReported { key: key.clone(), report: report.clone() };
         remark.step().at(report.time_us).on(&report.host)
     };
-    let mut steps = context(evidence, silent.as_deref().unwrap_or(second.subject()), second.time_us);
+    let mut steps = steps_before_violation(evidence, silent.as_deref().unwrap_or(second.subject()), second.time_us);
     steps.extend(reports.iter().map(step));
     sort_by_time(&mut steps);
     // A replay finds the places that the reports do not name themselves.

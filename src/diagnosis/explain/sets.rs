@@ -3,20 +3,21 @@
 use gossip_gloomers_checker::check::AnomalyKind;
 use gossip_gloomers_checker::check::set_full::{self, SetAnomaly, SetCase, SetReport};
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_simulator::judge::AnomalyRow;
 use gossip_gloomers_simulator::network::Fate;
 
-use crate::evidence::Evidence;
 use crate::evidence::bodies::TracedItem;
+use crate::evidence::times::ns_to_us;
+use crate::evidence::{ClientOp, Evidence, LastRead, OpTime as _};
 use crate::excerpt::{Focus, excerpt};
 use crate::explain::journey::TracedValue;
-use crate::explain::operations::{added_items, has};
+use crate::explain::operations::{added_items, read_includes};
 use crate::explain::{
     Claim, ExplainedAnomalies, Explanation, ExplanationStep, MAX_EXPLAINED, MessageFrom, StepFact, Topic, losses,
     outcome_step,
 };
-use crate::words::{duration, list, seconds, singular_or_plural, times};
+use crate::words::{duration, list, seconds, singular_or_plural, times, unquoted};
 
 /// The maximum number of undelivered messages listed when a value cannot be traced.
 const MAX_FAILED: usize = 5;
@@ -38,14 +39,14 @@ fn wrong(report: &SetReport) -> Vec<(&Value, StrictAnomaly<'_>)> {
     report.lost.iter().map(|value| (value, None)).chain(cases).collect()
 }
 
-pub(super) fn cases(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAnomalies {
+pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAnomalies {
     let wrong = wrong(report);
     let values: Vec<_> = wrong.iter().take(MAX_EXPLAINED).map(|(value, _)| (*value).clone()).collect();
-    let mut subjects = subjects(evidence, &values).into_iter();
+    let mut subjects = trace_elements(evidence, &values).into_iter();
     let explain = |(value, how)| Some(SetElement { evidence, value, subject: &subjects.next()? }.explain(how));
     let mut cases = ExplainedAnomalies {
         decisive: report.lost.len().min(MAX_EXPLAINED),
-        ..ExplainedAnomalies::first(wrong, explain)
+        ..ExplainedAnomalies::explain_first(wrong, explain)
     };
     // Show explanations with hints first, unless they make up less than a quarter of their group and are thus atypical.
     let (lost, others) = cases.explanations.split_at_mut(cases.decisive);
@@ -57,19 +58,22 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAno
 }
 
 /// Traces each of the values through the cluster.
-pub(super) fn subjects<'e>(evidence: &'e Evidence<'_>, values: &[Value]) -> Vec<TracedValue<'e>> {
-    let wanted: Vec<_> = values.iter().map(TracedItem::of).collect();
+pub(super) fn trace_elements<'e>(evidence: &'e Evidence<'_>, values: &[Value]) -> Vec<TracedValue<'e>> {
+    let wanted: Vec<_> = values.iter().map(TracedItem::unkeyed).collect();
     let adds = |value: &Value| {
-        evidence.history.pairs().filter(|(add, _)| add.value == *value && !added_items(add).is_empty()).collect()
+        evidence
+            .operations()
+            .filter(|it| it.invocation.value == *value && !added_items(it.invocation).is_empty())
+            .collect()
     };
     let adds: Vec<Vec<_>> = values.iter().map(adds).collect();
-    TracedValue::of(evidence, added_items, &wanted, &adds)
+    TracedValue::trace_all(evidence, added_items, &wanted, &adds)
 }
 
 /// Explains a value's anomaly, if it has one, and its path from the first request to the reads. Returns an empty list
 /// if no client added the value.
-pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Vec<Explanation> {
-    let subjects = subjects(evidence, std::slice::from_ref(value));
+pub(super) fn explain_value(evidence: &Evidence<'_>, value: &Value) -> Vec<Explanation> {
+    let subjects = trace_elements(evidence, std::slice::from_ref(value));
     let Some(subject) = subjects.first().filter(|subject| !subject.adds.is_empty()) else { return Vec::new() };
     let element = SetElement { evidence, value, subject };
     let report = set_full::check(evidence.history).map(|report| report.without_invented(&evidence.scenario_values()));
@@ -79,9 +83,8 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Vec<Explanation
 
 /// Returns an element of the read that differs from `value` only in its JSON type, such as `"4"` instead of `4`.
 fn with_other_json_type(read: &Op, value: &Value) -> Option<String> {
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_json(), str::to_owned);
-    let wanted = text(value);
-    read.value.items()?.find(|item| **item != *value && text(item) == wanted).map(|item| item.to_json())
+    let wanted = unquoted(value);
+    read.value.items()?.find(|item| **item != *value && unquoted(item) == wanted).map(|item| item.to_json())
 }
 
 /// A set element and the evidence about it.
@@ -105,17 +108,17 @@ impl SetElement<'_, '_> {
     }
 
     fn lacks(&self, read: &Op) -> bool {
-        let is_later = self.subject.adds.iter().any(|(add, _)| add.time < read.time);
-        is_later && !has(read, self.value)
+        let is_later = self.subject.adds.iter().any(|it| it.invocation.time < read.time);
+        is_later && !read_includes(read, self.value)
     }
 
     /// Explains why the value is missing from the last reads of some nodes.
     fn missing(&self, anomaly: &'static str) -> Explanation {
         let evidence = self.evidence;
         let name = self.name();
-        let mut lacking: Vec<_> = evidence.last_reads().into_iter().filter(|(_, read)| self.lacks(read)).collect();
+        let mut lacking: Vec<_> = evidence.last_reads().into_iter().filter(|last| self.lacks(last.read)).collect();
         let reads = singular_or_plural(lacking.len(), "read", "reads");
-        let nodes = list(lacking.iter().map(|(node, _)| *node));
+        let nodes = list(lacking.iter().map(|last| last.node));
         let reads =
             if lacking.is_empty() { "read that started last".to_owned() } else { format!("last {reads} on {nodes}") };
         let mut steps = Vec::new();
@@ -124,7 +127,7 @@ impl SetElement<'_, '_> {
                 steps.push(ExplanationStep::from_op(evidence, end, |node| format!("{node} acknowledged value {name}")));
                 format!("value {name} was acknowledged but is missing from the {reads}")
             }
-            (None, Some((add, _))) => {
+            (None, Some(ClientOp { invocation: add, .. })) => {
                 steps.push(outcome_step(evidence.node_of(add), add, &name));
                 format!("value {name} was seen by a read but is missing from the {reads}")
             }
@@ -134,20 +137,24 @@ impl SetElement<'_, '_> {
         // node.
         let origin = self.subject.acknowledgment().map(|end| evidence.node_of(end));
         let given = |node: &str, read: &Op| {
-            self.subject.journey.had(node).map(|(at, _)| evidence.us(at)).filter(|us| *us < read.time / 1_000)
+            self.subject
+                .journey
+                .first_receipt(node)
+                .map(|receipt| evidence.us(receipt.time))
+                .filter(|us| *us < read.time_us())
         };
-        lacking.sort_by_key(|(node, read)| (Some(*node) != origin, given(node, read).unwrap_or(i64::MAX)));
-        let Some((node, read)) = lacking.first().copied() else {
+        lacking.sort_by_key(|LastRead { node, read }| (Some(*node) != origin, given(node, read).unwrap_or(i64::MAX)));
+        let Some(LastRead { node, read }) = lacking.first().copied() else {
             return Explanation { value: Some(name), ..Explanation::new(Topic::Anomaly(anomaly), title, steps) };
         };
-        let until = read.time / 1_000;
-        let begun = evidence.pair(read.index).map_or(until, |(begin, _)| begin.time / 1_000);
+        let until = read.time_us();
+        let begun = evidence.operation(read.index).map_or(until, ClientOp::start_us);
         let mut hints = Vec::new();
-        let has_traffic = evidence.server_messages().next().is_some();
+        let has_traffic = evidence.has_server_messages();
         if let Some(returned) = with_other_json_type(read, self.value) {
             steps
                 .push(StepFact::WrongJsonType { node: node.to_owned(), returned, value: name.clone() }.step().on(node));
-        } else if self.subject.journey.had(node).is_some_and(|(at, _)| evidence.us(at) < begun) {
+        } else if self.subject.journey.first_receipt(node).is_some_and(|receipt| evidence.us(receipt.time) < begun) {
             let journey = &self.subject.journey;
             hints.extend(
                 losses::replaced(evidence, journey, self.value, node)
@@ -166,10 +173,10 @@ impl SetElement<'_, '_> {
         }
         let which = |read: &Op| if read.is_final() { "final read" } else { "last read" };
         let sentence = format!("{node}'s {} does not include the value (operation {}).", which(read), read.index);
-        steps.push(ExplanationStep::of(Claim::Lacks, sentence).at(until).on(node).by(read));
-        for (node, read) in lacking.iter().skip(1).take(2) {
+        steps.push(ExplanationStep::new(Claim::Lacks, sentence).at(until).on(node).by(read));
+        for LastRead { node, read } in lacking.iter().skip(1).take(2) {
             let sentence = format!("{node}'s {} does not include it either (operation {}).", which(read), read.index);
-            steps.push(ExplanationStep::of(Claim::Lacks, sentence).at(read.time / 1_000).on(node).by(read));
+            steps.push(ExplanationStep::new(Claim::Lacks, sentence).at(read.time_us()).on(node).by(read));
         }
         hints.extend(losses::early_reply(evidence, self.subject));
         if evidence.setting.has_ended_early() {
@@ -181,10 +188,10 @@ impl SetElement<'_, '_> {
     /// Summarizes the traffic to a node, for programs whose messages contain no recognizable values.
     fn summarize_traffic(&self, node: &str, until: i64) -> Vec<ExplanationStep> {
         let evidence = self.evidence;
-        if evidence.truncated_at().is_some() {
+        if evidence.is_truncated() {
             return vec![StepFact::JournalIncomplete.step()];
         }
-        let from = self.subject.acknowledgment().map_or(0, |end| end.time / 1_000);
+        let from = self.subject.acknowledgment().map_or(0, Op::time_us);
         let to_node = evidence.server_messages().filter(|record| &*record.dest == node);
         let later: Vec<_> = to_node.filter(|record| (from..=until).contains(&evidence.us(record.sent))).collect();
         let delivered = later.iter().filter(|record| record.has_arrived()).count();
@@ -209,7 +216,7 @@ impl SetElement<'_, '_> {
         let evidence = self.evidence;
         let name = self.name();
         let index = case.read_index;
-        let read = evidence.history.ops().iter().find(|op| op.index == index);
+        let read = evidence.history_entry(index);
         let node = read.map_or("?", |read| evidence.node_of(read));
         let title = match anomaly {
             SetAnomaly::Duplicated => format!("value {name} appears {} in a read on {node}", times(case.times)),
@@ -219,12 +226,12 @@ impl SetElement<'_, '_> {
             }
         };
         let mut steps = Vec::new();
-        for (add, end) in self.subject.adds.iter().take(3) {
-            let op = end.unwrap_or(add);
+        for add in self.subject.adds.iter().take(3) {
+            let op = add.last_entry();
             steps.push(outcome_step(evidence.node_of(op), op, &name));
         }
         let delivered = self.subject.journey.carriers.iter().filter(|record| &*record.dest == node);
-        let until = read.map_or(i64::MAX, |read| read.time / 1_000);
+        let until = read.map_or(i64::MAX, Op::time_us);
         let delivered: Vec<_> = delivered.filter(|it| it.arrivals().any(|at| evidence.us(at) <= until)).collect();
         if anomaly == SetAnomaly::Duplicated && !delivered.is_empty() {
             let from = delivered.iter().map(|it| MessageFrom { node: it.src.to_string(), message: it.id }).collect();
@@ -236,7 +243,7 @@ impl SetElement<'_, '_> {
                 "{node}'s read returned {} (operation {index}).",
                 excerpt(&read.value.to_json(), MAX_READ, &[Focus::item(None, Some(self.value))])
             );
-            steps.push(ExplanationStep::of(Claim::Has, sentence).at(read.time / 1_000).on(node).by(read));
+            steps.push(ExplanationStep::new(Claim::Has, sentence).at(read.time_us()).on(node).by(read));
         }
         Explanation { value: Some(name), ..Explanation::new(Topic::Anomaly(anomaly.name()), title, steps) }
     }
@@ -249,20 +256,20 @@ impl SetElement<'_, '_> {
             explanation.steps.push(StepFact::NeverAcknowledged.step());
             return explanation;
         };
-        let reads = evidence.history.pairs().filter_map(|(begin, end)| Some((begin, end?)));
-        let reads = reads.filter(|(begin, end)| end.f == "read" && end.kind == OpKind::Ok && begin.time > known);
-        let last = reads.filter(|(_, end)| !has(end, self.value)).last();
+        let reads = evidence.operations().filter_map(|op| Some((op.invocation, op.success()?)));
+        let reads = reads.filter(|(begin, end)| end.f == "read" && begin.time > known);
+        let last = reads.filter(|(_, end)| !read_includes(end, self.value)).last();
         explanation.steps.push(match last {
             Some((begin, end)) => {
-                let (node, us) = (evidence.node_of(end), begin.time / 1_000);
+                let (node, us) = (evidence.node_of(end), begin.time_us());
                 let sentence = format!(
                     "The last read without the value completed on {node} (operation {}). It started at {}, {} after \
                      the acknowledgment.",
                     end.index,
                     seconds(us),
-                    duration(us - known / 1_000)
+                    duration(us - ns_to_us(known))
                 );
-                ExplanationStep::of(Claim::Lacks, sentence).at(end.time / 1_000).on(node).by(end)
+                ExplanationStep::new(Claim::Lacks, sentence).at(end.time_us()).on(node).by(end)
             }
             None => StepFact::InEveryRead.step(),
         });

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::evidence::{Evidence, span};
+use crate::evidence::Evidence;
 use crate::explain::{Claim, ExplanationStep, StepFact, sort_by_time};
 
 /// The maximum number of faults that are added to one explanation.
@@ -56,7 +56,7 @@ pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSte
 fn peers(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<ExplanationStep> {
     let first = steps.iter().find(|step| step.claim == Claim::Operation { kind: "ok" })?;
     let (node, op) = (first.node.clone().filter(|node| evidence.is_node(node))?, first.op?);
-    let (during, transfers) = (span(evidence.pair(op)?), evidence.journal.transfers().iter());
+    let (during, transfers) = (evidence.operation(op)?.span_us(), evidence.journal.transfers().iter());
     let sent = transfers.filter(|it| {
         *it.src == *node && *it.dest != *node && evidence.is_node(&it.dest) && during.contains(&evidence.us(it.sent))
     });

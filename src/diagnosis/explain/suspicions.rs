@@ -2,8 +2,7 @@
 
 use gossip_gloomers_simulator::network::Fate;
 
-use crate::evidence::Evidence;
-use crate::explain::stuck::unanswered;
+use crate::evidence::{Evidence, RecordExt as _};
 use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic};
 
 /// The maximum number of nodes whose threads are shown in one explanation.
@@ -31,15 +30,15 @@ impl Explanation {
             if suspicions.len() == MAX_NODES || !evidence.is_node(node) || suspicions.iter().any(|it| it.node == node) {
                 continue;
             }
-            let first_unanswered = unanswered(evidence, node).0.into_iter().min();
+            let first_unanswered = evidence.client_backlog(node).arrivals.into_iter().min();
             let mut own = evidence.server_messages().filter(|record| &*record.src == node);
-            let first_dropped = own.find(|record| !record.fates.is_empty() && !record.has_arrived()).map(|it| it.sent);
+            let first_dropped = own.find(|record| record.is_dropped()).map(|it| it.sent);
             let symptoms = first_unanswered.into_iter().chain(first_dropped).map(|time| evidence.us(time));
             // The trouble with an operation starts at its invocation.
             let since = if self.topic == Topic::NoSuccess { &self.steps[0] } else { step }.time_us;
             let Some(healthy_until_us) = symptoms.chain(since).min() else { continue };
             let since = since.unwrap_or(healthy_until_us);
-            if evidence.faults().outages_of(node, since, stuck_at_us).next().is_none() {
+            if !evidence.faults().has_outage(node, since, stuck_at_us) {
                 suspicions.push(Suspicion { node: node.to_owned(), healthy_until_us, stuck_at_us });
             }
         }

@@ -88,7 +88,7 @@ impl Run {
                 return question.answer(evidence);
             }
             let report = gossip_gloomers_checker::check::set_full::check(evidence.history).expect("a report");
-            Ok(ExplainedAnomalies::of(evidence, Some(&report), AddedFindings::default()).explanations)
+            Ok(ExplainedAnomalies::explain(evidence, Some(&report), AddedFindings::default()).explanations)
         })
     }
 

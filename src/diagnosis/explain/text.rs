@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_step_that_precedes_the_previous_one_keeps_its_time() {
-        let not_sent = ExplanationStep::of(Claim::NotSent, "never".to_owned()).at(0);
+        let not_sent = ExplanationStep::new(Claim::NotSent, "never".to_owned()).at(0);
         let steps = vec![
             ExplanationStep::remark("late").at(2_000_000),
             ExplanationStep::remark("early").at(1_000_000),

@@ -3,7 +3,6 @@
 use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::evidence::Evidence;
-use crate::evidence::faults::OutageKind;
 use crate::explain::{Claim, Explanation, ExplanationStep, Hint, StepFact};
 
 /// Adds the hint if such a node acts in the explanation. The hint replaces the other accounts of the node's silence.
@@ -20,7 +19,7 @@ pub(super) fn add_hint(evidence: &Evidence<'_>, explanation: &mut Explanation) {
 
 fn missing_at(evidence: &Evidence<'_>, step: &ExplanationStep) -> Option<Hint> {
     let (node, at) = (step.node.as_deref()?, step.time_us?);
-    let kill = evidence.faults().outages_of(node, 0, at).filter(|it| it.stop == OutageKind::Killed).last()?;
+    let kill = evidence.faults().kills_overlapping(node, 0, at).last()?;
     let restarted_us = kill.to_us.filter(|restarted| *restarted <= at)?;
     let is_topology = |it: &&MessageRecord| *it.dest == *node && it.header.kind_or_empty() == "topology";
     let is_request = |it: &MessageRecord| {

@@ -10,11 +10,11 @@ use gossip_gloomers_checker::history::{Op, OpKind, txn_steps};
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
-use crate::evidence::Evidence;
 use crate::evidence::bodies::TracedItem;
+use crate::evidence::{Evidence, OpTime as _};
 use crate::excerpt::{Focus, excerpt};
-use crate::explain::journey::TracedValue;
-use crate::explain::operations::{writes, written_items};
+use crate::explain::journey::{FirstReceipt, TracedValue};
+use crate::explain::operations::{txn_writes, written_items};
 use crate::explain::remarks::describe_cycle;
 use crate::explain::{
     Claim, ExplainedAnomalies, Explanation, ExplanationStep, Hint, QuotedOp, StepFact, Topic, Transaction, calls,
@@ -33,7 +33,7 @@ const RETURN_NULL: &str = "Return null, not 0, for a key that has no value (in G
 
 /// Explains the reported cases, starting with those that decide Maelstrom's verdict. Every anomaly's first case comes
 /// before any anomaly's second case, and cases with fewer transactions come first.
-pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAnomalies {
+pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAnomalies {
     let mut cases: Vec<_> = report.reported_cases().collect();
     cases.retain(|(_, case, _)| {
         !matches!(case, TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Component(_))
@@ -50,15 +50,15 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAno
         0 if report.verdict() != Verdict::True => cases.len(),
         count => count,
     };
-    let calls = calls::all(evidence);
-    let findings = calls::findings(evidence, &calls);
+    let calls = calls::reconstruct(evidence);
+    let findings = calls::find_problems(evidence, &calls);
     let traced = TracedWrites::of(evidence, cases.iter().flat_map(|(_, (_, case, _))| traced_writes(case)));
-    let all = ExplainedAnomalies::first(cases, |(_, (anomaly, case, lines))| {
+    let all = ExplainedAnomalies::explain_first(cases, |(_, (anomaly, case, lines))| {
         let mut explanation = explain(evidence, anomaly.name(), anomaly.description(), case, &lines);
         let received = |(reader, key, value): &(&Op, Value, Value)| given(evidence, &traced, reader, key, value);
         explanation.steps.extend(reads(case).iter().find_map(received));
-        let named: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.pair(step.op?)).collect();
-        let overwritten = calls::about(evidence, &calls, &findings, &named);
+        let named: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
+        let overwritten = calls::problems_during(evidence, &calls, &findings, &named);
         explanation.hints = commits::hints(evidence, &calls, &named);
         explanation.hints.extend(partial_transaction_hint(evidence, &traced, case));
         if explanation.hints.is_empty() {
@@ -134,7 +134,7 @@ fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> StepFact {
     let ops = ends.map(|(_, op)| op);
     let [before, after] = ends.map(|(number, op)| Transaction { number, op: op.index });
     if edge.label == REALTIME {
-        let [ended_us, began_us] = [ops[0], &edge.target_invocation].map(|op| op.time / 1_000);
+        let [ended_us, began_us] = [ops[0], &edge.target_invocation].map(Op::time_us);
         return StepFact::RealTimeOrder { before, after, ended_us, began_us };
     }
     let reason = edge.evidence.as_ref();
@@ -209,7 +209,7 @@ fn explain(
 /// Returns whether a node told a built-in client that a register holds 0, which no transaction wrote.
 fn reads_default_value(evidence: &Evidence<'_>, case: &TxnCase) -> bool {
     matches!(case, TxnCase::Read { fault: ReadAnomaly::Invented { value: Value::Int(0), .. }, .. })
-        && evidence.setting.workload.descriptor().data == Data::Versions
+        && evidence.workload_data() == Data::Versions
         && evidence.setting.guarantees().speaks_maelstrom
 }
 
@@ -235,7 +235,7 @@ fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
 fn intermediate_read(case: &TxnCase) -> Option<(&Op, Value, Value, Value)> {
     let TxnCase::Read { fault: ReadAnomaly::Dirty { writer, .. }, .. } = case else { return None };
     let (reader, key, seen) = reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
-    let last = writes(writer).filter(|(at, _)| **at == key).last()?.1.clone();
+    let last = txn_writes(writer).filter(|(at, _)| **at == key).last()?.1.clone();
     Some((reader, key, seen, last))
 }
 
@@ -249,8 +249,11 @@ fn traced_writes(case: &TxnCase) -> impl Iterator<Item = (Value, Value)> {
 fn partial_transaction_hint(evidence: &Evidence<'_>, traced: &TracedWrites<'_>, case: &TxnCase) -> Option<Hint> {
     let (reader, key, seen, last) = intermediate_read(case)?;
     let node = evidence.node_of(reader);
-    let given = |value| traced.get(&key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src));
-    let ((early, first), (late, next)) = (given(&seen)?, given(&last)?);
+    let given = |value| {
+        traced.get(&key, value)?.journey.first_receipt(node).filter(|receipt| evidence.is_node(&receipt.message.src))
+    };
+    let FirstReceipt { time: early, message: first } = given(&seen)?;
+    let FirstReceipt { time: late, message: next } = given(&last)?;
     let (first, next) = (first.id, next.id);
     let [seen, key, last] = [&seen, &key, &last].map(Value::to_json);
     let is_partial = seen != last && (early, first) <= (late, next);
@@ -267,17 +270,18 @@ fn given(
     value: &Value,
 ) -> Option<ExplanationStep> {
     let node = evidence.node_of(reader);
-    let (at, record) = traced.get(key, value)?.journey.had(node).filter(|(_, it)| evidence.is_node(&it.src))?;
+    let FirstReceipt { time: at, message: record } =
+        traced.get(key, value)?.journey.first_receipt(node).filter(|receipt| evidence.is_node(&receipt.message.src))?;
     let (us, MessageRecord { id, src, .. }) = (evidence.us(at), record);
     let sentence = format!(
         "{node} first received {} for key {} from {src} (`{}`, message {id}), {} it replied to operation {}.",
         value.to_json(),
         key.to_json(),
         record.kind()?,
-        if us <= reader.time / 1_000 { "before" } else { "after" },
+        if us <= reader.time_us() { "before" } else { "after" },
         reader.index
     );
-    Some(ExplanationStep::of(Claim::Had, sentence).at(us).on(node).with([*id]))
+    Some(ExplanationStep::new(Claim::Had, sentence).at(us).on(node).with([*id]))
 }
 
 /// Returns the element of each list at the first index where the two differ.
@@ -303,22 +307,22 @@ fn reader<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a
 
 /// Returns the transaction that wrote `value` to `key`.
 fn writer<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
-    evidence.successes().find(|op| writes(op).any(|write| write == (key, value)))
+    evidence.successes().find(|op| txn_writes(op).any(|write| write == (key, value)))
 }
 
 /// Returns a title if the edge is due to an acknowledged append that no later read contains.
 fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -> Option<String> {
-    let is_list = evidence.setting.workload.descriptor().data == Data::Lists;
+    let is_list = evidence.workload_data() == Data::Lists;
     let reason = edge.evidence.as_ref().filter(|_| is_list && edge.label == RW && op.kind == OpKind::Ok)?;
     let (key, element) = (&reason.key, reason.next.as_ref()?);
-    let later = evidence.history.pairs().filter(|(begin, _)| begin.index > op.index).filter_map(|(_, end)| end);
+    let later = evidence.operations().filter(|it| it.invocation.index > op.index).filter_map(|it| it.completion);
     let later = later.filter(|end| end.kind == OpKind::Ok).flat_map(|end| txn_steps(&end.value));
     let reads = later.filter(|step| step.is_read() && step.key == key);
     let has = |list: &Value| list.items().is_some_and(|mut items| items.any(|other| *other == *element));
     let mut lists = reads.map(|read| has(read.value)).peekable();
     lists.peek()?;
     let (element, key) = (element.to_json(), key.to_json());
-    let at = seconds(op.time / 1_000);
+    let at = seconds(op.time_us());
     let title = format!("{name} had appended {element} to key {key} by {at}, but no later read includes it");
     lists.all(|has| !has).then_some(title)
 }
@@ -334,8 +338,8 @@ impl<'a> TracedWrites<'a> {
             return Self(Vec::new());
         }
         let mut adds = vec![Vec::new(); wanted.len()];
-        for pair in evidence.history.pairs() {
-            let own: Vec<_> = writes(pair.0).collect();
+        for pair in evidence.operations() {
+            let own: Vec<_> = txn_writes(pair.invocation).collect();
             for ((key, value), adds) in wanted.iter().zip(&mut adds) {
                 if own.contains(&(key, value)) {
                     adds.push(pair);
@@ -343,7 +347,7 @@ impl<'a> TracedWrites<'a> {
             }
         }
         let keyed: Vec<_> = wanted.iter().map(|(key, value)| TracedItem::keyed(key, value)).collect();
-        Self(wanted.into_iter().zip(TracedValue::of(evidence, written_items, &keyed, &adds)).collect())
+        Self(wanted.into_iter().zip(TracedValue::trace_all(evidence, written_items, &keyed, &adds)).collect())
     }
 
     /// Returns the path of a wanted write, or `None` if no transaction requested that write.
@@ -354,7 +358,7 @@ impl<'a> TracedWrites<'a> {
 }
 
 /// Traces a value that a transaction wrote. Returns `None` if no transaction wrote it.
-pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Option<Explanation> {
+pub(super) fn explain_value(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Option<Explanation> {
     let traced = TracedWrites::of(evidence, [(key.clone(), value.clone())]);
     let path = traced.get(key, value)?.explain_path(evidence, &value.to_json());
     Some(Explanation { key: Some(key.to_json()), ..path })

@@ -12,6 +12,7 @@ use gossip_gloomers_simulator::cluster::warnings::{Warning, Warnings, noteworthy
 use gossip_gloomers_simulator::network::{Fate, MessageRecord, StepEffect};
 use serde::Serialize;
 
+use crate::evidence::RecordExt as _;
 use crate::excerpt::body_excerpt;
 use crate::explain::requests::{describe_fate, error_text};
 use crate::explain::{Evidence, Explanation, Place, Topic};
@@ -110,7 +111,7 @@ impl<'run> EventSearch<'_, 'run> {
         let mut seen = HashSet::new();
         for &record in candidates.iter().take(MAX_CANDIDATES) {
             let Some(oddity) = self.oddity(record) else { continue };
-            let request = self.request_of(record).unwrap_or(record);
+            let request = self.evidence.request_of(record).unwrap_or(record);
             if !seen.insert((oddity, request.kind())) {
                 continue;
             }
@@ -162,7 +163,7 @@ impl<'run> EventSearch<'_, 'run> {
         if record.header.kind_or_empty() != "error" {
             return false;
         }
-        let Some(request) = self.request_of(record) else { return false };
+        let Some(request) = self.evidence.request_of(record) else { return false };
         let is_missing_key = record.member("code").is_some_and(|code| code == KEY_DOES_NOT_EXIST);
         let is_first_read = is_missing_key && request.header.kind_or_empty() == "read";
         let is_routine = is_first_read || self.evidence.is_client(&record.dest);
@@ -172,7 +173,7 @@ impl<'run> EventSearch<'_, 'run> {
     /// Returns whether a message is a request that needed a reply and got none.
     fn is_unanswered(&self, request: &MessageRecord) -> bool {
         let Self { evidence, finding, .. } = self;
-        let is_request = request.header.msg_id.is_some() && !request.header.is_reply();
+        let is_request = request.is_request();
         let is_about_waiting = finding.topic.is_unsuccessful() || finding.topic == Topic::Waiting;
         let is_awaited = if evidence.is_client(&request.src) {
             // An early end leaves the last requests open, and a finding about a timeout already shows its example.
@@ -187,23 +188,9 @@ impl<'run> EventSearch<'_, 'run> {
             return false;
         }
 
-        let is_reply = |it: &MessageRecord| it.dest == request.src && it.header.replies_to(&request.header);
-        let (_, later) = self.around(request);
+        let is_reply = |it: &MessageRecord| it.answers(request);
+        let later = self.evidence.messages_since(request);
         !evidence.has_crashed_or_is_muted(&request.dest) && !later.iter().any(is_reply)
-    }
-
-    /// Splits the journal into the messages before this one and the rest.
-    fn around(&self, record: &MessageRecord) -> (&'run [MessageRecord], &'run [MessageRecord]) {
-        let records = self.evidence.journal.records();
-        records.split_at(records.partition_point(|it| it.id < record.id))
-    }
-
-    fn request_of(&self, reply: &MessageRecord) -> Option<&'run MessageRecord> {
-        if !reply.header.is_reply() {
-            return None;
-        }
-        let (earlier, _) = self.around(reply);
-        earlier.iter().rfind(|it| it.src == reply.dest && it.dest == reply.src && reply.header.replies_to(&it.header))
     }
 
     /// Returns the first message that a node sent after a reply had reached it.
@@ -212,7 +199,7 @@ impl<'run> EventSearch<'_, 'run> {
             return None;
         }
         let arrival = reply.arrivals().next()?;
-        let (_, later) = self.around(reply);
+        let later = self.evidence.messages_since(reply);
         let mut soon = later.iter().take_while(|it| it.sent <= arrival + MAX_REACTION);
         soon.find(|it| it.src == reply.dest && it.sent >= arrival)
     }

@@ -10,7 +10,7 @@ use crate::explain::LocatedViolation;
 /// Returns the violations of a test, each with its place.
 pub fn violations(config: &TestConfig, outcome: &Outcome) -> Vec<LocatedViolation> {
     let Some(assertions) = &outcome.extended.assertions else { return Vec::new() };
-    let mut sources = Sources::of(&config.executables());
+    let mut sources = Sources::new(&config.executables());
     let locate = |violation: &Violation| {
         let place = violation.location.clone().map(|Location { file, line, function }| {
             let file = absolute(&file, &violation.assertion.message, &mut sources).unwrap_or(file);
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn a_relative_path_is_resolved_only_to_a_file_that_contains_the_message() {
-        let resolve = |message| absolute("Cargo.toml", message, &mut Sources::of(&[]));
+        let resolve = |message| absolute("Cargo.toml", message, &mut Sources::new(&[]));
         assert_eq!([resolve("[package]").is_some(), resolve("no such message").is_some()], [true, false]);
     }
 }

@@ -143,7 +143,7 @@ impl Dumper {
 impl Observer for Dumper {
     fn on_write(&mut self, stop: &Stop<'_>, _: usize) {
         let CoreTrigger::Write { moment, writes_left } = &mut self.trigger else { return };
-        if *moment == (stop.now, stop.node) && self.result.is_none() {
+        if moment.time == stop.now && moment.node == stop.node && self.result.is_none() {
             match writes_left.checked_sub(1) {
                 Some(left) => *writes_left = left,
                 None => self.result = Some(self.dump(stop.threads, Some(&stop.thread))),

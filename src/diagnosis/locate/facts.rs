@@ -31,16 +31,15 @@ struct Wanted {
 
 impl ReportSearch {
     /// Creates the search for the reports of a run's first `count` violations that name no source line themselves.
-    pub(super) fn of(evidence: &Evidence<'_>, count: usize) -> Self {
+    pub(super) fn new(evidence: &Evidence<'_>, count: usize) -> Self {
         let (hosts, mut wanted) = (evidence.setting.hosts(), Vec::new());
         for violation in evidence.setting.fact_violations.iter().take(count) {
             let unplaced =
                 violation.distinct_reports().iter().zip([true, false]).filter(|(report, _)| report.location.is_none());
             for (FactReport { host, time_us, line, .. }, is_first) in unplaced {
-                let micros = (evidence.journal.zero_ns() / 1_000).saturating_add_signed(*time_us);
                 wanted.push(Wanted {
                     host: hosts.iter().position(|name| name == host).expect("only hosts report facts"),
-                    until: Time::from_nanos(micros * 1_000 + 999),
+                    until: evidence.latest_report_time(*time_us),
                     line: *line,
                     event: SiteEvent::Reported { node: host.clone(), fact: violation.kind(), is_first },
                     stack: Stack::new(),

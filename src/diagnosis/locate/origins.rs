@@ -95,7 +95,7 @@ impl<'a> Origins<'a> {
     }
 
     /// Returns the origin of a message whose write is in the sample.
-    pub(super) fn of(&self, write: &'a Write) -> MessageOrigin<'a> {
+    pub(super) fn origin_of(&self, write: &'a Write) -> MessageOrigin<'a> {
         let stack = match &write.stack {
             Ok(stack) => stack,
             Err(reason) => return MessageOrigin::Unknown { reason: *reason, frames: Vec::new(), waker: None },
@@ -143,7 +143,7 @@ mod tests {
             origins.add(&Some((*kind).to_owned()), write);
         }
         let lines = |frames: Vec<&Frame>| frames.iter().map(|frame| frame.line).collect::<Vec<_>>();
-        match origins.of(writes.last().expect("a sample")) {
+        match origins.origin_of(writes.last().expect("a sample")) {
             MessageOrigin::Sent(frames) => format!("sent {:?}", lines(frames)),
             MessageOrigin::Woken(frames) => format!("woken {:?}", lines(frames)),
             MessageOrigin::Unknown { reason, frames, waker } => {

@@ -11,7 +11,11 @@ use super::handovers::Handovers;
 use crate::explain::NoOrigin;
 
 /// An instant and the index of a node.
-pub(super) type Moment = (Time, usize);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Moment {
+    pub(super) time: Time,
+    pub(super) node: usize,
+}
 
 /// The maximum number of writes that are inspected at one moment. Without jitter, a whole flood happens at one instant.
 const MAX_WRITES: usize = 2_000;
@@ -86,7 +90,7 @@ impl StackRecorder {
 
     /// Ends the replay after the last selected moment, but not before `earliest`.
     pub(super) fn end_early(&mut self, earliest: Time) {
-        self.until = self.lines.keys().chain(&self.due).map(|(time, _)| *time).chain([earliest]).max();
+        self.until = self.lines.keys().chain(&self.due).map(|moment| moment.time).chain([earliest]).max();
     }
 
     /// Returns whether the lines of this moment were asked for.
@@ -134,9 +138,9 @@ impl StackRecorder {
         self.read(|inspector| inspector.stack(*pid, registers))
     }
 
-    fn take_snapshot(&mut self, moment @ (_, node): Moment, threads: Threads<'_>) {
+    fn take_snapshot(&mut self, moment: Moment, threads: Threads<'_>) {
         let mut tasks = Vec::new();
-        for process in threads(node).chunk_by(|one, other| one.pid == other.pid) {
+        for process in threads(moment.node).chunk_by(|one, other| one.pid == other.pid) {
             let registers: Vec<_> = process.iter().map(|thread| thread.registers.clone()).collect();
             tasks.extend(self.read(|inspector| inspector.waiting_tasks(process[0].pid, &registers)));
         }
@@ -146,7 +150,10 @@ impl StackRecorder {
 
 impl Observer for StackRecorder {
     fn on_write(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, unread: usize) {
-        let ordinal = self.lines.get_mut(&(*now, *node)).map(|(count, _)| std::mem::replace(count, *count + 1));
+        let ordinal = self
+            .lines
+            .get_mut(&Moment { time: *now, node: *node })
+            .map(|(count, _)| std::mem::replace(count, *count + 1));
         let is_wanted = ordinal.is_some_and(|ordinal| ordinal < MAX_WRITES);
         let read = |inspector: &mut Inspector| inspector.stack(thread.pid, &thread.registers).map(Some);
         let stack = is_wanted.then(|| self.read(read)).flatten().ok_or(NoOrigin::Uninspected);
@@ -174,8 +181,9 @@ impl Observer for StackRecorder {
     }
 
     fn on_wake(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, woken: i32) {
-        let mut soon = self.lines.range((*now, 0)..=(*now + WAKE_WINDOW, usize::MAX));
-        if self.wakes == MAX_WAKES || !soon.any(|((_, writer), _)| writer == node) {
+        let mut soon =
+            self.lines.range(Moment { time: *now, node: 0 }..=Moment { time: *now + WAKE_WINDOW, node: usize::MAX });
+        if self.wakes == MAX_WAKES || !soon.any(|(moment, _)| moment.node == *node) {
             // This wake-up may supersede an earlier one.
             self.handovers.remove(node);
             return;
@@ -194,7 +202,7 @@ impl Observer for StackRecorder {
 
     fn on_switch(&mut self, stop: &Stop<'_>) {
         let stack = if self.switches.len() < MAX_SWITCHES { self.stack(&stop.thread) } else { Stack::new() };
-        self.switches.extend((!stack.is_empty()).then_some(((stop.now, stop.node), stack)));
+        self.switches.extend((!stack.is_empty()).then_some((Moment { time: stop.now, node: stop.node }, stack)));
     }
 }
 
@@ -203,7 +211,7 @@ impl Probe for StackRecorder {
         let mut writes = self.writes.remove(&node).unwrap_or_default();
         carry_wakers(&mut writes, bytes, self.unfinished.entry(node).or_default());
         let sites = self.send_sites.remove(&node);
-        if let Some((_, lines)) = self.lines.get_mut(&(now, node)) {
+        if let Some((_, lines)) = self.lines.get_mut(&Moment { time: now, node }) {
             let start = lines.len();
             lines.extend(writers(&writes, bytes));
             if let Some(sites) = sites {
@@ -214,8 +222,8 @@ impl Probe for StackRecorder {
 
     fn on_idle(&mut self, next: Time, threads: Threads<'_>) {
         self.is_done = self.until.is_some_and(|until| until < next);
-        while let Some(&moment @ (time, _)) = self.due.first()
-            && time <= next
+        while let Some(&moment) = self.due.first()
+            && moment.time <= next
         {
             self.due.remove(&moment);
             self.take_snapshot(moment, threads);
@@ -232,7 +240,7 @@ impl Probe for StackRecorder {
 
     fn on_drop(&mut self, now: Time, threads: Threads<'_>) {
         if let Some(node) = self.last_node {
-            self.take_snapshot((now, node), threads);
+            self.take_snapshot(Moment { time: now, node }, threads);
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_inspector::{Frame, Stack};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
@@ -31,13 +30,13 @@ pub(super) fn of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u6
 /// Only the result of the last cited operation can show the anomaly, and a final read merely reports a state that went
 /// wrong earlier. The replies of an operation that did not succeed, and those that a hint names, are never routine.
 pub(super) fn routine_replies(evidence: &Evidence<'_>, explanation: &Explanation) -> Vec<u64> {
-    let operations: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.pair(step.op?)).collect();
-    let last_index = operations.iter().filter_map(|(_, end)| end.map(|end| end.index)).max();
+    let operations: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
+    let last_index = operations.iter().filter_map(|it| it.completion.map(|end| end.index)).max();
     let mut telling: Vec<_> = explanation.hints.iter().flat_map(Hint::messages).collect();
     let mut routine = Vec::new();
-    for (invocation, completion) in operations {
-        let Some(completion) = completion.filter(|it| it.kind == OpKind::Ok) else { continue };
-        routine.extend(evidence.exchange(invocation, Some(completion)).replies.iter().map(|reply| reply.id));
+    for operation in operations {
+        let Some(completion) = operation.success() else { continue };
+        routine.extend(evidence.exchange(operation).replies.iter().map(|reply| reply.id));
         if Some(completion.index) == last_index && !completion.is_final() {
             telling.extend(evidence.reply_of(completion.index).map(|reply| reply.id));
         }
@@ -70,7 +69,8 @@ pub(super) fn named<'a>(
 pub(super) fn moments(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> BTreeSet<Moment> {
     let sent = messages.iter().copied().chain(samples(evidence)).filter_map(|record| moment(evidence, record));
     let mutes = evidence.journal.mutes().iter();
-    sent.chain(mutes.filter_map(|mute| Some((mute.at, evidence.node_index(&mute.node)?)))).collect()
+    sent.chain(mutes.filter_map(|mute| Some(Moment { time: mute.at, node: evidence.node_index(&mute.node)? })))
+        .collect()
 }
 
 /// Returns a site for each message, and for each invalid line whose writer is known. If no stack at all could be read,
@@ -94,15 +94,15 @@ pub(super) fn sites(
     for record in messages.iter().filter(|record| moment(evidence, record).is_some_and(|it| recorder.is_selected(it))) {
         let uninspected = MessageOrigin::Unknown { reason: NoOrigin::Uninspected, frames: Vec::new(), waker: None };
         let (message, message_type) = (record.id, record.kind());
-        let (event, frames) = match write_of(evidence, recorder, record).map_or(uninspected, |write| origins.of(write))
-        {
-            MessageOrigin::Sent(frames) => (SiteEvent::Sent { message, message_type }, frames),
-            MessageOrigin::Woken(frames) => (SiteEvent::Woken { message, message_type }, frames),
-            MessageOrigin::Unknown { reason, frames, waker } => {
-                let woken_at = waker.map(|frame| sources.place(frame));
-                (SiteEvent::Written { message, message_type, reason, woken_at }, frames)
-            }
-        };
+        let (event, frames) =
+            match write_of(evidence, recorder, record).map_or(uninspected, |write| origins.origin_of(write)) {
+                MessageOrigin::Sent(frames) => (SiteEvent::Sent { message, message_type }, frames),
+                MessageOrigin::Woken(frames) => (SiteEvent::Woken { message, message_type }, frames),
+                MessageOrigin::Unknown { reason, frames, waker } => {
+                    let woken_at = waker.map(|frame| sources.place(frame));
+                    (SiteEvent::Written { message, message_type, reason, woken_at }, frames)
+                }
+            };
         sites.push(site(event, &frames, sources));
     }
     for mute in evidence.journal.mutes() {
@@ -119,7 +119,7 @@ fn site(event: SiteEvent, frames: &[&Frame], sources: &mut Sources) -> Site {
 /// Returns the stack that printed an invalid line. That line follows the messages that the node sent at the same
 /// instant.
 fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a StackRecorder, mute: &MuteRecord) -> Option<&'a Stack> {
-    let lines = recorder.lines_at((mute.at, evidence.node_index(&mute.node)?));
+    let lines = recorder.lines_at(Moment { time: mute.at, node: evidence.node_index(&mute.node)? });
     let write = lines.get(sent_at_once(evidence, mute.at, &mute.node)?.len())?.as_ref()?;
     write.stack.as_ref().ok().filter(|stack| !stack.is_empty())
 }
@@ -141,7 +141,7 @@ fn samples<'a>(evidence: &Evidence<'a>) -> Vec<&'a MessageRecord> {
 
 /// Returns when and by which node a message was written, or `None` if a client or a service sent it.
 pub(super) fn moment(evidence: &Evidence<'_>, record: &MessageRecord) -> Option<Moment> {
-    Some((record.sent, evidence.node_index(&record.src)?))
+    Some(Moment { time: record.sent, node: evidence.node_index(&record.src)? })
 }
 
 /// Returns the write that sent a message. The lines of one moment correspond to its messages in order. If their

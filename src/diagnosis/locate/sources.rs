@@ -36,7 +36,7 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    pub(super) fn of(programs: &[PathBuf]) -> Self {
+    pub(super) fn new(programs: &[PathBuf]) -> Self {
         let is_binary = |program: &&PathBuf| read_header(program).is_ok_and(|header| header.contains(&0));
         let compiled =
             programs.iter().filter(is_binary).filter_map(|program| fs::metadata(program).ok()?.modified().ok());
@@ -172,7 +172,7 @@ mod tests {
         };
         let quoted = |padding: u64, second| {
             write(&source, &format!("a\r\n\tb {}", " ".repeat(usize::try_from(padding).expect("a few MiB"))), second);
-            Sources::of(std::slice::from_ref(&program)).place_at(source.to_str().expect("UTF-8"), 2).source
+            Sources::new(std::slice::from_ref(&program)).place_at(source.to_str().expect("UTF-8"), 2).source
         };
         write(&program, "\x7fELF\0", 10);
         assert_eq!(quoted(MAX_FILE_BYTES - 6, 10).as_deref(), Some("b"));

@@ -18,8 +18,8 @@ pub(super) fn sites(
     let ops: BTreeSet<u64> = explanations.iter().flat_map(|it| &it.steps).filter_map(|step| step.op).collect();
     let mut sites = Vec::new();
     for (op, (node, during)) in ops.into_iter().filter_map(|op| Some((op, evidence.extent_of(op)?))) {
-        let own = recorder.switches().iter().filter(|((_, index), _)| evidence.node_index(node) == Some(*index));
-        let own = own.map(|((time, _), stack)| (evidence.us(*time), stack)).filter(|(us, _)| during.contains(us));
+        let own = recorder.switches().iter().filter(|(moment, _)| evidence.node_index(node) == Some(moment.node));
+        let own = own.map(|(moment, stack)| (evidence.us(moment.time), stack)).filter(|(us, _)| during.contains(us));
         let mut seen = BTreeSet::new();
         for (time_us, stack) in own.filter(|(_, stack)| seen.insert(&stack[0])).take(MAX_PER_OPERATION) {
             let event = SiteEvent::Switched { node: node.to_owned(), time_us, op };

@@ -65,7 +65,7 @@ pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanati
         return Err(UnreachedError::NoLines);
     }
 
-    let (mut sources, mut branches) = (Sources::of(&config.executables()), Vec::new());
+    let (mut sources, mut branches) = (Sources::new(&config.executables()), Vec::new());
     for (file, lines) in &files {
         let text = sources.text(file).ok_or_else(|| UnreachedError::Source(file.to_string()))?;
         branches.extend(branches::unreached(text, lines).into_iter().map(|branch| (file, branch)));

@@ -11,6 +11,7 @@ use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::recorder::{Moment, StackRecorder};
 use super::sources::Sources;
+use crate::evidence::times::ns_to_us;
 use crate::explain::{Evidence, Site, SiteEvent, Suspicion};
 
 /// The time between the two snapshots of a stuck node, in microseconds.
@@ -29,7 +30,7 @@ struct Snapshots {
 impl Snapshots {
     fn of(evidence: &Evidence<'_>, Suspicion { node, healthy_until_us, stuck_at_us }: &Suspicion) -> Self {
         let node = evidence.node_index(node).expect("only nodes are suspected");
-        let at = |us: i64| (evidence.time(us), node);
+        let at = |us: i64| Moment { time: evidence.time(us), node };
         let earlier = (stuck_at_us - CONFIRMATION_US).max(healthy_until_us.midpoint(*stuck_at_us));
         Self {
             healthy: [1, 2, 3].map(|third| at(healthy_until_us * third / 3)),
@@ -71,8 +72,8 @@ pub(super) fn sites(
 /// Returns the places at which a node waits at the end of a test that could not start. The node was never healthy, so
 /// no place is left out. The time counts from the start of the test.
 pub(super) fn last_sites(config: &TestConfig, recorder: &StackRecorder, sources: &mut Sources) -> Vec<Site> {
-    let Some(((time, node), tasks)) = recorder.last_snapshot() else { return Vec::new() };
-    let time_us = (time.as_nanos() / 1_000).cast_signed();
+    let Some((Moment { time, node }, tasks)) = recorder.last_snapshot() else { return Vec::new() };
+    let time_us = ns_to_us(time.as_nanos().cast_signed());
     if time_us < CONFIRMATION_US {
         // The test failed at once, for example because of a wrong reply, so the node has not hung.
         return Vec::new();
@@ -83,12 +84,12 @@ pub(super) fn last_sites(config: &TestConfig, recorder: &StackRecorder, sources:
 /// Returns the moment at which a client program was found to hang, if one did.
 pub(super) fn of_hung_client(evidence: &Evidence<'_>) -> Option<Moment> {
     let failure = evidence.setting.client_programs.as_ref()?.failure.as_ref()?;
-    Some((evidence.time(failure.hung_at_us?), evidence.host_index(&failure.name)?))
+    Some(Moment { time: evidence.time(failure.hung_at_us?), node: evidence.host_index(&failure.name)? })
 }
 
 /// Returns all places at which a hanging client program waits.
 pub(super) fn client_sites(evidence: &Evidence<'_>, recorder: &StackRecorder, sources: &mut Sources) -> Vec<Site> {
-    let Some(moment @ (time, host)) = of_hung_client(evidence) else { return Vec::new() };
+    let Some(moment @ Moment { time, node: host }) = of_hung_client(evidence) else { return Vec::new() };
     let groups = groups(recorder.tasks_before(moment)).into_iter().collect();
     largest(groups, &evidence.setting.hosts()[host], evidence.us(time), sources)
 }

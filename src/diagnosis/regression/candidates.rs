@@ -8,6 +8,7 @@ use gossip_gloomers_simulator::network::{Link, MessageFault};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 
+use crate::limits::CostedTest;
 use crate::margin::{FAULT_MARGIN, with_margin, with_steps};
 
 /// The number of operations in the shortened form of a long test.
@@ -24,17 +25,20 @@ pub(super) fn of_plan(minimal: &TestConfig) -> Vec<TestConfig> {
 
 /// Returns the forms of the test that failed, each with an estimate of its work. With another seed, such a test has
 /// other operations and faults. It can therefore find a bug that needs many attempts, or a fault aimed at the leader.
-pub(super) fn of_whole_test(original: &TestConfig, work: u64) -> Vec<(TestConfig, u64)> {
+pub(super) fn of_whole_test(original: &TestConfig, work: u64) -> Vec<CostedTest> {
     // Only a plan notices that a step has missed its message.
     if original.scenario.plan().is_none() && needs_message(original) {
         return Vec::new();
     }
-    let mut tests = vec![(portable(original), work)];
+    let mut tests = vec![CostedTest { config: portable(original), work }];
     let is_long = original.rate * original.time_limit.as_secs_f64() > 2.0 * SHORT_TEST_OPERATIONS;
     if is_long && original.nemesis.is_empty() && original.scenario.is_empty() {
         let time_limit = Duration::from_secs_f64((SHORT_TEST_OPERATIONS * 1e3 / original.rate).ceil() / 1e3);
         let parts = u64::try_from(original.time_limit.as_nanos() / time_limit.as_nanos()).unwrap_or(u64::MAX);
-        tests.insert(0, (TestConfig { time_limit, ..portable(original) }, work / parts.max(1)));
+        tests.insert(
+            0,
+            CostedTest { config: TestConfig { time_limit, ..portable(original) }, work: work / parts.max(1) },
+        );
     }
     tests
 }
@@ -130,7 +134,7 @@ mod tests {
     fn a_long_test_without_faults_is_first_tried_in_a_short_form() {
         let long = TestConfig { rate: 1000.0, time_limit: Duration::from_secs(20), ..TestConfig::default() };
         let forms: Vec<_> =
-            of_whole_test(&long, 500).iter().map(|(it, work)| (it.time_limit.as_millis(), *work)).collect();
+            of_whole_test(&long, 500).iter().map(|it| (it.config.time_limit.as_millis(), it.work)).collect();
         assert_eq!(forms, [(200, 5), (20_000, 500)]);
     }
 }

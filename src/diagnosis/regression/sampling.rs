@@ -74,6 +74,13 @@ impl Contender {
     }
 }
 
+/// The result of running a contender with one seed.
+pub(super) struct SampledRun {
+    /// Whether the run had the failure.
+    pub(super) is_hit: bool,
+    pub(super) cost: Cost,
+}
+
 /// Runs the candidates, always the one that has needed the least work for a hit, and returns the index of the chosen
 /// one. Earlier candidates are preferred. `effort` multiplies the limits.
 ///
@@ -82,7 +89,7 @@ impl Contender {
 pub(super) fn sample(
     contenders: &mut [Contender],
     effort: u64,
-    mut run: impl FnMut(usize, u32) -> Option<(bool, Cost)>,
+    mut run: impl FnMut(usize, u32) -> Option<SampledRun>,
 ) -> Result<Option<usize>, SearchAborted> {
     let mut wasted = Cost::default();
     while wasted.work.max(wasted.startup_work) < MAX_WASTED_WORK.saturating_mul(effort) {
@@ -90,7 +97,7 @@ pub(super) fn sample(
         let open = contenders.iter_mut().enumerate().filter(|(_, it)| is_open(it.tally));
         let next = open.min_by_key(|(index, it)| it.work * (it.penalty + *index as u64) / u64::from(it.tally.hits + 1));
         let Some((index, Contender { tally, work, .. })) = next else { break };
-        let (is_hit, cost) = run(index, tally.runs).ok_or(SearchAborted)?;
+        let SampledRun { is_hit, cost } = run(index, tally.runs).ok_or(SearchAborted)?;
         *tally = SeedTally { runs: tally.runs + 1, hits: tally.hits + u32::from(is_hit) };
         if tally.hits >= WANTED_HITS && tally.repetitions().is_some() {
             return Ok(Some(index));
@@ -107,13 +114,13 @@ pub(super) fn sample(
 /// often.
 pub(super) fn sample_at_once(
     contenders: &mut [Contender],
-    run: impl Fn(usize, u32) -> Option<(bool, Cost)> + Sync,
+    run: impl Fn(usize, u32) -> Option<SampledRun> + Sync,
 ) -> Result<Option<usize>, SearchAborted> {
     let indices = 0..contenders.len().min(MAX_AT_ONCE);
     let trials: Vec<_> = indices.flat_map(|index| (0..WANTED_HITS).map(move |number| (index, number))).collect();
     let results = parallel_map(trials.len(), trials.iter(), &|| false, |&(index, number)| Some(run(index, number)));
     for ((index, _), result) in trials.into_iter().zip(results) {
-        let (tally, (is_hit, _)) = (&mut contenders[index].tally, result.ok_or(SearchAborted)?);
+        let (tally, SampledRun { is_hit, .. }) = (&mut contenders[index].tally, result.ok_or(SearchAborted)?);
         *tally = SeedTally { runs: tally.runs + 1, hits: tally.hits + u32::from(is_hit) };
     }
     let reliable = contenders.iter().enumerate().filter_map(|(index, it)| Some((it.tally.repetitions()?, index)));
@@ -127,7 +134,8 @@ mod tests {
     /// Samples a plan and a whole test, each of which fails once in its period. Returns the winner and all runs.
     fn choose(periods: [u32; 2], cost: Cost, effort: u64) -> (Option<usize>, u32) {
         let mut contenders = [false, true].map(|has_drawback| Contender::new(cost.work, has_drawback));
-        let run = |index: usize, number: u32| Some(((number + 1).is_multiple_of(periods[index]), cost));
+        let run =
+            |index: usize, number: u32| Some(SampledRun { is_hit: (number + 1).is_multiple_of(periods[index]), cost });
         (sample(&mut contenders, effort, run).expect("nothing cancels"), SeedTally::total(&contenders).runs)
     }
 

@@ -30,7 +30,7 @@ pub(crate) struct ShrinkGoal {
 impl ShrinkGoal {
     /// Returns the goal for the `wanted` kind, or else for the finding that the run's report shows first, together with
     /// its explanation. Returns `None` if the run shows no misbehavior that a smaller test could have.
-    pub(crate) fn of(
+    pub(crate) fn from_run(
         test: &FinishedTest<'_>,
         judgement: &Judgement,
         wanted: Option<&FailureKind>,

@@ -18,7 +18,7 @@ const SPACING: Duration = Duration::from_millis(200);
 pub const MAX_GUESSES: usize = 16;
 
 /// Returns the guesses, simplest first.
-pub(super) fn of(Reproduction { plan, listed, operations: facts, .. }: &Reproduction) -> Vec<TestConfig> {
+pub(super) fn smaller_tests(Reproduction { plan, listed, operations: facts, .. }: &Reproduction) -> Vec<TestConfig> {
     let all: Vec<_> = operations(plan).collect();
     let cited: Vec<_> = (0..all.len()).filter(|index| facts[*index].is_cited).take(SMALL).collect();
     let mut selections = vec![cited.clone()];

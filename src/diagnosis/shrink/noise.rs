@@ -9,6 +9,7 @@ use gossip_gloomers_simulator::runner::TestConfig;
 use super::edits::{Class, SMALL, retain};
 use super::passes::CUTS;
 use super::search::{Search, Searched};
+use crate::limits::CostedTest;
 
 /// The size of a quiet test. Tests of 3 s had too few elections.
 const QUIET_NODES: usize = 3;
@@ -102,7 +103,7 @@ impl Search<'_> {
         let tests = forms.iter().cycle().zip(SEED_OFFSET..).take(QUIET_TESTS).map(with_seed);
         let is_found = self.restart_from(tests.clone())?;
         let found = tests.filter(|test| is_found && test.seed == self.best.config.seed);
-        self.alternatives.extend(found.map(|test| (test, self.best.work)));
+        self.alternatives.extend(found.map(|config| CostedTest { config, work: self.best.work }));
         Ok(is_found)
     }
 

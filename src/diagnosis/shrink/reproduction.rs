@@ -17,6 +17,7 @@ use super::order::Complexity;
 use super::summaries::summaries;
 use super::target::RegressionTarget;
 use crate::diagnose::FinishedTest;
+use crate::evidence::ClientOp;
 use crate::explain::{Explanation, ExplanationStep, Topic};
 
 /// A plan with at most this many steps for single messages has them in their [open](Messages::Open) form.
@@ -86,7 +87,7 @@ pub struct Reproduction {
 impl Reproduction {
     /// Extracts the data from a run. `finding` is the preserved explanation. Unless the run `is_variant` of a
     /// recorded plan, its own recording becomes its test.
-    pub(super) fn of(
+    pub(super) fn from_run(
         finished: &FinishedTest<'_>,
         finding: &Explanation,
         failure: Option<Failure>,
@@ -180,20 +181,22 @@ fn facts(
     let steps: Vec<_> = operations(plan).collect();
     let mut facts: Vec<_> = steps.iter().map(|step| OperationFacts { end: step.at, is_cited: false }).collect();
     let length = outcome.recording.main_phase_end.map_or(usize::MAX, |end| end.history_length) as u64;
-    let mut pairs: Vec<_> = outcome.history.pairs().filter(|(begin, _)| begin.index < length).collect();
-    pairs.sort_by_key(|(begin, _)| begin.index);
+    let mut pairs: Vec<_> = ClientOp::all_in(&outcome.history).filter(|it| it.invocation.index < length).collect();
+    pairs.sort_by_key(|it| it.invocation.index);
     let time = |nanoseconds: i64| Duration::from_nanos(nanoseconds.unsigned_abs());
-    for (position, (begin, end)) in pairs.into_iter().enumerate() {
-        let Process::Client(process) = begin.process else { unreachable!("only client operations are paired") };
+    for (position, operation) in pairs.into_iter().enumerate() {
+        let Process::Client(process) = operation.invocation.process else {
+            unreachable!("only client operations are paired")
+        };
         let own = process % config.concurrency as u64;
         let is_own_turn =
             |step: &&ScenarioStep| matches!(step.action, ScenarioAction::Turn { client, .. } if client as u64 == own);
-        let earlier = &steps[..steps.partition_point(|step| step.at <= time(begin.time))];
+        let earlier = &steps[..steps.partition_point(|step| step.at <= time(operation.invocation.time))];
         let owner =
             if config.guarantees().obeys_generator { Some(position) } else { earlier.iter().rposition(is_own_turn) };
         if let Some(facts) = owner.and_then(|owner| facts.get_mut(owner)) {
-            facts.end = time(end.unwrap_or(begin).time);
-            facts.is_cited |= std::iter::once(begin).chain(end).any(|op| cited.contains(&op.index));
+            facts.end = time(operation.last_entry().time);
+            facts.is_cited |= operation.entries().any(|op| cited.contains(&op.index));
         }
     }
     if !facts.iter().any(|facts| facts.is_cited) {

@@ -7,6 +7,7 @@ use super::edits::{Class, retain};
 use super::order::Complexity;
 use super::profile::{PassCounts, ShrinkProfile};
 use super::reproduction::Reproduction;
+use crate::limits::CostedTest;
 use crate::trials::{SearchAborted, Trials};
 
 /// A variant is abandoned once it has cost this many times the work of the best run, plus [`EXTRA_WORK`]. Removing
@@ -59,7 +60,7 @@ pub(super) struct Search<'a> {
     /// The [quiet forms](super::noise::quiet_tests) of the failed test.
     pub(super) quiet: Vec<TestConfig>,
     /// See [`Shrunk::alternatives`](super::Shrunk::alternatives).
-    pub(super) alternatives: Vec<(TestConfig, u64)>,
+    pub(super) alternatives: Vec<CostedTest>,
     pub(super) profile: ShrinkProfile,
 }
 

@@ -21,9 +21,9 @@ pub(crate) struct RegressionTarget {
 
 impl RegressionTarget {
     /// Returns `None` if the run has no failed check. By default, the kind is the one that the shrinker preserves.
-    pub(crate) fn of(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
+    pub(crate) fn from_run(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
         let FinishedTest { config, outcome, .. } = test;
-        let goal = ShrinkGoal::of(test, judgement, kind).map(|(goal, _)| goal);
+        let goal = ShrinkGoal::from_run(test, judgement, kind).map(|(goal, _)| goal);
         let of_goal = goal.iter().find_map(|goal| Some((goal.kind.clone(), goal.kind.find(outcome, judgement)?)));
         let mut checks = judgement.assessment().into_iter().flat_map(Assessment::not_passed_if_strict);
         let strict = checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);

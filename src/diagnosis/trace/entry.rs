@@ -8,8 +8,8 @@ use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 
 use super::marks::{Citation, TraceSubject};
-use crate::evidence::Evidence;
 use crate::evidence::bodies::TracedItem;
+use crate::evidence::{ClientOp, Evidence, OpTime as _};
 
 /// The messages on the path of a write. In each list, the most telling come first.
 #[derive(Debug, Default)]
@@ -24,11 +24,11 @@ pub(super) struct WritePath<'a> {
 
 impl<'a> WritePath<'a> {
     /// Follows the last acknowledged write that a finding cites, up to the time `end`.
-    pub(super) fn of(evidence: &Evidence<'a>, subject: &TraceSubject, end: Time) -> Option<Self> {
+    pub(super) fn for_subject(evidence: &Evidence<'a>, subject: &TraceSubject, end: Time) -> Option<Self> {
         let ([invocation, completion], item) = cited_write(evidence, &subject.citations, subject.key.as_deref())?;
         let note = format!("mentions value {} of key {}", item.value, item.key.as_deref().unwrap_or_default());
-        let [invoked, acknowledged] = [invocation, completion].map(|op| evidence.time(op.time / 1_000));
-        let mut carriers = evidence.carriers(evidence.paths(written), &[item]).swap_remove(0);
+        let [invoked, acknowledged] = [invocation, completion].map(|op| evidence.time(op.time_us()));
+        let mut carriers = evidence.carriers(evidence.value_paths(written), &[item]).swap_remove(0);
         carriers.retain(|it| (invoked..=end).contains(&it.sent));
         let arrival = |record: &MessageRecord| record.arrivals().find(|at| *at <= end);
         // A later operation can mention the value too.
@@ -63,7 +63,7 @@ fn cited_write<'a>(
     let mut cited = Vec::new();
     for citation in citations {
         if let Citation::Operation(index) = citation
-            && let Some((invocation, Some(completion))) = evidence.pair(*index)
+            && let Some(ClientOp { invocation, completion: Some(completion) }) = evidence.operation(*index)
         {
             cited.push((invocation, completion));
         }

@@ -50,6 +50,14 @@ pub(super) enum EventKind<'a> {
     },
 }
 
+/// The sender and the receiver of an event.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct EventLink<'a> {
+    sender: &'a str,
+    /// Empty for a log line.
+    receiver: &'a str,
+}
+
 impl<'a> Event<'a> {
     pub(super) const fn new(at: Time, kind: EventKind<'a>) -> Self {
         Self { at, kind, is_setup: false, is_marked: false, cited_ops: BTreeSet::new() }
@@ -75,10 +83,12 @@ impl<'a> Event<'a> {
     }
 
     /// Returns the sender and the receiver of a message or a transfer. A log line has only a sender.
-    pub(super) fn link(&self) -> Option<[&'a str; 2]> {
+    pub(super) fn link(&self) -> Option<EventLink<'a>> {
         match self.kind {
-            EventKind::Message(record) | EventKind::Transfer(record) => Some([&record.src, &record.dest]),
-            EventKind::Log { host, .. } => Some([host, ""]),
+            EventKind::Message(record) | EventKind::Transfer(record) => {
+                Some(EventLink { sender: &record.src, receiver: &record.dest })
+            }
+            EventKind::Log { host, .. } => Some(EventLink { sender: host, receiver: "" }),
             EventKind::LateArrival { .. } | EventKind::Operation { .. } | EventKind::Incident { .. } => None,
         }
     }

@@ -23,7 +23,7 @@ use crate::words::counted;
 type Slotted<'a> = (usize, Event<'a>);
 
 /// Returns the events in order, without the log lines that repeat a message.
-pub(super) fn of<'a>(evidence: &Evidence<'a>) -> Vec<Event<'a>> {
+pub(super) fn collect<'a>(evidence: &Evidence<'a>) -> Vec<Event<'a>> {
     let wire = Wire::of(evidence);
     let mut all = of_history(evidence, &wire);
     all.extend(late_arrivals(evidence, &wire));
@@ -120,23 +120,19 @@ impl<'a> Wire<'a> {
     }
 }
 
-fn time_of(evidence: &Evidence<'_>, op: &Op) -> Time {
-    Time::from_nanos(evidence.journal.zero_ns().saturating_add_signed(op.time))
-}
-
 /// Returns the faults, the operations of client programs, and the failures that no reply shows, in history order.
 fn of_history<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> {
     let ops = evidence.history.ops();
     let mut faults = faults::rows(evidence);
     let (mut events, mut slot) = (Vec::new(), 0);
     for (position, op) in ops.iter().enumerate() {
-        let at = time_of(evidence, op);
+        let at = evidence.time_of(op);
         slot = wire.instant(at).start.max(slot);
         if !op.is_client() {
             events.extend(faults.remove(&position).into_iter().flatten().map(|kind| (slot, Event::new(at, kind))));
             continue;
         }
-        let Some((begin, end)) = evidence.pair(op.index) else { continue };
+        let Some(operation) = evidence.operation(op.index) else { continue };
         let node = evidence.node_of(op);
         let described = if let Some(client) = evidence.client_of(op) {
             let mut later = ops[position + 1..].iter().take_while(|later| later.time == op.time);
@@ -148,7 +144,7 @@ fn of_history<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> 
             }
             Some((&**client, describe_operation(client, op)))
         } else {
-            let exchange = evidence.exchange(begin, end);
+            let exchange = evidence.exchange(operation);
             let last = if op.kind == OpKind::Invoke { exchange.requests.first() } else { exchange.replies.last() };
             let index = last.and_then(|last| wire.find(at, |it| it.id == last.id).next());
             slot = index.map_or(slot, |index| slot.max(index + 1));

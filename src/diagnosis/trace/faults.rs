@@ -49,7 +49,7 @@ fn describe_start(span: &FaultSpan, has_power_loss: bool) -> Option<String> {
         (_, Family::Kill) => format!("{place} loses power, which undoes {}", span.undone.join(", ")),
         (_, Family::Pause) => format!("{place} is paused"),
         (_, Family::Partition) if span.hosts().is_empty() => "a partition that separates no nodes starts".to_owned(),
-        (_, Family::Partition) => format!("{} starts", PartitionSpan::of(span).name()),
+        (_, Family::Partition) => format!("{} starts", PartitionSpan::from_span(span).name()),
         (kind, _) => {
             let amount = span.amount.as_ref().map(|amount| format!(" {amount}")).unwrap_or_default();
             format!("`{}` starts on {place}{amount}", kind.name())

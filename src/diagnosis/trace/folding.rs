@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use gossip_gloomers_checker::json;
 use gossip_gloomers_simulator::network::MessageRecord;
 
-use super::event::{Event, EventKind};
+use super::event::{Event, EventKind, EventLink};
 
 /// The number of occurrences from which a message or a log line is folded. Fewer are easier to read in full.
 pub(super) const MIN_REPEATS: usize = 4;
@@ -47,7 +47,7 @@ pub(super) enum Folding {
 #[derive(PartialEq, Eq, Hash)]
 struct Likeness<'a> {
     role: FoldRole,
-    link: Option<[&'a str; 2]>,
+    link: Option<EventLink<'a>>,
     content: String,
     fates: Vec<&'static str>,
 }

@@ -59,11 +59,14 @@ pub struct OpMessages {
 impl OpMessages {
     /// Returns the index of each invocation in the history, with the messages of its operation.
     pub fn of(evidence: &Evidence<'_>) -> impl Iterator<Item = (u64, Self)> {
-        evidence.history.pairs().map(move |(begin, end)| {
-            let exchange = evidence.exchange(begin, end);
+        evidence.operations().map(move |operation| {
+            let exchange = evidence.exchange(operation);
             let mut all: Vec<_> = exchange.requests.iter().chain(&exchange.replies).map(|record| record.id).collect();
             all.sort_unstable();
-            (begin.index, Self { all, reply: evidence.reply_of(begin.index).map(|record| record.id) })
+            (
+                operation.invocation.index,
+                Self { all, reply: evidence.reply_of(operation.invocation.index).map(|record| record.id) },
+            )
         })
     }
 }
@@ -103,9 +106,9 @@ impl Citation {
 
 /// Returns the ID of the message that shows an entry of the history: the reply of a completion, or else the request.
 fn message_of(evidence: &Evidence<'_>, index: u64) -> Option<u64> {
-    let (begin, end) = evidence.pair(index)?;
-    let reply = evidence.reply_of(index).filter(|_| index != begin.index);
-    Some(reply.or_else(|| evidence.exchange(begin, end).requests.first().copied())?.id)
+    let operation = evidence.operation(index)?;
+    let reply = evidence.reply_of(index).filter(|_| index != operation.invocation.index);
+    Some(reply.or_else(|| evidence.exchange(operation).requests.first().copied())?.id)
 }
 
 pub(super) fn mark_cited(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations: &[Citation]) {

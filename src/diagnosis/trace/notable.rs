@@ -31,9 +31,15 @@ pub(super) fn role_changes(events: &[Event<'_>]) -> Vec<usize> {
     changes
 }
 
-/// Returns the unusual messages between servers that had arrived by the `end`, each with the number of messages of
-/// its type on its link.
-pub(super) fn unusual_messages(evidence: &Evidence<'_>, events: &[Event<'_>], end: Time) -> Vec<(usize, usize)> {
+/// A message that its link does not carry routinely.
+pub(super) struct UnusualMessage {
+    pub(super) position: usize,
+    /// The number of messages of its type on its link.
+    pub(super) frequency: usize,
+}
+
+/// Returns the unusual messages between servers that had arrived by the `end`.
+pub(super) fn unusual_messages(evidence: &Evidence<'_>, events: &[Event<'_>], end: Time) -> Vec<UnusualMessage> {
     let mut series: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (position, event) in events.iter().enumerate() {
         if let Some(it) = event.message()
@@ -53,10 +59,10 @@ pub(super) fn unusual_messages(evidence: &Evidence<'_>, events: &[Event<'_>], en
         let is_periodic = gaps.len() > MIN_GAPS as usize;
         let silence = if is_periodic { MIN_SILENCE.max(usual * MIN_GAPS) } else { MIN_SILENCE };
         let is_rare = positions.len() <= MAX_RARE;
-        unusual.push((positions[0], positions.len()));
+        unusual.push(UnusualMessage { position: positions[0], frequency: positions.len() });
         for pair in positions.windows(2) {
             if is_rare || gap(pair) >= silence {
-                unusual.push((pair[1], positions.len()));
+                unusual.push(UnusualMessage { position: pair[1], frequency: positions.len() });
             }
         }
     }

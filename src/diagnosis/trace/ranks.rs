@@ -5,12 +5,11 @@ use std::collections::{HashMap, HashSet};
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
-use gossip_gloomers_simulator::services::Services;
 
 use super::event::{Event, EventKind};
 use super::folding::FoldRole;
 use super::marks::{Citation, TraceSubject};
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, OpTime as _, RecordExt as _};
 
 /// A message follows a request if it reaches or leaves the node within this time. Most timers of nodes are shorter.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -58,12 +57,12 @@ pub(super) struct Ranking {
 }
 
 impl Ranking {
-    pub(super) fn of(evidence: &Evidence<'_>, events: &[Event<'_>], subject: &TraceSubject) -> Self {
+    pub(super) fn new(evidence: &Evidence<'_>, events: &[Event<'_>], subject: &TraceSubject) -> Self {
         let marked: Vec<_> = events.iter().filter(|event| event.is_marked).collect();
         let cited_ops: HashSet<_> = marked
             .iter()
             .flat_map(|it| &it.cited_ops)
-            .filter_map(|index| Some(evidence.pair(*index)?.0.index))
+            .filter_map(|index| Some(evidence.operation(*index)?.invocation.index))
             .collect();
         let distance_to_mark = |us| marked.iter().map(|it| evidence.us(it.at).abs_diff(us)).min().unwrap_or_default();
         let operations = operations_of_messages(evidence);
@@ -71,7 +70,7 @@ impl Ranking {
         let (mut last_step, mut begun) = (None, HashSet::new());
         for event in events {
             let op = if let EventKind::Operation { index, .. } = event.kind {
-                evidence.pair(index).map(|(begin, _)| begin)
+                evidence.operation(index).map(|it| it.invocation)
             } else {
                 event.id().and_then(|id| operations.get(&id).copied())
             };
@@ -81,7 +80,7 @@ impl Ranking {
                 last_step = Some(event.at);
             }
             let distance = match op {
-                Some(op) => distance_to_mark(op.time / 1_000),
+                Some(op) => distance_to_mark(op.time_us()),
                 None if reason == Reason::Incident => distance_to_mark(evidence.us(event.at)),
                 None => last_step.map_or(u64::MAX, |step| event.at.as_nanos() - step.as_nanos()),
             };
@@ -166,14 +165,11 @@ impl Ranking {
     /// Raises the calls to services that nodes make for operations. Those of the earliest cited operations come before
     /// the other operations, because they show how two requests interleave.
     fn raise_calls(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], cited_ops: &HashSet<u64>) {
-        let spans: Vec<_> = (evidence.history.pairs().filter(|(begin, _)| !is_final(begin)))
-            .map(|(begin, end)| (begin, begin.time / 1_000..=end.map_or(i64::MAX, |end| end.time / 1_000)))
-            .collect();
+        let operations: Vec<_> = evidence.operations().filter(|it| !is_final(it.invocation)).collect();
         let calls = events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)));
-        let is_service = |name: &str| Services::NAMES.contains(&name);
-        for (order, (index, call)) in calls.filter(|(_, it)| is_service(&it.src) || is_service(&it.dest)).enumerate() {
-            let during = spans.iter().filter(|(_, span)| span.contains(&evidence.us(call.sent)));
-            if let Some(is_cited) = during.map(|(begin, _)| cited_ops.contains(&begin.index)).max() {
+        for (order, (index, call)) in calls.filter(|(_, it)| it.involves_service()).enumerate() {
+            let during = operations.iter().filter(|it| it.span_us().contains(&evidence.us(call.sent)));
+            if let Some(is_cited) = during.map(|it| cited_ops.contains(&it.invocation.index)).max() {
                 let reason = if is_cited && order < MAX_CALLS { Reason::NearCited } else { Reason::Call };
                 self.ranks[index] = self.ranks[index].min(Rank { reason, distance: order as u64 });
             }
@@ -217,8 +213,8 @@ fn own_reason(evidence: &Evidence<'_>, event: &Event<'_>) -> Reason {
             if is_dropped || record.is_duplicated { Reason::Unusual } else { Reason::Routine }
         }
         EventKind::Log { host, line, .. } => {
-            let own = evidence.journal.stderr().iter().filter(|(name, _)| &**name == host);
-            let mut ends = own.flat_map(|(_, stderr)| &stderr.traces).flat_map(|(_, it)| [it.first(), it.last()]);
+            let mut ends =
+                evidence.stderr_of(host).flat_map(|stderr| &stderr.traces).flat_map(|(_, it)| [it.first(), it.last()]);
             if ends.any(|end| end.is_some_and(|end| end == line)) { Reason::Incident } else { Reason::Unusual }
         }
     }
@@ -227,9 +223,10 @@ fn own_reason(evidence: &Evidence<'_>, event: &Event<'_>) -> Reason {
 /// Returns the invocation that each request and reply belongs to, by the ID of the message.
 fn operations_of_messages<'a>(evidence: &Evidence<'a>) -> HashMap<u64, &'a Op> {
     let mut operations = HashMap::new();
-    for (begin, end) in evidence.history.pairs() {
-        let exchange = evidence.exchange(begin, end);
-        operations.extend(exchange.requests.iter().chain(&exchange.replies).map(|record| (record.id, begin)));
+    for operation in evidence.operations() {
+        let exchange = evidence.exchange(operation);
+        operations
+            .extend(exchange.requests.iter().chain(&exchange.replies).map(|record| (record.id, operation.invocation)));
     }
     operations
 }

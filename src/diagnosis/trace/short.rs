@@ -46,18 +46,18 @@ pub struct ShortTrace<'a> {
 impl<'a> ShortTrace<'a> {
     /// Folds as little as is needed, and then leaves out the rows that matter least to the subject. The setup and
     /// the call stacks in logs are left out too. A marked event always has a row of its own.
-    pub fn of(evidence: &Evidence<'a>, subject: TraceSubject) -> Self {
-        if evidence.history.pairs().filter(|(begin, _)| !is_final(begin)).count() > MAX_OPERATIONS {
+    pub fn new(evidence: &Evidence<'a>, subject: TraceSubject) -> Self {
+        if evidence.operations().filter(|it| !is_final(it.invocation)).count() > MAX_OPERATIONS {
             return Self::default();
         }
-        let mut events = events::of(evidence);
+        let mut events = events::collect(evidence);
         let unmarked = mark(evidence, &mut events, &subject.citations);
         events.retain(|event| event.is_marked || !event.is_setup);
         let is_call_stack = |event: &mut Event<'_>| {
             !event.is_marked && matches!(event.kind, EventKind::Log { is_call_stack: true, .. })
         };
         let call_stack_lines = events.extract_if(.., is_call_stack).count();
-        let Ranking { ranks, roles } = Ranking::of(evidence, &events, &subject);
+        let Ranking { ranks, roles } = Ranking::new(evidence, &events, &subject);
         let mut rows = Vec::new();
         for folding in [Folding::Transfers, Folding::PerLink, Folding::AcrossLinks] {
             rows = fold(&events, &roles, folding);

@@ -52,8 +52,8 @@ pub struct StoryRow {
 
 impl Story {
     /// Returns the story of a finding, unless the run has nothing to add to the events that the finding cites.
-    pub fn of(evidence: &Evidence<'_>, subject: &TraceSubject) -> Option<Self> {
-        let mut events = events::of(evidence);
+    pub fn for_subject(evidence: &Evidence<'_>, subject: &TraceSubject) -> Option<Self> {
+        let mut events = events::collect(evidence);
         let (last, is_crash) = mark_failure(evidence, &mut events, subject)?;
         events.truncate(last + 1);
         let end = events[last].at;
@@ -72,7 +72,7 @@ impl Story {
             let state = if may_answer_later { "not answered by the end" } else { "never answered" };
             notes.insert(*first, format!("{state}{others}"));
         }
-        let WritePath { copies, note, context } = WritePath::of(evidence, subject, end).unwrap_or_default();
+        let WritePath { copies, note, context } = WritePath::for_subject(evidence, subject, end).unwrap_or_default();
         let [path, context] = [copies, context].map(|records| -> Vec<usize> {
             records.iter().filter_map(|record| events.iter().position(|it| it.id() == Some(record.id))).collect()
         });
@@ -209,7 +209,7 @@ impl StoryRanking<'_> {
     /// that one election cannot fill the story.
     fn unusual_messages(&self, evidence: &Evidence<'_>, end: Time) -> Vec<usize> {
         let mut ranked = Vec::new();
-        for (position, frequency) in notable::unusual_messages(evidence, self.events, end) {
+        for notable::UnusualMessage { position, frequency } in notable::unusual_messages(evidence, self.events, end) {
             ranked.push((self.distance(position) * frequency.ilog2().max(1).pow(2), position));
         }
         ranked.sort_unstable();

@@ -109,7 +109,7 @@ impl Run {
     }
 
     fn about(&self, subject: TraceSubject) -> Vec<String> {
-        let lines = self.with_evidence(|it| ShortTrace::of(it, subject).lines(it, &SendPlaces::new()));
+        let lines = self.with_evidence(|it| ShortTrace::new(it, subject).lines(it, &SendPlaces::new()));
         lines.iter().map(|line| line.trim_start().to_owned()).collect()
     }
 

@@ -38,10 +38,10 @@ fn found_if_given_to(
     let records = records(bodies);
     let mut given = ClientValues::default();
     for (item, ms) in known {
-        given.note(node, item.clone(), ms * 1_000_000);
+        given.add(node, item.clone(), Time::from_millis(*ms));
     }
-    let greatest = given.greatest();
-    let paths = ValuePaths::find(Roles::of(WorkloadKind::Kafka.descriptor().bodies), records.iter(), given, &greatest);
+    let maximum = given.running_maximum();
+    let paths = ValuePaths::infer(Roles::of(WorkloadKind::Kafka.descriptor().bodies), records.iter(), given, &maximum);
     paths.carriers(records.iter(), std::slice::from_ref(wanted)).swap_remove(0)
 }
 
@@ -90,8 +90,8 @@ fn a_counter_that_starts_ahead_of_the_values_does_not_match() {
 fn a_numeric_string_matches_the_number() {
     let bodies = [(5, r#"{"type":"put","v":{"n":"4"}}"#), (5, r#"{"type":"put","v":{"n":"1"}}"#)];
     let known = [(item(None, "1"), 0), (item(None, "4"), 0)];
-    assert_eq!(found(&bodies, &known, &TracedItem::of(&Value::Int(4))), [0]);
-    assert_eq!(TracedItem::of(&Value::str("4")), TracedItem::of(&Value::Int(4)));
+    assert_eq!(found(&bodies, &known, &TracedItem::unkeyed(&Value::Int(4))), [0]);
+    assert_eq!(TracedItem::unkeyed(&Value::str("4")), TracedItem::unkeyed(&Value::Int(4)));
 }
 
 #[test]

@@ -6,8 +6,9 @@ use gossip_gloomers_checker::edn::{Identity, Value};
 use gossip_gloomers_checker::history::Op;
 
 use super::polls::{self, Poll};
-use super::{polled, sent, text};
-use crate::evidence::{Evidence, OpPair};
+use super::{polled, sent};
+use crate::evidence::{ClientOp, Evidence};
+use crate::words::unquoted;
 
 /// A log entry that a successful poll returned.
 pub(super) struct PolledEntry<'a> {
@@ -25,7 +26,7 @@ pub(super) struct LogIndex<'a> {
     /// The run that is indexed.
     pub(super) evidence: &'a Evidence<'a>,
     /// The operations that send each key and message.
-    sends: HashMap<[Identity; 2], Vec<OpPair<'a>>>,
+    sends: HashMap<[Identity; 2], Vec<ClientOp<'a>>>,
     /// The polled entries of each log.
     polled: HashMap<Identity, Vec<PolledEntry<'a>>>,
     /// The polls that asked for each log.
@@ -35,7 +36,7 @@ pub(super) struct LogIndex<'a> {
 }
 
 impl<'a> LogIndex<'a> {
-    pub(super) fn of(evidence: &'a Evidence<'a>) -> Self {
+    pub(super) fn new(evidence: &'a Evidence<'a>) -> Self {
         let mut index = Self {
             evidence,
             sends: HashMap::new(),
@@ -43,10 +44,10 @@ impl<'a> LogIndex<'a> {
             polls: polls::by_log(evidence),
             nonempty_polls: 0,
         };
-        for pair in evidence.history.pairs() {
-            for (key, _, message) in sent(pair.0) {
+        for pair in evidence.operations() {
+            for (key, _, message) in sent(pair.invocation) {
                 let sends = index.sends.entry([key.identity(), message.identity()]).or_default();
-                if sends.last().is_none_or(|last| !std::ptr::eq(last.0, pair.0)) {
+                if sends.last().is_none_or(|last| !std::ptr::eq(last.invocation, pair.invocation)) {
                     sends.push(pair);
                 }
             }
@@ -62,14 +63,14 @@ impl<'a> LogIndex<'a> {
     }
 
     /// Returns the operations that send an entry.
-    pub(super) fn sends(&self, key: &Value, message: &Value) -> Vec<OpPair<'a>> {
+    pub(super) fn sends(&self, key: &Value, message: &Value) -> Vec<ClientOp<'a>> {
         let candidates = self.sends.get(&[key.identity(), message.identity()]).into_iter().flatten().copied();
-        candidates.filter(|(begin, _)| sent(begin).any(|(log, _, other)| log == *key && other == *message)).collect()
+        candidates.filter(|it| sent(it.invocation).any(|(log, _, other)| log == *key && other == *message)).collect()
     }
 
     /// Returns the polls that asked for a log and got a reply.
     pub(super) fn polls(&self, key: &Value) -> &[Poll<'a>] {
-        self.polls.get(&text(key)).map_or(&[], Vec::as_slice)
+        self.polls.get(&unquoted(key)).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the entries of a log that successful polls returned.

@@ -54,8 +54,8 @@ pub(super) fn missing<'p, 'a>(polls: &'p [Poll<'a>], offset: i64, sent_ns: i64) 
 /// Returns the polls that got a reply, grouped by the logs that they asked for.
 pub(super) fn by_log<'a>(evidence: &Evidence<'a>) -> HashMap<String, Vec<Poll<'a>>> {
     let mut polls: HashMap<_, Vec<_>> = HashMap::new();
-    for (begin, end) in evidence.history.pairs().filter(|(it, _)| matches!(&*it.f, "poll" | "txn")) {
-        let Exchange { requests, replies, .. } = evidence.exchange(begin, end);
+    for operation in evidence.operations().filter(|it| matches!(it.name(), "poll" | "txn")) {
+        let Exchange { requests, replies, .. } = evidence.exchange(operation);
         let Some((request, reply)) = requests.iter().zip(replies).find(|(it, _)| it.kind().as_deref() == Some("poll"))
         else {
             continue;
@@ -71,7 +71,8 @@ pub(super) fn by_log<'a>(evidence: &Evidence<'a>) -> HashMap<String, Vec<Poll<'a
             let returned = logs[&log].as_array().into_iter().flatten().filter_map(|pair| pair[0].as_i64()).collect();
             let node = request.dest.to_string();
             let exchange = PollExchange { node, log: log.clone(), from, request: request.id, reply: reply.id };
-            let poll = Poll { exchange, begun: begin.time, end: end.unwrap_or(begin), reply, returned };
+            let poll =
+                Poll { exchange, begun: operation.invocation.time, end: operation.last_entry(), reply, returned };
             polls.entry(log).or_default().push(poll);
         }
     }

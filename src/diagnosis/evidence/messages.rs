@@ -1,0 +1,189 @@
+//! The searches of the journal: for the messages of a host, for replies and requests, and for what it lacks.
+
+use std::collections::HashMap;
+
+use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::network::{MessageRecord, Stderr, StepEffect};
+use gossip_gloomers_simulator::services::Services;
+
+use super::Evidence;
+
+/// Returns whether a name is that of a service, such as `seq-kv`.
+pub(crate) fn is_service(name: &str) -> bool {
+    Services::NAMES.contains(&name)
+}
+
+/// The classes of messages that explanations distinguish.
+pub(crate) trait RecordExt {
+    /// Returns whether the message has neither arrived nor is still in flight.
+    fn is_dropped(&self) -> bool;
+
+    /// Returns whether the message has a `msg_id` and is not itself a reply.
+    fn is_request(&self) -> bool;
+
+    /// Returns whether the message is addressed to the sender of `request` and replies to it. Any host may send it.
+    fn answers(&self, request: &Self) -> bool;
+
+    /// Returns whether the sender or the receiver is a service.
+    fn involves_service(&self) -> bool;
+}
+
+impl RecordExt for MessageRecord {
+    fn is_dropped(&self) -> bool {
+        !self.fates.is_empty() && !self.has_arrived()
+    }
+
+    fn is_request(&self) -> bool {
+        self.header.msg_id.is_some() && !self.header.is_reply()
+    }
+
+    fn answers(&self, request: &Self) -> bool {
+        self.dest == request.src && self.header.replies_to(&request.header)
+    }
+
+    fn involves_service(&self) -> bool {
+        is_service(&self.src) || is_service(&self.dest)
+    }
+}
+
+/// The client requests that a node has not handled. A node handles a request by replying or by passing it on.
+#[derive(Debug, Default)]
+pub(crate) struct ClientBacklog {
+    /// The arrival times of those requests, in ascending order.
+    pub(crate) arrivals: Vec<Time>,
+    /// The time at which the node last handled any request.
+    pub(crate) last_handled: Option<Time>,
+}
+
+impl<'a> Evidence<'a> {
+    /// Returns the message with this ID, if the journal has it.
+    pub(crate) fn message(&self, id: u64) -> Option<&'a MessageRecord> {
+        let records = self.journal.records();
+        records.get(records.binary_search_by_key(&id, |record| record.id).ok()?)
+    }
+
+    /// Returns the messages that a host sent, in send order.
+    pub(crate) fn sent_by(&self, host: &str) -> impl DoubleEndedIterator<Item = &'a MessageRecord> {
+        self.journal.records().iter().filter(move |record| &*record.src == host)
+    }
+
+    /// Returns the messages that were sent to a host, in send order, whether or not they arrived.
+    pub(crate) fn sent_to(&self, host: &str) -> impl DoubleEndedIterator<Item = &'a MessageRecord> {
+        self.journal.records().iter().filter(move |record| &*record.dest == host)
+    }
+
+    /// Returns the messages that were sent before this one.
+    pub(crate) fn messages_before(&self, message: &MessageRecord) -> &'a [MessageRecord] {
+        let records = self.journal.records();
+        &records[..records.partition_point(|it| it.id < message.id)]
+    }
+
+    /// Returns this message and all later ones.
+    pub(crate) fn messages_since(&self, message: &MessageRecord) -> &'a [MessageRecord] {
+        &self.journal.records()[self.messages_before(message).len()..]
+    }
+
+    /// Returns whether both the sender and the receiver are nodes or services.
+    pub(crate) fn is_between_servers(&self, record: &MessageRecord) -> bool {
+        !self.is_client(&record.src) && !self.is_client(&record.dest)
+    }
+
+    /// Returns the messages between servers in send order, followed by the ignored messages of muted nodes.
+    pub(crate) fn server_messages(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
+        let records = self.journal.records();
+        let indices = self
+            .between_servers
+            .get_or_init(|| (0..records.len()).filter(|index| self.is_between_servers(&records[*index])).collect());
+        let ignored = self.journal.ignored_messages().iter().filter(|record| self.is_between_servers(record));
+        indices.iter().map(|index| &records[*index]).chain(ignored)
+    }
+
+    pub(crate) fn has_server_messages(&self) -> bool {
+        self.server_messages().next().is_some()
+    }
+
+    pub(crate) fn has_messages_between_nodes(&self) -> bool {
+        self.server_messages().any(|it| self.is_node(&it.src) && self.is_node(&it.dest))
+    }
+
+    /// Returns the receiver's reply to a call between servers, or `None` if the call has no `msg_id` or never arrived.
+    pub(crate) fn reply_to(&self, call: &MessageRecord) -> Option<&'a MessageRecord> {
+        if call.header.msg_id.is_none() || !self.is_between_servers(call) {
+            return None;
+        }
+        let arrival = call.arrivals().next()?;
+        let records = self.journal.records();
+        let since_arrival = &records[records.partition_point(|it| it.sent < arrival)..];
+        since_arrival.iter().find(|it| it.src == call.dest && it.answers(call))
+    }
+
+    /// Returns the latest request that a message replies to.
+    pub(crate) fn request_of(&self, reply: &MessageRecord) -> Option<&'a MessageRecord> {
+        if !reply.header.is_reply() {
+            return None;
+        }
+        self.messages_before(reply).iter().rfind(|it| it.dest == reply.src && reply.answers(it))
+    }
+
+    /// Finds the client requests that a node received, but neither replied to nor passed on.
+    pub(crate) fn client_backlog(&self, node: &str) -> ClientBacklog {
+        let mut open_requests = HashMap::new();
+        let mut last_handled = None;
+        for record in self.journal.records() {
+            if self.is_client(&record.dest) {
+                open_requests.remove(&(&record.dest, &record.header.in_reply_to));
+                if &*record.src == node {
+                    last_handled = Some(record.sent);
+                }
+            } else if self.is_client(&record.src) {
+                let request_key = (&record.src, &record.header.msg_id);
+                if &*record.dest == node {
+                    open_requests.insert(request_key, record);
+                } else if record.header.msg_id.is_some() && open_requests.contains_key(&request_key) {
+                    // A request that is passed on keeps the client as its sender.
+                    open_requests.remove(&request_key);
+                    last_handled = Some(record.sent);
+                }
+            }
+        }
+
+        let mut arrivals: Vec<_> = open_requests.values().filter_map(|request| request.arrivals().next()).collect();
+        arrivals.sort_unstable();
+        ClientBacklog { arrivals, last_handled }
+    }
+
+    /// Returns what the steps of the scenario did to the message with this ID.
+    pub(crate) fn step_effects(&self, id: u64) -> impl Iterator<Item = StepEffect> {
+        let effects = &self.journal.step_effects;
+        let start = effects.partition_point(|(message_id, _)| *message_id < id);
+        effects[start..].iter().take_while(move |(message_id, _)| *message_id == id).map(|(_, effect)| *effect)
+    }
+
+    /// Returns whether the run was too long for the journal to keep every message.
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.journal.truncated_at().earliest().is_some()
+    }
+
+    /// Returns whether the journal has every message up to and including this time.
+    pub(crate) fn is_recorded_until(&self, us: i64) -> bool {
+        self.journal.truncated_at().earliest().is_none_or(|end| us < self.us(end))
+    }
+
+    /// Returns whether any program sent data over its own sockets.
+    pub(crate) fn has_socket_data(&self) -> bool {
+        !self.journal.transfers().is_empty()
+    }
+
+    pub(crate) fn has_crashed(&self, host: &str) -> bool {
+        self.journal.crashes().iter().any(|crash| &*crash.node == host)
+    }
+
+    pub(crate) fn has_crashed_or_is_muted(&self, node: &str) -> bool {
+        self.has_crashed(node) || self.journal.mutes().iter().any(|mute| &*mute.node == node)
+    }
+
+    /// Returns what the journal has of a host's stderr.
+    pub(crate) fn stderr_of(&self, host: &str) -> impl Iterator<Item = &'a Stderr> {
+        self.journal.stderr().iter().filter(move |(name, _)| &**name == host).map(|(_, stderr)| stderr)
+    }
+}
