@@ -34,8 +34,9 @@ use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge};
 use crate::workers::IsCanceled;
 use goal::ShrinkGoal;
 pub use guesses::MAX_GUESSES;
+use reproduction::PlanSource;
 pub use reproduction::Reproduction;
-use search::{Search, SearchRules};
+use search::{Search, SearchRules, Searched};
 pub(crate) use target::RegressionTarget;
 
 /// The settings of a search.
@@ -82,12 +83,16 @@ pub struct Shrunk {
 /// Returns whether a test can be replayed exactly, or may be once it has only one processor.
 pub fn can_shrink(FinishedTest { config, outcome, .. }: &FinishedTest<'_>) -> bool {
     let may_become_exact = config.processors > 1 && !outcome.extended.is_exact;
-    outcome.extended.is_reproducible || may_become_exact && !outcome.aborted_by.as_ref().is_some_and(is_requested)
+    let was_stopped = outcome.aborted_by.as_ref().is_some_and(is_requested);
+    outcome.extended.is_reproducible || (may_become_exact && !was_stopped)
 }
 
 /// Shrinks a test that did not pass. Returns `None` if the test shows no misbehavior that a plan reproduces.
 pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings<'_>) -> Option<Shrunk> {
-    ShrinkStart::of(test, judgement, settings.kind).filter(|_| can_shrink(test))?.shrink(settings)
+    if !can_shrink(test) {
+        return None;
+    }
+    ShrinkStart::of(test, judgement, settings.kind)?.shrink(settings)
 }
 
 /// The part of a failed run from which a search starts. A run in real time cannot be repeated, so a swarm keeps this.
@@ -104,9 +109,11 @@ impl ShrinkStart {
     /// Returns the start of a search for this `kind` of failure, or by default for the first finding.
     pub fn of(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
         let (goal, first) = ShrinkGoal::from_run(test, judgement, kind)?;
-        let original = Reproduction::from_run(test, &first, judgement.failure(), false);
-        let is_declined = first.topic == Topic::Refused || goal.is_statistical() && !original.has_unexpected_errors;
+        let original = Reproduction::from_run(test, &first, judgement.failure(), PlanSource::Recording);
+
+        let is_declined = first.topic == Topic::Refused || (goal.is_statistical() && !original.has_unexpected_errors);
         let rules = SearchRules {
+            // `Self::shrink` takes these two from its settings.
             min_nodes: 1,
             narrows_partitions: false,
             is_statistical: goal.is_statistical(),
@@ -120,80 +127,144 @@ impl ShrinkStart {
     }
 
     /// Runs the search. Returns `None` if no plan reproduces the failure.
-    pub fn shrink(self, settings @ Settings { min_nodes, narrows_partitions, .. }: Settings<'_>) -> Option<Shrunk> {
-        let Self { config, goal, original, rules, is_reproducible } = self;
-        let rules = SearchRules { min_nodes, narrows_partitions, ..rules };
-        let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, &goal, rules, settings);
+    pub fn shrink(self, settings: Settings<'_>) -> Option<Shrunk> {
+        let Self { config, goal, original, mut rules, is_reproducible } = self;
+        rules.min_nodes = settings.min_nodes;
+        rules.narrows_partitions = settings.narrows_partitions;
+        let tester = VariantTester { goal: &goal, rules, settings };
+        let try_variant = |variant: &TestConfig, max_work| tester.try_variant(variant, max_work);
         let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
-        if config.virtual_time && !is_reproducible && search.restart_on_one_processor(&config) != Ok(true) {
+
+        let is_inexact = config.virtual_time && !is_reproducible;
+        if is_inexact && !search.restart_on_one_processor(&config).ok()? {
             return None;
         }
-        let (operations_before, gains_before) = (search.operations(), search.gains);
+        let operations_before = search.operations();
+        let gains_before = search.gains;
+
         let mut latency_threshold = None;
         if config.virtual_time {
-            search.quiet = noise::quiet_tests(&config, min_nodes);
-            latency_threshold = search.shrink().ok().flatten();
+            search.quiet = noise::quiet_tests(&config, rules.min_nodes);
+            // A search that reaches a limit still has its best run.
+            latency_threshold = search.shrink().unwrap_or(None);
             search.profile.print_if_requested();
         } else if !rules.is_statistical {
-            let guesses = guesses::smaller_tests(&search.best);
-            search.restart_from(guesses.clone()).ok()?;
-            (search.trials.runs, search.trials.early_stop) = (guesses.len(), Some(EarlyStop::RealTime));
+            try_guesses(&mut search).ok()?;
         }
-        // The recorded plan repeats a run in virtual time, but a plan is judged more leniently if it has very few
-        // operations of a type.
-        if (rules.is_statistical || !config.virtual_time) && search.gains == gains_before {
+
+        // The recorded plan repeats a run only in virtual time. Even there it may lack a statistical failure, because a
+        // plan is judged more leniently if it has very few operations of a type.
+        let needs_failing_variant = !config.virtual_time || rules.is_statistical;
+        if needs_failing_variant && search.gains == gains_before {
             return None;
         }
+
         search.settle_idle_steps();
         let is_reduced = search.operations() <= edits::SMALL || 2 * search.operations() <= operations_before;
-        let Search { best: minimal, alternatives, trials: Trials { early_stop, runs, .. }, .. } = search;
-        Some(Shrunk { minimal, latency_threshold, early_stop, runs, is_reduced, alternatives })
+        let Search { best, alternatives, trials, .. } = search;
+        Some(Shrunk {
+            minimal: best,
+            latency_threshold,
+            early_stop: trials.early_stop,
+            runs: trials.runs,
+            is_reduced,
+            alternatives,
+        })
     }
 }
 
-fn try_variant(
-    config: &TestConfig,
-    max_work: u64,
-    goal: &ShrinkGoal,
+/// Performs the whole search in real time. The guesses run side by side, so each counts as a run.
+fn try_guesses(search: &mut Search<'_>) -> Searched {
+    let guesses = guesses::smaller_tests(&search.best);
+    let runs = guesses.len();
+    search.restart_from(guesses)?;
+    search.trials.runs = runs;
+    search.trials.early_stop = Some(EarlyStop::RealTime);
+    Ok(())
+}
+
+/// Decides whether variants of a test have the failure that a search preserves.
+struct VariantTester<'a> {
+    goal: &'a ShrinkGoal,
     rules: SearchRules,
-    settings: Settings<'_>,
-) -> Result<(Trial<Reproduction>, Cost), Unfinished> {
-    (settings.before_run)(config);
-    // The report quotes the run of a small plan, so that run must be the one that the printed command gives.
-    let is_small = config.scenario.plan().is_some() && config.scenario.operations() <= edits::SMALL;
-    let may_end_early = !is_small || config.ends_at(&goal.kind) || !config.virtual_time;
-    let ends_run = |kind: &FailureKind, _: &Failure| {
-        let is_disqualified = kind.source() == KindSource::Crash && !goal.has_crash;
-        is_disqualified || may_end_early && *kind == goal.kind
-    };
-    let can_be_early = goal.kind.precedes_post_checks(config) || goal.kind.is_of(&[Check::Facts, Check::Assertions]);
-    let skips_post_checks = !is_small && can_be_early && !rules.allows_late_violation;
-    let variant = TestConfig { expects_flood: rules.expects_flood, skips_post_checks, ..config.clone() };
-    let JudgedRun { outcome, judgement } = run_and_judge(&variant, Some(max_work), &ends_run, settings.is_canceled)?;
-    let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
-    (settings.after_run)(cost);
-    if !goal.fits(&outcome, &judgement) || config.virtual_time && !outcome.extended.is_reproducible {
-        let is_valid = judgement.assessment().is_some_and(Assessment::is_valid) && !skips_post_checks;
-        return Ok((if is_valid { Trial::Valid } else { Trial::Other }, cost));
-    }
-    if rules.has_reference {
-        let reference = run_and_judge(&with_built_in_nodes(config), None, &ends_run, settings.is_canceled)?;
-        if goal.fits(&reference.outcome, &reference.judgement) {
-            return Ok((Trial::Other, cost));
+    settings: Settings<'a>,
+}
+
+impl VariantTester<'_> {
+    /// Runs a variant within `max_work`, and returns its result and its cost.
+    fn try_variant(&self, config: &TestConfig, max_work: u64) -> Result<(Trial<Reproduction>, Cost), Unfinished> {
+        (self.settings.before_run)(config);
+
+        let skips_post_checks = self.may_skip_post_checks(config);
+        let variant = TestConfig { expects_flood: self.rules.expects_flood, skips_post_checks, ..config.clone() };
+        let ends_run = |kind: &FailureKind, _: &Failure| self.ends_run(config, kind);
+        let JudgedRun { outcome, judgement } =
+            run_and_judge(&variant, Some(max_work), &ends_run, self.settings.is_canceled)?;
+
+        let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
+        (self.settings.after_run)(cost);
+
+        let is_inexact = config.virtual_time && !outcome.extended.is_reproducible;
+        if is_inexact || !self.goal.fits(&outcome, &judgement) {
+            let has_passed_all_checks = !skips_post_checks && judgement.assessment().is_some_and(Assessment::is_valid);
+            let trial = if has_passed_all_checks { Trial::Valid } else { Trial::Other };
+            return Ok((trial, cost));
         }
+
+        // A variant that the correct built-in nodes fail too shows no bug.
+        if self.rules.has_reference {
+            let reference = run_and_judge(&with_built_in_nodes(config), None, &ends_run, self.settings.is_canceled)?;
+            if self.goal.fits(&reference.outcome, &reference.judgement) {
+                return Ok((Trial::Other, cost));
+            }
+        }
+
+        let reproduction = self.reproduction(&FinishedTest::new(config, outcome), &judgement);
+        Ok((reproduction.map_or(Trial::Other, Trial::Fails), cost))
     }
-    let test = FinishedTest::new(config, outcome);
-    // The explanation of a hang depends on how many requests follow it, and real time has no runs to spare on that.
-    let is_any_hang = !config.virtual_time && goal.kind.is_of(&[Check::Progress]);
-    let first = goal.explain(&test, &judgement).filter(|first| is_any_hang || goal.is_shown_by(first));
-    let first = first.filter(|first| rules.allows_late_violation || !is_late_violation(first, &test));
-    let keep = |first| Reproduction {
-        target: (!config.virtual_time)
-            .then(|| RegressionTarget::from_run(&test, &judgement, Some(&goal.kind)))
-            .flatten(),
-        ..Reproduction::from_run(&test, first, judgement.failure(), config.scenario.plan().is_some())
-    };
-    Ok((first.as_ref().map(keep).map_or(Trial::Other, Trial::Fails), cost))
+
+    /// Returns whether a final failure ends a variant's run: a crash that disqualifies it, or usually the wanted kind.
+    fn ends_run(&self, config: &TestConfig, kind: &FailureKind) -> bool {
+        if kind.source() == KindSource::Crash && !self.goal.has_crash {
+            return true;
+        }
+        let may_end_early = !is_quoted_in_report(config) || config.ends_at(&self.goal.kind) || !config.virtual_time;
+        may_end_early && *kind == self.goal.kind
+    }
+
+    fn may_skip_post_checks(&self, config: &TestConfig) -> bool {
+        let kind = &self.goal.kind;
+        let can_be_early = kind.precedes_post_checks(config) || kind.is_of(&[Check::Facts, Check::Assertions]);
+        can_be_early && !self.rules.allows_late_violation && !is_quoted_in_report(config)
+    }
+
+    /// Extracts the data of a run that has the wanted kind of failure, unless its explanation shows another bug.
+    fn reproduction(&self, test: &FinishedTest<'_>, judgement: &Judgement) -> Option<Reproduction> {
+        let is_real_time = !test.config.virtual_time;
+        let finding = self.goal.explain(test, judgement)?;
+        // The explanation of a hang depends on how many requests follow it, and real time has no runs to spare on that.
+        let accepts_any_hang = is_real_time && self.goal.kind.is_of(&[Check::Progress]);
+        if !accepts_any_hang && !self.goal.is_shown_by(&finding) {
+            return None;
+        }
+        if !self.rules.allows_late_violation && is_late_violation(&finding, test) {
+            return None;
+        }
+
+        let source = if test.config.scenario.plan().is_some() { PlanSource::Variant } else { PlanSource::Recording };
+        let mut reproduction = Reproduction::from_run(test, &finding, judgement.failure(), source);
+        if is_real_time {
+            // This saves the regression test a slow run.
+            reproduction.target = RegressionTarget::from_run(test, judgement, Some(&self.goal.kind));
+        }
+        Some(reproduction)
+    }
+}
+
+/// Returns whether the test is a plan so small that the report quotes its run. That run must be the one that the
+/// printed command gives, so it takes no shortcuts.
+fn is_quoted_in_report(config: &TestConfig) -> bool {
+    config.scenario.plan().is_some() && config.scenario.operations() <= edits::SMALL
 }
 
 /// Returns whether a node crashed, or violated a fact or an assertion, only during the checks that follow a test. The

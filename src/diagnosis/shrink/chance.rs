@@ -12,6 +12,12 @@ use super::{hosts, times};
 /// The maximum number of suspensions that are tried as steps.
 const MAX_SWITCHES: usize = 48;
 
+/// The time after the start of the last operation in which suspensions are still tried.
+const SWITCH_WINDOW: Duration = Duration::from_secs(1);
+
+/// The maximum number of operations in a test for which suspensions are tried one by one.
+const MAX_OPERATIONS_FOR_SINGLE_SWITCHES: usize = 2 * SMALL;
+
 /// The time between racing operations once a delay decides their order. It is well below the usual timeouts.
 const SPACING: Duration = Duration::from_millis(10);
 
@@ -20,7 +26,7 @@ const MAX_OVERTAKING: u32 = 2;
 
 /// Returns the test without jitter, which makes `--instant-logs` redundant.
 pub(super) fn steady(test: &TestConfig) -> TestConfig {
-    changed(test, |test| (test.jitter, test.has_instant_logs) = (Jitter::None, false))
+    TestConfig { jitter: Jitter::None, has_instant_logs: false, ..test.clone() }
 }
 
 /// Returns the test on one processor, where no thread is preempted.
@@ -33,9 +39,14 @@ pub(super) fn with_one_processor(test: &TestConfig) -> TestConfig {
 pub(super) fn with_less_jitter(test: &TestConfig, facts: &[OperationFacts]) -> Vec<TestConfig> {
     let mut variants = vec![test.clone(), times::with_overlaps_aligned(test, facts)];
     if facts.len() <= SMALL {
-        let together = [0, facts.len().saturating_sub(2)].map(|from| times::at_one_instant(test, from));
-        variants.extend([hosts::with_own_clients(&together[0]), without_faults(&together[0])]);
-        variants.extend(together);
+        let all_at_once = times::at_one_instant(test, 0);
+        let last_two_at_once = times::at_one_instant(test, facts.len().saturating_sub(2));
+        variants.extend([
+            hosts::with_own_clients(&all_at_once),
+            without_faults(&all_at_once),
+            all_at_once,
+            last_two_at_once,
+        ]);
     }
     variants.iter().map(steady).chain([changed(test, |test| test.jitter = Jitter::Quiet)]).collect()
 }
@@ -43,43 +54,57 @@ pub(super) fn with_less_jitter(test: &TestConfig, facts: &[OperationFacts]) -> V
 /// Returns variants without jitter in which one of the `messages` is so late that the next operations overtake it. In
 /// the last two variants, a constant latency makes the operations overlap instead.
 pub(super) fn with_pinned_order(test: &TestConfig, messages: &[(Link, MessageChoice)]) -> Vec<TestConfig> {
+    if messages.is_empty() {
+        return Vec::new();
+    }
+
     let test = steady(&hosts::with_own_clients(test));
     // With held delivery, nothing can overtake the message that a receiver is waiting for.
     let spaced =
         TestConfig { delivery: test.delivery.replaced_by(DeliveryMode::Free), ..times::evenly_spaced(&test, SPACING) };
     let start = operations(&spaced).next().map_or(Duration::ZERO, |step| step.at);
+
+    let later_operations = test.scenario.operations().saturating_sub(1);
     let mut variants = Vec::new();
-    for overtaking in (1..=MAX_OVERTAKING).take(test.scenario.operations().max(2) - 1) {
+    for overtaking in (1..=MAX_OVERTAKING).take(later_operations.max(1)) {
+        // The message arrives halfway between two operations.
         let latency = Duration::from_millis(test.latency.mean_ms) + SPACING * overtaking + SPACING / 2;
-        variants.extend(messages.iter().cloned().map(|(link, choice)| {
+        for (link, choice) in messages.iter().cloned() {
             let delay = ScenarioAction::Message { link, choice, message_fault: MessageFault::Delayed(latency) };
-            changed(&spaced, |it| it.scenario.add(ScenarioStep::of(start, delay, &test.nodes)))
-        }));
+            variants.push(changed(&spaced, |it| it.scenario.add(ScenarioStep::of(start, delay, &test.nodes))));
+        }
     }
-    if !messages.is_empty() {
-        let slower = changed(&test, |test| test.latency.mean_ms += 1);
-        variants.extend([times::at_one_instant(&slower, 0), slower]);
+
+    let slower = changed(&test, |test| test.latency.mean_ms += 1);
+    variants.extend([times::at_one_instant(&slower, 0), slower]);
+    variants
+}
+
+/// Returns variants in which steps replace random preemption. The first has all recent `switches`. Each of the others
+/// has a single one, and simultaneous operations.
+pub(super) fn with_listed_switches(test: &TestConfig, switches: &[ScenarioStep]) -> Vec<TestConfig> {
+    let end = operations(test).last().map_or(Duration::MAX, |step| step.at + SWITCH_WINDOW);
+    let relevant: Vec<_> = switches.iter().filter(|step| step.at <= end).collect();
+    let recent = &relevant[relevant.len().saturating_sub(MAX_SWITCHES)..];
+
+    let mut variants = vec![with_switches(test, recent)];
+    if test.scenario.operations() <= MAX_OPERATIONS_FOR_SINGLE_SWITCHES {
+        let simultaneous = steady(&hosts::with_own_clients(&times::at_one_instant(test, 0)));
+        for switch in recent.iter().rev().take(SMALL) {
+            variants.push(with_switches(&simultaneous, &[switch]));
+        }
     }
     variants
 }
 
-/// Returns variants in which steps replace random preemption. Each step is due with the latest operation, and suspends
-/// the first thread that reaches its instruction.
-pub(super) fn with_listed_switches(test: &TestConfig, switches: &[ScenarioStep]) -> Vec<TestConfig> {
-    let last = operations(test).last().map_or(Duration::MAX, |step| step.at + Duration::from_secs(1));
-    let switches: Vec<_> = switches.iter().filter(|step| step.at <= last).cloned().collect();
-    let switches = &switches[switches.len().saturating_sub(MAX_SWITCHES)..];
-    let with = |test: &TestConfig, switches: &[ScenarioStep]| {
-        let due = |step: &ScenarioStep| {
-            let at = operations(test).map(|it| it.at).take_while(|at| *at <= step.at).last().unwrap_or_default();
-            ScenarioStep { at, ..step.clone() }
-        };
-        with_steps(test, switches.iter().map(due).chain(test.scenario.steps().iter().cloned()))
-    };
-    let mut variants = vec![with(test, switches)];
-    if test.scenario.operations() <= 2 * SMALL {
-        let together = steady(&hosts::with_own_clients(&times::at_one_instant(test, 0)));
-        variants.extend(switches.iter().rev().take(SMALL).map(|one| with(&together, std::slice::from_ref(one))));
+/// Returns the test with these suspensions. Each is due with the latest operation before it, and suspends the first
+/// thread that reaches its instruction.
+fn with_switches(test: &TestConfig, switches: &[&ScenarioStep]) -> TestConfig {
+    let mut steps = Vec::new();
+    for &switch in switches {
+        let operation = operations(test).take_while(|it| it.at <= switch.at).last();
+        steps.push(ScenarioStep { at: operation.map_or(Duration::ZERO, |it| it.at), ..switch.clone() });
     }
-    variants
+    steps.extend_from_slice(test.scenario.steps());
+    with_steps(test, steps)
 }

@@ -16,8 +16,13 @@ pub(super) fn ddmin<E>(
     while length > 0 {
         parts = parts.min(length).min(max_parts);
         let bound = |part: usize| part * length / parts;
-        match remove_first((0..parts).rev().map(|part| bound(part)..bound(part + 1)).collect())? {
-            Some(left) => (length, parts) = (left, (parts - 1).max(2)),
+        let ranges = (0..parts).rev().map(|part| bound(part)..bound(part + 1)).collect();
+        match remove_first(ranges)? {
+            Some(remaining) => {
+                // The other parts keep their size, but a single one is split again.
+                length = remaining;
+                parts = (parts - 1).max(2);
+            }
             None if parts == length.min(max_parts) => break,
             None => parts *= 2,
         }

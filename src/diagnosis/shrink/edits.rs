@@ -64,20 +64,28 @@ pub(super) fn operations(test: &TestConfig) -> impl Iterator<Item = &ScenarioSte
 pub(super) fn with_steps(test: &TestConfig, steps: impl IntoIterator<Item = ScenarioStep>) -> TestConfig {
     let sorted = Scenario::of(steps);
     let has_disk_faults = sorted.steps().iter().any(|step| step.action.fault().is_some_and(Fault::is_of_disks));
+
     let mut active = ActiveFaults::default();
-    let matters = |step: &&ScenarioStep| {
-        let ScenarioAction::Fault(action) = &step.action else { return true };
-        let ends_a_fault = active.has_any_ended_by(action);
-        active.apply(action);
-        match action.transition {
-            FaultTransition::Begins(_) => true,
-            // A restart also starts the nodes that exited after a disk error.
-            FaultTransition::Ends(fault) => ends_a_fault || fault == Fault::Kill && has_disk_faults,
+    let mut kept = Vec::new();
+    for step in sorted.steps() {
+        if let ScenarioAction::Fault(action) = &step.action {
+            let has_effect = match action.transition {
+                FaultTransition::Begins(_) => true,
+                // A restart also starts the nodes that exited after a disk error.
+                FaultTransition::Ends(Fault::Kill) if has_disk_faults => true,
+                FaultTransition::Ends(_) => active.has_any_ended_by(action),
+            };
+            active.apply(action);
+            if !has_effect {
+                continue;
+            }
         }
-    };
+        kept.push(step.clone());
+    }
+
     let has_fresh_reads = test.scenario.plan().is_some_and(|plan| plan.has_fresh_reads);
     let settings = PlanSettings { has_fresh_reads, ..PlanSettings::default() };
-    let scenario = Scenario::plan_of(sorted.steps().iter().filter(matters).cloned(), settings);
+    let scenario = Scenario::plan_of(kept, settings);
     TestConfig { scenario, ..test.clone() }
 }
 
@@ -97,9 +105,18 @@ pub(super) fn normalized(test: &TestConfig) -> TestConfig {
 /// Returns the test with only those steps of a class for which `keep` is true. `keep` receives the index of a step
 /// within its class.
 pub(super) fn retain(test: &TestConfig, class: Class, keep: impl Fn(usize) -> bool) -> TestConfig {
-    let mut indices = 0..;
-    let steps = test.scenario.steps().iter();
-    with_steps(test, steps.filter(|step| Class::of(step) != class || indices.next().is_some_and(&keep)).cloned())
+    let mut kept = Vec::new();
+    let mut index_in_class = 0;
+    for step in test.scenario.steps() {
+        let is_in_class = Class::of(step) == class;
+        if !is_in_class || keep(index_in_class) {
+            kept.push(step.clone());
+        }
+        if is_in_class {
+            index_in_class += 1;
+        }
+    }
+    with_steps(test, kept)
 }
 
 /// Returns the test with its first `count` operations, and without the faults that start after the next one.
@@ -133,8 +150,19 @@ pub(super) fn changed(test: &TestConfig, change: impl FnOnce(&mut TestConfig)) -
 pub(super) fn without_faults(test: &TestConfig) -> TestConfig {
     let steps = test.scenario.steps().iter().filter(|step| !step.action.is_fault());
     changed(&with_steps(test, steps.cloned()), |test| {
-        (test.loss, test.duplication, test.latency.shape, test.power_loss) = (0.0, 0.0, Shape::Constant, false);
+        test.loss = 0.0;
+        test.duplication = 0.0;
+        test.latency.shape = Shape::Constant;
+        test.power_loss = false;
         test.late = 0.0;
+    })
+}
+
+/// Returns the test without the fault-free period that follows its main phase.
+pub(super) fn without_fault_free_period(test: &TestConfig) -> TestConfig {
+    changed(test, |test| {
+        test.rules.checks_progress = false;
+        test.has_short_recovery = false;
     })
 }
 

@@ -37,33 +37,37 @@ impl ShrinkGoal {
     ) -> Option<(Self, Explanation)> {
         let failures = failures_by_kind(&test.outcome, judgement);
         let first = explain(test, &test.evidence(), judgement).first().cloned();
-        let shown = || {
-            let related = failures.iter().filter(|(kind, _)| first.as_ref().is_some_and(|it| is_about(it.topic, kind)));
-            let named = related.clone().find(|(kind, _)| first.as_ref().is_some_and(|it| names(it, kind, test)));
-            named.or_else(|| related.clone().next()).or(failures.first()).map(|(kind, _)| kind.clone())
+        let failed_kind = wanted.or_else(|| reported_kind(&failures, first.as_ref(), test));
+        let kind = match failed_kind {
+            Some(kind) => kind.clone(),
+            None => doubt(first.as_ref()?, judgement)?,
         };
-        let failed = wanted.cloned().or_else(shown);
-        let is_doubt = failed.is_none();
-        let kind = failed.or_else(|| doubt(first.as_ref()?, judgement))?;
         if kind.needs(Premise::WholeRun) {
             return None;
         }
-        // After a failed restart or a stall of the whole cluster, the first explanation may be about something else.
-        let is_alone = !kind.is_of(&[Check::Completed]) && !kind.is_cluster_stall() && failures.len() <= 1;
-        // A run that ended early does not show which other failures its variants will have.
-        let is_alone = is_alone && test.outcome.extended.settled_at.is_none();
-        let is_first = is_alone || wanted.is_none() && !kind.is_of(&[Check::Majority]);
-        let has_crash = judgement.assessment().is_none();
-        let goal = Self { kind, is_doubt, is_first, has_crash, topic: Topic::Cost, error: None, faulty_write: None };
-        let shown = if is_first { first } else { goal.explain(test, judgement) }?;
-        let faulty_write = shown.hints.iter().find(|hint| blames_a_write(hint)).map(bug_of);
-        Some((Self { topic: shown.topic, error: error(&shown).cloned(), faulty_write, ..goal }, shown))
+
+        // A stalled majority has an explanation of its own, whatever the report starts with.
+        let follows_report = wanted.is_none() && !kind.is_of(&[Check::Majority]);
+        let is_first = follows_report || is_only_finding(&kind, &failures, &test.outcome);
+        let shown = if is_first { first? } else { explain_kind(&kind, test, judgement)? };
+
+        let goal = Self {
+            kind,
+            is_doubt: failed_kind.is_none(),
+            is_first,
+            has_crash: judgement.assessment().is_none(),
+            topic: shown.topic,
+            error: error(&shown).cloned(),
+            faulty_write: shown.hints.iter().find(|hint| blames_a_write(hint)).map(bug_of),
+        };
+        Some((goal, shown))
     }
 
     /// Returns whether a run has the kind. This is cheaper than explaining the run.
     pub(super) fn fits(&self, outcome: &Outcome, judgement: &Judgement) -> bool {
-        let mut checks = judgement.assessment().into_iter().flat_map(|it| it.checks.iter().chain(&it.strict_findings));
         if self.is_doubt {
+            let Some(assessment) = judgement.assessment() else { return false };
+            let mut checks = assessment.checks.iter().chain(&assessment.strict_findings);
             return checks.any(|it| self.kind.is_of(&[it.check]) && it.verdict() != Verdict::True);
         }
         let has_whole_history = judgement.assessment().is_some() || outcome.has_late_crash();
@@ -72,20 +76,11 @@ impl ShrinkGoal {
 
     /// Returns the explanation of the goal's kind in a run that [fits](Self::fits).
     pub(crate) fn explain(&self, test: &FinishedTest<'_>, judgement: &Judgement) -> Option<Explanation> {
-        let evidence = test.evidence();
-        let findings = explain(test, &evidence, judgement);
         if self.is_first {
-            return findings.first().cloned();
+            explain(test, &test.evidence(), judgement).first().cloned()
+        } else {
+            explain_kind(&self.kind, test, judgement)
         }
-        let Failure { description, .. } = self.kind.find(&test.outcome, judgement)?;
-        if self.kind.is_of(&[Check::Majority]) {
-            return stalled_majority(&evidence, &description);
-        }
-        let is_incidental = |it: &Explanation| self.kind.is_cluster_stall() && it.topic.is_unsuccessful();
-        let mut related =
-            findings.explanations.iter().filter(|it| is_about(it.topic, &self.kind) && !is_incidental(it));
-        let named = related.clone().find(|it| names(it, &self.kind, test));
-        Some(named.or_else(|| related.next()).cloned().unwrap_or_else(|| failed_check(&evidence, description)))
     }
 
     /// Returns whether the explanation of another run is about the same bug.
@@ -110,6 +105,50 @@ impl ShrinkGoal {
     }
 }
 
+/// Returns the kind of failure that best matches the `first` explanation of a report: the kind that it names, or else
+/// one of a related check, or else the first kind.
+fn reported_kind<'a>(
+    failures: &'a [(FailureKind, Failure)],
+    first: Option<&Explanation>,
+    test: &FinishedTest<'_>,
+) -> Option<&'a FailureKind> {
+    let mut kinds = failures.iter().map(|(kind, _)| kind);
+    let Some(first) = first else { return kinds.next() };
+
+    let related: Vec<_> = kinds.clone().filter(|kind| is_about(first.topic, kind)).collect();
+    let named = related.iter().find(|kind| names(first, kind, test));
+    named.or(related.first()).copied().or(kinds.next())
+}
+
+/// Returns whether no other finding can precede this kind in the report on a run with these `failures`.
+fn is_only_finding(kind: &FailureKind, failures: &[(FailureKind, Failure)], outcome: &Outcome) -> bool {
+    // After a failed restart or a stall of the whole cluster, the first explanation may be about something else.
+    if kind.is_of(&[Check::Completed]) || kind.is_cluster_stall() {
+        return false;
+    }
+    // A run that ended early does not show which other failures its variants will have.
+    failures.len() <= 1 && outcome.extended.settled_at.is_none()
+}
+
+/// Explains one kind of failure, if the run has it. Prefers the explanation that names the kind, then one about its
+/// check, and then the check's own description.
+fn explain_kind(kind: &FailureKind, test: &FinishedTest<'_>, judgement: &Judgement) -> Option<Explanation> {
+    let evidence = test.evidence();
+    let Failure { description, .. } = kind.find(&test.outcome, judgement)?;
+    if kind.is_of(&[Check::Majority]) {
+        return stalled_majority(&evidence, &description);
+    }
+
+    let mut related = explain(test, &evidence, judgement).explanations;
+    related.retain(|it| is_about(it.topic, kind));
+    if kind.is_cluster_stall() {
+        // Single operations that did not succeed are incidental to such a stall.
+        related.retain(|it| !it.topic.is_unsuccessful());
+    }
+    let best = related.iter().find(|it| names(it, kind, test)).or(related.first());
+    Some(best.cloned().unwrap_or_else(|| failed_check(&evidence, description)))
+}
+
 /// Returns the undecided check of a run whose report starts with `first`, if that is a finding about the nodes. A test
 /// can also be undecided because it is too short, too large, or too disturbed by its faults.
 fn doubt(first: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
@@ -117,11 +156,17 @@ fn doubt(first: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
     let is_vague = matches!(first.topic, Topic::FailedCheck | Topic::Cost | Topic::Exception)
         || first.topic.is_unsuccessful()
         || first.topic == Topic::EMPTY_GRAPH;
-    (!is_vague || matches!(check, Check::Progress | Check::Completed)).then(|| FailureKind::of(check, ""))
+    let is_check_of_nodes = matches!(check, Check::Progress | Check::Completed);
+    if is_vague && !is_check_of_nodes {
+        return None;
+    }
+    Some(FailureKind::of(check, ""))
 }
 
+/// Returns the error code or the exception, if the explanation is about one.
 fn error(Explanation { topic, symptom, .. }: &Explanation) -> Option<&ObservedSymptom> {
-    matches!(topic, Topic::NoSuccess | Topic::Refused | Topic::MalformedReply | Topic::Silent).then_some(symptom)
+    let is_about_error = matches!(topic, Topic::NoSuccess | Topic::Refused | Topic::MalformedReply | Topic::Silent);
+    if is_about_error { Some(symptom) } else { None }
 }
 
 /// Returns whether a hint shows how data was destroyed. A stale read can cause the same anomaly with fewer operations,
@@ -145,12 +190,13 @@ const fn bug_of(hint: &Hint) -> Discriminant<Hint> {
 
 /// Returns whether an explanation is about exactly this kind, and not only about its check.
 fn names(Explanation { topic, symptom, steps, .. }: &Explanation, kind: &FailureKind, test: &FinishedTest<'_>) -> bool {
-    let is_named = |anomaly: &str| FailureKind::new(kind.source(), anomaly) == *kind;
     if *topic == Topic::Crashed {
         let node = steps.first().and_then(|step| step.node.as_ref());
-        let crash = test.outcome.crashes.chunks(1).find(|crash| Some(&crash[0].node) == node);
-        return crash.and_then(Failure::of_crashes).is_some_and(|failure| failure.kinds.contains(kind));
+        let Some(crash) = test.outcome.crashes.iter().find(|crash| Some(&crash.node) == node) else { return false };
+        return Failure::of_crashes(std::slice::from_ref(crash)).is_some_and(|failure| failure.kinds.contains(kind));
     }
+
+    let is_named = |anomaly: &str| FailureKind::new(kind.source(), anomaly) == *kind;
     if is_named(topic.name()) {
         return true;
     }

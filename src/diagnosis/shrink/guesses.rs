@@ -5,10 +5,10 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::ScenarioStep;
 
-use super::edits::{Class, SMALL, changed, operations, retain, with_steps, without_faults};
+use super::edits::{Class, SMALL, operations, retain, with_steps, without_fault_free_period, without_faults};
 use super::order::Complexity;
 use super::reproduction::Reproduction;
-use super::times::with_less_idle_time;
+use super::times::with_time_for_gossip;
 use crate::margin::with_margin;
 
 /// The time between two steps of a guess. It keeps their order on a busy machine.
@@ -17,41 +17,67 @@ const SPACING: Duration = Duration::from_millis(200);
 /// The maximum number of guesses. A usual machine carries this many runs at once.
 pub const MAX_GUESSES: usize = 16;
 
-/// Returns the guesses, simplest first.
-pub(super) fn smaller_tests(Reproduction { plan, listed, operations: facts, .. }: &Reproduction) -> Vec<TestConfig> {
-    let all: Vec<_> = operations(plan).collect();
-    let cited: Vec<_> = (0..all.len()).filter(|index| facts[*index].is_cited).take(SMALL).collect();
-    let mut selections = vec![cited.clone()];
-    selections.extend(cited.first().into_iter().chain(cited.last()).map(|index| vec![*index]));
-    // A hang or a crash may need the request before the one that shows it.
-    selections.extend(cited.first().filter(|first| **first > 0).map(|first| vec![first - 1, *first]));
-    let of_cited = selections.len();
-    selections.extend([1, 2, 3, 5, SMALL].map(|count| (0..count.min(all.len())).collect()));
+/// The numbers of leading operations that are tried without any fault.
+const PREFIX_LENGTHS: [usize; 5] = [1, 2, 3, 5, SMALL];
 
-    let faults: Vec<_> = plan.scenario.steps().iter().filter(|step| Class::of(step) == Class::Fault).collect();
-    let calm = without_faults(plan);
+/// Returns the guesses, simplest first.
+pub(super) fn smaller_tests(run: &Reproduction) -> Vec<TestConfig> {
     let mut guesses = Vec::new();
-    for (position, selection) in selections.iter().enumerate().filter(|(_, it)| !it.is_empty()) {
-        // The operation may have met the last fault before it, or a message that it caused may have met the next one.
-        let next = faults.partition_point(|fault| fault.at <= all[selection[0]].at);
-        let near = faults.iter().take(next + 1).skip(next.saturating_sub(1)).filter(|_| position < of_cited);
-        for fault in near.map(Some).chain([None]) {
-            let steps = fault.into_iter().chain(selection.iter().map(|index| &all[*index]));
-            let spaced = steps.zip(1..).map(|(step, nth)| ScenarioStep { at: SPACING * nth, ..(*step).clone() });
-            guesses.push(with_steps(&calm, spaced));
+    for plan in small_plans(run) {
+        let guess = without_fault_free_period(&with_margin(&plan));
+        if guesses.len() < MAX_GUESSES && guess.scenario.operations() > 0 && !guesses.contains(&guess) {
+            guesses.push(guess);
         }
     }
-    let only_cited = retain(listed, Class::Operation, |index| cited.contains(&index));
-    let [_, _, shorter, ..] = with_less_idle_time(&only_cited);
-    let finish = |guess: &TestConfig| {
-        changed(&with_margin(guess), |test| (test.rules.checks_progress, test.has_short_recovery) = (false, false))
-    };
-    let mut distinct: Vec<TestConfig> = Vec::new();
-    for guess in [shorter].iter().chain(&guesses).map(finish) {
-        if distinct.len() < MAX_GUESSES && guess.scenario.operations() > 0 && !distinct.contains(&guess) {
-            distinct.push(guess);
+    guesses.sort_by_key(Complexity::of);
+    guesses
+}
+
+/// Returns plans with few operations, in order of preference: the cited operations with all faults, selections of them
+/// with one fault or none, and the first operations of the test.
+fn small_plans(run: &Reproduction) -> Vec<TestConfig> {
+    let operations: Vec<_> = operations(&run.plan).collect();
+    let cited: Vec<_> = (0..operations.len()).filter(|index| run.operations[*index].is_cited).take(SMALL).collect();
+    let only_cited = retain(&run.listed, Class::Operation, |index| cited.contains(&index));
+    let mut plans = vec![with_time_for_gossip(&only_cited)];
+
+    let fault_free = without_faults(&run.plan);
+    for indices in selections(&cited) {
+        let selected: Vec<_> = indices.iter().map(|index| operations[*index]).collect();
+        for fault in faults_around(&run.plan, selected[0].at) {
+            let steps = std::iter::once(fault).chain(selected.iter().copied());
+            plans.push(with_spaced_steps(&fault_free, steps));
         }
+        plans.push(with_spaced_steps(&fault_free, selected));
     }
-    distinct.sort_by_key(Complexity::of);
-    distinct
+
+    for length in PREFIX_LENGTHS {
+        plans.push(with_spaced_steps(&fault_free, operations.iter().copied().take(length)));
+    }
+    plans
+}
+
+/// Returns non-empty lists of operations that may be enough for the failure, given the indices of the `cited` ones.
+fn selections(cited: &[usize]) -> Vec<Vec<usize>> {
+    let (Some(&first), Some(&last)) = (cited.first(), cited.last()) else { return Vec::new() };
+    let mut selections = vec![cited.to_vec(), vec![first], vec![last]];
+    // A hang or a crash may need the request before the one that shows it.
+    if first > 0 {
+        selections.push(vec![first - 1, first]);
+    }
+    selections
+}
+
+/// Returns the last fault up to the `start` of an operation, which the operation may have met, and the next fault,
+/// which its messages may have met.
+fn faults_around(plan: &TestConfig, start: Duration) -> impl Iterator<Item = &ScenarioStep> {
+    let mut faults = plan.scenario.steps().iter().filter(|step| Class::of(step) == Class::Fault);
+    let previous = faults.clone().rfind(|fault| fault.at <= start);
+    let next = faults.find(|fault| fault.at > start);
+    [previous, next].into_iter().flatten()
+}
+
+/// Returns the test with only these steps, in this order and [`SPACING`] apart.
+fn with_spaced_steps<'a>(test: &TestConfig, steps: impl IntoIterator<Item = &'a ScenarioStep>) -> TestConfig {
+    with_steps(test, steps.into_iter().zip(1..).map(|(step, nth)| ScenarioStep { at: SPACING * nth, ..step.clone() }))
 }

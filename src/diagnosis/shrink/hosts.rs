@@ -6,7 +6,7 @@ use gossip_gloomers_simulator::nemesis::{FaultEffect, NemesisAction};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 
-use super::edits::{Class, changed, map_actions, operations};
+use super::edits::{Class, map_actions, operations};
 
 /// The cluster sizes up to which every size is tried, and from which every single node is tried for an edit.
 const SMALL_CLUSTER: usize = 5;
@@ -15,6 +15,27 @@ const SMALL_CLUSTER: usize = 5;
 /// no step names them.
 pub(super) fn with_fewer_nodes(test: &TestConfig, cited: &[usize], min: usize) -> Vec<TestConfig> {
     let count = test.nodes.len();
+    let by_importance = nodes_by_importance(test, cited);
+    let sizes: BTreeSet<_> =
+        (1..=SMALL_CLUSTER).chain([count / 2]).filter(|size| (min..count).contains(size)).collect();
+
+    // Each size is tried with the most important nodes, and with the first ones.
+    let mut clusters: Vec<BTreeSet<_>> = Vec::new();
+    for size in sizes {
+        clusters.push(by_importance[..size].iter().copied().collect());
+        clusters.push((0..size).collect());
+    }
+    // A small cluster is also tried without each single node.
+    if min < count && count <= SMALL_CLUSTER {
+        for removed in by_importance.iter().rev() {
+            clusters.push((0..count).filter(|node| node != removed).collect());
+        }
+    }
+    clusters.into_iter().map(|kept| with_nodes(test, &Vec::from_iter(kept))).collect()
+}
+
+/// Returns each node once: first those that steps name, then the `cited` ones, and then the rest.
+fn nodes_by_importance(test: &TestConfig, cited: &[usize]) -> Vec<usize> {
     let named = test.scenario.steps().iter().flat_map(|step| match &step.action {
         ScenarioAction::Invoke { node, .. }
         | ScenarioAction::Send { node, .. }
@@ -26,28 +47,31 @@ pub(super) fn with_fewer_nodes(test: &TestConfig, cited: &[usize], min: usize) -
         | ScenarioAction::Turn { .. }
         | ScenarioAction::Wait => Vec::new(),
     });
-    let mut seen = BTreeSet::new();
-    let all = named.chain(cited.iter().copied()).chain(0..count);
-    let by_importance: Vec<_> = all.filter(|node| *node < count && seen.insert(*node)).collect();
-    let sizes: BTreeSet<_> =
-        (1..=SMALL_CLUSTER).chain([count / 2]).filter(|size| (min..count).contains(size)).collect();
-    let mut sets: Vec<BTreeSet<_>> = Vec::new();
-    for size in sizes {
-        sets.extend([by_importance[..size].iter().copied().collect(), (0..size).collect()]);
+
+    let count = test.nodes.len();
+    let mut nodes = Vec::new();
+    for host in named.chain(cited.iter().copied()).chain(0..count) {
+        let is_node = host < count;
+        if is_node && !nodes.contains(&host) {
+            nodes.push(host);
+        }
     }
-    if (min + 1..=SMALL_CLUSTER).contains(&count) {
-        sets.extend(by_importance.iter().rev().map(|out| (0..count).filter(|node| node != out).collect()));
-    }
-    sets.into_iter().map(|kept| with_nodes(test, &Vec::from_iter(kept))).collect()
+    nodes
 }
 
 /// Returns the test with only the `kept` nodes, which take the first names. They inherit the other nodes' operations.
 fn with_nodes(test: &TestConfig, kept: &[usize]) -> TestConfig {
-    let (old, new) = (test.nodes.len(), kept.len());
-    let index = |end: usize| if end < old { kept.iter().position(|it| *it == end) } else { Some(end - old + new) };
-    let mut smaller = map_actions(test, &test.nodes[..new], |action| action.renumbered(new, &index));
+    let old_count = test.nodes.len();
+    let new_count = kept.len();
+    // Services and client programs are numbered after the nodes.
+    let new_index = |host: usize| match host.checked_sub(old_count) {
+        Some(offset) => Some(new_count + offset),
+        None => kept.iter().position(|node| *node == host),
+    };
+
+    let mut smaller = map_actions(test, &test.nodes[..new_count], |action| action.renumbered(new_count, &new_index));
     if test.guarantees().is_bound_to_node {
-        smaller.concurrency = test.concurrency.div_ceil(old) * new;
+        smaller.concurrency = test.concurrency.div_ceil(old_count) * new_count;
     }
     smaller
 }
@@ -92,48 +116,67 @@ pub(super) fn count_victims(test: &TestConfig) -> usize {
 
 /// Returns the variants in which one fault other than a partition spares one of its several victims.
 pub(super) fn with_fewer_victims(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
-    let (count, hosts) = (test.nodes.len(), test.hosts().len());
-    let steps = test.scenario.steps().iter().filter(|step| Class::of(step) == Class::Fault);
-    let choices = steps.flat_map(move |step| (0..hosts).rev().map(move |spared| (&step.action, spared)));
-    choices.filter_map(move |(old, spared)| {
-        let ScenarioAction::Fault(action) = old else { return None };
-        let effect = action.effect.renumbered(count, &|node| (node != spared).then_some(node))?;
-        let new = ScenarioAction::Fault(NemesisAction { effect, ..action.clone() });
-        let replace = |it: &ScenarioAction| Some(if std::ptr::eq(it, old) { &new } else { it }.clone());
-        (new != *old && !action.transition.fault().cuts()).then(|| map_actions(test, &test.nodes, replace))
-    })
+    let hosts = test.hosts().len();
+    let faults = test.scenario.steps().iter().filter(|step| Class::of(step) == Class::Fault);
+    faults.flat_map(move |step| (0..hosts).rev().filter_map(move |host| with_spared_host(test, &step.action, host)))
+}
+
+/// Returns the test in which `fault`, one of its own actions, spares a host. Returns `None` for a partition, and unless
+/// the host is one of several victims.
+fn with_spared_host(test: &TestConfig, fault: &ScenarioAction, spared: usize) -> Option<TestConfig> {
+    let ScenarioAction::Fault(action) = fault else { return None };
+    let effect = action.effect.renumbered(test.nodes.len(), &|host| if host == spared { None } else { Some(host) })?;
+    let narrowed = ScenarioAction::Fault(NemesisAction { effect, ..action.clone() });
+    if narrowed == *fault || action.transition.fault().cuts() {
+        return None;
+    }
+
+    // Other steps may have an equal action, so the fault is identified by its address.
+    Some(map_actions(test, &test.nodes, |other| {
+        let replacement = if std::ptr::eq(other, fault) { &narrowed } else { other };
+        Some(replacement.clone())
+    }))
 }
 
 /// Returns the test in which `choose` assigns the operations to clients, and which has no more clients than it needs.
-/// `choose` receives an operation's node and client, and returns a number that identifies the new client. Client
+/// `choose` receives an operation's client, and returns a number that identifies the new client. Client
 /// programs count as clients of the first node, and keep their faults if they have a turn.
-fn reassigned(test: &TestConfig, mut choose: impl FnMut(usize, usize) -> usize) -> TestConfig {
-    let mut used = vec![Vec::new(); test.nodes.len()];
-    let mut assign = |node: usize, client: usize| {
-        let (chosen, used): (_, &mut Vec<_>) = (choose(node, client), &mut used[node]);
-        used.iter().position(|it| *it == chosen).unwrap_or_else(|| {
-            used.push(chosen);
-            used.len() - 1
-        })
-    };
-    let mut programs = BTreeMap::new();
+fn reassigned(test: &TestConfig, mut choose: impl FnMut(usize) -> usize) -> TestConfig {
+    let mut clients_by_node = vec![Vec::new(); test.nodes.len()];
+    let mut new_programs = BTreeMap::new();
     let assigned = map_actions(test, &test.nodes, |action| {
         let mut action = action.clone();
         if let ScenarioAction::Invoke { node, client, .. } = &mut action {
-            *client = Some(assign(*node, client.unwrap_or_default()));
+            let chosen = choose(client.unwrap_or_default());
+            *client = Some(position_or_push(&mut clients_by_node[*node], chosen));
         } else if let ScenarioAction::Turn { client, .. } = &mut action {
-            let old = std::mem::replace(client, assign(0, *client));
-            programs.entry(old).or_insert(*client);
+            let new_client = position_or_push(&mut clients_by_node[0], choose(*client));
+            new_programs.entry(*client).or_insert(new_client);
+            *client = new_client;
         }
         Some(action)
     });
-    let assigned = with_faults_moved(&assigned, &programs);
-    let needed = used.iter().map(Vec::len).max().unwrap_or_default().max(1);
+
+    let mut variant = with_faults_moved(&assigned, &new_programs);
+    let clients_per_node = clients_by_node.iter().map(Vec::len).max().unwrap_or_default();
+    variant.concurrency = concurrency_for(test, clients_per_node.max(1));
+    // With one client for each node, the steps need not name their clients.
+    if variant.concurrency == test.nodes.len() { with_any_client(&variant) } else { variant }
+}
+
+fn position_or_push(clients: &mut Vec<usize>, client: usize) -> usize {
+    if let Some(position) = clients.iter().position(|it| *it == client) {
+        return position;
+    }
+    clients.push(client);
+    clients.len() - 1
+}
+
+/// Returns the concurrency that provides this many clients: for each node if they are bound to one, or else in all.
+fn concurrency_for(test: &TestConfig, clients: usize) -> usize {
     let unit = if test.guarantees().is_bound_to_node { test.nodes.len() } else { 1 };
     // lin-kv needs an even number of clients for each node.
-    let fits = test.check_size(needed * unit).is_ok();
-    let assigned = changed(&assigned, |test| test.concurrency = (needed + usize::from(!fits)) * unit);
-    if assigned.concurrency == test.nodes.len() { with_any_client(&assigned) } else { assigned }
+    if test.check_size(clients * unit).is_ok() { clients * unit } else { (clients + 1) * unit }
 }
 
 /// Returns the test in which the faults of each client program apply to the one that `programs` maps it to.
@@ -141,17 +184,21 @@ fn with_faults_moved(test: &TestConfig, programs: &BTreeMap<usize, usize>) -> Te
     if test.client_hosts().is_empty() {
         return test.clone();
     }
-    // Clients that were merged could be on two sides of a partition, so only the first one passes on its faults.
-    let is_first = |old: usize| programs.range(..old).all(|(_, new)| Some(new) != programs.get(&old));
+
     let count = test.nodes.len();
-    let index = |host: usize| match host.checked_sub(count) {
-        Some(old) => programs.get(&old).filter(|_| is_first(old)).map(|new| count + new),
-        None => Some(host),
+    let new_index = |host: usize| {
+        // Client programs are numbered after the nodes, which keep their indices.
+        let Some(old_client) = host.checked_sub(count) else { return Some(host) };
+        let new_client = programs.get(&old_client)?;
+        // Clients that were merged could be on two sides of a partition, so only the first one passes on its faults.
+        let is_first = programs.range(..old_client).all(|(_, other)| other != new_client);
+        if is_first { Some(count + new_client) } else { None }
     };
+
     map_actions(test, &test.nodes, |action| {
         let mut action = action.clone();
         if let ScenarioAction::Fault(action) = &mut action {
-            action.effect = action.effect.renumbered(count, &index)?;
+            action.effect = action.effect.renumbered(count, &new_index)?;
         }
         Some(action)
     })
@@ -159,14 +206,14 @@ fn with_faults_moved(test: &TestConfig, programs: &BTreeMap<usize, usize>) -> Te
 
 /// Returns variants with fewer clients, fewest first.
 pub(super) fn with_fewer_clients(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
-    let variants = [reassigned(test, |_, _| 0), reassigned(test, |_, it| it % 2), reassigned(test, |_, it| it)];
+    let variants = [reassigned(test, |_| 0), reassigned(test, |client| client % 2), reassigned(test, |client| client)];
     variants.into_iter().filter(|variant| variant.concurrency < test.concurrency)
 }
 
 /// Returns the test in which no operation has to wait for another one, because each has a client of its own.
 pub(super) fn with_own_clients(test: &TestConfig) -> TestConfig {
     let mut numbers = 0..operations(test).count();
-    reassigned(test, |_, _| numbers.next().expect("each operation has a number"))
+    reassigned(test, |_| numbers.next().expect("each operation has a number"))
 }
 
 /// Returns the test in which each operation takes any free client of its node.

@@ -1,6 +1,7 @@
 //! Edits of the steps that had no effect. A test does not pass if a required step has none, so such a step would keep
 //! even a fixed program from passing the plan.
 
+use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::nemesis::FaultTransition;
 use gossip_gloomers_simulator::network::MessageFault;
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -14,21 +15,33 @@ pub(super) fn without_idle_steps(test: &TestConfig, idle: &[usize]) -> Vec<TestC
     if idle.is_empty() {
         return Vec::new();
     }
-    let replace = |(index, step): (usize, &ScenarioStep)| {
+
+    let mut steps = Vec::new();
+    for (index, step) in test.scenario.steps().iter().enumerate() {
         if idle.binary_search(&index).is_err() {
-            return Some(step.clone());
+            steps.push(step.clone());
+        } else if let ScenarioAction::Fault(action) = &step.action
+            && let FaultTransition::Begins(fault) = action.transition
+            && fault.family().is_of_links()
+        {
+            // A partition that drops nothing still ends the previous one.
+            steps.push(ScenarioStep::of(step.at, ScenarioAction::Fault(fault.end()), &test.nodes));
         }
-        // A partition that drops nothing still ends the previous one.
-        let ScenarioAction::Fault(action) = &step.action else { return None };
-        let FaultTransition::Begins(fault) = action.transition else { return None };
-        fault.family().is_of_links().then(|| ScenarioStep::of(step.at, ScenarioAction::Fault(fault.end()), &test.nodes))
-    };
-    let without = normalized(&with_steps(test, test.scenario.steps().iter().enumerate().filter_map(replace)));
-    let end = |test: &TestConfig| test.scenario.steps().iter().rfind(|step| step.action.is_timed()).map(|step| step.at);
-    let waiting = end(test)
-        .filter(|old| end(&without) < Some(*old))
-        .map(|old| changed(&without, |it| it.scenario.add(ScenarioStep::of(old, ScenarioAction::Wait, &test.nodes))));
-    std::iter::once(without).chain(waiting).collect()
+    }
+    let reduced = normalized(&with_steps(test, steps));
+
+    if let Some(old_end) = main_phase_end(test)
+        && main_phase_end(&reduced).is_none_or(|new_end| new_end < old_end)
+    {
+        let mut waiting = reduced.clone();
+        waiting.scenario.add(ScenarioStep::of(old_end, ScenarioAction::Wait, &test.nodes));
+        return vec![reduced, waiting];
+    }
+    vec![reduced]
+}
+
+fn main_phase_end(test: &TestConfig) -> Option<Duration> {
+    test.scenario.steps().iter().rfind(|step| step.action.is_timed()).map(|step| step.at)
 }
 
 /// Returns the test in which the steps at the `idle` indices are optional, which does not change its run. Delays become

@@ -19,25 +19,34 @@ impl Search<'_> {
     /// only if the plan has no choices, and if it has a single operation or one whose outcome is unknown.
     pub(super) fn latency_threshold(&mut self) -> Searched<Option<[u64; 2]>> {
         let plan = self.best.config.clone();
-        let is_telling = Class::Operation.count(&plan) == 1 || self.best.has_indeterminate;
-        if !is_telling || plan.has_faults() || plan.latency.shape != Shape::Constant {
+        let may_be_timeout = Class::Operation.count(&plan) == 1 || self.best.has_indeterminate;
+        if !may_be_timeout || plan.has_faults() || plan.latency.shape != Shape::Constant {
             return Ok(None);
         }
+
+        // There is no threshold unless the test passes without latency.
         let instant = changed(&plan, |test| test.latency.mean_ms = 0);
         if self.attempt([instant.clone()])? || !self.trials.has_passed(&instant) {
             return Ok(None);
         }
-        let (mut passes, mut fails) = (0, plan.latency.mean_ms);
-        while fails - passes > 1 + fails / PRECISION {
-            let variant = changed(&plan, |test| test.latency.mean_ms = passes.midpoint(fails));
+
+        let mut passing_ms = 0;
+        let mut failing_ms = plan.latency.mean_ms;
+        while failing_ms - passing_ms > 1 + failing_ms / PRECISION {
+            let middle_ms = passing_ms.midpoint(failing_ms);
+            let variant = changed(&plan, |test| test.latency.mean_ms = middle_ms);
             if self.attempt([variant.clone()])? {
-                fails = variant.latency.mean_ms;
+                failing_ms = middle_ms;
             } else if self.trials.has_passed(&variant) {
-                passes = variant.latency.mean_ms;
+                passing_ms = middle_ms;
             } else {
+                // The variant failed in another way, so it belongs to neither side.
                 return Ok(None);
             }
         }
-        Ok((passes >= MIN_THRESHOLD_MS).then_some([passes, fails]))
+        if passing_ms < MIN_THRESHOLD_MS {
+            return Ok(None);
+        }
+        Ok(Some([passing_ms, failing_ms]))
     }
 }

@@ -3,11 +3,12 @@
 
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::network::jitter::Jitter;
-use gossip_gloomers_simulator::network::{DeliveryMode, Shape};
+use gossip_gloomers_simulator::network::{DeliveryMode, Latency, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::edits::{Class, SMALL, retain};
 use super::passes::CUTS;
+use super::reproduction::Reproduction;
 use super::search::{Search, Searched};
 use crate::limits::CostedTest;
 
@@ -42,16 +43,27 @@ pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig
     if test.nemesis.is_empty() || !test.scenario.is_empty() {
         return Vec::new();
     }
+
     let length = QUIET_LENGTH.max(test.nemesis_interval * QUIET_INTERVALS);
-    let mut quiet = TestConfig { jitter: Jitter::None, has_instant_logs: false, processors: 1, ..test.clone() };
-    (quiet.rate, quiet.time_limit) = (test.rate.min(QUIET_RATE), test.time_limit.min(test.warm_up + length));
-    (quiet.loss, quiet.latency.shape, quiet.limits) = (0.0, Shape::Constant, None);
-    quiet.delivery = test.delivery.replaced_by(DeliveryMode::Free);
+    let quiet = TestConfig {
+        jitter: Jitter::None,
+        has_instant_logs: false,
+        processors: 1,
+        rate: test.rate.min(QUIET_RATE),
+        time_limit: test.time_limit.min(test.warm_up + length),
+        loss: 0.0,
+        latency: Latency { shape: Shape::Constant, ..test.latency },
+        limits: None,
+        delivery: test.delivery.replaced_by(DeliveryMode::Free),
+        ..test.clone()
+    };
+
     let count = test.nodes.len().min(QUIET_NODES.max(min_nodes));
     let mut small = TestConfig { nodes: test.nodes[..count].to_vec(), ..quiet.clone() };
     if test.guarantees().is_bound_to_node {
         small.concurrency = test.concurrency.div_ceil(test.nodes.len()) * count;
     }
+
     let mut tests = vec![
         TestConfig { duplication: 0.0, late: 0.0, ..small.clone() },
         TestConfig { latency: test.latency, ..small },
@@ -67,31 +79,42 @@ impl Search<'_> {
         self.operations() > SMALL && Class::Fault.count(&self.best.plan) > 0 && !self.rules.is_flood
     }
 
-    /// Looks for the failure in quiet tests, sweeps the plans, and keeps the smallest.
+    /// Looks for the failure in quiet tests, sweeps the plans, and keeps the smallest. Raises the limits for that.
     pub(super) fn reduce_noise(&mut self) -> Searched {
         self.trials.extend(QUIET_TESTS + SWEEP_RUNS, EXTRA_WORK);
-        (self.seeds, self.max_parts) = (1, usize::MAX);
-        let (noisy, mut smallest) = (self.best.clone(), self.best.clone());
-        let mut improve = |search: &mut Self| {
-            let result = search.cut_and_sweep();
-            if search.best.complexity < smallest.complexity {
-                smallest = search.best.clone();
-            }
-            result.map(|()| smallest.operations.len() <= SMALL)
-        };
-        let mut search_all = || {
-            for _ in 0..QUIET_FAILURES {
-                if !self.counted("quiet tests", Self::restart_in_quiet_test)? {
-                    break;
-                } else if improve(self)? {
-                    return Ok(());
-                }
-            }
-            self.best = noisy.clone();
-            improve(self).map(drop)
-        };
-        let result = search_all();
+        self.seeds = 1;
+        self.max_parts = usize::MAX;
+
+        // The smallest run is kept even if a limit ends the search.
+        let mut smallest = self.best.clone();
+        let result = self.sweep_quiet_then_noisy(&mut smallest);
         self.best = smallest;
+        result
+    }
+
+    /// Sweeps failing quiet tests until one becomes small, and otherwise the current plan too. Updates `smallest`.
+    fn sweep_quiet_then_noisy(&mut self, smallest: &mut Reproduction) -> Searched {
+        let noisy = self.best.clone();
+        for _ in 0..QUIET_FAILURES {
+            if !self.counted("quiet tests", Self::restart_in_quiet_test)? {
+                break;
+            }
+            self.sweep_into(smallest)?;
+            if smallest.operations.len() <= SMALL {
+                return Ok(());
+            }
+        }
+
+        self.best = noisy;
+        self.sweep_into(smallest)
+    }
+
+    /// Sweeps the best plan, and stores it in `smallest` if it is then simpler, even if a limit ends the sweep.
+    fn sweep_into(&mut self, smallest: &mut Reproduction) -> Searched {
+        let result = self.cut_and_sweep();
+        if self.best.complexity < smallest.complexity {
+            smallest.clone_from(&self.best);
+        }
         result
     }
 
@@ -101,10 +124,14 @@ impl Search<'_> {
         let with_seed =
             |(test, offset): (&TestConfig, u64)| TestConfig { seed: test.seed.wrapping_add(offset), ..test.clone() };
         let tests = forms.iter().cycle().zip(SEED_OFFSET..).take(QUIET_TESTS).map(with_seed);
-        let is_found = self.restart_from(tests.clone())?;
-        let found = tests.filter(|test| is_found && test.seed == self.best.config.seed);
+        if !self.restart_from(tests.clone())? {
+            return Ok(false);
+        }
+
+        // The best run has only the recorded plan. Its seed identifies the whole test, which becomes an alternative.
+        let found = tests.filter(|test| test.seed == self.best.config.seed);
         self.alternatives.extend(found.map(|config| CostedTest { config, work: self.best.work }));
-        Ok(is_found)
+        Ok(true)
     }
 
     fn cut_and_sweep(&mut self) -> Searched {

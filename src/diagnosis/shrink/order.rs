@@ -43,32 +43,15 @@ pub(super) struct Complexity {
 
 impl Complexity {
     pub(super) fn of(test: &TestConfig) -> Self {
-        let count = |conditions: &[bool]| conditions.iter().filter(|holds| **holds).count();
-        let steps = || test.scenario.steps().iter();
+        let steps = test.scenario.steps();
         Self {
-            fault_free_period: count(&[test.rules.checks_progress, test.has_short_recovery, test.needs_majority]),
+            fault_free_period: count_true(&[test.rules.checks_progress, test.has_short_recovery, test.needs_majority]),
             operations: Class::Operation.count(test),
             faults: Class::Fault.count(test),
             nodes: test.nodes.len(),
-            chance: count(&[
-                test.jitter != Jitter::None,
-                test.latency.shape != Shape::Constant,
-                test.loss > 0.0,
-                test.duplication > 0.0,
-                test.late > 0.0,
-                test.power_loss,
-                has_random_switches(test),
-                test.scenario.plan().is_none_or(|plan| !plan.has_fresh_reads),
-            ]),
+            chance: count_seeded_decisions(test),
             choices: Class::Choice.count(test),
-            options: count(&[
-                !matches!(test.jitter, Jitter::None | Jitter::Quiet),
-                test.jitter != Jitter::None && !test.has_instant_logs,
-                test.processors > 1,
-                test.reads_back,
-                test.finds_leader,
-                test.delivery != DeliveryMode::Held,
-            ]),
+            options: count_complex_options(test),
             latency_ms: test.latency.mean_ms,
             time_limit: test.time_limit,
             recipients: hosts::count_recipients(test),
@@ -78,11 +61,42 @@ impl Complexity {
             ambiguous_values: requests::count_ambiguous_values(test),
             other_steps: Class::Other.count(test),
             idle_time: times::count_long_gaps(test),
-            periods: steps().filter(|step| step.until.is_some()).count(),
+            periods: steps.iter().filter(|step| step.until.is_some()).count(),
             time_digits: times::count_digits(test),
-            named_clients: steps()
+            named_clients: steps
+                .iter()
                 .filter(|step| matches!(step.action, ScenarioAction::Invoke { client: Some(_), .. }))
                 .count(),
         }
     }
+}
+
+/// Counts the kinds of decision that a test leaves to its seed.
+fn count_seeded_decisions(test: &TestConfig) -> usize {
+    count_true(&[
+        test.jitter != Jitter::None,
+        test.latency.shape != Shape::Constant,
+        test.loss > 0.0,
+        test.duplication > 0.0,
+        test.late > 0.0,
+        test.power_loss,
+        has_random_switches(test),
+        test.scenario.plan().is_none_or(|plan| !plan.has_fresh_reads),
+    ])
+}
+
+/// Counts the options that differ from their simplest value, and that no other field of [`Complexity`] covers.
+fn count_complex_options(test: &TestConfig) -> usize {
+    count_true(&[
+        !matches!(test.jitter, Jitter::None | Jitter::Quiet),
+        test.jitter != Jitter::None && !test.has_instant_logs,
+        test.processors > 1,
+        test.reads_back,
+        test.finds_leader,
+        test.delivery != DeliveryMode::Held,
+    ])
+}
+
+fn count_true(conditions: &[bool]) -> usize {
+    conditions.iter().filter(|holds| **holds).count()
 }

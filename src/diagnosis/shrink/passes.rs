@@ -12,7 +12,8 @@ use gossip_gloomers_simulator::network::{DeliveryMode, Latency, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::edits::{
-    Class, SMALL, TINY, changed, has_random_switches, normalized, operations, prefix, retain, without_faults,
+    Class, SMALL, TINY, changed, has_random_switches, normalized, operations, prefix, retain,
+    without_fault_free_period, without_faults,
 };
 use super::reproduction::Reproduction;
 use super::search::{Search, Searched};
@@ -44,7 +45,7 @@ const FAULT_FREE_PERIOD: ShrinkPass = pass("fault-free period", drop_fault_free_
 const MAJORITY: ShrinkPass =
     pass("majority", |it| it.attempt([changed(&it.best.plan, |test| test.needs_majority = false)]))
         .when(|it| it.best.plan.needs_majority && !(it.best.follows_cut && it.best.plan.rules.checks_progress));
-const CITED_OPERATIONS: ShrinkPass = pass("cited operations", focus);
+const CITED_OPERATIONS: ShrinkPass = pass("cited operations", keep_cited_operations);
 const END: ShrinkPass = pass("end", cut_end).when(|it| it.seeds == 1);
 const LISTED_MESSAGES: ShrinkPass = pass("listed messages", |it| it.attempt([it.best.listed.clone()]));
 const IDLE_TIME: ShrinkPass = pass("idle time", |it| it.attempt(times::with_less_idle_time(&it.best.plan)));
@@ -133,31 +134,46 @@ fn pin_order(search: &mut Search<'_>) -> Searched<bool> {
 
 /// Removes the fault-free period, or makes its operations a part of the plan so that they can be removed.
 fn drop_fault_free_period(search: &mut Search<'_>) -> Searched<bool> {
-    let without =
-        changed(&search.best.plan, |test| (test.rules.checks_progress, test.has_short_recovery) = (false, false));
-    search.attempt(std::iter::once(without).chain(search.best.with_fault_free_period.clone()))
+    let mut variants = vec![without_fault_free_period(&search.best.plan)];
+    variants.extend(search.best.with_fault_free_period.clone());
+    search.attempt(variants)
 }
 
 /// Keeps only the operations that the explanation of the finding mentions, or those on the same keys.
-fn focus(search: &mut Search<'_>) -> Searched<bool> {
-    let (plan, facts) = (&search.best.listed, &search.best.operations);
-    let Some(last) = facts.iter().rposition(|facts| facts.is_cited) else { return Ok(false) };
-    let keys = requests::keys(plan);
-    let cited = keys.iter().zip(facts).filter(|(_, facts)| facts.is_cited);
-    let cited_keys: BTreeSet<_> = cited.flat_map(|(keys, _)| keys).collect();
-    let end = facts.iter().filter(|facts| facts.is_cited).map(|facts| facts.end).max().unwrap_or_default();
-    let count = operations(plan).take_while(|step| step.at < end).count().max(last + 1);
-    let is_related = |index: usize| keys[index].is_empty() || keys[index].iter().any(|key| cited_keys.contains(key));
-    let only_cited = retain(plan, Class::Operation, |index| facts[index].is_cited);
-    let together = times::at_one_instant(&without_faults(&only_cited), 0);
-    let variants = [
-        only_cited.clone(),
-        if search.rules.is_flood { together } else { chance::steady(&together) },
-        retain(&prefix(plan, count), Class::Operation, is_related),
-        prefix(&search.best.plan, count),
-    ];
-    let total = facts.len();
+fn keep_cited_operations(search: &mut Search<'_>) -> Searched<bool> {
+    let best = &search.best;
+    let Some(prefix_length) = cited_prefix_length(best) else { return Ok(false) };
+
+    let only_cited = retain(&best.listed, Class::Operation, |index| best.operations[index].is_cited);
+    let mut simultaneous = times::at_one_instant(&without_faults(&only_cited), 0);
+    // A flood only becomes more expensive without jitter.
+    if !search.rules.is_flood {
+        simultaneous = chance::steady(&simultaneous);
+    }
+    let variants =
+        [only_cited, simultaneous, prefix_on_cited_keys(best, prefix_length), prefix(&best.plan, prefix_length)];
+
+    let total = search.operations();
     search.attempt(variants.into_iter().filter(|variant| Class::Operation.count(variant) < total))
+}
+
+/// Returns the number of operations that have started when all cited ones are complete, or `None` if none is cited.
+fn cited_prefix_length(run: &Reproduction) -> Option<usize> {
+    let last_cited = run.operations.iter().rposition(|facts| facts.is_cited)?;
+    let end = run.operations.iter().filter(|facts| facts.is_cited).map(|facts| facts.end).max()?;
+    let started = operations(&run.listed).take_while(|step| step.at < end).count();
+    // A cited operation may have taken no time.
+    Some(started.max(last_cited + 1))
+}
+
+/// Returns the plan with those of its first `length` operations that have no key or share one with a cited operation.
+fn prefix_on_cited_keys(run: &Reproduction, length: usize) -> TestConfig {
+    let keys = requests::keys(&run.listed);
+    let cited = keys.iter().zip(&run.operations).filter(|(_, facts)| facts.is_cited);
+    let cited_keys: BTreeSet<_> = cited.flat_map(|(keys, _)| keys).collect();
+
+    let is_related = |index: usize| keys[index].is_empty() || keys[index].iter().any(|key| cited_keys.contains(key));
+    retain(&prefix(&run.listed, length), Class::Operation, is_related)
 }
 
 /// Keeps the first few operations of the type that started a flood. The messages of a single operation may count as
@@ -181,24 +197,32 @@ fn isolate_flood(search: &mut Search<'_>) -> Searched<bool> {
 
 /// Removes operations that the explanation does not mention. A plain split may leave a cited one in each part.
 fn remove_uncited_operations(search: &mut Search<'_>) -> Searched<bool> {
-    let uncited = |best: &Reproduction| -> Vec<usize> {
-        (0..best.operations.len()).filter(|index| !best.operations[*index].is_cited).collect()
-    };
     search.minimize_by(
-        |best| uncited(best).len(),
+        |best| uncited_indices(best).len(),
         |best, keep| {
-            let uncited = uncited(best);
-            retain(&best.plan, Class::Operation, |index| uncited.binary_search(&index).ok().is_none_or(keep))
+            let uncited = uncited_indices(best);
+            retain(&best.plan, Class::Operation, |index| match uncited.binary_search(&index) {
+                Ok(position) => keep(position),
+                Err(_) => true,
+            })
         },
     )
 }
 
-/// Keeps the first 1, 2, 4, … operations. Up to its end, such a test is the same as the whole one.
+fn uncited_indices(run: &Reproduction) -> Vec<usize> {
+    (0..run.operations.len()).filter(|index| !run.operations[*index].is_cited).collect()
+}
+
+/// Keeps the first 1, 2, 4, … operations, but at most two thirds. Up to its end, such a test equals the whole one.
 fn cut_end(search: &mut Search<'_>) -> Searched<bool> {
     let plan = search.best.plan.clone();
     let total = Class::Operation.count(&plan);
+    if total <= TINY {
+        return Ok(false);
+    }
+
     let counts = std::iter::successors(Some(1), |count| Some(2 * count));
-    search.attempt(counts.take_while(|count| total > TINY && 3 * count <= 2 * total).map(|count| prefix(&plan, count)))
+    search.attempt(counts.take_while(|count| 3 * count <= 2 * total).map(|count| prefix(&plan, count)))
 }
 
 /// Resets the options of the network and the machines to their defaults.
@@ -212,17 +236,25 @@ fn simplify_options(search: &mut Search<'_>) -> Searched<bool> {
         |test| test.late = 0.0,
         |test| test.delivery = test.delivery.replaced_by(DeliveryMode::Held),
         |test| test.power_loss = false,
-        |test| {
-            // A turn may be blocked until the time limit, but operations of built-in clients time out.
-            let end = test.scenario.steps().last().map_or(0, |step| step.at.as_secs()) + 2;
-            if !test.guarantees().times_out {
-                test.time_limit = test.time_limit.min(Duration::from_secs(end));
-            }
-        },
+        shorten_time_limit,
     ];
-    edits
-        .into_iter()
-        .try_fold(false, |has_gained, edit| Ok(search.attempt([changed(&search.best.plan, edit)])? || has_gained))
+
+    let mut has_gained = false;
+    for edit in edits {
+        has_gained |= search.attempt([changed(&search.best.plan, edit)])?;
+    }
+    Ok(has_gained)
+}
+
+/// Ends a test soon after its last step, because the turn of a client program may be blocked until the time limit.
+/// Operations of built-in clients time out by themselves.
+fn shorten_time_limit(test: &mut TestConfig) {
+    const MARGIN_SECONDS: u64 = 2;
+
+    if !test.guarantees().times_out {
+        let last_second = test.scenario.steps().last().map_or(0, |step| step.at.as_secs());
+        test.time_limit = test.time_limit.min(Duration::from_secs(last_second + MARGIN_SECONDS));
+    }
 }
 
 /// Tries smaller clusters. Runs with a flood are expensive, so they get only the likeliest cluster of each size.
@@ -256,13 +288,18 @@ fn remove_parts(search: &mut Search<'_>) -> Searched<bool> {
 
 /// Replaces the partitions by single lost messages, if a few of those are enough.
 fn narrow_partitions(search: &mut Search<'_>) -> Searched<bool> {
-    let (before, gains) = (search.best.clone(), search.gains);
+    let before = search.best.clone();
+    let gains_before = search.gains;
     if !search.attempt(before.without_partitions.clone())? {
         return Ok(false);
     }
+
+    // A list that stays too long is undone even if a limit has ended the search.
     let result = search.minimize(Class::Choice);
     if Class::Choice.count(&search.best.plan) > Class::Choice.count(&before.plan) + MAX_LOST_MESSAGES {
-        (search.best, search.gains) = (before, gains);
+        search.best = before;
+        search.gains = gains_before;
     }
-    result.map(|_| search.gains > gains)
+    result?;
+    Ok(search.gains > gains_before)
 }

@@ -8,6 +8,8 @@ use gossip_gloomers_checker::terminal;
 /// The environment variable that makes each search print its profile to stderr.
 const VARIABLE: &str = "GLOOMERS_SHRINK_PROFILE";
 
+const WORK_PER_MS: u64 = 1_000;
+
 /// The totals of a pass or of a whole search.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct PassCounts {
@@ -19,7 +21,9 @@ pub(super) struct PassCounts {
 
 /// The counts of each pass that ran a variant, in the order of their first runs.
 #[derive(Debug, Default)]
-pub(super) struct ShrinkProfile(Vec<(&'static str, PassCounts)>);
+pub(super) struct ShrinkProfile {
+    passes: Vec<(&'static str, PassCounts)>,
+}
 
 impl ShrinkProfile {
     /// Credits a pass with the growth of the search's totals.
@@ -27,11 +31,12 @@ impl ShrinkProfile {
         if after.runs == before.runs {
             return;
         }
-        let index = self.0.iter().position(|(name, _)| *name == pass).unwrap_or_else(|| {
-            self.0.push((pass, PassCounts::default()));
-            self.0.len() - 1
-        });
-        let (_, counts) = &mut self.0[index];
+
+        let index = self.passes.iter().position(|(name, _)| *name == pass).unwrap_or(self.passes.len());
+        if index == self.passes.len() {
+            self.passes.push((pass, PassCounts::default()));
+        }
+        let (_, counts) = &mut self.passes[index];
         counts.runs += after.runs - before.runs;
         counts.gains += after.gains - before.gains;
         counts.work += after.work - before.work;
@@ -46,8 +51,9 @@ impl ShrinkProfile {
 
 impl fmt::Display for ShrinkProfile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|(name, PassCounts { runs, gains, work })| {
-            writeln!(f, "pass {name:<20} runs {runs:>3}  gains {gains:>3}  work {:>6} ms", work / 1_000)
-        })
+        for (name, PassCounts { runs, gains, work }) in &self.passes {
+            writeln!(f, "pass {name:<20} runs {runs:>3}  gains {gains:>3}  work {:>6} ms", work / WORK_PER_MS)?;
+        }
+        Ok(())
     }
 }

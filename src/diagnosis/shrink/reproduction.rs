@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_gloomers_checker::history::{OpKind, Process};
-use gossip_gloomers_runtime::time::{Duration, Time};
-use gossip_gloomers_simulator::cluster::{Switch, Threads};
+use gossip_gloomers_checker::history::{Op, OpKind, Process};
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::Threads;
 use gossip_gloomers_simulator::judge::Failure;
 use gossip_gloomers_simulator::network::{Fate, Link, MessageFault, MessageRecord};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
@@ -84,42 +84,34 @@ pub struct Reproduction {
     pub(super) is_settled: bool,
 }
 
+/// The origin of the plan in [`Reproduction::config`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PlanSource {
+    /// The recording of the run becomes its test.
+    Recording,
+    /// The run is of an edited plan, which is kept unless the run ended before its last operation.
+    Variant,
+}
+
 impl Reproduction {
-    /// Extracts the data from a run. `finding` is the preserved explanation. Unless the run `is_variant` of a
-    /// recorded plan, its own recording becomes its test.
+    /// Extracts the data from a run. `finding` is the preserved explanation.
     pub(super) fn from_run(
         finished: &FinishedTest<'_>,
         finding: &Explanation,
         failure: Option<Failure>,
-        is_variant: bool,
+        source: PlanSource,
     ) -> Self {
-        let run = FinishedRun { config: finished.config, outcome: &finished.outcome };
-        let FinishedRun { config, outcome } = run;
+        let FinishedTest { config, ref outcome, .. } = *finished;
+        let run = FinishedRun { config, outcome };
         let recorded = run.to_plan(Messages::Seeded);
         let plan = normalized(&recorded);
-        let has_needless_end =
-            outcome.extended.settled_at.is_some() && recorded.scenario.operations() < config.scenario.operations();
-        let test = if is_variant && !has_needless_end { config.clone() } else { recorded };
-        let in_periods = run.to_plan(Messages::InPeriods);
-        let message_steps = in_periods.scenario.steps().iter().filter(|it| !it.action.is_timed()).count();
-        let is_short = message_steps <= MAX_OPEN_STEPS;
-        let listed = if is_short {
-            run.to_plan(Messages::Open)
-        } else if message_steps <= MAX_LISTED_STEPS {
-            in_periods
-        } else {
-            plan.clone()
-        };
-        let is_partitioned = |fates: &[(_, Fate)]| fates.iter().any(|(_, fate)| *fate == Fate::Partitioned);
-        let partitioned = outcome.journal.records().iter().filter(|record| is_partitioned(&record.fates)).count();
-        let can_replace_partitions =
-            is_short && (1..=MAX_PARTITIONED).contains(&partitioned) && run.can_list_messages();
-        let named = finding.steps.iter().filter_map(|step| step.node.as_ref());
-        let switch = |&(at, node, switch): &(Time, usize, Switch)| {
-            let at = at.since(outcome.journal.zero());
-            (node < config.nodes.len())
-                .then(|| ScenarioStep::of(at, ScenarioAction::Preempt { node, switch }, &config.nodes))
-        };
+        let ListedPlans { listed, without_partitions } = ListedPlans::new(run, &plan);
+
+        // A run that a final failure has ended early did not need the remaining operations of its test.
+        let is_settled = outcome.extended.settled_at.is_some();
+        let has_needless_end = is_settled && recorded.scenario.operations() < config.scenario.operations();
+        let test = if source == PlanSource::Recording || has_needless_end { recorded } else { config.clone() };
+
         let follows_cut = finished.follows_cut(finding);
         Self {
             follows_cut,
@@ -132,80 +124,121 @@ impl Reproduction {
             failure,
             finding: finding.clone(),
             summaries: summaries(outcome, config),
-            listed: normalized(&listed),
-            without_partitions: can_replace_partitions.then(|| normalized(&run.to_plan(Messages::WithoutPartitions))),
+            listed,
+            without_partitions,
             with_fault_free_period: run.with_fault_free_period(Messages::Seeded).as_ref().map(normalized),
-            operations: facts(run, &plan, finding),
+            operations: operation_facts(run, &plan, finding),
             first_messages: first_messages(run, &plan),
             plan,
-            cited_nodes: named.filter_map(|name| config.nodes.iter().position(|node| node == name)).collect(),
-            switches: outcome.recording.switches.iter().filter_map(switch).collect(),
+            cited_nodes: cited_nodes(config, finding),
+            switches: switch_steps(run),
             has_threads: outcome.threads != Threads::Single,
             has_indeterminate: outcome.history.client_ops().any(|(_, op)| op.kind == OpKind::Info),
             has_unexpected_errors: outcome.extended.errors.iter().any(|error| !error.is_expected),
             work: outcome.work,
-            is_settled: outcome.extended.settled_at.is_some(),
+            is_settled,
         }
     }
 }
 
-/// Finds the requests of the `stale` steps that select the next message of a type.
+/// The plans of a run that have steps for single messages. See the fields of [`Reproduction`].
+struct ListedPlans {
+    listed: TestConfig,
+    without_partitions: Option<TestConfig>,
+}
+
+impl ListedPlans {
+    /// Lists the messages in the form that their number allows. With too many, the `seeded` plan stays.
+    fn new(run: FinishedRun<'_>, seeded: &TestConfig) -> Self {
+        let in_periods = run.to_plan(Messages::InPeriods);
+        let message_steps = in_periods.scenario.steps().iter().filter(|it| !it.action.is_timed()).count();
+        if message_steps <= MAX_OPEN_STEPS {
+            Self { listed: normalized(&run.to_plan(Messages::Open)), without_partitions: without_partitions(run) }
+        } else if message_steps <= MAX_LISTED_STEPS {
+            Self { listed: normalized(&in_periods), without_partitions: None }
+        } else {
+            Self { listed: normalized(seeded), without_partitions: None }
+        }
+    }
+}
+
+/// Returns the plan with single lost messages in place of its partitions, if those dropped only a few.
+fn without_partitions(run: FinishedRun<'_>) -> Option<TestConfig> {
+    let is_partitioned = |record: &&MessageRecord| record.fates.iter().any(|(_, fate)| *fate == Fate::Partitioned);
+    let dropped = run.outcome.journal.records().iter().filter(is_partitioned).count();
+    if dropped == 0 || dropped > MAX_PARTITIONED || !run.can_list_messages() {
+        return None;
+    }
+    Some(normalized(&run.to_plan(Messages::WithoutPartitions)))
+}
+
+fn cited_nodes(config: &TestConfig, finding: &Explanation) -> Vec<usize> {
+    let names = finding.steps.iter().filter_map(|step| step.node.as_ref());
+    names.filter_map(|name| config.nodes.iter().position(|node| node == name)).collect()
+}
+
+/// Returns a step for each suspension of a thread in a node. Those in client programs are left out.
+fn switch_steps(FinishedRun { config, outcome }: FinishedRun<'_>) -> Vec<ScenarioStep> {
+    let mut steps = Vec::new();
+    for &(time, node, switch) in &outcome.recording.switches {
+        if node < config.nodes.len() {
+            let at = time.since(outcome.journal.zero());
+            steps.push(ScenarioStep::of(at, ScenarioAction::Preempt { node, switch }, &config.nodes));
+        }
+    }
+    steps
+}
+
+/// Maps the indices of the first `stale` steps to the times of their requests.
 fn stale_times(run: FinishedRun<'_>, test: &TestConfig) -> BTreeMap<usize, Duration> {
-    let journal = &run.outcome.journal;
-    let time = |step: &ScenarioStep| {
-        let ScenarioAction::Message {
-            link,
-            choice: MessageChoice::OfType(kind, 1),
-            message_fault: MessageFault::Stale(_),
-        } = &step.action
-        else {
-            return None;
-        };
-        let node = test.nodes.get(link.from)?;
-        let timed = journal.records().iter().filter(|it| it.id >= run.outcome.recording.first_timed_message);
-        let on_link = timed.filter(|it| *it.src == **node && *it.dest == *Services::SEQUENTIAL);
-        let of_type = on_link.filter(|it| it.kind().as_ref() == Some(kind));
-        of_type.map(|it| it.sent.since(journal.zero())).find(|sent| *sent >= step.at)
-    };
     let steps = test.scenario.steps().iter().enumerate();
-    steps.filter_map(|(index, step)| Some((index, time(step)?))).take(MAX_OPEN_STEPS).collect()
+    let times = steps.filter_map(|(index, step)| Some((index, stale_request_time(run.outcome, test, step)?)));
+    times.take(MAX_OPEN_STEPS).collect()
+}
+
+/// If this is a `stale` step that selects the next request of a type, returns when that request was sent.
+fn stale_request_time(outcome: &Outcome, test: &TestConfig, step: &ScenarioStep) -> Option<Duration> {
+    let ScenarioAction::Message { link, choice, message_fault: MessageFault::Stale(_) } = &step.action else {
+        return None;
+    };
+    let MessageChoice::OfType(kind, 1) = choice else { return None };
+    let node = test.nodes.get(link.from)?;
+
+    let journal = &outcome.journal;
+    journal
+        .records()
+        .iter()
+        .filter(|record| record.id >= outcome.recording.first_timed_message)
+        .filter(|record| *record.src == **node && *record.dest == *Services::SEQUENTIAL)
+        .filter(|record| record.kind().as_ref() == Some(kind))
+        .map(|record| record.sent.since(journal.zero()))
+        .find(|sent| *sent >= step.at)
 }
 
 /// Returns the facts about each operation of a run's `plan`.
-fn facts(
-    FinishedRun { config, outcome }: FinishedRun<'_>,
-    plan: &TestConfig,
-    finding: &Explanation,
-) -> Vec<OperationFacts> {
-    let cited: BTreeSet<u64> = finding.steps.iter().filter_map(|step| step.op).collect();
+fn operation_facts(run: FinishedRun<'_>, plan: &TestConfig, finding: &Explanation) -> Vec<OperationFacts> {
+    let FinishedRun { config, outcome } = run;
     let steps: Vec<_> = operations(plan).collect();
     let mut facts: Vec<_> = steps.iter().map(|step| OperationFacts { end: step.at, is_cited: false }).collect();
-    let length = outcome.recording.main_phase_end.map_or(usize::MAX, |end| end.history_length) as u64;
-    let mut pairs: Vec<_> = ClientOp::all_in(&outcome.history).filter(|it| it.invocation.index < length).collect();
-    pairs.sort_by_key(|it| it.invocation.index);
-    let time = |nanoseconds: i64| Duration::from_nanos(nanoseconds.unsigned_abs());
-    for (position, operation) in pairs.into_iter().enumerate() {
-        let Process::Client(process) = operation.invocation.process else {
-            unreachable!("only client operations are paired")
+
+    let cited: BTreeSet<u64> = finding.steps.iter().filter_map(|step| step.op).collect();
+    for (position, operation) in main_phase_operations(outcome).into_iter().enumerate() {
+        // A built-in client has a step for each operation, but a client program may perform several in one turn.
+        let step_index = if config.guarantees().obeys_generator {
+            Some(position)
+        } else {
+            turn_index(config, &steps, operation.invocation)
         };
-        let own = process % config.concurrency as u64;
-        let is_own_turn =
-            |step: &&ScenarioStep| matches!(step.action, ScenarioAction::Turn { client, .. } if client as u64 == own);
-        let earlier = &steps[..steps.partition_point(|step| step.at <= time(operation.invocation.time))];
-        let owner =
-            if config.guarantees().obeys_generator { Some(position) } else { earlier.iter().rposition(is_own_turn) };
-        if let Some(facts) = owner.and_then(|owner| facts.get_mut(owner)) {
-            facts.end = time(operation.last_entry().time);
-            facts.is_cited |= operation.entries().any(|op| cited.contains(&op.index));
+        if let Some(step_facts) = step_index.and_then(|index| facts.get_mut(index)) {
+            step_facts.end = plan_time(operation.last_entry());
+            step_facts.is_cited |= operation.entries().any(|op| cited.contains(&op.index));
         }
     }
-    if !facts.iter().any(|facts| facts.is_cited) {
-        for (at, node) in finding.steps.iter().flat_map(|step| events(outcome, finding.topic, step)) {
-            let earlier = &steps[..steps.partition_point(|step| step.at <= at)];
-            let node = config.nodes.iter().position(|name| name == node);
-            let is_on_node =
-                |it: &&ScenarioStep| matches!(it.action, ScenarioAction::Invoke { node: own, .. } if Some(own) == node);
-            if let Some(index) = earlier.iter().rposition(is_on_node).or(earlier.len().checked_sub(1)) {
+
+    // If the finding mentions no operation, those that precede its events take their place.
+    if !facts.iter().any(|it| it.is_cited) {
+        for event in finding.steps.iter().flat_map(|step| cited_events(outcome, finding.topic, step)) {
+            if let Some(index) = event.preceding_operation(config, &steps) {
                 facts[index].is_cited = true;
             }
         }
@@ -213,29 +246,73 @@ fn facts(
     facts
 }
 
-/// Returns the time and the node of each event that a step of an explanation mentions. The event behind a flood is the
-/// first copy of its message.
-fn events<'a>(outcome: &'a Outcome, topic: Topic, step: &'a ExplanationStep) -> Vec<(Duration, &'a str)> {
-    let records = outcome.journal.records();
-    let sending = |id: &u64| {
-        let cited = records.iter().find(|record| record.id == *id)?;
-        let is_copy = |it: &&MessageRecord| it.header.fingerprint == cited.header.fingerprint;
-        let first = if topic == Topic::Flood { records.iter().find(is_copy)? } else { cited };
-        Some((first.sent.since(outcome.journal.zero()), &*first.src))
-    };
-    if step.messages.is_empty() && step.op.is_none() {
-        // The time of a step is rounded down.
-        let at = step.time_us.and_then(|us| u64::try_from(us).ok()).map(|us| Duration::from_micros(us + 1));
-        return Vec::from_iter(at.zip(step.node.as_deref()));
-    }
-    step.messages.iter().filter_map(sending).collect()
+/// Returns the operations that were invoked in the main phase, in that order.
+fn main_phase_operations(outcome: &Outcome) -> Vec<ClientOp<'_>> {
+    let end = outcome.recording.main_phase_end.map_or(u64::MAX, |end| end.history_length as u64);
+    let mut operations: Vec<_> = ClientOp::all_in(&outcome.history).filter(|it| it.invocation.index < end).collect();
+    operations.sort_by_key(|it| it.invocation.index);
+    operations
 }
 
+/// Returns the time of an entry of the history, as the steps of a plan count it.
+const fn plan_time(op: &Op) -> Duration {
+    Duration::from_nanos(op.time.unsigned_abs())
+}
+
+/// Returns the index among `steps` of the turn in which a client program made an invocation.
+fn turn_index(config: &TestConfig, steps: &[&ScenarioStep], invocation: &Op) -> Option<usize> {
+    let Process::Client(process) = invocation.process else { unreachable!("only client operations are paired") };
+    let invoker = process % config.concurrency as u64;
+    let earlier = &steps[..steps.partition_point(|step| step.at <= plan_time(invocation))];
+    earlier.iter().rposition(|it| matches!(it.action, ScenarioAction::Turn { client, .. } if client as u64 == invoker))
+}
+
+/// An event that a step of an explanation mentions.
+struct CitedEvent<'a> {
+    at: Duration,
+    node: &'a str,
+}
+
+impl CitedEvent<'_> {
+    /// Returns the index of the last of the `operations` before the event, preferably on the event's node.
+    fn preceding_operation(&self, config: &TestConfig, operations: &[&ScenarioStep]) -> Option<usize> {
+        let earlier = &operations[..operations.partition_point(|step| step.at <= self.at)];
+        let event_node = config.nodes.iter().position(|name| name == self.node);
+        let is_on_node =
+            |it: &&ScenarioStep| matches!(it.action, ScenarioAction::Invoke { node, .. } if Some(node) == event_node);
+        earlier.iter().rposition(is_on_node).or(earlier.len().checked_sub(1))
+    }
+}
+
+/// Returns the sendings of a step's messages. A step without messages and without an operation is itself an event.
+fn cited_events<'a>(outcome: &'a Outcome, topic: Topic, step: &'a ExplanationStep) -> Vec<CitedEvent<'a>> {
+    if !step.messages.is_empty() || step.op.is_some() {
+        return step.messages.iter().filter_map(|id| sending(outcome, topic, *id)).collect();
+    }
+
+    let Some(node) = step.node.as_deref() else { return Vec::new() };
+    let Some(us) = step.time_us.and_then(|us| u64::try_from(us).ok()) else { return Vec::new() };
+    // The time of a step is rounded down, so the event may be up to a microsecond later.
+    vec![CitedEvent { at: Duration::from_micros(us + 1), node }]
+}
+
+/// Returns the sending of the message with this ID. The event behind a flood is the first copy of its message.
+fn sending(outcome: &Outcome, topic: Topic, id: u64) -> Option<CitedEvent<'_>> {
+    let records = outcome.journal.records();
+    let mut message = records.iter().find(|record| record.id == id)?;
+    if topic == Topic::Flood {
+        message = records.iter().find(|record| record.header.fingerprint == message.header.fingerprint)?;
+    }
+    Some(CitedEvent { at: message.sent.since(outcome.journal.zero()), node: &message.src })
+}
+
+/// Returns the indices of the steps of `test` that are faults and had no effect in the run.
 fn idle_steps(run: FinishedRun<'_>, test: &TestConfig) -> Vec<usize> {
     let mut missed: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for step in &run.outcome.recording.idle_steps {
         missed.entry(step.at).or_default().push(step);
     }
+
     let is_idle = |step: &ScenarioStep| {
         let was_recorded_as_idle = step.is_optional && step.action.is_timed();
         was_recorded_as_idle || missed.get(&step.at).is_some_and(|steps| steps.contains(&step))
@@ -244,16 +321,26 @@ fn idle_steps(run: FinishedRun<'_>, test: &TestConfig) -> Vec<usize> {
     steps.filter(|(_, step)| step.action.is_fault() && is_idle(step)).map(|(index, _)| index).collect()
 }
 
+/// Returns the first messages that servers sent to nodes since the first operation, as a step would select them.
 fn first_messages(run: FinishedRun<'_>, plan: &TestConfig) -> Vec<(Link, MessageChoice)> {
-    let (journal, nodes) = (&run.outcome.journal, || plan.nodes.iter().map(String::as_str));
+    let journal = &run.outcome.journal;
     let start = journal.zero() + operations(plan).next().map_or(Duration::ZERO, |step| step.at);
+    let servers: Vec<_> = plan.nodes.iter().map(String::as_str).chain(Services::NAMES).collect();
+
     let mut counts = BTreeMap::new();
-    let select = |record: &MessageRecord| {
-        let from = nodes().chain(Services::NAMES).position(|name| *name == *record.src)?;
-        let link = Link { from, to: nodes().position(|name| *name == *record.dest)? };
-        let kind = record.kind()?;
-        let nth = *counts.entry((link, kind.clone())).and_modify(|count| *count += 1).or_insert(1);
-        Some((link, MessageChoice::OfType(kind, nth)))
-    };
-    journal.records().iter().filter(|record| record.sent >= start).filter_map(select).take(MAX_DELAYED).collect()
+    let mut messages = Vec::new();
+    for record in journal.records().iter().filter(|record| record.sent >= start) {
+        let Some(from) = servers.iter().position(|name| **name == *record.src) else { continue };
+        let Some(to) = plan.nodes.iter().position(|name| **name == *record.dest) else { continue };
+        let Some(kind) = record.kind() else { continue };
+
+        let link = Link { from, to };
+        let count = counts.entry((link, kind.clone())).or_insert(0);
+        *count += 1;
+        messages.push((link, MessageChoice::OfType(kind, *count)));
+        if messages.len() == MAX_DELAYED {
+            break;
+        }
+    }
+    messages
 }

@@ -15,14 +15,17 @@ fn request(step: &ScenarioStep) -> Json {
     serde_json::from_str(request).expect("the plan is valid")
 }
 
-/// Returns the test after `edit` has changed its requests. `edit` also receives the index of the operation.
+/// Returns the test after `edit` has changed its requests. `edit` also receives the index of the operation. An
+/// operation is removed if its request is no longer valid.
 fn edited(test: &TestConfig, mut edit: impl FnMut(usize, &mut Json)) -> TestConfig {
-    let (descriptor, mut indices) = (test.workload.descriptor(), 0..);
+    let descriptor = test.workload.descriptor();
+    let mut index = 0;
     map_actions(test, &test.nodes, |action| {
         let mut action = action.clone();
         if let ScenarioAction::Invoke { request, .. } = &mut action {
             let mut json = serde_json::from_str(request).expect("the plan is valid");
-            edit(indices.next()?, &mut json);
+            edit(index, &mut json);
+            index += 1;
             let invocation = descriptor.invocation(&json).ok()?;
             *request = descriptor.request(invocation.f, &invocation.value);
         }
@@ -34,8 +37,11 @@ fn edited(test: &TestConfig, mut edit: impl FnMut(usize, &mut Json)) -> TestConf
 pub(super) fn keys(test: &TestConfig) -> Vec<BTreeSet<String>> {
     let keys_of = |step| {
         let mut keys = BTreeSet::new();
-        let mut collect = |role, json: &mut Json| keys.extend((role == Role::Key).then(|| json.to_string()));
-        test.workload.descriptor().visit_request(&mut request(step), &mut collect);
+        test.workload.descriptor().visit_request(&mut request(step), &mut |role, json| {
+            if role == Role::Key {
+                keys.insert(json.to_string());
+            }
+        });
         keys
     };
     operations(test).map(keys_of).collect()
@@ -68,9 +74,15 @@ pub(super) fn count_parts(test: &TestConfig) -> usize {
 /// Returns the test with only those of its [parts](count_parts) for whose index `keep` is true. An operation that loses
 /// all of its parts is removed.
 pub(super) fn retain_parts(test: &TestConfig, keep: impl Fn(usize) -> bool) -> TestConfig {
-    let mut indices = 0..;
+    let mut index = 0;
     edited(test, |_, request| {
-        lists(request).filter(|list| list.len() > 1).for_each(|it| it.retain(|_| indices.next().is_some_and(&keep)));
+        for list in lists(request).filter(|list| list.len() > 1) {
+            list.retain(|_| {
+                let is_kept = keep(index);
+                index += 1;
+                is_kept
+            });
+        }
     })
 }
 
@@ -81,18 +93,22 @@ fn values(test: &TestConfig) -> Vec<Vec<(Json, Json)>> {
 
 /// Returns the number of values that are 0, plus the number of those that repeat an earlier value of their key.
 pub(super) fn count_ambiguous_values(test: &TestConfig) -> usize {
-    let all = values(test).concat();
-    let repeated = all.len() - all.iter().collect::<HashSet<_>>().len();
-    repeated + all.iter().filter(|(_, value)| *value == 0).count()
+    let values = values(test).concat();
+    let repeated = values.len() - values.iter().collect::<HashSet<_>>().len();
+    repeated + values.iter().filter(|(_, value)| *value == 0).count()
 }
 
-/// Returns the test in which each value for which `is_replaced` is true has become one that no request has.
+/// Returns the test in which each value for which `is_replaced` is true has become one that no request has, with the
+/// same sign. `is_replaced` receives the index of the operation and the value.
 fn with_unused_value(test: &TestConfig, is_replaced: impl Fn(usize, i64) -> bool) -> TestConfig {
-    let all = values(test).into_iter().flatten().filter_map(|(_, value)| value.as_i64());
-    let unused = all.map(i64::saturating_abs).max().unwrap_or_default().saturating_add(1);
+    let values = values(test).into_iter().flatten().filter_map(|(_, value)| value.as_i64());
+    let unused = values.map(i64::saturating_abs).max().unwrap_or_default().saturating_add(1);
     edited(test, |index, request| {
         test.workload.descriptor().visit_request(request, &mut |role, json| {
-            if let Some(value) = json.as_i64().filter(|value| role == Role::Values && is_replaced(index, *value)) {
+            if role == Role::Values
+                && let Some(value) = json.as_i64()
+                && is_replaced(index, value)
+            {
                 *json = if value < 0 { -unused } else { unused }.into();
             }
         });
@@ -106,8 +122,8 @@ pub(super) fn without_zero(test: &TestConfig) -> TestConfig {
 
 /// Returns the variants in which a write no longer has the same value as an earlier one.
 pub(super) fn with_distinct_values(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
-    let all = values(test);
-    let is_repeated = |index: &usize| all[*index].len() == 1 && all[..*index].contains(&all[*index]);
-    let repeated: Vec<_> = (0..all.len()).filter(is_repeated).collect();
+    let values = values(test);
+    let is_repeated = |index: &usize| values[*index].len() == 1 && values[..*index].contains(&values[*index]);
+    let repeated: Vec<_> = (0..values.len()).filter(is_repeated).collect();
     repeated.into_iter().map(|repeated| with_unused_value(test, |index, _| index == repeated))
 }

@@ -23,20 +23,27 @@ const DECLINED_SAMPLE: usize = 48;
 impl Search<'_> {
     /// Replaces a run that was not exact by one on a single processor. Returns whether that has the finding too.
     pub(super) fn restart_on_one_processor(&mut self, original: &TestConfig) -> Searched<bool> {
+        let mut variants = Vec::new();
         // The seed gives the same test every time, which the recording of an inexact run does not.
-        let seeded = original.scenario.plan().is_none().then(|| changed(original, |test| test.processors = 1));
-        let variants = seeded.into_iter().chain([with_one_processor(&self.best.plan)]);
+        if original.scenario.plan().is_none() {
+            variants.push(changed(original, |test| test.processors = 1));
+        }
+        variants.push(with_one_processor(&self.best.plan));
         self.counted("one processor", |search| search.restart_from(variants))
     }
 
     /// Runs the passes until none of them gains anything. Returns the latency threshold, if the result has one.
     pub(super) fn shrink(&mut self) -> Searched<Option<[u64; 2]>> {
-        if !self.rules.is_statistical || self.counted("late operations", Self::keep_late_operations)? {
+        let may_remove_operations =
+            if self.rules.is_statistical { self.counted("late operations", Self::keep_late_operations)? } else { true };
+        if may_remove_operations {
             self.run_rounds()?;
         } else {
             self.run_passes(NEEDED_FAULTS)?;
         }
+
         self.run_passes(FINISH)?;
+        // The report says that the plan needs all of its faults, so this comes after the other edits.
         while self.run_passes(NEEDED_FAULTS)? {}
         if self.rules.is_flood { Ok(None) } else { self.counted("latency threshold", Self::latency_threshold) }
     }
@@ -62,41 +69,54 @@ impl Search<'_> {
         Ok(self.gains > before)
     }
 
+    /// Repeats the round of passes until it gains nothing even with the finest split. At most once, a plan that resists
+    /// shrinking is examined for its dependence on chance.
     fn run_rounds(&mut self) -> Searched {
         self.max_parts = COARSE_PARTS;
         let mut is_chance_tested = false;
         loop {
             let round = self.run_passes(ROUND);
-            // An expensive test can use up the work in its first round.
+            // An expensive test can use up the work in its first round. Reducing its noise comes with more work.
             let is_exhausted = self.trials.early_stop == Some(EarlyStop::Work);
             if is_exhausted && !is_chance_tested && self.may_be_noisy() {
                 is_chance_tested = true;
                 self.reduce_noise()?;
                 continue;
             }
+
             let is_stuck = !round?;
-            let (is_small, is_tiny) = (self.operations() <= SMALL, self.operations() <= TINY);
-            let resists_shrinking = !is_small || is_stuck && !is_tiny;
-            if resists_shrinking && !is_chance_tested {
+            let expected_operations = if is_stuck { TINY } else { SMALL };
+            if self.operations() > expected_operations && !is_chance_tested {
                 is_chance_tested = true;
-                if self.counted("other seeds", Self::depends_on_seed)? {
-                    self.seeds = SEEDS;
-                    if self.may_be_noisy() {
-                        self.reduce_noise()?;
-                    }
+                if self.adapt_to_chance()? {
                     continue;
                 }
             }
-            if is_tiny {
+            if self.operations() <= TINY {
                 self.seeds = 1;
             }
-            if self.max_parts == COARSE_PARTS && (is_stuck || is_small) {
+
+            // A fine split costs many runs, so it waits until the plan is small or the coarse split gains nothing.
+            let needs_fine_split = is_stuck || self.operations() <= SMALL;
+            if self.max_parts == COARSE_PARTS && needs_fine_split {
                 self.max_parts = usize::MAX;
             } else if is_stuck {
                 self.seeds = 1;
                 return Ok(());
             }
         }
+    }
+
+    /// Returns whether the plan depends on its seed. If so, variants get several seeds, or the plan's noise is reduced.
+    fn adapt_to_chance(&mut self) -> Searched<bool> {
+        if !self.counted("other seeds", Self::depends_on_seed)? {
+            return Ok(false);
+        }
+        self.seeds = SEEDS;
+        if self.may_be_noisy() {
+            self.reduce_noise()?;
+        }
+        Ok(true)
     }
 
     /// Returns whether the plan loses its finding with another seed, as a race or a random election makes it do.
@@ -113,13 +133,16 @@ impl Search<'_> {
     /// Reduces the test to its second half without any fault, where even a slow cluster must serve its clients. Returns
     /// whether operations may then be removed, which they may not if a correct node could refuse the remaining ones.
     fn keep_late_operations(&mut self) -> Searched<bool> {
-        let (half, whole) = (self.operations() / 2, without_faults(&self.best.plan));
+        let half = self.operations() / 2;
+        let whole = without_faults(&self.best.plan);
         let late = retain(&whole, Class::Operation, |index| index >= half);
         if self.rules.has_reference {
             let start = prefix(&late, DECLINED_SAMPLE);
             self.restart_from([start, late, whole])
+        } else if self.best.has_unexpected_errors {
+            self.restart_from([late])
         } else {
-            Ok(self.best.has_unexpected_errors && self.restart_from([late])?)
+            Ok(false)
         }
     }
 }

@@ -66,7 +66,6 @@ pub(super) struct Search<'a> {
 
 impl<'a> Search<'a> {
     pub(super) fn new(trials: Trials<'a, Reproduction>, rules: SearchRules, best: Reproduction) -> Self {
-        let (operations_at_pinning, quiet, alternatives, profile) = Default::default();
         Self {
             trials,
             rules,
@@ -74,10 +73,10 @@ impl<'a> Search<'a> {
             gains: 0,
             seeds: 1,
             max_parts: usize::MAX,
-            operations_at_pinning,
-            quiet,
-            alternatives,
-            profile,
+            operations_at_pinning: None,
+            quiet: Vec::new(),
+            alternatives: Vec::new(),
+            profile: ShrinkProfile::default(),
         }
     }
 
@@ -120,7 +119,8 @@ impl<'a> Search<'a> {
     /// point of a search; passes use [`Self::attempt`].
     pub(super) fn restart_from(&mut self, tests: impl IntoIterator<Item = TestConfig>) -> Searched<bool> {
         let Some(found) = self.reproduce(tests)? else { return Ok(false) };
-        (self.best, self.gains) = (found, self.gains + 1);
+        self.best = found;
+        self.gains += 1;
         Ok(true)
     }
 
@@ -129,8 +129,15 @@ impl<'a> Search<'a> {
         let is_valid = |test: &TestConfig| test.problems().is_empty() && test.workload_problems().is_empty();
         let seeds = self.seeds;
         let with_seeds = |test: TestConfig| {
-            (0..seeds).map(move |more| TestConfig { seed: test.seed.wrapping_add(more), ..test.clone() })
+            (0..seeds).map(move |offset| TestConfig { seed: test.seed.wrapping_add(offset), ..test.clone() })
         };
+
+        self.trials.max_run_work = self.max_variant_work();
+        self.trials.first_failing(tests.into_iter().filter(is_valid).flat_map(with_seeds))
+    }
+
+    /// Returns the work at which a variant of the best run is abandoned.
+    const fn max_variant_work(&self) -> u64 {
         let (factor, extra) = if self.rules.is_flood {
             (FLOOD_WORK_FACTOR, FLOOD_EXTRA_WORK)
         } else if self.best.is_settled {
@@ -138,8 +145,7 @@ impl<'a> Search<'a> {
         } else {
             (WORK_FACTOR, EXTRA_WORK)
         };
-        self.trials.max_run_work = self.best.work.saturating_mul(factor).saturating_add(extra);
-        self.trials.first_failing(tests.into_iter().filter(is_valid).flat_map(with_seeds))
+        self.best.work.saturating_mul(factor).saturating_add(extra)
     }
 
     /// Repeats [`Self::attempt`] with the variants of the best plan, until none has the finding.
@@ -165,7 +171,7 @@ impl<'a> Search<'a> {
         ddmin(count(&self.best), self.max_parts, |ranges| {
             let best = self.best.clone();
             let variants = ranges.into_iter().map(|range| retain(&best, &|index| !range.contains(&index)));
-            self.attempt(variants).map(|has_gained| has_gained.then(|| count(&self.best)))
+            if self.attempt(variants)? { Ok(Some(count(&self.best))) } else { Ok(None) }
         })?;
         Ok(self.gains > before)
     }

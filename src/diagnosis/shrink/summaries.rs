@@ -1,8 +1,6 @@
 //! Describes the operations of a minimal test in one line each, for the results.
 
-use std::fmt::Write as _;
-
-use gossip_gloomers_checker::history::Process;
+use gossip_gloomers_checker::history::{Op, Process};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::judge::Layout;
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
@@ -18,38 +16,52 @@ const MAX_CHARS: usize = 160;
 /// Returns descriptions such as `add 4 on n0` or `read on n1: 3`, in the order of completion. With client programs, a
 /// description is `add 4 by c0`.
 pub(super) fn summaries(outcome: &Outcome, config: &TestConfig) -> Vec<String> {
-    let mut pairs: Vec<_> = ClientOp::all_in(&outcome.history).take(MAX_SUMMARIES + 1).collect();
-    if pairs.len() > MAX_SUMMARIES {
+    let mut operations: Vec<_> = ClientOp::all_in(&outcome.history).take(MAX_SUMMARIES + 1).collect();
+    if operations.len() > MAX_SUMMARIES {
         return Vec::new();
     }
-    pairs.sort_by_key(|it| it.last_entry().time);
-    pairs.into_iter().map(|operation| summarize(config, operation)).collect()
+    operations.sort_by_key(|it| it.last_entry().time);
+    operations.into_iter().map(|operation| summarize(config, operation)).collect()
 }
 
+/// Describes an operation by its function, its place and its result. The value appears only once: as the argument, or
+/// as the result if a success has changed it.
 fn summarize(config: &TestConfig, operation: ClientOp<'_>) -> String {
-    let ClientOp { invocation: begin, completion: end } = operation;
-    let Process::Client(process) = begin.process else { unreachable!("only client operations are paired") };
-    let place = if config.guarantees().is_bound_to_node {
-        format!("on {}", config.nodes[Layout::of(config).node_of(begin).expect("the process is a client")])
+    let value = &operation.invocation.value;
+    let shows_argument = !value.is_nil() && operation.success().is_none_or(|end| end.value == *value);
+    let argument = if shows_argument { format!(" {}", value.to_json()) } else { String::new() };
+    let result =
+        if shows_argument && operation.has_succeeded() { String::new() } else { result_suffix(config, operation) };
+
+    let place = place(config, operation.invocation);
+    truncate_chars(&format!("{}{argument} {place}{result}", operation.name()), MAX_CHARS)
+}
+
+/// Returns `on n0`, or `by c0` for a client that is not bound to a node.
+fn place(config: &TestConfig, invocation: &Op) -> String {
+    let Process::Client(process) = invocation.process else { unreachable!("only client operations are paired") };
+    if config.guarantees().is_bound_to_node {
+        let node = Layout::of(config).node_of(invocation).expect("the process is a client");
+        format!("on {}", config.nodes[node])
     } else {
         format!("by c{}", process % config.concurrency as u64)
-    };
-    let ok = operation.success();
-    let shows_argument = !begin.value.is_nil() && ok.is_none_or(|end| end.value == begin.value);
-    let mut description = begin.f.to_string();
-    if shows_argument {
-        write!(description, " {}", begin.value.to_json()).expect("writing to a String cannot fail");
     }
-    write!(description, " {place}").expect("writing to a String cannot fail");
-    let result = match (ok, end) {
-        (Some(_), _) if shows_argument => String::new(),
-        (Some(end), _) if end.value.is_nil() && !config.guarantees().obeys_generator => ": ok".to_owned(),
-        (Some(end), _) => format!(": {}", end.value.to_json()),
-        (None, Some(end)) => {
-            let error = end.error.as_ref().map_or_else(String::new, |error| format!(" ({})", error.to_json()));
-            format!(": {}{error}", end.kind.name())
-        }
-        (None, None) => ", still open at the end".to_owned(),
-    };
-    truncate_chars(&format!("{description}{result}"), MAX_CHARS)
+}
+
+/// Returns the end of an operation's description, such as `: 3` or `: fail`.
+fn result_suffix(config: &TestConfig, operation: ClientOp<'_>) -> String {
+    let Some(completion) = operation.completion else { return ", still open at the end".to_owned() };
+    if !operation.has_succeeded() {
+        return match &completion.error {
+            Some(error) => format!(": {} ({})", completion.kind.name(), error.to_json()),
+            None => format!(": {}", completion.kind.name()),
+        };
+    }
+
+    let is_from_client_program = !config.guarantees().obeys_generator;
+    if is_from_client_program && completion.value.is_nil() {
+        ": ok".to_owned()
+    } else {
+        format!(": {}", completion.value.to_json())
+    }
 }

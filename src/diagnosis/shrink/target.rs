@@ -1,7 +1,7 @@
 //! The failure that the regression test of a minimal plan must show.
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::judge::{Assessment, Failure, FailureKind, Judgement, KnownKinds, Need, RunVerdict};
+use gossip_gloomers_simulator::judge::{Failure, FailureKind, Judgement, KnownKinds, Need, RunVerdict};
 
 use super::goal::ShrinkGoal;
 use crate::diagnose::FinishedTest;
@@ -24,10 +24,18 @@ impl RegressionTarget {
     pub(crate) fn from_run(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
         let FinishedTest { config, outcome, .. } = test;
         let goal = ShrinkGoal::from_run(test, judgement, kind).map(|(goal, _)| goal);
-        let of_goal = goal.iter().find_map(|goal| Some((goal.kind.clone(), goal.kind.find(outcome, judgement)?)));
-        let mut checks = judgement.assessment().into_iter().flat_map(Assessment::not_passed_if_strict);
-        let strict = checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);
-        let (kind, failure) = of_goal.or_else(|| strict.map(|failure| (failure.kinds[0].clone(), failure)))?;
+        let (kind, failure) = if let Some(goal) = &goal
+            && let Some(failure) = goal.kind.find(outcome, judgement)
+        {
+            (goal.kind.clone(), failure)
+        } else {
+            // The run may still have a failure that only the strict rules count.
+            let check =
+                judgement.assessment()?.not_passed_if_strict().into_iter().find(|it| it.verdict() == Verdict::False)?;
+            let failure = Failure::of_check(check);
+            (failure.kinds[0].clone(), failure)
+        };
+
         Some(Self {
             needs: Need::of(config, outcome, &kind),
             needs_strict: RunVerdict::of(config, outcome, judgement, &[], &KnownKinds::default()).failure().is_none(),

@@ -7,46 +7,64 @@ use gossip_gloomers_simulator::scenario::ScenarioStep;
 use super::edits::{OperationFacts, operations, with_steps};
 
 /// The lengths to which idle time is cut. The longer one leaves time for a round of gossip.
-const GAPS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
+const GAPS: [Duration; 2] = [SHORT_GAP, LONG_GAP];
+const SHORT_GAP: Duration = Duration::from_millis(100);
+const LONG_GAP: Duration = Duration::from_secs(1);
 
 /// The units to which times are rounded.
 const UNITS: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(10), Duration::from_millis(1)];
 
+/// The old and the new time of a step.
+#[derive(Clone, Copy, Default)]
+struct StepMove {
+    from: Duration,
+    to: Duration,
+}
+
 /// Returns the test with each timed step moved to the time that `new_time` returns for it, in order. A step for a
 /// single message moves with the latest timed step.
 fn moved(test: &TestConfig, mut new_time: impl FnMut(&ScenarioStep) -> Duration) -> TestConfig {
-    let mut latest = [Duration::ZERO; 2];
-    let step = |step: &ScenarioStep| {
+    let mut latest = StepMove::default();
+    let mut steps = Vec::new();
+    for step in test.scenario.steps() {
         if step.action.is_timed() {
-            latest = [step.at, new_time(step)];
+            latest = StepMove { from: step.at, to: new_time(step) };
         }
-        let shift = |at: Duration| (at + latest[1]).saturating_sub(latest[0]);
-        ScenarioStep { at: shift(step.at), until: step.until.map(shift), ..step.clone() }
-    };
-    with_steps(test, test.scenario.steps().iter().map(step))
+        let shift = |at: Duration| (at + latest.to).saturating_sub(latest.from);
+        steps.push(ScenarioStep { at: shift(step.at), until: step.until.map(shift), ..step.clone() });
+    }
+    with_steps(test, steps)
 }
 
 /// Returns the test with the time before its first step cut to `lead`, and each later gap changed by `new_gap`.
 fn with_gaps(test: &TestConfig, lead: Duration, new_gap: impl Fn(Duration) -> Duration) -> TestConfig {
-    let mut previous: Option<[Duration; 2]> = None;
+    let mut previous = None;
     moved(test, |step| {
-        let at = previous.map_or(step.at.min(lead), |[old, new]| new + new_gap(step.at.saturating_sub(old)));
-        previous = Some([step.at, at]);
+        let at = match previous {
+            Some(StepMove { from, to }) => to + new_gap(step.at.saturating_sub(from)),
+            None => step.at.min(lead),
+        };
+        previous = Some(StepMove { from: step.at, to: at });
         at
     })
 }
 
 /// Returns the test in which steps that follow each other closely are exactly `spacing` apart.
 pub(super) fn evenly_spaced(test: &TestConfig, spacing: Duration) -> TestConfig {
-    with_gaps(test, Duration::MAX, |gap| if gap < GAPS[0] { spacing } else { gap })
+    with_gaps(test, Duration::MAX, |gap| if gap < SHORT_GAP { spacing } else { gap })
 }
 
 /// Counts each gap before a timed step once for each of the [`GAPS`] that it exceeds. Unlike the length of the test,
 /// this measure never grows when times are rounded.
 pub(super) fn count_long_gaps(test: &TestConfig) -> usize {
-    let times = test.scenario.steps().iter().filter(|step| step.action.is_timed()).map(|step| step.at);
-    let gaps = times.scan(Duration::ZERO, |previous, at| Some(at.saturating_sub(std::mem::replace(previous, at))));
-    gaps.map(|gap| GAPS.iter().filter(|limit| gap > **limit).count()).sum()
+    let mut count = 0;
+    let mut previous = Duration::ZERO;
+    for step in test.scenario.steps().iter().filter(|step| step.action.is_timed()) {
+        let gap = step.at.saturating_sub(previous);
+        count += GAPS.iter().filter(|limit| gap > **limit).count();
+        previous = step.at;
+    }
+    count
 }
 
 /// Counts the time of each step once for each of the [`UNITS`] that it is not a multiple of.
@@ -58,9 +76,14 @@ pub(super) fn count_digits(test: &TestConfig) -> usize {
 /// Returns variants with less idle time, shortest first. The nodes may need the time before the first step to elect a
 /// leader, so some variants keep it.
 pub(super) fn with_less_idle_time(test: &TestConfig) -> [TestConfig; 5] {
-    let ([short, long], all) = (GAPS, Duration::MAX);
-    [(short, short), (all, short), (short, long), (all, long), (short, all)]
+    const UNCUT: Duration = Duration::MAX;
+    [(SHORT_GAP, SHORT_GAP), (UNCUT, SHORT_GAP), (SHORT_GAP, LONG_GAP), (UNCUT, LONG_GAP), (SHORT_GAP, UNCUT)]
         .map(|(lead, max_gap)| with_gaps(test, lead, |gap| gap.min(max_gap)))
+}
+
+/// Returns the test that starts soon, and has no more idle time between its steps than a round of gossip needs.
+pub(super) fn with_time_for_gossip(test: &TestConfig) -> TestConfig {
+    with_gaps(test, SHORT_GAP, |gap| gap.min(LONG_GAP))
 }
 
 /// Returns variants with rounded times, roundest first.
@@ -75,11 +98,18 @@ pub(super) fn with_round_times(test: &TestConfig) -> [TestConfig; 3] {
 /// Returns the test in which each operation starts at the same instant as an earlier one that it overlapped. Without
 /// jitter, operations take no time and overlap only in this way.
 pub(super) fn with_overlaps_aligned(test: &TestConfig, facts: &[OperationFacts]) -> TestConfig {
-    let (mut facts, mut first) = (facts.iter(), None);
+    let mut facts = facts.iter();
+    // The span of the latest operation that kept its own time.
+    let mut anchor = Duration::ZERO..Duration::ZERO;
     moved(test, |step| {
-        let Some(facts) = step.action.is_operation().then(|| facts.next()).flatten() else { return step.at };
-        first.take_if(|(_, end)| *end <= step.at);
-        first.get_or_insert((step.at, facts.end)).0
+        if !step.action.is_operation() {
+            return step.at;
+        }
+        let Some(operation) = facts.next() else { return step.at };
+        if anchor.end <= step.at {
+            anchor = step.at..operation.end;
+        }
+        anchor.start
     })
 }
 
