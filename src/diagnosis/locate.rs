@@ -20,6 +20,7 @@ pub mod unreached;
 mod waits;
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -31,12 +32,16 @@ use gossip_gloomers_inspector::Stack;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::cluster::crash_output::{own_location, package_location};
+use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::runner::{TestConfig, TestError, culprit};
 use recorder::StackRecorder;
 use serde::{Deserialize, Serialize};
 use sources::Sources;
 
-use crate::explain::{EventOrigin, Evidence, Explanation, Hint, ObservedSymptom, Place, Site, SiteEvent, Topic};
+use crate::explain::{
+    EventOrigin, Evidence, Explanation, ExplanationStep, Hint, ObservedSymptom, Place, Site, SiteEvent, Suspicion,
+    Topic,
+};
 use crate::trace::SendPlaces;
 
 /// The name of the file in a run's folder that holds the [`Locations`].
@@ -72,31 +77,20 @@ impl Locations {
         }
         let mut sources = Sources::new(&config.executables());
         let mut sites = failures(explanations, &mut sources);
+
         let messages = sends::named(evidence, explanations, traced);
         let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
         let suspicions: Vec<_> = inspected.iter().flat_map(|it| it.suspicions(evidence)).collect();
-        let (crashes, mutes) = (evidence.journal.crashes(), evidence.journal.mutes());
-        let facts = evidence.setting.fact_violations.len();
-        let has_questions = messages.len() + suspicions.len() + crashes.len() + mutes.len() + facts > 0 || is_cut_short;
+        let has_questions = !messages.is_empty() || !suspicions.is_empty() || is_cut_short || has_incidents(evidence);
         if !config.virtual_time || !has_questions {
             return Self { sites, ..Self::default() };
         }
 
-        // The built-in nodes, and the node that runs a server, are not the user's code.
-        let sends = config.subject.program().map(|_| sends::moments(evidence, &messages)).unwrap_or_default();
-        let mut waits = waits::moments(evidence, &suspicions);
-        waits.extend(waits::of_hung_client(evidence));
-        let recorder = Rc::new(RefCell::new(StackRecorder::new(sends, waits)));
-        recorder.borrow_mut().reports = ReportSearch::new(evidence, MAX_INSPECTED);
-        // A flood is expensive to replay. Crashes, facts and thread switches are not tied to selected moments.
-        if evidence.setting.has_slow_flood && crashes.is_empty() && facts == 0 && config.processors == 1 {
-            // A test has a journal only from its first operation on.
-            let first_op = evidence.history.ops().first().map_or(u64::MAX, |op| op.time.unsigned_abs());
-            recorder.borrow_mut().end_early(Time::from_nanos(evidence.journal.zero_ns().saturating_add(first_op)));
-        }
+        let recorder = Rc::new(RefCell::new(recorder_for(config, evidence, &messages, &suspicions)));
         if let Err(diverged) = replay::repeat(config, evidence, &recorder) {
             return Self { sites, missing: Some(diverged.to_string()), ..Self::default() };
         }
+
         let recorder = recorder.borrow();
         sites.extend(sends::sites(evidence, &messages, &recorder, &mut sources));
         literals::add_flood_site(&mut sites, evidence, explanations, &config.executables(), &mut sources);
@@ -105,10 +99,7 @@ impl Locations {
         sites.extend(computation(config, &recorder, &mut sources));
         sites.extend(recorder.reports.sites(&mut sources));
         sites.extend(waits::client_sites(evidence, &recorder, &mut sources));
-        for crash in crashes.iter().filter(|crash| own_location(&crash.stderr_excerpt).is_none()) {
-            let exit = evidence.host_index(&crash.node).and_then(|node| recorder.last_exit(node));
-            sites.extend(exit.filter(|(at, _)| *at == crash.at).map(|(_, it)| exited(&crash.node, it, &mut sources)));
-        }
+        sites.extend(exits_without_trace(evidence, &recorder, &mut sources));
         Self { sites, missing: recorder.missing(), ..Self::default() }
     }
 
@@ -128,24 +119,19 @@ impl Locations {
             return Self::default();
         }
         let mut sources = Sources::new(&config.executables());
-        let (node, mut sites) = if let Some((node, output_tail)) = culprit(error) {
-            let sites = failure(node, &output_tail.stderr, &mut sources).into_iter().collect();
-            (config.hosts().iter().position(|name| name == node), sites)
+        let sites = if let Some((name, output_tail)) = culprit(error) {
+            if let Some(site) = failure(name, &output_tail.stderr, &mut sources) {
+                vec![site]
+            } else {
+                let host = config.hosts().iter().position(|host| host == name);
+                replay_failed_start(config, error, host, &mut sources)
+            }
         } else if matches!(error, TestError::Halt(Halt::Io(_))) {
-            (None, Vec::new())
+            // Such an error names no host, but the replay may find a thread that never stops computing.
+            replay_failed_start(config, error, None, &mut sources)
         } else {
-            return Self::default();
+            Vec::new()
         };
-        let recorder = Rc::new(RefCell::new(StackRecorder::of_last_waits(node)));
-        let is_same = |replayed: TestError| replayed.to_string() == error.to_string();
-        if config.virtual_time && sites.is_empty() && replay::run(config, recorder.clone()).is_err_and(is_same) {
-            let recorder = recorder.borrow();
-            sites.extend(waits::last_sites(config, &recorder, &mut sources));
-            let has_exited = recorder.last_snapshot().is_some_and(|(_, tasks)| tasks.is_empty());
-            let exit = node.filter(|_| has_exited).and_then(|node| Some((node, recorder.last_exit(node)?)));
-            sites.extend(exit.map(|(node, (_, stack))| exited(&config.hosts()[node], stack, &mut sources)));
-            sites.extend(computation(config, &recorder, &mut sources));
-        }
         Self { sites, ..Self::default() }
     }
 
@@ -188,7 +174,6 @@ impl Locations {
     }
 
     /// Adds the source lines to the explanations that they belong to.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "each kind of site belongs to a step or to an explanation")]
     pub fn annotate(&self, evidence: &Evidence<'_>, explanations: &mut [Explanation]) {
         if let Some(first) = explanations.first_mut() {
             first.missing_sites.clone_from(&self.missing);
@@ -196,44 +181,66 @@ impl Locations {
         if self.sites.is_empty() {
             return;
         }
+
         for (index, explanation) in explanations.iter_mut().enumerate() {
+            // A message that both a hint and a step name is located at the step.
             let mut hinted: Vec<_> = explanation.hints.iter().flat_map(Hint::messages).collect();
             for step in &mut explanation.steps {
                 let messages = sends::of_step(evidence, step);
                 hinted.retain(|message| !messages.contains(message));
-                let printer = step.node.as_ref().filter(|_| step.quotes_invalid_line());
-                step.sites = self.matching(|site| match &site.event {
-                    SiteEvent::Switched { op, .. } => step.op == Some(*op),
-                    SiteEvent::Printed { node } => printer == Some(node),
-                    _ => site.message().is_some_and(|id| messages.contains(&id)),
-                });
+                step.sites = self.step_sites(step, &messages);
             }
+
             let suspicions = if index < MAX_INSPECTED { explanation.suspicions(evidence) } else { Vec::new() };
-            let failure = explanation.quoted_stderr().and_then(|(node, lines)| Some((node, own_location(&lines)?)));
-            let crashed = explanation.steps.first().filter(|_| explanation.topic == Topic::Crashed);
-            let crashed = crashed.and_then(|step| step.node.as_ref());
-            let sites = self.matching(|site| match &site.event {
-                SiteEvent::Waiting { node, .. } if evidence.node_index(node).is_none() => {
-                    explanation.topic == Topic::Client
-                }
-                SiteEvent::Waiting { node, time_us, .. } => {
-                    suspicions.iter().any(|it| it.node == *node && it.stuck_at_us == *time_us)
-                }
-                SiteEvent::Failed { node } => failure.as_ref().is_some_and(|(failed, (file, line))| {
-                    failed == node && site.places.iter().any(|it| file.ends_with(&it.file) && it.line == *line)
-                }),
-                SiteEvent::Exited { node } => crashed == Some(node),
-                SiteEvent::Reported { fact, .. } => {
-                    matches!(&explanation.symptom, ObservedSymptom::Fact(name) if name == fact)
-                }
-                _ => site.message().is_some_and(|id| hinted.contains(&id)),
-            });
+            let sites = self.explanation_sites(evidence, explanation, &suspicions, &hinted);
             explanation.sites.extend(sites);
             explanation.routine_replies = sends::routine_replies(evidence, explanation);
             for event in &mut explanation.events {
                 event.place = self.place_of(&event.origin).cloned();
             }
         }
+    }
+
+    /// Returns the sites of a step that names these `messages`.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "any other site belongs to a step only through its message")]
+    fn step_sites(&self, step: &ExplanationStep, messages: &[u64]) -> Vec<Site> {
+        self.matching(|site| match &site.event {
+            SiteEvent::Switched { op, .. } => step.op == Some(*op),
+            SiteEvent::Printed { node } => step.quotes_invalid_line() && step.node.as_ref() == Some(node),
+            _ => site.message().is_some_and(|id| messages.contains(&id)),
+        })
+    }
+
+    /// Returns the sites that belong to an explanation as a whole. `hinted` are the messages that only its hints name.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "any other site belongs to a hint only through its message")]
+    fn explanation_sites(
+        &self,
+        evidence: &Evidence<'_>,
+        explanation: &Explanation,
+        suspicions: &[Suspicion],
+        hinted: &[u64],
+    ) -> Vec<Site> {
+        let stack_trace = explanation.quoted_stderr().and_then(|(node, lines)| Some((node, own_location(&lines)?)));
+        let first_node = explanation.steps.first().and_then(|step| step.node.as_ref());
+
+        self.matching(|site| match &site.event {
+            // A host that is not a node is a client program.
+            SiteEvent::Waiting { node, .. } if evidence.node_index(node).is_none() => {
+                explanation.topic == Topic::Client
+            }
+            SiteEvent::Waiting { node, time_us, .. } => {
+                suspicions.iter().any(|it| it.node == *node && it.stuck_at_us == *time_us)
+            }
+            SiteEvent::Failed { node } => {
+                let Some((failed_node, (file, line))) = &stack_trace else { return false };
+                failed_node == node && site.places.iter().any(|it| file.ends_with(&it.file) && it.line == *line)
+            }
+            SiteEvent::Exited { node } => explanation.topic == Topic::Crashed && first_node == Some(node),
+            SiteEvent::Reported { fact, .. } => {
+                matches!(&explanation.symptom, ObservedSymptom::Fact(name) if name == fact)
+            }
+            _ => site.message().is_some_and(|id| hinted.contains(&id)),
+        })
     }
 
     fn place_of(&self, origin: &EventOrigin) -> Option<&Place> {
@@ -252,6 +259,81 @@ impl Locations {
     }
 }
 
+/// Returns whether a node crashed, printed an invalid line or violated a fact.
+fn has_incidents(evidence: &Evidence<'_>) -> bool {
+    let journal = evidence.journal;
+    !journal.crashes().is_empty() || !journal.mutes().is_empty() || !evidence.setting.fact_violations.is_empty()
+}
+
+/// Creates the recorder of the stacks behind these messages and suspicions, a hanging client and the violated facts.
+fn recorder_for(
+    config: &TestConfig,
+    evidence: &Evidence<'_>,
+    messages: &[&MessageRecord],
+    suspicions: &[Suspicion],
+) -> StackRecorder {
+    // The built-in nodes, and the node that runs a server, are not the user's code.
+    let sends = if config.subject.program().is_some() { sends::moments(evidence, messages) } else { BTreeSet::new() };
+    let mut waits = waits::moments(evidence, suspicions);
+    waits.extend(waits::of_hung_client(evidence));
+    let mut recorder = StackRecorder::new(sends, waits);
+    recorder.reports = ReportSearch::new(evidence, MAX_INSPECTED);
+
+    // A flood is expensive to replay, but crashes, facts and thread switches are not tied to selected moments.
+    let may_end_early =
+        evidence.journal.crashes().is_empty() && evidence.setting.fact_violations.is_empty() && config.processors == 1;
+    if evidence.setting.has_slow_flood && may_end_early {
+        // A test has a journal only from its first operation on.
+        let first_op_ns = evidence.history.ops().first().map_or(u64::MAX, |op| op.time.unsigned_abs());
+        recorder.end_early(Time::from_nanos(evidence.journal.zero_ns().saturating_add(first_op_ns)));
+    }
+    recorder
+}
+
+/// Returns the place of the exit for each crash that left no stack trace.
+fn exits_without_trace(evidence: &Evidence<'_>, recorder: &StackRecorder, sources: &mut Sources) -> Vec<Site> {
+    let mut sites = Vec::new();
+    for crash in evidence.journal.crashes().iter().filter(|crash| own_location(&crash.stderr_excerpt).is_none()) {
+        if let Some(host) = evidence.host_index(&crash.node)
+            && let Some((exit_time, stack)) = recorder.last_exit(host)
+            && *exit_time == crash.at
+        {
+            sites.push(exited(&crash.node, stack, sources));
+        }
+    }
+    sites
+}
+
+/// Replays a test that could not start, and returns where `host` waits or has exited, and where a thread computes.
+/// Returns nothing unless the test runs in virtual time and the replay has the same error.
+fn replay_failed_start(
+    config: &TestConfig,
+    error: &TestError,
+    host: Option<usize>,
+    sources: &mut Sources,
+) -> Vec<Site> {
+    if !config.virtual_time {
+        return Vec::new();
+    }
+    let recorder = Rc::new(RefCell::new(StackRecorder::of_last_waits(host)));
+    let result = replay::run(config, recorder.clone());
+    if !result.is_err_and(|replayed| replayed.to_string() == error.to_string()) {
+        return Vec::new();
+    }
+
+    let recorder = recorder.borrow();
+    let mut sites = waits::last_sites(config, &recorder, sources);
+    let has_exited = recorder.last_snapshot().is_some_and(|(_, tasks)| tasks.is_empty());
+    if has_exited
+        && let Some(host) = host
+        && let Some((_, stack)) = recorder.last_exit(host)
+    {
+        sites.push(exited(&config.hosts()[host], stack, sources));
+    }
+    sites.extend(computation(config, &recorder, sources));
+    sites
+}
+
 /// Returns the place of each stack trace that the explanations quote.
 fn failures(explanations: &[Explanation], sources: &mut Sources) -> Vec<Site> {
     let mut quoted: Vec<_> = explanations.iter().filter_map(Explanation::quoted_stderr).collect();
@@ -268,13 +350,13 @@ fn failure(node: &str, stderr: &[String], sources: &mut Sources) -> Option<Site>
 }
 
 fn exited(node: &str, stack: &Stack, sources: &mut Sources) -> Site {
-    let places = stack.iter().take(2).map(|frame| sources.place(frame)).collect();
+    let places = sources.place_and_caller(stack);
     Site { event: SiteEvent::Exited { node: node.to_owned() }, places }
 }
 
 /// Returns the place of the thread that aborted the replay by computing without ever blocking.
 fn computation(config: &TestConfig, recorder: &StackRecorder, sources: &mut Sources) -> Option<Site> {
     let (node, stack) = recorder.busy()?;
-    let places = stack.iter().take(2).map(|frame| sources.place(frame)).collect();
+    let places = sources.place_and_caller(stack);
     Some(Site { event: SiteEvent::Computing { node: config.hosts().swap_remove(node) }, places })
 }

@@ -78,6 +78,7 @@ pub fn write(
     let writing = if let Instant::Sending(record) = instant { sends::moment(evidence, record) } else { None };
     let recorder = Rc::new(RefCell::new(StackRecorder::new(writing.into_iter().collect(), BTreeSet::new())));
     replay::repeat(config, evidence, &recorder)?;
+
     let trigger = match instant {
         Instant::Before(time) => CoreTrigger::Before(time),
         Instant::Sending(record) => {
@@ -86,6 +87,7 @@ pub fn write(
             CoreTrigger::Write { moment, writes_left }
         }
     };
+
     let dumper = Rc::new(RefCell::new(Dumper { node, trigger, prefix: prefix.to_owned(), result: None }));
     // The replay fails by design, because the probe interrupts it.
     replay::run(config, dumper.clone()).ok();
@@ -110,7 +112,12 @@ struct Dumper {
 impl Dumper {
     /// Writes the processes of the node. `current` is the thread that debuggers should select.
     fn dump(&self, threads: Threads<'_>, current: Option<&StoppedThread>) -> Result<Vec<CoreFile>, CoreError> {
-        let (threads, mut inspector) = (threads(self.node), Inspector::default());
+        let threads = threads(self.node);
+        if threads.is_empty() {
+            return Err(CoreError::NotRunning);
+        }
+
+        let mut inspector = Inspector::default();
         let mut processes: Vec<_> = threads
             .chunk_by(|one, other| one.pid == other.pid)
             .map(|threads| (threads, inspector.language(threads[0].pid).ok()))
@@ -119,25 +126,30 @@ impl Dumper {
         if processes.iter().any(|(_, language)| language.is_some()) {
             processes.retain(|(_, language)| language.is_some());
         }
-        let write = |(number, (threads, language)): (usize, &(&[StoppedThread], _))| {
-            let mut registers: Vec<_> = threads.iter().map(|thread| (thread.id, &thread.registers[..])).collect();
-            registers.sort_by_key(|(id, _)| current.is_none_or(|current| current.id != *id));
-            let suffix = if number == 0 { String::new() } else { format!("-{}", number + 1) };
+
+        let mut files = Vec::new();
+        for (index, (threads, language)) in processes.into_iter().enumerate() {
+            let suffix = if index == 0 { String::new() } else { format!("-{}", index + 1) };
             let path = PathBuf::from(format!("{}{suffix}.core", self.prefix.display()));
-            match write_core_file(threads[0].pid, &registers, &path) {
-                Ok(executable) => Ok(CoreFile { path, executable, language: *language }),
-                Err(source) => {
-                    std::fs::remove_file(&path).ok();
-                    Err(CoreError::Io { path, source })
-                }
-            }
-        };
-        if processes.is_empty() {
-            Err(CoreError::NotRunning)
-        } else {
-            processes.iter().enumerate().map(write).collect()
+            let executable = dump_process(threads, current, &path)?;
+            files.push(CoreFile { path, executable, language });
         }
+        Ok(files)
     }
+}
+
+/// Writes the process with these threads to `path`, and returns its executable. A failure leaves no partial file.
+fn dump_process(threads: &[StoppedThread], current: Option<&StoppedThread>, path: &Path) -> Result<PathBuf, CoreError> {
+    let mut registers: Vec<_> = threads.iter().map(|thread| (thread.id, &thread.registers[..])).collect();
+    if let Some(current) = current {
+        // Debuggers select the first thread.
+        registers.sort_by_key(|(id, _)| *id != current.id);
+    }
+
+    write_core_file(threads[0].pid, &registers, path).map_err(|source| {
+        std::fs::remove_file(path).ok();
+        CoreError::Io { path: path.to_owned(), source }
+    })
 }
 
 impl Observer for Dumper {

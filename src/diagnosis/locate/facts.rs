@@ -23,7 +23,7 @@ struct Wanted {
     host: usize,
     /// The end of the microsecond in which the line was read. A write may begin some time before that.
     until: Time,
-    line: u64,
+    line_hash: u64,
     event: SiteEvent,
     /// The stack of the latest write of the line so far.
     stack: Stack,
@@ -32,16 +32,20 @@ struct Wanted {
 impl ReportSearch {
     /// Creates the search for the reports of a run's first `count` violations that name no source line themselves.
     pub(super) fn new(evidence: &Evidence<'_>, count: usize) -> Self {
-        let (hosts, mut wanted) = (evidence.setting.hosts(), Vec::new());
+        let hosts = evidence.setting.hosts();
+        let mut wanted = Vec::new();
         for violation in evidence.setting.fact_violations.iter().take(count) {
-            let unplaced =
-                violation.distinct_reports().iter().zip([true, false]).filter(|(report, _)| report.location.is_none());
-            for (FactReport { host, time_us, line, .. }, is_first) in unplaced {
+            for (index, FactReport { host, time_us, line, location, .. }) in
+                violation.distinct_reports().iter().enumerate()
+            {
+                if location.is_some() {
+                    continue;
+                }
                 wanted.push(Wanted {
                     host: hosts.iter().position(|name| name == host).expect("only hosts report facts"),
                     until: evidence.latest_report_time(*time_us),
-                    line: *line,
-                    event: SiteEvent::Reported { node: host.clone(), fact: violation.kind(), is_first },
+                    line_hash: *line,
+                    event: SiteEvent::Reported { node: host.clone(), fact: violation.kind(), is_first: index == 0 },
                     stack: Stack::new(),
                 });
             }
@@ -58,14 +62,19 @@ impl ReportSearch {
     /// get no stack.
     pub(super) fn on_write(&mut self, stop: &Stop<'_>, bytes: &[u8], mut read_stack: impl FnMut() -> Stack) {
         let line = self.unfinished.entry((stop.node, stop.thread.id)).or_default();
-        let is_alone = memchr::memchr_iter(b'\n', bytes).count() == 1;
+        let ends_one_line = memchr::memchr_iter(b'\n', bytes).count() == 1;
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let text = piece.strip_suffix(b"\n");
-            line.extend(text.unwrap_or(piece).iter().take(MAX_LINE_BYTES - line.len()));
-            let Some(hash) = text.map(|_| fingerprint(&std::mem::take(line))) else { continue };
+            let text = piece.strip_suffix(b"\n").unwrap_or(piece);
+            line.extend(text.iter().take(MAX_LINE_BYTES - line.len()));
+            if !piece.ends_with(b"\n") {
+                break;
+            }
+
+            let hash = fingerprint(line);
+            line.clear();
             for wanted in &mut self.wanted {
-                if (wanted.host, wanted.line) == (stop.node, hash) && stop.now <= wanted.until {
-                    wanted.stack = if is_alone { read_stack() } else { Stack::new() };
+                if wanted.host == stop.node && wanted.line_hash == hash && stop.now <= wanted.until {
+                    wanted.stack = if ends_one_line { read_stack() } else { Stack::new() };
                 }
             }
         }
@@ -75,7 +84,7 @@ impl ReportSearch {
     pub(super) fn sites(&self, sources: &mut Sources) -> Vec<Site> {
         let site = |Wanted { event, stack, .. }: &Wanted| Site {
             event: event.clone(),
-            places: stack.iter().take(2).map(|frame| sources.place(frame)).collect(),
+            places: sources.place_and_caller(stack),
         };
         self.wanted.iter().filter(|it| !it.stack.is_empty()).map(site).collect()
     }

@@ -8,35 +8,51 @@ use gossip_gloomers_inspector::{Handover, Stack};
 /// The handovers within one node that no write has followed yet.
 #[derive(Debug, Default)]
 pub(super) struct Handovers {
-    /// The woken thread, the kind of handover and the stack of the waking thread, oldest first.
-    pending: Vec<(i32, Handover, Stack)>,
+    /// The handovers, oldest first.
+    pending: Vec<PendingHandover>,
     /// Whether unrelated writes were in a pool at once. Later writes may then be mistaken for earlier ones.
     has_overlapped: bool,
+}
+
+#[derive(Debug)]
+struct PendingHandover {
+    woken: i32,
+    kind: Handover,
+    waker: Stack,
 }
 
 impl Handovers {
     /// Notes that a thread with this stack has woken the thread `woken`.
     pub(super) fn add(&mut self, woken: i32, handover: Handover, stack: Stack) {
-        let is_unrelated = |(_, kind, other): &(i32, Handover, Stack)| {
-            *kind == Handover::Stdout && other.last().map(|it| &it.function) != stack.last().map(|it| &it.function)
-        };
-        self.has_overlapped |= handover == Handover::Stdout && self.pending.iter().any(is_unrelated);
-        self.pending.retain(|(thread, kind, _)| (*thread, *kind) != (woken, Handover::Queue));
-        self.pending.push((woken, handover, stack));
+        if handover == Handover::Stdout {
+            // Writes are unrelated if their outermost functions differ.
+            let outermost = stack.last().map(|frame| &frame.function);
+            let mut writes = self.pending.iter().filter(|it| it.kind == Handover::Stdout);
+            self.has_overlapped |= writes.any(|it| it.waker.last().map(|frame| &frame.function) != outermost);
+        }
+
+        // This wake-up supersedes an earlier one of the same thread through a queue.
+        self.pending.retain(|it| it.woken != woken || it.kind != Handover::Queue);
+        self.pending.push(PendingHandover { woken, kind: handover, waker: stack });
     }
 
-    /// Returns the handover that led to a write by the thread `writer`, if it is known.
+    /// Removes and returns the handover that led to a write by the thread `writer`, if it is known.
     pub(super) fn take(&mut self, writer: i32) -> Option<(Handover, Stack)> {
-        let last = self.pending.iter().rfind(|(thread, ..)| *thread == writer).map(|(_, handover, _)| *handover);
-        let Some(handover) = last.filter(|handover| *handover == Handover::Queue || !self.has_overlapped) else {
-            self.pending.retain(|(_, kind, _)| *kind == Handover::Queue);
+        let latest = self.pending.iter().rposition(|it| it.woken == writer);
+        if let Some(index) = latest
+            && self.pending[index].kind == Handover::Queue
+        {
+            return Some((Handover::Queue, self.pending.remove(index).waker));
+        }
+
+        // The threads of a pool may swap their jobs, so this write may be any of the pending ones. It uses up all of
+        // them, and only the callers that they share are certain.
+        let candidates = self.pending.extract_if(.., |it| it.kind == Handover::Stdout);
+        let callers = candidates.map(|it| it.waker).reduce(|one, other| common_callers(one, &other))?;
+        if latest.is_none() || self.has_overlapped {
             return None;
-        };
-        // The threads of a pool may swap their jobs, so only the callers that all pending writes share are certain.
-        let candidates = self.pending.extract_if(.., |(thread, kind, _)| {
-            *kind == handover && (*thread == writer || handover == Handover::Stdout)
-        });
-        Some((handover, candidates.map(|(.., stack)| stack).reduce(|one, other| common_callers(one, &other))?))
+        }
+        Some((Handover::Stdout, callers))
     }
 }
 

@@ -42,7 +42,9 @@ impl<'a> FrameUsage<'a> {
         for frame in stack {
             self.by_frame.entry(frame).or_default().insert(kind.clone());
         }
-        self.types.extend((!stack.is_empty() && !is_init(kind)).then(|| kind.clone()));
+        if !stack.is_empty() && !is_init(kind) {
+            self.types.insert(kind.clone());
+        }
     }
 
     fn count(&self, frame: &Frame) -> usize {
@@ -100,23 +102,33 @@ impl<'a> Origins<'a> {
             Ok(stack) => stack,
             Err(reason) => return MessageOrigin::Unknown { reason: *reason, frames: Vec::new(), waker: None },
         };
-        let (frames, wakers) = (self.places(stack), self.wakers.rarest(&write.waker, MAX_PLACES));
-        let waker = wakers.first().copied();
-        let reason = match frames.first() {
-            None => NoOrigin::Library,
-            Some(frame) if self.writers.is_used_by_all(frame) => NoOrigin::Shared { types: self.writers.count(frame) },
-            // With one type of message, a thread that only writes looks like a thread that handles requests.
-            Some(_) if waker.is_some() && self.writers.types.len() == 1 && !self.is_initializer(stack) => {
-                return MessageOrigin::Unknown { reason: NoOrigin::EitherThread, frames, waker };
-            }
-            Some(_) => return MessageOrigin::Sent(frames),
+        let frames = self.places(stack);
+        let Some(innermost) = frames.first() else {
+            return self.origin_by_waker(stack, &write.waker, NoOrigin::Library);
         };
+        if self.writers.is_used_by_all(innermost) {
+            let reason = NoOrigin::Shared { types: self.writers.count(innermost) };
+            return self.origin_by_waker(stack, &write.waker, reason);
+        }
+
+        // With one type of message, a thread that only writes looks like a thread that handles requests.
+        let waker = self.wakers.rarest(&write.waker, 1).pop();
+        if waker.is_some() && self.writers.types.len() == 1 && !self.is_initializer(stack) {
+            return MessageOrigin::Unknown { reason: NoOrigin::EitherThread, frames, waker };
+        }
+        MessageOrigin::Sent(frames)
+    }
+
+    /// Looks for the origin in the thread that woke the writer, whose own `stack` does not show it for this `reason`.
+    fn origin_by_waker(&self, stack: &'a Stack, waker_stack: &'a Stack, reason: NoOrigin) -> MessageOrigin<'a> {
+        let wakers = self.wakers.rarest(waker_stack, MAX_PLACES);
+        let waker = wakers.first().copied();
         // Unless another type has another waker, the waker may be a thread that passes on all input.
         if waker.is_some_and(|frame| self.wakers.count(frame) == 1) && self.wakers.has_several_types() {
             return MessageOrigin::Woken(wakers);
         }
         let frames = self.writers.rarest(stack, MAX_SHARED_PLACES);
-        MessageOrigin::Unknown { reason, waker: waker.filter(|_| !frames.is_empty()), frames }
+        MessageOrigin::Unknown { reason, waker: if frames.is_empty() { None } else { waker }, frames }
     }
 
     fn is_initializer(&self, stack: &Stack) -> bool {

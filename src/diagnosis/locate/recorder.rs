@@ -37,6 +37,14 @@ pub(super) struct Write {
     pub(super) waker: Stack,
 }
 
+/// The output of a node at one moment.
+#[derive(Debug, Default)]
+struct MomentOutput {
+    write_count: usize,
+    /// The write that ended each line.
+    lines: Vec<Option<Write>>,
+}
+
 /// The waiting tasks of a node.
 pub(super) type Snapshot = Vec<(TaskKind, Stack)>;
 
@@ -44,8 +52,8 @@ pub(super) type Snapshot = Vec<(TaskKind, Stack)>;
 #[derive(Debug, Default)]
 pub(super) struct StackRecorder {
     inspector: Inspector,
-    /// For each selected moment, the number of writes so far, and the write that ended each line.
-    lines: BTreeMap<Moment, (usize, Vec<Option<Write>>)>,
+    /// The output at each selected moment.
+    selected: BTreeMap<Moment, MomentOutput>,
     /// For each node, the writes since its output was last read, each with its offset in that output.
     writes: BTreeMap<usize, Vec<(usize, Write)>>,
     /// For each node on our runtime, the places of its messages at the last of those writes.
@@ -80,7 +88,8 @@ impl StackRecorder {
     /// Creates a recorder of the lines that are written at the moments `sends`, and of the tasks that wait just
     /// before the moments `due`.
     pub(super) fn new(sends: BTreeSet<Moment>, due: BTreeSet<Moment>) -> Self {
-        Self { lines: sends.into_iter().map(|moment| (moment, (0, Vec::new()))).collect(), due, ..Self::default() }
+        let selected = sends.into_iter().map(|moment| (moment, MomentOutput::default())).collect();
+        Self { selected, due, ..Self::default() }
     }
 
     /// Creates a recorder of the tasks of one node that wait at the end of a test that could not start.
@@ -90,16 +99,16 @@ impl StackRecorder {
 
     /// Ends the replay after the last selected moment, but not before `earliest`.
     pub(super) fn end_early(&mut self, earliest: Time) {
-        self.until = self.lines.keys().chain(&self.due).map(|moment| moment.time).chain([earliest]).max();
+        self.until = self.selected.keys().chain(&self.due).map(|moment| moment.time).chain([earliest]).max();
     }
 
     /// Returns whether the lines of this moment were asked for.
     pub(super) fn is_selected(&self, moment: Moment) -> bool {
-        self.lines.contains_key(&moment)
+        self.selected.contains_key(&moment)
     }
 
     pub(super) fn lines_at(&self, moment: Moment) -> &[Option<Write>] {
-        self.lines.get(&moment).map_or(&[], |(_, lines)| lines)
+        self.selected.get(&moment).map_or(&[], |output| &output.lines)
     }
 
     pub(super) fn last_snapshot(&self) -> Option<(&Moment, &Snapshot)> {
@@ -125,48 +134,74 @@ impl StackRecorder {
 
     /// Returns why no stack could be read. It is normal that some processes cannot be read, such as a wrapper script's.
     pub(super) fn missing(&self) -> Option<String> {
-        self.missing.as_ref().filter(|_| !self.has_read_any).map(ToString::to_string)
+        if self.has_read_any { None } else { self.missing.as_ref().map(ToString::to_string) }
     }
 
-    fn read<T: Default>(&mut self, read: impl FnOnce(&mut Inspector) -> Result<T, Missing>) -> T {
-        let result = read(&mut self.inspector);
-        self.has_read_any |= result.is_ok();
-        result.map_err(|missing| self.missing = Some(missing)).unwrap_or_default()
+    /// Reads from a process, and notes the success or the error for [`Self::missing`].
+    fn read<T>(&mut self, read: impl FnOnce(&mut Inspector) -> Result<T, Missing>) -> Option<T> {
+        match read(&mut self.inspector) {
+            Ok(value) => {
+                self.has_read_any = true;
+                Some(value)
+            }
+            Err(missing) => {
+                self.missing = Some(missing);
+                None
+            }
+        }
+    }
+
+    /// Counts a write, and returns the number of earlier writes at its moment, if that moment is selected.
+    fn count_write(&mut self, moment: Moment) -> Option<usize> {
+        let output = self.selected.get_mut(&moment)?;
+        let ordinal = output.write_count;
+        output.write_count += 1;
+        Some(ordinal)
+    }
+
+    /// Returns whether a node has a selected moment within the [`WAKE_WINDOW`].
+    fn is_selected_soon(&self, node: usize, now: Time) -> bool {
+        let window = Moment { time: now, node: 0 }..=Moment { time: now + WAKE_WINDOW, node: usize::MAX };
+        self.selected.range(window).any(|(moment, _)| moment.node == node)
     }
 
     fn stack(&mut self, StoppedThread { pid, registers, .. }: &StoppedThread) -> Stack {
-        self.read(|inspector| inspector.stack(*pid, registers))
+        self.read(|inspector| inspector.stack(*pid, registers)).unwrap_or_default()
     }
 
     fn take_snapshot(&mut self, moment: Moment, threads: Threads<'_>) {
         let mut tasks = Vec::new();
         for process in threads(moment.node).chunk_by(|one, other| one.pid == other.pid) {
             let registers: Vec<_> = process.iter().map(|thread| thread.registers.clone()).collect();
-            tasks.extend(self.read(|inspector| inspector.waiting_tasks(process[0].pid, &registers)));
+            let waiting = self.read(|inspector| inspector.waiting_tasks(process[0].pid, &registers));
+            tasks.extend(waiting.unwrap_or_default());
         }
         self.snapshots.insert(moment, tasks);
     }
 }
 
 impl Observer for StackRecorder {
+    /// Keeps a write until its output is read. Only the first writes of a selected moment are inspected.
     fn on_write(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, unread: usize) {
-        let ordinal = self
-            .lines
-            .get_mut(&Moment { time: *now, node: *node })
-            .map(|(count, _)| std::mem::replace(count, *count + 1));
-        let is_wanted = ordinal.is_some_and(|ordinal| ordinal < MAX_WRITES);
-        let read = |inspector: &mut Inspector| inspector.stack(thread.pid, &thread.registers).map(Some);
-        let stack = is_wanted.then(|| self.read(read)).flatten().ok_or(NoOrigin::Uninspected);
-        let (stack, waker) = match self.handovers.entry(*node).or_default().take(thread.id) {
-            Some((Handover::Stdout, caller)) if stack.as_ref().is_ok_and(Vec::is_empty) => (Ok(caller), Stack::new()),
-            Some((Handover::Queue, waker)) => (stack, waker),
-            Some((Handover::Stdout, _)) | None => (stack, Stack::new()),
-        };
-        if is_wanted && let Some(sites) = self.inspector.send_sites(thread.pid) {
-            self.send_sites.insert(*node, sites);
-            self.has_read_any = true;
+        let ordinal = self.count_write(Moment { time: *now, node: *node });
+        let mut stack = None;
+        if ordinal.is_some_and(|ordinal| ordinal < MAX_WRITES) {
+            stack = self.read(|inspector| inspector.stack(thread.pid, &thread.registers));
+            if let Some(sites) = self.inspector.send_sites(thread.pid) {
+                self.send_sites.insert(*node, sites);
+                self.has_read_any = true;
+            }
         }
-        let write = Write { ordinal: ordinal.unwrap_or_default(), stack, waker };
+
+        let mut waker = Stack::new();
+        match self.handovers.entry(*node).or_default().take(thread.id) {
+            // A thread without frames in the program's own code writes on behalf of the caller.
+            Some((Handover::Stdout, caller)) if stack.as_ref().is_some_and(Vec::is_empty) => stack = Some(caller),
+            Some((Handover::Queue, producer)) => waker = producer,
+            Some((Handover::Stdout, _)) | None => {}
+        }
+
+        let write = Write { ordinal: ordinal.unwrap_or_default(), stack: stack.ok_or(NoOrigin::Uninspected), waker };
         self.writes.entry(*node).or_default().push((unread, write));
     }
 
@@ -181,9 +216,7 @@ impl Observer for StackRecorder {
     }
 
     fn on_wake(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, woken: i32) {
-        let mut soon =
-            self.lines.range(Moment { time: *now, node: 0 }..=Moment { time: *now + WAKE_WINDOW, node: usize::MAX });
-        if self.wakes == MAX_WAKES || !soon.any(|(moment, _)| moment.node == *node) {
+        if self.wakes == MAX_WAKES || !self.is_selected_soon(*node, *now) {
             // This wake-up may supersede an earlier one.
             self.handovers.remove(node);
             return;
@@ -197,12 +230,19 @@ impl Observer for StackRecorder {
     fn on_exit(&mut self, Stop { node, now, thread, .. }: &Stop<'_>) {
         // Helper programs exit too, so a stack that cannot be read is not worth a note.
         let stack = self.inspector.stack(thread.pid, &thread.registers).unwrap_or_default();
-        self.exits.extend((!stack.is_empty()).then_some((*node, (*now, stack))));
+        if !stack.is_empty() {
+            self.exits.insert(*node, (*now, stack));
+        }
     }
 
     fn on_switch(&mut self, stop: &Stop<'_>) {
-        let stack = if self.switches.len() < MAX_SWITCHES { self.stack(&stop.thread) } else { Stack::new() };
-        self.switches.extend((!stack.is_empty()).then_some((Moment { time: stop.now, node: stop.node }, stack)));
+        if self.switches.len() >= MAX_SWITCHES {
+            return;
+        }
+        let stack = self.stack(&stop.thread);
+        if !stack.is_empty() {
+            self.switches.push((Moment { time: stop.now, node: stop.node }, stack));
+        }
     }
 }
 
@@ -211,7 +251,7 @@ impl Probe for StackRecorder {
         let mut writes = self.writes.remove(&node).unwrap_or_default();
         carry_wakers(&mut writes, bytes, self.unfinished.entry(node).or_default());
         let sites = self.send_sites.remove(&node);
-        if let Some((_, lines)) = self.lines.get_mut(&Moment { time: now, node }) {
+        if let Some(MomentOutput { lines, .. }) = self.selected.get_mut(&Moment { time: now, node }) {
             let start = lines.len();
             lines.extend(writers(&writes, bytes));
             if let Some(sites) = sites {
@@ -249,7 +289,8 @@ impl Probe for StackRecorder {
 /// the program's own `println!`, and keep their stacks.
 fn use_send_sites(writes: &mut [Option<Write>], bytes: &[u8], sites: &SendSites) {
     for (write, line) in writes.iter_mut().zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
-        if let Some(write) = write.as_mut().filter(|_| line.ends_with(b"}}\n")) {
+        let is_message = line.ends_with(b"}}\n");
+        if is_message && let Some(write) = write {
             write.stack = sites.of(line).ok_or(NoOrigin::Uninspected);
         }
     }
@@ -273,11 +314,19 @@ fn carry_wakers(writes: &mut [(usize, Write)], bytes: &[u8], unfinished: &mut St
 fn writers(writes: &[(usize, Write)], bytes: &[u8]) -> Vec<Option<Write>> {
     let write_of = |newline: usize| writes.partition_point(|(offset, _)| *offset <= newline).checked_sub(1);
     let ended_by: Vec<_> = memchr::memchr_iter(b'\n', bytes).map(write_of).collect();
-    let of_lines = |lines: &[Option<usize>]| {
-        let write = writes[lines[0]?].1.clone();
-        Some(if lines.len() == 1 { write } else { Write { stack: Err(NoOrigin::Buffered), ..write } })
-    };
-    ended_by.chunk_by(PartialEq::eq).flat_map(|lines| vec![of_lines(lines); lines.len()]).collect()
+
+    let mut by_line = Vec::new();
+    for lines in ended_by.chunk_by(PartialEq::eq) {
+        let ending_write = lines[0].map(|index| {
+            let (_, mut write) = writes[index].clone();
+            if lines.len() > 1 {
+                write.stack = Err(NoOrigin::Buffered);
+            }
+            write
+        });
+        by_line.extend(std::iter::repeat_n(ending_write, lines.len()));
+    }
+    by_line
 }
 
 #[cfg(test)]

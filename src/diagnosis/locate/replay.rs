@@ -29,7 +29,7 @@ struct UntilDone {
 
 impl Watch for UntilDone {
     fn is_interrupted(&self) -> bool {
-        self.probe.borrow().is_done() || interrupts::is_raised() && interrupts::is_caught()
+        self.probe.borrow().is_done() || (interrupts::is_raised() && interrupts::is_caught())
     }
 
     fn first_stop(&self) -> Option<Duration> {
@@ -61,17 +61,26 @@ pub(super) fn repeat(
     probe: &Rc<RefCell<impl Probe + 'static>>,
 ) -> Result<(), Diverged> {
     let journal = evidence.journal;
+    // A run that ended early is replayed up to and including its last instant.
     let end = evidence.setting.settled_at_ns.map(|last| Duration::from_nanos(last.saturating_add(1)));
     let replay = run_until(config, probe.clone(), end).map_err(|_| Diverged)?;
-    let is_done = probe.borrow().is_done();
-    let is_same = |(one, other): (&MessageRecord, &MessageRecord)| {
-        (one.sent, &one.src, &one.dest) == (other.sent, &other.src, &other.dest)
-            && one.body_length() == other.body_length()
-            && one.full_body() == other.full_body()
-    };
-    let is_prefix = |records: &[MessageRecord], replayed: &[MessageRecord]| {
-        (is_done || records.len() <= replayed.len()) && records.iter().zip(replayed).all(is_same)
-    };
-    let has_same_messages = is_prefix(journal.records(), replay.journal.records());
-    (has_same_messages && is_prefix(journal.transfers(), replay.journal.transfers())).then_some(()).ok_or(Diverged)
+
+    let may_be_shorter = probe.borrow().is_done();
+    for (original, replayed) in
+        [(journal.records(), replay.journal.records()), (journal.transfers(), replay.journal.transfers())]
+    {
+        let is_too_short = replayed.len() < original.len() && !may_be_shorter;
+        if is_too_short || !original.iter().zip(replayed).all(|(one, other)| is_same_message(one, other)) {
+            return Err(Diverged);
+        }
+    }
+    Ok(())
+}
+
+fn is_same_message(one: &MessageRecord, other: &MessageRecord) -> bool {
+    one.sent == other.sent
+        && one.src == other.src
+        && one.dest == other.dest
+        && one.body_length() == other.body_length()
+        && one.full_body() == other.full_body()
 }

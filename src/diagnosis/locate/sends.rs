@@ -21,8 +21,11 @@ const SAMPLED_PREFIX: usize = 1_000;
 /// Returns the IDs of the first messages that a step names. A step about an operation's result names the reply.
 pub(super) fn of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u64> {
     let is_invocation = step.claim == Claim::Operation { kind: "invoke" };
-    let reply = step.op.filter(|_| !is_invocation).and_then(|op| evidence.reply_of(op));
-    step.messages.iter().copied().take(MAX_PER_STEP).chain(reply.map(|reply| reply.id)).collect()
+    let mut ids: Vec<_> = step.messages.iter().copied().take(MAX_PER_STEP).collect();
+    if !is_invocation && let Some(reply) = step.op.and_then(|op| evidence.reply_of(op)) {
+        ids.push(reply.id);
+    }
+    ids
 }
 
 /// Returns the IDs of the cited replies whose source lines say nothing about the bug.
@@ -32,16 +35,17 @@ pub(super) fn of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u6
 pub(super) fn routine_replies(evidence: &Evidence<'_>, explanation: &Explanation) -> Vec<u64> {
     let operations: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
     let last_index = operations.iter().filter_map(|it| it.completion.map(|end| end.index)).max();
-    let mut telling: Vec<_> = explanation.hints.iter().flat_map(Hint::messages).collect();
+
+    let mut relevant: Vec<_> = explanation.hints.iter().flat_map(Hint::messages).collect();
     let mut routine = Vec::new();
     for operation in operations {
         let Some(completion) = operation.success() else { continue };
         routine.extend(evidence.exchange(operation).replies.iter().map(|reply| reply.id));
         if Some(completion.index) == last_index && !completion.is_final() {
-            telling.extend(evidence.reply_of(completion.index).map(|reply| reply.id));
+            relevant.extend(evidence.reply_of(completion.index).map(|reply| reply.id));
         }
     }
-    routine.retain(|id| !telling.contains(id));
+    routine.retain(|id| !relevant.contains(id));
     routine
 }
 
@@ -51,16 +55,18 @@ pub(super) fn named<'a>(
     explanations: &[Explanation],
     traced: &[u64],
 ) -> Vec<&'a MessageRecord> {
-    let ids = explanations.iter().flat_map(|Explanation { hints, steps, .. }| {
-        hints.iter().flat_map(Hint::messages).chain(steps.iter().flat_map(|step| of_step(evidence, step)))
-    });
-    let mut first = traced.to_vec();
+    // The IDs are collected in order of priority, because only the first `MAX_MESSAGES` are kept.
+    let mut ids = traced.to_vec();
     for event in explanations.iter().flat_map(|it| &it.events) {
         if let EventOrigin::Message(id) = event.origin {
-            first.push(id);
+            ids.push(id);
         }
     }
-    let ids: HashSet<u64> = first.into_iter().chain(ids).take(MAX_MESSAGES).collect();
+    let cited = explanations.iter().flat_map(|Explanation { hints, steps, .. }| {
+        hints.iter().flat_map(Hint::messages).chain(steps.iter().flat_map(|step| of_step(evidence, step)))
+    });
+    let ids: HashSet<u64> = ids.into_iter().chain(cited).take(MAX_MESSAGES).collect();
+
     let records = evidence.journal.records().iter();
     records.filter(|record| ids.contains(&record.id) && moment(evidence, record).is_some()).collect()
 }
@@ -84,32 +90,41 @@ pub(super) fn sites(
     if recorder.missing().is_some() {
         return Vec::new();
     }
+
     let mut origins = Origins::default();
     for record in messages.iter().copied().chain(samples(evidence)) {
         if let Some(write) = write_of(evidence, recorder, record) {
             origins.add(&record.kind(), write);
         }
     }
+
     let mut sites = Vec::new();
     for record in messages.iter().filter(|record| moment(evidence, record).is_some_and(|it| recorder.is_selected(it))) {
-        let uninspected = MessageOrigin::Unknown { reason: NoOrigin::Uninspected, frames: Vec::new(), waker: None };
-        let (message, message_type) = (record.id, record.kind());
-        let (event, frames) =
-            match write_of(evidence, recorder, record).map_or(uninspected, |write| origins.origin_of(write)) {
-                MessageOrigin::Sent(frames) => (SiteEvent::Sent { message, message_type }, frames),
-                MessageOrigin::Woken(frames) => (SiteEvent::Woken { message, message_type }, frames),
-                MessageOrigin::Unknown { reason, frames, waker } => {
-                    let woken_at = waker.map(|frame| sources.place(frame));
-                    (SiteEvent::Written { message, message_type, reason, woken_at }, frames)
-                }
-            };
-        sites.push(site(event, &frames, sources));
+        let origin = match write_of(evidence, recorder, record) {
+            Some(write) => origins.origin_of(write),
+            None => MessageOrigin::Unknown { reason: NoOrigin::Uninspected, frames: Vec::new(), waker: None },
+        };
+        sites.push(message_site(record, origin, sources));
     }
     for mute in evidence.journal.mutes() {
-        let frames = printer(evidence, recorder, mute).map(|stack| origins.places(stack));
-        sites.extend(frames.map(|frames| site(SiteEvent::Printed { node: mute.node.to_string() }, &frames, sources)));
+        if let Some(stack) = printer(evidence, recorder, mute) {
+            sites.push(site(SiteEvent::Printed { node: mute.node.to_string() }, &origins.places(stack), sources));
+        }
     }
     sites
+}
+
+fn message_site(record: &MessageRecord, origin: MessageOrigin<'_>, sources: &mut Sources) -> Site {
+    let message = record.id;
+    let message_type = record.kind();
+    match origin {
+        MessageOrigin::Sent(frames) => site(SiteEvent::Sent { message, message_type }, &frames, sources),
+        MessageOrigin::Woken(frames) => site(SiteEvent::Woken { message, message_type }, &frames, sources),
+        MessageOrigin::Unknown { reason, frames, waker } => {
+            let woken_at = waker.map(|frame| sources.place(frame));
+            site(SiteEvent::Written { message, message_type, reason, woken_at }, &frames, sources)
+        }
+    }
 }
 
 fn site(event: SiteEvent, frames: &[&Frame], sources: &mut Sources) -> Site {
@@ -126,10 +141,12 @@ fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a StackRecorder, mute: &Mute
 
 /// Returns the IDs of the messages that a node sent at one instant, or `None` if the journal may lack some.
 fn sent_at_once(evidence: &Evidence<'_>, at: Time, node: &str) -> Option<Vec<u64>> {
+    if evidence.journal.truncated_at().earliest().is_some_and(|end| end <= at) {
+        return None;
+    }
     let records = evidence.journal.records();
     let at_once = records[records.partition_point(|it| it.sent < at)..].iter().take_while(|it| it.sent == at);
-    let is_complete = evidence.journal.truncated_at().earliest().is_none_or(|end| at < end);
-    is_complete.then(|| at_once.filter(|it| &*it.src == node).map(|it| it.id).collect())
+    Some(at_once.filter(|it| &*it.src == node).map(|it| it.id).collect())
 }
 
 /// Returns the first message of each type that the nodes sent.
@@ -151,10 +168,15 @@ pub(super) fn write_of<'a>(
     recorder: &'a StackRecorder,
     record: &MessageRecord,
 ) -> Option<&'a Write> {
-    let (ids, lines) =
-        (sent_at_once(evidence, record.sent, &record.src)?, recorder.lines_at(moment(evidence, record)?));
-    let is_aligned = ids.len() == lines.len() || ids.len() < lines.len() && is_last_sender(evidence, record);
-    lines.get(ids.iter().position(|id| *id == record.id)?)?.as_ref().filter(|_| is_aligned)
+    let ids = sent_at_once(evidence, record.sent, &record.src)?;
+    let lines = recorder.lines_at(moment(evidence, record)?);
+    let has_lines_after_journal = ids.len() < lines.len() && is_last_sender(evidence, record);
+    if ids.len() != lines.len() && !has_lines_after_journal {
+        return None;
+    }
+
+    let position = ids.iter().position(|id| *id == record.id)?;
+    lines[position].as_ref()
 }
 
 /// Returns whether only this message's node sent anything at the journal's last instant. Its further lines then belong

@@ -44,7 +44,13 @@ impl Sources {
     }
 
     pub(super) fn place(&mut self, Frame { file, line, function }: &Frame) -> Place {
-        Place { function: (!function.is_empty()).then(|| short_name(function)), ..self.place_at(file, *line) }
+        let function = if function.is_empty() { None } else { Some(short_name(function)) };
+        Place { function, ..self.place_at(file, *line) }
+    }
+
+    /// Returns the places of the two innermost frames.
+    pub(super) fn place_and_caller(&mut self, stack: &[Frame]) -> Vec<Place> {
+        stack.iter().take(2).map(|frame| self.place(frame)).collect()
     }
 
     /// Returns the text of a source file, unless the file cannot be read or has changed since it was compiled.
@@ -65,7 +71,7 @@ impl Sources {
 fn quotation(text: &str, number: usize) -> Option<String> {
     let lines: Vec<_> = text.lines().take(number).map(str::trim).collect();
     let line = *lines.get(number.checked_sub(1)?)?;
-    let whole = continues_chain(line).then(|| statement(&lines)).flatten();
+    let whole = if continues_chain(line) { statement(&lines) } else { None };
     Some(truncate_chars(&whole.as_deref().unwrap_or(line).replace('\t', " "), MAX_LINE_CHARS))
 }
 
@@ -76,17 +82,22 @@ fn continues_chain(line: &str) -> bool {
 
 /// Joins the last of the lines with the earlier lines of its statement. Returns `None` if the start is not found.
 fn statement(lines: &[&str]) -> Option<String> {
-    let (mut joined, mut depth) = (String::new(), 0_usize);
+    let mut joined = String::new();
+    // The number of closing brackets in `joined` whose opening brackets are further up.
+    let mut depth = 0_usize;
+
     let backwards = lines.iter().rev().take(MAX_STATEMENT_LINES).map(|line| code_and_brackets(line));
     let mut backwards = backwards.filter(|(code, _)| !code.is_empty()).peekable();
     while let Some((code, brackets)) = backwards.next() {
-        let is_tight = joined.is_empty() || joined.starts_with(['.', '?', ')', ']']) || code.ends_with(['(', '[']);
-        joined = format!("{code}{}{joined}", if is_tight { "" } else { " " });
+        let needs_no_space =
+            joined.is_empty() || joined.starts_with(['.', '?', ')', ']']) || code.ends_with(['(', '[']);
+        joined = format!("{code}{}{joined}", if needs_no_space { "" } else { " " });
         for bracket in brackets.chars().rev() {
             depth = if matches!(bracket, ')' | ']' | '}') { depth + 1 } else { depth.saturating_sub(1) };
         }
-        let is_assigned = backwards.peek().is_some_and(|(above, _)| above.ends_with('='));
-        if depth == 0 && !continues_chain(code) && !is_assigned {
+
+        let continues_assignment = backwards.peek().is_some_and(|(above, _)| above.ends_with('='));
+        if depth == 0 && !continues_chain(code) && !continues_assignment {
             return Some(joined);
         }
     }
@@ -95,13 +106,15 @@ fn statement(lines: &[&str]) -> Option<String> {
 
 /// Returns a line without its `//` comment, and the brackets in that code that are outside double quotes.
 fn code_and_brackets(line: &str) -> (&str, String) {
-    let (mut brackets, mut is_quoted, mut is_escaped) = (String::new(), false, false);
-    for (at, letter) in line.char_indices() {
+    let mut brackets = String::new();
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    for (offset, letter) in line.char_indices() {
         match letter {
             _ if is_escaped => is_escaped = false,
             '\\' => is_escaped = true,
             '"' => is_quoted = !is_quoted,
-            '/' if !is_quoted && line[at..].starts_with("//") => return (line[..at].trim_end(), brackets),
+            '/' if !is_quoted && line[offset..].starts_with("//") => return (line[..offset].trim_end(), brackets),
             '(' | '[' | '{' | ')' | ']' | '}' if !is_quoted => brackets.push(letter),
             _ => {}
         }
@@ -111,8 +124,11 @@ fn code_and_brackets(line: &str) -> (&str, String) {
 
 /// Shortens the name of a function by leaving out the path of a Go package, or the trait of a Rust method.
 fn short_name(function: &str) -> String {
-    let of_trait = || Some((function.strip_prefix('<')?.split_once(" as ")?.0, function.rsplit_once(">::")?.1));
-    if let Some((owner, method)) = of_trait() {
+    // A method of a trait has the form `<Owner as Trait>::method`.
+    if let Some(qualified) = function.strip_prefix('<')
+        && let Some((owner, _)) = qualified.split_once(" as ")
+        && let Some((_, method)) = qualified.rsplit_once(">::")
+    {
         return truncate_chars(&format!("{owner}::{method}"), MAX_FUNCTION_CHARS);
     }
     let name = function.rsplit_once('/').map_or(function, |(_, name)| name);
@@ -121,12 +137,15 @@ fn short_name(function: &str) -> String {
 
 /// Reads a source file. A relative path is not read, because the folder that it starts from is unknown.
 fn read(path: &Path, compiled: Option<SystemTime>) -> Option<String> {
-    let file =
-        fs::metadata(path).ok().filter(|file| path.is_absolute() && file.is_file() && file.len() <= MAX_FILE_BYTES)?;
+    let file = fs::metadata(path).ok()?;
+    if !path.is_absolute() || !file.is_file() || file.len() > MAX_FILE_BYTES {
+        return None;
+    }
+
     let is_script = path.extension().is_some_and(|extension| SCRIPTS.iter().any(|script| extension == *script));
     let is_current =
         is_script || compiled.is_none_or(|compiled| file.modified().is_ok_and(|changed| changed <= compiled));
-    is_current.then(|| text_file::read(path).ok())?
+    if is_current { text_file::read(path).ok() } else { None }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use crate::explain::{Evidence, Explanation, Site, SiteEvent};
 /// The maximum number of places that are shown for one operation.
 const MAX_PER_OPERATION: usize = 4;
 
+/// Returns, for each cited operation, the first distinct places at which threads of its node were suspended.
 pub(super) fn sites(
     evidence: &Evidence<'_>,
     explanations: &[Explanation],
@@ -17,13 +18,21 @@ pub(super) fn sites(
 ) -> Vec<Site> {
     let ops: BTreeSet<u64> = explanations.iter().flat_map(|it| &it.steps).filter_map(|step| step.op).collect();
     let mut sites = Vec::new();
-    for (op, (node, during)) in ops.into_iter().filter_map(|op| Some((op, evidence.extent_of(op)?))) {
-        let own = recorder.switches().iter().filter(|(moment, _)| evidence.node_index(node) == Some(moment.node));
-        let own = own.map(|(moment, stack)| (evidence.us(moment.time), stack)).filter(|(us, _)| during.contains(us));
+    for op in ops {
+        let Some((node, span_us)) = evidence.extent_of(op) else { continue };
+        let Some(node_index) = evidence.node_index(node) else { continue };
+
         let mut seen = BTreeSet::new();
-        for (time_us, stack) in own.filter(|(_, stack)| seen.insert(&stack[0])).take(MAX_PER_OPERATION) {
-            let event = SiteEvent::Switched { node: node.to_owned(), time_us, op };
-            sites.push(Site { event, places: vec![sources.place(&stack[0])] });
+        for (moment, stack) in recorder.switches().iter().filter(|(moment, _)| moment.node == node_index) {
+            let time_us = evidence.us(moment.time);
+            let innermost = &stack[0];
+            if span_us.contains(&time_us) && seen.insert(innermost) {
+                let event = SiteEvent::Switched { node: node.to_owned(), time_us, op };
+                sites.push(Site { event, places: vec![sources.place(innermost)] });
+            }
+            if seen.len() == MAX_PER_OPERATION {
+                break;
+            }
         }
     }
     sites

@@ -8,7 +8,7 @@ mod branches;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::{env, fs, io};
 
@@ -23,7 +23,8 @@ use crate::explain::{Evidence, Explanation, Topic};
 use crate::words::counted;
 
 /// The module that installs the trace function. Python imports a module with this name when it starts.
-const PYTHON_HOOK: (&str, &str) = ("sitecustomize.py", include_str!("unreached/sitecustomize.py"));
+const PYTHON_HOOK_NAME: &str = "sitecustomize.py";
+const PYTHON_HOOK: &str = include_str!("unreached/sitecustomize.py");
 
 /// The reason why the lines that ran are not known.
 #[derive(Debug, thiserror::Error)]
@@ -53,35 +54,43 @@ pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanati
     if config.processors > 1 {
         return Err(UnreachedError::ThreadSwitches);
     }
+
     // The hook is added only if it is needed, because any change to the environment can change the course of a run.
     let mut files = lines_of(config, evidence, None)?;
     if files.is_empty() {
         let temporary = Folders::temporary();
         let folder = temporary.of("python");
-        fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join(PYTHON_HOOK.0), PYTHON_HOOK.1))?;
+        fs::create_dir_all(&folder)?;
+        fs::write(folder.join(PYTHON_HOOK_NAME), PYTHON_HOOK)?;
         files = lines_of(config, evidence, Some(folder))?;
     }
     if files.is_empty() {
         return Err(UnreachedError::NoLines);
     }
 
-    let (mut sources, mut branches) = (Sources::new(&config.executables()), Vec::new());
+    let mut sources = Sources::new(&config.executables());
+    let mut branches = Vec::new();
     for (file, lines) in &files {
         let text = sources.text(file).ok_or_else(|| UnreachedError::Source(file.to_string()))?;
         branches.extend(branches::unreached(text, lines).into_iter().map(|branch| (file, branch)));
     }
     branches.sort_by_key(|(_, branch)| branch.is_function);
+
+    let title = title(evidence, branches.len());
+    let sites = branches.into_iter().map(|(file, branch)| branch.site(file, &mut sources)).collect();
+    Ok(Explanation { sites, ..Explanation::new(Topic::Unreached, title, Vec::new()) })
+}
+
+fn title(evidence: &Evidence<'_>, unreached_branches: usize) -> String {
     let missed = if evidence.setting.has_ended_early() {
         "had not run on any node when the test ended early"
     } else {
         "never ran on any node"
     };
-    let title = match branches.len() {
+    match unreached_branches {
         0 => "apart from error handling, every line of the program ran on some node".to_owned(),
         count => format!("apart from error handling, {} of the program {missed}", counted(count, "part")),
-    };
-    let sites = branches.into_iter().map(|(file, branch)| branch.site(file, &mut sources)).collect();
-    Ok(Explanation { sites, ..Explanation::new(Topic::Unreached, title, Vec::new()) })
+    }
 }
 
 /// Replays a test, and returns the lines of each of the program's files. `hook` is the folder of the hook for Python.
@@ -118,26 +127,41 @@ struct Watcher {
 impl Watcher {
     /// Combines the lines of all processes.
     fn files(&self) -> io::Result<BTreeMap<Rc<str>, Lines>> {
-        let each = self.lines.iter().flat_map(|(frames, has_run)| frames.iter().map(|frame| (frame.clone(), *has_run)));
-        let mut all: Vec<_> = each.collect();
-        for entry in self.hook.iter().flat_map(|hook| fs::read_dir(hook.join("tmp"))).flatten() {
-            let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == "gloomers-lines") {
-                all.extend(String::from_utf8_lossy(&fs::read(path)?).lines().filter_map(logged_line));
-            }
+        let mut lines = Vec::new();
+        for (frames, has_run) in &self.lines {
+            lines.extend(frames.iter().map(|frame| (frame.clone(), *has_run)));
         }
+        if let Some(hook) = &self.hook {
+            lines.extend(logged_lines(hook)?);
+        }
+
         let mut files: BTreeMap<_, Lines> = BTreeMap::new();
-        for (Frame { file, line, function }, has_run) in all {
-            files.entry(file).or_default().entry(line).or_insert(Line { function, has_run }).has_run |= has_run;
+        for (Frame { file, line, function }, has_run) in lines {
+            let merged = files.entry(file).or_default().entry(line).or_insert(Line { function, has_run });
+            merged.has_run |= has_run;
         }
         Ok(files)
     }
 }
 
+/// Reads the logs that the hook for Python left in its folder. Returns each line, and whether it ran.
+fn logged_lines(hook: &Path) -> io::Result<Vec<(Frame, bool)>> {
+    let Ok(entries) = fs::read_dir(hook.join("tmp")) else { return Ok(Vec::new()) };
+    let mut lines = Vec::new();
+    for entry in entries {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "gloomers-lines") {
+            lines.extend(String::from_utf8_lossy(&fs::read(path)?).lines().filter_map(logged_line));
+        }
+    }
+    Ok(lines)
+}
+
 /// Parses a record of the hook for Python.
 fn logged_line(record: &str) -> Option<(Frame, bool)> {
     let mut fields = record.splitn(4, ' ');
-    let (has_run, line) = (fields.next()? == "ran", fields.next()?.parse().ok()?);
+    let has_run = fields.next()? == "ran";
+    let line = fields.next()?.parse().ok()?;
     Some((Frame { line, function: fields.next()?.into(), file: fields.next()?.into() }, has_run))
 }
 
@@ -145,15 +169,18 @@ impl Observer for Watcher {
     fn on_exec(&mut self, pid: i32) -> Vec<(u64, usize)> {
         // It is normal that some programs have no lines, such as the shell of a wrapper script.
         let lines = self.inspector.own_lines(pid).unwrap_or_default();
-        let label = |(address, frames)| {
+        let mut breakpoints = Vec::new();
+        for (address, frames) in lines {
+            let label = self.lines.len();
             self.lines.push((frames, false));
-            (address, self.lines.len() - 1)
-        };
-        lines.into_iter().map(label).collect()
+            breakpoints.push((address, label));
+        }
+        breakpoints
     }
 
     fn on_reach(&mut self, label: usize) {
-        self.lines[label].1 = true;
+        let (_, has_run) = &mut self.lines[label];
+        *has_run = true;
     }
 }
 

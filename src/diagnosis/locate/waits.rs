@@ -53,20 +53,30 @@ pub(super) fn sites(
     recorder: &StackRecorder,
     sources: &mut Sources,
 ) -> Vec<Site> {
-    let (mut sites, mut seen) = (Vec::new(), BTreeSet::new());
-    for suspicion in suspicions.iter().filter(|it| seen.insert((&it.node, it.stuck_at_us))) {
-        let Snapshots { healthy, earlier, stuck } = Snapshots::of(evidence, suspicion);
-        let [earlier, stuck] = [earlier, stuck].map(|moment| groups(recorder.tasks_before(moment)));
-        let healthy = healthy.map(|moment| groups(recorder.tasks_before(moment)));
-        let is_new = |(key, stacks): &(GroupKey<'_>, Vec<&Stack>)| {
-            let mut counts = healthy.each_ref().map(|groups| groups.get(key).map_or(0, Vec::len));
-            counts.sort_unstable();
-            earlier.contains_key(key) && stacks.len() > counts[1]
-        };
-        let new = stuck.into_iter().filter(is_new).collect();
-        sites.extend(largest(new, &suspicion.node, suspicion.stuck_at_us, sources));
+    let mut sites = Vec::new();
+    let mut seen = BTreeSet::new();
+    for suspicion in suspicions {
+        if seen.insert((&suspicion.node, suspicion.stuck_at_us)) {
+            let stuck = stuck_groups(&Snapshots::of(evidence, suspicion), recorder);
+            sites.extend(largest(stuck, &suspicion.node, suspicion.stuck_at_us, sources));
+        }
     }
     sites
+}
+
+/// Returns the groups of waiting tasks that existed a little earlier too, and are larger than in the healthy node.
+fn stuck_groups<'a>(snapshots: &Snapshots, recorder: &'a StackRecorder) -> TaskGroups<'a> {
+    let healthy = snapshots.healthy.map(|moment| groups(recorder.tasks_before(moment)));
+    let earlier = groups(recorder.tasks_before(snapshots.earlier));
+
+    let mut stuck = groups(recorder.tasks_before(snapshots.stuck));
+    stuck.retain(|key, stacks| {
+        let mut healthy_counts = healthy.each_ref().map(|groups| groups.get(key).map_or(0, Vec::len));
+        healthy_counts.sort_unstable();
+        let [_, median, _] = healthy_counts;
+        earlier.contains_key(key) && stacks.len() > median
+    });
+    stuck
 }
 
 /// Returns the places at which a node waits at the end of a test that could not start. The node was never healthy, so
@@ -78,7 +88,7 @@ pub(super) fn last_sites(config: &TestConfig, recorder: &StackRecorder, sources:
         // The test failed at once, for example because of a wrong reply, so the node has not hung.
         return Vec::new();
     }
-    largest(groups(tasks).into_iter().collect(), &config.hosts()[*node], time_us, sources)
+    largest(groups(tasks), &config.hosts()[*node], time_us, sources)
 }
 
 /// Returns the moment at which a client program was found to hang, if one did.
@@ -90,31 +100,45 @@ pub(super) fn of_hung_client(evidence: &Evidence<'_>) -> Option<Moment> {
 /// Returns all places at which a hanging client program waits.
 pub(super) fn client_sites(evidence: &Evidence<'_>, recorder: &StackRecorder, sources: &mut Sources) -> Vec<Site> {
     let Some(moment @ Moment { time, node: host }) = of_hung_client(evidence) else { return Vec::new() };
-    let groups = groups(recorder.tasks_before(moment)).into_iter().collect();
+    let groups = groups(recorder.tasks_before(moment));
     largest(groups, &evidence.setting.hosts()[host], evidence.us(time), sources)
 }
 
 /// Returns the sites of the groups with the most tasks. The caller is included if all tasks of a group have the same.
-fn largest(mut groups: Vec<(GroupKey<'_>, Vec<&Stack>)>, node: &str, time_us: i64, sources: &mut Sources) -> Vec<Site> {
+fn largest(groups: TaskGroups<'_>, node: &str, time_us: i64, sources: &mut Sources) -> Vec<Site> {
+    let mut groups = Vec::from_iter(groups);
     groups.sort_by_key(|(_, stacks)| Reverse(stacks.len()));
-    let site = |((kind, frame), stacks): (GroupKey<'_>, Vec<&Stack>)| {
+
+    let mut sites = Vec::new();
+    for ((kind, frame), stacks) in groups.into_iter().take(MAX_GROUPS) {
         let task = match kind {
             TaskKind::Thread => "thread",
             TaskKind::Goroutine => "goroutine",
             TaskKind::Coroutine => "coroutine",
         };
-        let caller = stacks[0].get(1).filter(|caller| stacks.iter().all(|stack| stack.get(1) == Some(caller)));
-        let places = std::iter::once(frame).chain(caller).map(|frame| sources.place(frame)).collect();
+        let mut places = vec![sources.place(frame)];
+        if let Some(caller) = common_caller(&stacks) {
+            places.push(sources.place(caller));
+        }
         let event = SiteEvent::Waiting { node: node.to_owned(), time_us, count: stacks.len(), task: task.to_owned() };
-        Site { event, places }
-    };
-    groups.into_iter().take(MAX_GROUPS).map(site).collect()
+        sites.push(Site { event, places });
+    }
+    sites
+}
+
+/// Returns the second frame of the stacks, if it is the same in all of them.
+fn common_caller<'a>(stacks: &[&'a Stack]) -> Option<&'a Frame> {
+    let caller = stacks.first()?.get(1)?;
+    if stacks.iter().all(|stack| stack.get(1) == Some(caller)) { Some(caller) } else { None }
 }
 
 /// The kind of a task and its innermost frame in the program's own code.
 type GroupKey<'a> = (TaskKind, &'a Frame);
 
-fn groups(tasks: &[(TaskKind, Stack)]) -> BTreeMap<GroupKey<'_>, Vec<&Stack>> {
+/// The stacks of the tasks that wait at each place.
+type TaskGroups<'a> = BTreeMap<GroupKey<'a>, Vec<&'a Stack>>;
+
+fn groups(tasks: &[(TaskKind, Stack)]) -> TaskGroups<'_> {
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (kind, stack) in tasks.iter().filter(|(_, stack)| !stack.is_empty()) {
         groups.entry((*kind, &stack[0])).or_default().push(stack);

@@ -1,11 +1,15 @@
 //! Groups the lines that never ran into branches, by their indentation, and leaves out error handling.
 
+use std::cmp::Ordering;
+
 use super::Lines;
 use crate::explain::{Site, SiteEvent};
 use crate::locate::sources::Sources;
 
 /// Text in the statement that encloses a branch, which shows that the branch handles an error.
 const ERROR_CONDITIONS: [&str; 5] = ["err != nil", "Err != nil", "Err(", "except", "catch"];
+/// The starts of the first line of an error handler.
+const ERROR_HANDLERS: [&str; 4] = ["except", "catch", "} catch", "Err("];
 /// The starts of statements that only report an error.
 const ERROR_REPORTS: [&str; 13] = [
     "return err",
@@ -46,41 +50,74 @@ impl Branch {
 
 /// Returns the branches that never ran in a file with this text.
 pub(super) fn unreached(text: &str, lines: &Lines) -> Vec<Branch> {
-    let source: Vec<&str> = std::iter::once("").chain(text.lines()).collect();
-    let raw = |number: u32| source.get(number as usize).copied().unwrap_or_default();
-    let code = |number: u32| raw(number).trim();
-    let indentation = |number: u32| raw(number).len() - raw(number).trim_start().len();
-    // Compilers attribute cleanup code to closing braces.
-    let has_code = |number: u32| code(number).contains(char::is_alphanumeric) && !code(number).starts_with(['#', '/']);
-    let starts_with = |number: u32, starts: &[&str]| starts.iter().any(|start| code(number).starts_with(start));
+    let file = CoveredFile { text: text.lines().collect(), lines };
+    let numbers: Vec<_> = lines.keys().copied().filter(|number| file.has_code(*number)).collect();
 
-    let (mut branches, mut is_open) = (Vec::<Branch>::new(), false);
-    for (&number, line) in lines.iter().filter(|(number, _)| has_code(**number)) {
-        let continues = |first: u32| {
-            indentation(number) > indentation(first)
-                || indentation(number) == indentation(first) && lines[&first].function == line.function
-        };
-        match branches.last_mut() {
-            _ if line.has_run => {}
-            Some(branch) if is_open && continues(branch.first) => branch.count += 1,
-            _ => {
-                let enclosing =
-                    (1..number).rfind(|outer| has_code(*outer) && indentation(*outer) < indentation(number));
-                let is_function = !lines.values().any(|other| other.has_run && other.function == line.function)
-                    || starts_with(number, &FUNCTION_HEADERS);
-                branches.push(Branch { first: number, count: 1, enclosing, is_function });
-            }
+    let mut branches = Vec::new();
+    for mut unreached in numbers.split(|number| lines[number].has_run) {
+        while let [first, following @ ..] = unreached {
+            let count = 1 + following.iter().take_while(|number| file.continues_branch(*first, **number)).count();
+            branches.push(file.branch(*first, count));
+            unreached = &unreached[count..];
         }
-        is_open = !line.has_run;
+    }
+    branches.retain(|branch| !file.is_error_handling(branch));
+    branches
+}
+
+/// A source file, and which of its lines ran. Lines are numbered from 1.
+struct CoveredFile<'a> {
+    text: Vec<&'a str>,
+    lines: &'a Lines,
+}
+
+impl CoveredFile<'_> {
+    /// Returns the text of a line, which is empty if the file has no such line.
+    fn line(&self, number: u32) -> &str {
+        let Some(index) = number.checked_sub(1) else { return "" };
+        self.text.get(index as usize).copied().unwrap_or_default()
     }
 
-    let is_condition = |number: u32| ERROR_CONDITIONS.iter().any(|condition| code(number).contains(condition));
-    branches.retain(|branch| {
-        let is_report = branch.count == 1 && starts_with(branch.first, &ERROR_REPORTS);
-        let is_handler = starts_with(branch.first, &["except", "catch", "} catch", "Err("]);
-        !is_report && !is_handler && !branch.enclosing.is_some_and(is_condition)
-    });
-    branches
+    fn indentation(&self, number: u32) -> usize {
+        let line = self.line(number);
+        line.len() - line.trim_start().len()
+    }
+
+    fn starts_with(&self, number: u32, starts: &[&str]) -> bool {
+        let code = self.line(number).trim();
+        starts.iter().any(|start| code.starts_with(start))
+    }
+
+    /// Returns whether a line is more than a comment or brackets. Compilers attribute cleanup code to closing braces.
+    fn has_code(&self, number: u32) -> bool {
+        self.line(number).contains(char::is_alphanumeric) && !self.starts_with(number, &["#", "/"])
+    }
+
+    /// Returns whether a line can belong to the branch that starts at the line `first`.
+    fn continues_branch(&self, first: u32, number: u32) -> bool {
+        match self.indentation(number).cmp(&self.indentation(first)) {
+            Ordering::Greater => true,
+            Ordering::Equal => self.lines[&first].function == self.lines[&number].function,
+            Ordering::Less => false,
+        }
+    }
+
+    /// Returns the branch of `count` lines that starts at the line `first`.
+    fn branch(&self, first: u32, count: usize) -> Branch {
+        let indentation = self.indentation(first);
+        let enclosing = (1..first).rfind(|outer| self.has_code(*outer) && self.indentation(*outer) < indentation);
+
+        let function = &self.lines[&first].function;
+        let was_called = self.lines.values().any(|line| line.has_run && line.function == *function);
+        Branch { first, count, enclosing, is_function: !was_called || self.starts_with(first, &FUNCTION_HEADERS) }
+    }
+
+    fn is_error_handling(&self, branch: &Branch) -> bool {
+        let is_report = branch.count == 1 && self.starts_with(branch.first, &ERROR_REPORTS);
+        let is_handler = self.starts_with(branch.first, &ERROR_HANDLERS);
+        let enclosing = branch.enclosing.map_or("", |number| self.line(number));
+        is_report || is_handler || ERROR_CONDITIONS.iter().any(|condition| enclosing.contains(condition))
+    }
 }
 
 #[cfg(test)]
