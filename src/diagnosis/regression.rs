@@ -13,7 +13,7 @@ use gossip_gloomers_simulator::runner::TestConfig;
 use crate::diagnose::FinishedTest;
 use crate::limits::{Cost, CostedTest, MAX_RUNS};
 use crate::shrink::{RegressionTarget, Shrunk};
-use crate::trials::{JudgedRun, run_and_judge};
+use crate::trials::{JudgedRun, SearchAborted, run_and_judge};
 use crate::workers::IsCanceled;
 pub use sampling::SeedTally;
 use sampling::{Contender, SampledRun, sample, sample_at_once};
@@ -42,72 +42,121 @@ pub fn make(
     runs: usize,
     is_canceled: &IsCanceled<'_>,
 ) -> Regression {
-    let run = |config: &TestConfig, ends_run: EndsRun<'_>| {
-        if is_canceled() { None } else { run_and_judge(config, None, ends_run, is_canceled).ok() }
+    let maker = RegressionMaker { shrunk, is_canceled };
+    let target = match maker.target(kind) {
+        Ok(Some(target)) => target,
+        Ok(None) => return Regression::Unreliable(SeedTally::default()),
+        Err(SearchAborted) => return Regression::Unchecked,
     };
-    try_to_make(original, shrunk, kind, runs.div_ceil(MAX_RUNS).max(1) as u64, run).unwrap_or(Regression::Unchecked)
+
+    let (original_config, original_work) = original;
+    let candidates = maker.candidates(&target, original_config, original_work);
+    let effort = runs.div_ceil(MAX_RUNS).max(1) as u64;
+    maker.choose(target, &candidates, effort).unwrap_or(Regression::Unchecked)
 }
 
-/// Returns `None` if `run` was canceled.
-fn try_to_make(
-    original: (&TestConfig, u64),
-    shrunk: &Shrunk,
-    kind: Option<&FailureKind>,
-    effort: u64,
-    run: impl Fn(&TestConfig, EndsRun<'_>) -> Option<JudgedRun> + Sync,
-) -> Option<Regression> {
-    let minimal = &shrunk.minimal.config;
-    let mut target = shrunk.minimal.target.clone();
-    if target.is_none() {
-        let JudgedRun { outcome, judgement } =
-            run(minimal, &|found, _| minimal.ends_at(found) && kind.is_none_or(|kind| kind == found))?;
-        target = RegressionTarget::from_run(&FinishedTest::new(minimal, outcome), &judgement, kind);
-    }
-    let Some(RegressionTarget { goal, kind, failure, needs, needs_strict, expects_flood, work }) = target else {
-        return Some(Regression::Unreliable(SeedTally::default()));
-    };
-    let is_hit = |config: &TestConfig, JudgedRun { outcome, judgement }| {
-        // After the fix, a run that misses a step would be undecided.
-        let has_missed_step = outcome.extended.missed_step.is_some() && outcome.extended.settled_at.is_none();
-        if has_missed_step || kind.find(&outcome, &judgement).is_none() {
-            return false;
-        }
-        let test = FinishedTest::new(config, outcome);
-        !goal.iter().any(|goal| goal.explain(&test, &judgement).is_some_and(|it| goal.has_rival(&it)))
-    };
+/// Performs the runs from which a regression test is made.
+struct RegressionMaker<'a> {
+    shrunk: &'a Shrunk,
+    is_canceled: &'a IsCanceled<'a>,
+}
 
-    let plans = candidates::of_plan(minimal).into_iter().map(|config| CostedTest { config, work });
-    let (mut configs, mut contenders) = (Vec::new(), Vec::new());
-    let alternatives = shrunk.alternatives.iter().map(|it| (&it.config, it.work));
-    let larger = alternatives.chain([original]).flat_map(|(config, work)| candidates::of_whole_test(config, work));
-    for CostedTest { mut config, work } in plans.chain(larger.filter(|_| minimal.virtual_time)) {
-        config.rules.is_strict |= needs_strict;
-        if !configs.contains(&config) && config.problems().is_empty() {
-            contenders.push(Contender::new(work, candidates::has_drawback(&config)));
-            configs.push(config);
+impl RegressionMaker<'_> {
+    /// Runs and judges a test. Returns `None` if the caller has canceled.
+    fn run(&self, config: &TestConfig, ends_run: EndsRun<'_>) -> Option<JudgedRun> {
+        if (self.is_canceled)() {
+            return None;
         }
+        run_and_judge(config, None, ends_run, self.is_canceled).ok()
     }
-    let trial = |index: usize, number: u32| {
-        let seed = minimal.seed.wrapping_add((index as u64 + 1) * SEED_STRIDE + u64::from(number));
+
+    /// Returns the failure of the minimal plan, if it has one. Runs the plan unless the shrinker has kept that failure.
+    fn target(&self, kind: Option<&FailureKind>) -> Result<Option<RegressionTarget>, SearchAborted> {
+        if let Some(target) = &self.shrunk.minimal.target {
+            return Ok(Some(target.clone()));
+        }
+
+        let minimal = &self.shrunk.minimal.config;
+        let run = self.run(minimal, &|found, _| minimal.ends_at(found) && kind.is_none_or(|wanted| wanted == found));
+        let JudgedRun { outcome, judgement } = run.ok_or(SearchAborted)?;
+        Ok(RegressionTarget::from_run(&FinishedTest::new(minimal, outcome), &judgement, kind))
+    }
+
+    /// Returns the distinct valid candidates, preferred ones first. Whole tests are tried only in virtual time.
+    fn candidates(&self, target: &RegressionTarget, original: &TestConfig, original_work: u64) -> Vec<CostedTest> {
+        let minimal = &self.shrunk.minimal.config;
+        let mut tests: Vec<_> =
+            candidates::of_plan(minimal).into_iter().map(|config| CostedTest { config, work: target.work }).collect();
+        if minimal.virtual_time {
+            for alternative in &self.shrunk.alternatives {
+                tests.extend(candidates::of_whole_test(&alternative.config, alternative.work));
+            }
+            tests.extend(candidates::of_whole_test(original, original_work));
+        }
+
+        let mut distinct: Vec<CostedTest> = Vec::new();
+        for mut test in tests {
+            test.config.rules.is_strict |= target.needs_strict;
+            let is_new = distinct.iter().all(|other| other.config != test.config);
+            if is_new && test.config.problems().is_empty() {
+                distinct.push(test);
+            }
+        }
+        distinct
+    }
+
+    /// Runs the `tests` with new seeds, and chooses one that fails often enough. `effort` multiplies the limits.
+    fn choose(&self, target: RegressionTarget, tests: &[CostedTest], effort: u64) -> Result<Regression, SearchAborted> {
+        let minimal = &self.shrunk.minimal.config;
+        let mut contenders: Vec<_> =
+            tests.iter().map(|test| Contender::new(test.work, candidates::has_drawback(&test.config))).collect();
+        let trial = |index: usize, earlier_runs: u32| {
+            // Each candidate has its own range of seeds, after the range that the shrinker has used.
+            let seed_offset = (index as u64 + 1) * SEED_STRIDE + u64::from(earlier_runs);
+            self.try_seed(&target, &tests[index].config, minimal.seed.wrapping_add(seed_offset))
+        };
+
+        let winner = if minimal.virtual_time {
+            sample(&mut contenders, effort, trial)?
+        } else {
+            sample_at_once(&mut contenders, trial)?
+        };
+        let Some(index) = winner else { return Ok(Regression::Unreliable(SeedTally::total(&contenders))) };
+
+        let tally = contenders[index].tally;
+        let test = RegressionTest {
+            config: tests[index].config.clone(),
+            finding: target.failure.to_string(),
+            repetitions: tally.repetitions().expect("the winner has failed often enough"),
+            needs: target.needs,
+        };
+        Ok(Regression::Reliable(Box::new(test), tally))
+    }
+
+    /// Runs a candidate with one seed. Returns `None` if the caller has canceled.
+    fn try_seed(&self, target: &RegressionTarget, candidate: &TestConfig, seed: u64) -> Option<SampledRun> {
         let config = TestConfig {
             seed,
-            expects_flood,
-            skips_post_checks: kind.precedes_post_checks(&configs[index]) && !shrunk.minimal.is_late_crash,
-            ..configs[index].clone()
+            expects_flood: target.expects_flood,
+            skips_post_checks: target.kind.precedes_post_checks(candidate) && !self.shrunk.minimal.is_late_crash,
+            ..candidate.clone()
         };
         // Only a whole run shows whether each step finds its message.
-        let judged = run(&config, &|found, _| *found == kind && !candidates::needs_message(&config))?;
-        let cost = Cost { work: judged.outcome.work, startup_work: judged.outcome.startup_work };
-        Some(SampledRun { is_hit: is_hit(&config, judged), cost })
-    };
-    let winner = if minimal.virtual_time {
-        sample(&mut contenders, effort, trial)
-    } else {
-        sample_at_once(&mut contenders, trial)
-    };
-    let Some(index) = winner.ok()? else { return Some(Regression::Unreliable(SeedTally::total(&contenders))) };
-    let tally = contenders[index].tally;
-    let repetitions = tally.repetitions().expect("the winner has failed often enough");
-    let test = RegressionTest { config: configs.swap_remove(index), finding: failure.to_string(), repetitions, needs };
-    Some(Regression::Reliable(Box::new(test), tally))
+        let run = self.run(&config, &|found, _| *found == target.kind && !candidates::needs_message(&config))?;
+        let cost = Cost { work: run.outcome.work, startup_work: run.outcome.startup_work };
+        Some(SampledRun { is_hit: is_hit(target, &config, run), cost })
+    }
+}
+
+/// Returns whether a run has the target's failure, and not another bug of the same kind.
+fn is_hit(target: &RegressionTarget, config: &TestConfig, JudgedRun { outcome, judgement }: JudgedRun) -> bool {
+    // After the fix, a run that misses a step would be undecided.
+    let has_missed_step = outcome.extended.missed_step.is_some() && outcome.extended.settled_at.is_none();
+    if has_missed_step || target.kind.find(&outcome, &judgement).is_none() {
+        return false;
+    }
+
+    let Some(goal) = &target.goal else { return true };
+    let explanation = goal.explain(&FinishedTest::new(config, outcome), &judgement);
+    explanation.is_none_or(|it| !goal.has_rival(&it))
 }

@@ -30,17 +30,24 @@ pub(super) fn of_whole_test(original: &TestConfig, work: u64) -> Vec<CostedTest>
     if original.scenario.plan().is_none() && needs_message(original) {
         return Vec::new();
     }
-    let mut tests = vec![CostedTest { config: portable(original), work }];
+
+    let whole = CostedTest { config: portable(original), work };
     let is_long = original.rate * original.time_limit.as_secs_f64() > 2.0 * SHORT_TEST_OPERATIONS;
     if is_long && original.nemesis.is_empty() && original.scenario.is_empty() {
-        let time_limit = Duration::from_secs_f64((SHORT_TEST_OPERATIONS * 1e3 / original.rate).ceil() / 1e3);
-        let parts = u64::try_from(original.time_limit.as_nanos() / time_limit.as_nanos()).unwrap_or(u64::MAX);
-        tests.insert(
-            0,
-            CostedTest { config: TestConfig { time_limit, ..portable(original) }, work: work / parts.max(1) },
-        );
+        vec![shortened(&whole), whole]
+    } else {
+        vec![whole]
     }
-    tests
+}
+
+/// Returns the test with just enough whole milliseconds for [`SHORT_TEST_OPERATIONS`].
+fn shortened(CostedTest { config, work }: &CostedTest) -> CostedTest {
+    const MS_PER_SECOND: f64 = 1e3;
+
+    let length_ms = (SHORT_TEST_OPERATIONS * MS_PER_SECOND / config.rate).ceil();
+    let time_limit = Duration::from_secs_f64(length_ms / MS_PER_SECOND);
+    let times_shorter = u64::try_from(config.time_limit.as_nanos() / time_limit.as_nanos()).unwrap_or(u64::MAX);
+    CostedTest { config: TestConfig { time_limit, ..config.clone() }, work: work / times_shorter.max(1) }
 }
 
 /// Returns whether a fixed program may not pass the test. A whole test can find other bugs, and a step for a message
@@ -76,23 +83,30 @@ fn portable(test: &TestConfig) -> TestConfig {
 
 /// Replaces the lost messages between nodes by a partition of their links, which needs no names of messages.
 fn with_partition(plan: &TestConfig) -> Option<TestConfig> {
-    let (nodes, steps) = (&plan.nodes, plan.scenario.steps());
-    let link = |step: &ScenarioStep| {
-        let ScenarioAction::Message { link: Link { from, to }, message_fault: MessageFault::Dropped, .. } = step.action
-        else {
-            return None;
-        };
-        Some(format!("{} > {}", nodes.get(from)?, nodes.get(to)?))
-    };
-    let (lost, others): (Vec<_>, Vec<_>) = steps.iter().cloned().partition(|step| link(step).is_some());
+    let nodes = &plan.nodes;
+    let (lost, others): (Vec<_>, Vec<_>) =
+        plan.scenario.steps().iter().cloned().partition(|step| lossy_link(step, nodes).is_some());
     // A partition would replace the plan's own.
     if others.iter().any(|step| step.action.fault().is_some_and(Fault::cuts)) {
         return None;
     }
-    let links = Vec::from_iter(lost.iter().filter_map(link).collect::<BTreeSet<_>>()).join(", ");
-    let step = |at, text: &str| Some(ScenarioStep::of(at, ScenarioAction::parse(text, nodes).ok()?, nodes));
-    let faults = [step(lost.first()?.at, &format!("cut {links}"))?, step(lost.last()?.at + FAULT_MARGIN, "heal")?];
-    Some(with_steps(plan, faults.into_iter().chain(others)))
+    let start = lost.first()?.at;
+    let end = lost.last()?.at + FAULT_MARGIN;
+
+    let links: BTreeSet<_> = lost.iter().filter_map(|step| lossy_link(step, nodes)).collect();
+    let cut = ScenarioAction::parse(&format!("cut {}", Vec::from_iter(links).join(", ")), nodes).ok()?;
+    let heal = ScenarioAction::parse("heal", nodes).ok()?;
+    let partition = [ScenarioStep::of(start, cut, nodes), ScenarioStep::of(end, heal, nodes)];
+    Some(with_steps(plan, partition.into_iter().chain(others)))
+}
+
+/// If a step loses a message between nodes, returns its link, such as `n0 > n1`.
+fn lossy_link(step: &ScenarioStep, nodes: &[String]) -> Option<String> {
+    let ScenarioAction::Message { link: Link { from, to }, message_fault: MessageFault::Dropped, .. } = step.action
+    else {
+        return None;
+    };
+    Some(format!("{} > {}", nodes.get(from)?, nodes.get(to)?))
 }
 
 #[cfg(test)]

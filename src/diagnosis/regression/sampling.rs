@@ -48,13 +48,25 @@ impl SeedTally {
 
     /// Returns the number of runs that makes a miss unlikely, unless the failure is too rare for that.
     pub(super) fn repetitions(self) -> Option<u32> {
+        if self.hits < MIN_HITS {
+            return None;
+        }
+
         // Laplace's rule of succession gives the probability of each further miss. It allows for the small sample.
-        let (misses, mut all_miss) = (self.runs - self.hits, 1.0);
-        let needed = (1..=MAX_OFFERED / SAFETY_FACTOR).find(|further| {
-            all_miss *= f64::from(misses + further) / f64::from(self.runs + further + 1);
-            all_miss <= MISS_PROBABILITY
-        });
-        needed.filter(|_| self.hits >= MIN_HITS).map(|needed| needed * SAFETY_FACTOR)
+        let misses = self.runs - self.hits;
+        let mut probability_all_miss = 1.0;
+        for further_runs in 1..=MAX_OFFERED / SAFETY_FACTOR {
+            probability_all_miss *= f64::from(misses + further_runs) / f64::from(self.runs + further_runs + 1);
+            if probability_all_miss <= MISS_PROBABILITY {
+                return Some(further_runs * SAFETY_FACTOR);
+            }
+        }
+        None
+    }
+
+    fn record(&mut self, run: &SampledRun) {
+        self.runs += 1;
+        self.hits += u32::from(run.is_hit);
     }
 }
 
@@ -71,6 +83,17 @@ impl Contender {
     pub(super) fn new(work: u64, has_drawback: bool) -> Self {
         let penalty = if has_drawback { DRAWBACK_PENALTY } else { 1 };
         Self { tally: SeedTally::default(), work: work + START_WORK, penalty }
+    }
+
+    fn is_given_up(&self, effort: u64) -> bool {
+        let SeedTally { runs, hits } = self.tally;
+        let misses_per_hit = (runs - hits) / (hits + 1);
+        u64::from(misses_per_hit) / effort >= MISSES_PER_HIT
+    }
+
+    /// Estimates the work of the next hit. It weighs more with a drawback, and at a later `index` among the candidates.
+    fn weighted_work_per_hit(&self, index: usize) -> u64 {
+        self.work * (self.penalty + index as u64) / u64::from(self.tally.hits + 1)
     }
 }
 
@@ -93,20 +116,24 @@ pub(super) fn sample(
 ) -> Result<Option<usize>, SearchAborted> {
     let mut wasted = Cost::default();
     while wasted.work.max(wasted.startup_work) < MAX_WASTED_WORK.saturating_mul(effort) {
-        let is_open = |SeedTally { runs, hits }| u64::from((runs - hits) / (hits + 1)) / effort < MISSES_PER_HIT;
-        let open = contenders.iter_mut().enumerate().filter(|(_, it)| is_open(it.tally));
-        let next = open.min_by_key(|(index, it)| it.work * (it.penalty + *index as u64) / u64::from(it.tally.hits + 1));
-        let Some((index, Contender { tally, work, .. })) = next else { break };
-        let SampledRun { is_hit, cost } = run(index, tally.runs).ok_or(SearchAborted)?;
-        *tally = SeedTally { runs: tally.runs + 1, hits: tally.hits + u32::from(is_hit) };
-        if tally.hits >= WANTED_HITS && tally.repetitions().is_some() {
+        let remaining = contenders.iter_mut().enumerate().filter(|(_, it)| !it.is_given_up(effort));
+        let Some((index, contender)) = remaining.min_by_key(|(index, it)| it.weighted_work_per_hit(*index)) else {
+            break;
+        };
+
+        let result = run(index, contender.tally.runs).ok_or(SearchAborted)?;
+        contender.tally.record(&result);
+        if contender.tally.hits >= WANTED_HITS && contender.tally.repetitions().is_some() {
             return Ok(Some(index));
         }
-        if !is_hit {
-            *work += cost.work + START_WORK;
-            wasted = Cost { work: wasted.work + cost.work, startup_work: wasted.startup_work + cost.startup_work };
+        if !result.is_hit {
+            contender.work += result.cost.work + START_WORK;
+            wasted.work += result.cost.work;
+            wasted.startup_work += result.cost.startup_work;
         }
     }
+
+    // No candidate has reached the wanted hits, but one may still be reliable enough.
     Ok(contenders.iter().position(|it| it.tally.repetitions().is_some()))
 }
 
@@ -120,9 +147,10 @@ pub(super) fn sample_at_once(
     let trials: Vec<_> = indices.flat_map(|index| (0..WANTED_HITS).map(move |number| (index, number))).collect();
     let results = parallel_map(trials.len(), trials.iter(), &|| false, |&(index, number)| Some(run(index, number)));
     for ((index, _), result) in trials.into_iter().zip(results) {
-        let (tally, SampledRun { is_hit, .. }) = (&mut contenders[index].tally, result.ok_or(SearchAborted)?);
-        *tally = SeedTally { runs: tally.runs + 1, hits: tally.hits + u32::from(is_hit) };
+        contenders[index].tally.record(&result.ok_or(SearchAborted)?);
     }
+
+    // The candidate that failed most often needs the fewest repetitions.
     let reliable = contenders.iter().enumerate().filter_map(|(index, it)| Some((it.tally.repetitions()?, index)));
     Ok(reliable.min().map(|(_, index)| index))
 }
