@@ -94,31 +94,50 @@ impl Diagnosis {
         if !self.has_failed || test.was_stopped() || !test.config.has_programs() {
             return Locations::default();
         }
-        let (evidence, explanations) = (test.evidence(), &self.findings.explanations);
+
+        let evidence = test.evidence();
+        let explanations = &self.findings.explanations;
         let trace = ShortTrace::new(&evidence, self.findings.trace_subject());
-        let replayed = (replay == ReplayPolicy::IfNeeded && !interrupts::is_raised()).then(|| {
-            let _activity = Activity::begin("replaying the test to find source lines");
-            let is_cut_short = test.outcome.aborted_by.is_some();
-            Locations::find(test.config, &evidence, explanations, &trace.messages(), is_cut_short)
-        });
-        // A canceled replay looks as if the program were not deterministic.
-        let replayed = replayed.filter(|_| !interrupts::is_raised());
+        let replayed = match replay {
+            ReplayPolicy::IfNeeded => locate_by_replay(test, &evidence, explanations, &trace),
+            ReplayPolicy::Never => None,
+        };
         let locations = replayed.unwrap_or_else(|| Locations::without_replay(test.config, explanations));
+
         self.trace = rows(&trace, &evidence, &locations);
         self.findings.add_locations(&evidence, &locations);
         locations
     }
 }
 
+/// Replays a test to find its source lines. Returns `None` after Ctrl-C.
+fn locate_by_replay(
+    test: &FinishedTest<'_>,
+    evidence: &Evidence<'_>,
+    explanations: &[Explanation],
+    trace: &ShortTrace<'_>,
+) -> Option<Locations> {
+    if interrupts::is_raised() {
+        return None;
+    }
+
+    let _activity = Activity::begin("replaying the test to find source lines");
+    let is_cut_short = test.outcome.aborted_by.is_some();
+    let locations = Locations::find(test.config, evidence, explanations, &trace.messages(), is_cut_short);
+    // A canceled replay looks as if the program were not deterministic.
+    if interrupts::is_raised() { None } else { Some(locations) }
+}
+
 /// Explains why a test did not pass, without running it again. The diagnosis of a test that passed is empty.
 pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     let _activity = Activity::begin("explaining the result");
-    let (evidence, assessment) = (test.evidence(), judgement.assessment());
-    let has_passed = assessment.is_some_and(Assessment::is_valid);
+    let evidence = test.evidence();
+    let has_passed = judgement.assessment().is_some_and(Assessment::is_valid);
     let mut findings = if has_passed { Findings::default() } else { explain(test, &evidence, judgement) };
     if has_passed || test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
     }
+
     let trace = ShortTrace::new(&evidence, findings.trace_subject());
     let lines = rows(&trace, &evidence, &Locations::default());
     if findings.first().is_some_and(|first| needs_story(test, first.topic, lines.len())) {
@@ -134,18 +153,19 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
 /// Returns whether a finding needs a story. The explanations of sets, counters and logs follow their values themselves.
 fn needs_story(test: &FinishedTest<'_>, topic: Topic, trace_length: usize) -> bool {
     let config = test.config;
-    let is_of_majority = topic == Topic::FailedCheck && test.setting.stalled_majority.is_some();
-    let is_of_node = matches!(
+    let is_about_majority = topic == Topic::FailedCheck && test.setting.stalled_majority.is_some();
+    let is_about_node = matches!(
         topic,
         Topic::Crashed | Topic::Exception | Topic::Silent | Topic::Stopped | Topic::Fact | Topic::Assertion
     );
-    let is_of_order = matches!(topic, Topic::NotLinearizable | Topic::Vanished | Topic::Anomaly(_))
+    let is_about_order = matches!(topic, Topic::NotLinearizable | Topic::Vanished | Topic::Anomaly(_))
         && matches!(config.workload.descriptor().data, Data::Registers | Data::Lists);
-    let is_large = config.scenario.plan().is_none()
+
+    let lacks_short_trace = config.scenario.plan().is_none()
         || config.scenario.operations() > MAX_TRACED_OPERATIONS
         || trace_length == 0
-        || topic == Topic::Crashed && trace_length > MAX_TRACE_OF_CRASH;
-    (is_of_node || is_of_order || is_of_majority) && is_large
+        || (topic == Topic::Crashed && trace_length > MAX_TRACE_OF_CRASH);
+    (is_about_node || is_about_order || is_about_majority) && lacks_short_trace
 }
 
 fn rows<'a>(trace: &ShortTrace<'a>, evidence: &Evidence<'a>, locations: &Locations) -> Vec<ReportLine> {
@@ -155,7 +175,9 @@ fn rows<'a>(trace: &ShortTrace<'a>, evidence: &Evidence<'a>, locations: &Locatio
 /// Explains a test that did not pass, without replaying it.
 pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Judgement) -> Findings {
     let mut findings = Findings::of(evidence, judgement.results(), test.config.rules.is_strict);
-    if let Some(assessment) = judgement.assessment().filter(|_| test.outcome.aborted_by.is_none()) {
+    if let Some(assessment) = judgement.assessment()
+        && test.outcome.aborted_by.is_none()
+    {
         let failed = assessment.not_passed().map(|it| (it.check.name(), it.why.clone()));
         findings.add_failed_checks(evidence, failed.collect());
     }
@@ -164,8 +186,10 @@ pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Jud
 
 /// Extracts the part of the configuration that explanations need.
 fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
-    let history_end_us = outcome.recording.closed_at.as_micros().try_into().ok();
-    let required_trial = outcome.extended.majority.as_ref().filter(|_| config.needs_majority);
+    let history_end_us =
+        if outcome.whole_history.is_some() { outcome.recording.closed_at.as_micros().try_into().ok() } else { None };
+    let required_trial = if config.needs_majority { outcome.extended.majority.as_ref() } else { None };
+
     RunInfo {
         workload: config.workload,
         nodes: config.nodes.clone(),
@@ -178,17 +202,22 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         has_slow_flood: outcome.extended.slow_flood.is_some(),
         endless_poll: outcome.endless_poll().map(str::to_owned),
         settled_at_ns: outcome.extended.settled_at.and_then(|at| at.as_nanos().try_into().ok()),
-        history_end_us: history_end_us.filter(|_| outcome.whole_history.is_some()),
+        history_end_us,
         stalled_majority: required_trial.and_then(StalledMajority::from_trial),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
-        client_programs: Some(config.client_hosts()).filter(|hosts| !hosts.is_empty()).map(|hosts| ClientProgramInfo {
-            hosts,
-            failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned(),
-        }),
+        client_programs: client_programs(config, outcome),
         malformed_reply: outcome.extended.errors.malformed_reply.clone(),
         diverged_register: outcome.extended.convergence.as_ref().and_then(DivergedRegister::from_convergence),
         violations: locate::assertions::violations(config, outcome),
         fact_violations: outcome.extended.facts.as_ref().map(|facts| facts.violations.clone()).unwrap_or_default(),
     }
+}
+
+fn client_programs(config: &TestConfig, outcome: &Outcome) -> Option<ClientProgramInfo> {
+    let hosts = config.client_hosts();
+    if hosts.is_empty() {
+        return None;
+    }
+    Some(ClientProgramInfo { hosts, failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned() })
 }

@@ -4,7 +4,6 @@
 use std::path::Path;
 
 use gossip_gloomers_checker::check::{CheckReport, Paragraph};
-use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::{one_line, shell_word};
 use gossip_gloomers_simulator::judge::{AddedFindings, Check, RequiredBy, Results, Subject};
 use gossip_gloomers_simulator::network::MessageRecord;
@@ -76,28 +75,33 @@ impl Findings {
     /// Explains a history and its messages. `results` are the checkers' reports, if the history was checked.
     pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, is_strict: bool) -> Self {
         let added = AddedFindings::of(results.map_or(&[], |results| &results.added));
-        let ExplainedAnomalies { explanations, omitted: left, decisive, strict, .. } =
+        let ExplainedAnomalies { explanations, omitted, decisive, strict, .. } =
             ExplainedAnomalies::explain(evidence, results.map(|results| &*results.workload), added);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
-        // After a crash or a flood that cut the test short, every other finding may be a consequence, but a violated
-        // assertion or fact may be the cause.
+
         let is_invalid =
             results.is_some_and(|it| ExplainedAnomalies::is_invalid_despite_crash(evidence, &*it.workload));
-        let crashed = if evidence.setting.has_slow_flood || is_invalid { 0 } else { count_crashes(&explanations) };
-        let violations = evidence.setting.violations.len() + evidence.setting.fact_violations.len();
-        let crashed = if crashed > 0 { crashed + violations } else { 0 };
-        let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
-        Self { explanations, omitted: left, important, ..Self::default() }
+        let crashes = count_crashes(&explanations);
+        let is_cut_short = crashes > 0 && !evidence.setting.has_slow_flood;
+        let important = if is_cut_short && !is_invalid {
+            // Every other finding may be a consequence, but a violated assertion or fact may be the cause.
+            crashes + evidence.setting.violations.len() + evidence.setting.fact_violations.len()
+        } else if decisive > 0 {
+            decisive
+        } else {
+            explanations.len()
+        };
+        Self { explanations, omitted, important, ..Self::default() }
     }
 
     /// Returns every available explanation, even for a valid run.
     pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
-        let ExplainedAnomalies { mut explanations, omitted: left, has_workload_anomalies: have_values, .. } =
+        let ExplainedAnomalies { mut explanations, omitted, has_workload_anomalies, .. } =
             ExplainedAnomalies::explain(evidence, report, added);
-        if !have_values && evidence.journal.crashes().is_empty() {
+        if !has_workload_anomalies && evidence.journal.crashes().is_empty() {
             explanations.extend(cost(evidence));
         }
-        Self { important: explanations.len(), explanations, omitted: left, ..Self::default() }
+        Self { important: explanations.len(), explanations, omitted, ..Self::default() }
     }
 
     /// Explains a history for which no message journal is available.
@@ -136,10 +140,12 @@ impl Findings {
     /// Returns, for each explanation, the index of the first explanation with the [same
     /// cause](Explanation::has_same_cause).
     pub fn groups(&self) -> Vec<usize> {
-        let all = &self.explanations;
-        (0..all.len())
-            .map(|index| all[..index].iter().position(|it| it.has_same_cause(&all[index])).unwrap_or(index))
-            .collect()
+        let mut groups = Vec::new();
+        for (index, explanation) in self.explanations.iter().enumerate() {
+            let earlier = self.explanations[..index].iter().position(|it| it.has_same_cause(explanation));
+            groups.push(earlier.unwrap_or(index));
+        }
+        groups
     }
 
     /// Adds places in the program's source code to the explanations. Call this before [`Findings::add_cause`].
@@ -160,8 +166,7 @@ impl Findings {
             && let Some(stall) = stalled_majority(evidence, why)
         {
             // No other finding has failed a check.
-            self.explanations.insert(0, stall);
-            self.important = 1;
+            self.insert_as_only_important(stall);
             return;
         }
 
@@ -170,53 +175,79 @@ impl Findings {
             self.lead_with_stall(evidence, stall);
         }
 
-        let rows: Vec<_> = checks.iter().filter_map(|(name, _)| Check::named(name)).map(Check::row).collect();
-        let is_history_invalid = rows.iter().any(|row| matches!(row.subject, Subject::History | Subject::Requested));
-        let misses_requirement =
-            rows.iter().all(|row| matches!(row.required_by, RequiredBy::Challenge | RequiredBy::Availability));
-        let is_incidental = |it: &Explanation| {
-            let is_warning = !is_history_invalid && matches!(it.topic, Topic::Anomaly(_) | Topic::Vanished);
-            is_warning || matches!(it.topic, Topic::Cost | Topic::Exception)
-        };
-        if checks.is_empty() || !self.explanations.iter().all(|it| is_incidental(it) || it.topic.is_unsuccessful()) {
+        let known_checks: Vec<_> = checks.iter().filter_map(|(name, _)| Check::named(name)).collect();
+        let explains_failure =
+            |it: &Explanation| !is_incidental(it.topic, &known_checks) && !it.topic.is_unsuccessful();
+        if checks.is_empty() || self.explanations.iter().any(explains_failure) {
             return;
         }
-        if let Some(stall) = stall
-            && let Some(refusal) = self.explanations.first().filter(|first| may_be_from_follower(evidence, first))
-            && evidence.history.client_ops().any(|(_, op)| op.kind == OpKind::Ok)
-        {
-            // The shrinker must recognize the finding whether or not the rules of a test count the stall.
-            let (topic, symptom) = (refusal.topic, refusal.symptom.clone());
-            self.explanations.insert(0, Explanation { topic, symptom, ..failed_check(evidence, stall.clone()) });
-            self.important = 1;
-            return;
-        }
-        let is_unexplained = misses_requirement || self.explanations.iter().all(is_incidental);
-        let disagreements: Vec<_> = checks.iter().map(|(name, why)| disagreement(evidence, name, why)).collect();
-        if is_unexplained || disagreements.iter().all(Option::is_some) {
-            let added = checks.into_iter().zip(disagreements);
-            let added = added.map(|((name, why), known)| match Check::named(name) {
-                Some(check) if check.row().subject == Subject::Cluster => {
-                    Explanation::new(Topic::FailedCheck, why, Vec::new())
-                }
-                _ => known.unwrap_or_else(|| failed_check(evidence, why)),
-            });
-            self.explanations.splice(..0, added);
-            self.explanations.sort_by_key(|it| it.topic.is_unsuccessful());
-            self.important = self.explanations.partition_point(|it| !it.topic.is_unsuccessful());
+
+        if let Some(stall) = stall.and_then(|why| self.stall_behind_refusal(evidence, why)) {
+            self.insert_as_only_important(stall);
+        } else {
+            self.lead_with_checks(evidence, checks, &known_checks);
         }
     }
 
+    fn insert_as_only_important(&mut self, explanation: Explanation) {
+        self.explanations.insert(0, explanation);
+        self.important = 1;
+    }
+
+    /// Explains a stall by its reason `why`, if the leading explanation may be only a follower's normal refusal.
+    fn stall_behind_refusal(&self, evidence: &Evidence<'_>, why: &str) -> Option<Explanation> {
+        let refusal = self.explanations.first()?;
+        if !may_be_from_follower(evidence, refusal) || evidence.successes().next().is_none() {
+            return None;
+        }
+        // The shrinker must recognize the finding whether or not the rules of a test count the stall.
+        Some(Explanation {
+            topic: refusal.topic,
+            symptom: refusal.symptom.clone(),
+            ..failed_check(evidence, why.to_owned())
+        })
+    }
+
+    /// Puts an explanation of each failed check first, unless operations that did not succeed can explain the checks.
+    /// `checks` are their names and reasons, and `known_checks` are those whose names were recognized.
+    fn lead_with_checks(&mut self, evidence: &Evidence<'_>, checks: Vec<(&str, String)>, known_checks: &[Check]) {
+        let misses_requirement = known_checks
+            .iter()
+            .all(|it| matches!(it.row().required_by, RequiredBy::Challenge | RequiredBy::Availability));
+        let is_unexplained =
+            misses_requirement || self.explanations.iter().all(|it| is_incidental(it.topic, known_checks));
+        let disagreements: Vec<_> = checks.iter().map(|(name, why)| disagreement(evidence, name, why)).collect();
+        let only_data_differs = disagreements.iter().all(Option::is_some);
+        if !is_unexplained && !only_data_differs {
+            return;
+        }
+
+        let added = checks.into_iter().zip(disagreements).map(|((name, why), disagreement)| {
+            if Check::named(name).is_some_and(|check| check.row().subject == Subject::Cluster) {
+                Explanation::new(Topic::FailedCheck, why, Vec::new())
+            } else {
+                disagreement.unwrap_or_else(|| failed_check(evidence, why))
+            }
+        });
+        self.explanations.splice(..0, added);
+
+        // The operations that did not succeed move to the end, where a short report omits them.
+        self.explanations.sort_by_key(|it| it.topic.is_unsuccessful());
+        self.important = self.explanations.partition_point(|it| !it.topic.is_unsuccessful());
+    }
+
     /// Puts the requests that stalled nodes did not serve before the anomaly that may follow from the stall. `stall` is
-    /// the reason why the progress check failed.
+    /// the reason why the progress check failed, and becomes the title of a leading explanation of silence.
     fn lead_with_stall(&mut self, evidence: &Evidence<'_>, stall: &str) {
         let is_silence = |it: &Explanation| shows_lasting_silence(evidence, it);
         let is_failure = |it: &Explanation| it.topic == Topic::NoSuccess && !may_be_from_follower(evidence, it);
-        let all = &self.explanations;
+        let explanations = &self.explanations;
         if self.first().is_some_and(|first| first.topic.may_follow_stall())
-            && let Some(position) = all.iter().position(is_silence).or_else(|| all.iter().position(is_failure))
+            && let Some(position) =
+                explanations.iter().position(is_silence).or_else(|| explanations.iter().position(is_failure))
         {
-            self.explanations[..=position].rotate_right(1);
+            let unserved = self.explanations.remove(position);
+            self.explanations.insert(0, unserved);
             if position >= self.important {
                 self.important += 1;
             }
@@ -241,7 +272,7 @@ impl Findings {
     fn distinct(&self) -> impl Iterator<Item = &Explanation> {
         let important = &self.explanations[..self.important];
         let is_first =
-            |(index, it): &(usize, &Explanation)| !important[..*index].iter().any(|to| it.has_same_cause(to));
+            |(index, it): &(usize, &Explanation)| !important[..*index].iter().any(|earlier| it.has_same_cause(earlier));
         important.iter().enumerate().filter(move |it| is_first(it)).map(|(_, it)| it).filter(|it| !it.topic.is_cause())
     }
 
@@ -250,62 +281,81 @@ impl Findings {
     /// The context of the first finding is the plan, the story or else the `trace`, and the titles of other findings.
     /// Without any of the former, it is up to two more explanations of different kinds.
     pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> SelectedFindings {
-        let mut others: Vec<_> = self.distinct().take(MAX_SHOWN).collect();
-        others.retain(|other| Some(*other) != self.first());
-        others.truncate(MAX_SHOWN - 1);
-        let cause = self.explanations.iter().find(|it| it.topic.is_cause());
         let mut finding = self.main_finding().map(|it| it.without_innocent_sites().without_unrelated_messages());
-        let mut context = Vec::new();
-        let mut timeline = Vec::new();
-        let mut shown = usize::from(finding.is_some() && self.of_minimal_test.is_none());
-        let (story, folder) = match self.of_minimal_test {
-            Some(_) => (&self.story_of_minimal_test, run.join(MINIMAL_TEST)),
-            None => (&self.story, run.to_owned()),
-        };
-        if let Some(cause) = cause {
-            let is_crash = finding.as_ref().is_some_and(|it| it.topic == Topic::Crashed);
-            let max_lines = if story.is_some() && is_crash { MAX_CAUSE_LINES_BESIDE_STORY } else { MAX_CAUSE_LINES };
-            context.extend(paragraph(&Explanation { command: None, ..cause.clone() }, max_lines));
-            shown += 1;
-        }
-        let command = format!("gloomers trace {}", shell_word(&folder.display().to_string()));
-        if let Some(story) = story {
+        if let Some(story) = self.main_story() {
             finding = finding.map(|it| it.beside_story(story));
-            let heading = format!("story: {} (`{command}` has all):", story.title());
-            timeline.extend([ReportLine::Blank, ReportLine::Title(heading)]);
-            timeline.extend(story.lines().map(ReportLine::Row));
         } else if !trace.is_empty() {
-            finding = finding.as_ref().map(Explanation::beside_trace);
-            let heading =
-                format!("trace (`{command}` prints all of it; {MARK} marks what the finding or a fault refers to):");
-            timeline.extend([ReportLine::Blank, ReportLine::Title(heading)]);
-            timeline.extend_from_slice(trace);
+            finding = finding.map(|it| it.beside_trace());
         }
-        if context.is_empty() && timeline.is_empty() {
-            context = other_paragraphs(finding.as_ref(), &others);
+        let timeline = self.timeline(trace, run);
+
+        let topic = finding.as_ref().map(|it| it.topic);
+        let others = self.secondary_findings();
+        let mut context = Vec::new();
+        // This counts the explanations of the full test that get a whole paragraph.
+        let mut shown = usize::from(finding.is_some() && self.of_minimal_test.is_none());
+        if let Some(cause) = self.explanations.iter().find(|it| it.topic.is_cause()) {
+            context.extend(self.cause_paragraph(cause, topic));
+            context.extend(other_titles(topic, others, "in the full test, "));
+            shown += 1;
+        } else if timeline.is_empty() {
+            context.extend(other_paragraphs(finding.as_ref(), &others));
             shown += others.len();
         } else {
-            let topic = finding.as_ref().map(|it| it.topic);
-            others.retain(|it| Some(it.topic) != topic && !matches!(it.topic, Topic::NoSuccess | Topic::Refused));
-            others.dedup_by_key(|other| other.topic);
-            let scope = if cause.is_some() { "in the full test, " } else { "" };
-            for other in others {
-                let title = format!("{}: {scope}{}", other.topic.label(), other.title);
-                context.extend([ReportLine::Blank, ReportLine::Title(one_line(&title).into_owned())]);
-            }
+            context.extend(other_titles(topic, others, ""));
         }
 
-        let left = self.explanations.len() + self.omitted - shown;
-        if left > 0 {
-            let more = if self.of_minimal_test.is_some() {
-                counted(left, "finding") + " of the full test"
-            } else {
-                counted(left, "more finding")
-            };
-            let hint = format!("Run `gloomers explain {}` to see {more}.", shell_word(&run.display().to_string()));
-            context.extend([ReportLine::Blank, ReportLine::Title(hint)]);
+        let hidden = self.explanations.len() + self.omitted - shown;
+        if hidden > 0 {
+            context.extend([ReportLine::Blank, ReportLine::Title(self.advice_to_see(hidden, run))]);
         }
         SelectedFindings { finding, context, timeline }
+    }
+
+    /// Returns the findings that a short report may show beside the first one.
+    fn secondary_findings(&self) -> Vec<&Explanation> {
+        let first = self.first();
+        self.distinct().take(MAX_SHOWN).filter(|other| Some(*other) != first).take(MAX_SHOWN - 1).collect()
+    }
+
+    /// Returns the story of the run that the [main finding](Self::main_finding) is from.
+    const fn main_story(&self) -> Option<&Story> {
+        if self.of_minimal_test.is_some() { self.story_of_minimal_test.as_ref() } else { self.story.as_ref() }
+    }
+
+    fn cause_paragraph(&self, cause: &Explanation, main_topic: Option<Topic>) -> Vec<ReportLine> {
+        let has_story_of_crash = self.main_story().is_some() && main_topic == Some(Topic::Crashed);
+        let max_lines = if has_story_of_crash { MAX_CAUSE_LINES_BESIDE_STORY } else { MAX_CAUSE_LINES };
+        paragraph(&Explanation { command: None, ..cause.clone() }, max_lines)
+    }
+
+    /// Formats the story, or else the `trace`, below a heading. `run` is the folder of the full test.
+    fn timeline(&self, trace: &[ReportLine], run: &Path) -> Vec<ReportLine> {
+        let folder = if self.of_minimal_test.is_some() { run.join(MINIMAL_TEST) } else { run.to_owned() };
+        let command = format!("gloomers trace {}", shell_word(&folder.display().to_string()));
+
+        let mut lines = Vec::new();
+        if let Some(story) = self.main_story() {
+            let heading = format!("story: {} (`{command}` has all):", story.title());
+            lines.extend([ReportLine::Blank, ReportLine::Title(heading)]);
+            lines.extend(story.lines().map(ReportLine::Row));
+        } else if !trace.is_empty() {
+            let heading =
+                format!("trace (`{command}` prints all of it; {MARK} marks what the finding or a fault refers to):");
+            lines.extend([ReportLine::Blank, ReportLine::Title(heading)]);
+            lines.extend_from_slice(trace);
+        }
+        lines
+    }
+
+    /// Says how to see the `hidden` findings for which a short report has no room.
+    fn advice_to_see(&self, hidden: usize, run: &Path) -> String {
+        let more = if self.of_minimal_test.is_some() {
+            counted(hidden, "finding") + " of the full test"
+        } else {
+            counted(hidden, "more finding")
+        };
+        format!("Run `gloomers explain {}` to see {more}.", shell_word(&run.display().to_string()))
     }
 
     /// Returns the first finding, preferably in the minimal test. A hint may need more operations than that test has.
@@ -358,6 +408,26 @@ impl Findings {
 /// Returns the number of leading explanations that are about a crash, a broken client or a flood.
 fn count_crashes(explanations: &[Explanation]) -> usize {
     explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Client | Topic::Flood)).count()
+}
+
+/// Returns whether a topic says nothing about the `failed` checks. In a valid history, an anomaly is only a warning.
+fn is_incidental(topic: Topic, failed: &[Check]) -> bool {
+    let is_history_invalid = failed.iter().any(|it| matches!(it.row().subject, Subject::History | Subject::Requested));
+    let is_warning = !is_history_invalid && matches!(topic, Topic::Anomaly(_) | Topic::Vanished);
+    is_warning || matches!(topic, Topic::Cost | Topic::Exception)
+}
+
+/// Formats one title, starting with `scope`, for each further topic. Failed and refused operations are left out.
+fn other_titles(main_topic: Option<Topic>, mut others: Vec<&Explanation>, scope: &str) -> Vec<ReportLine> {
+    others.retain(|it| Some(it.topic) != main_topic && !matches!(it.topic, Topic::NoSuccess | Topic::Refused));
+    others.dedup_by_key(|other| other.topic);
+
+    let mut lines = Vec::new();
+    for other in others {
+        let title = format!("{}: {scope}{}", other.topic.label(), other.title);
+        lines.extend([ReportLine::Blank, ReportLine::Title(one_line(&title).into_owned())]);
+    }
+    lines
 }
 
 /// Formats the findings beside the main one, so that each kind of hint appears once in the report.

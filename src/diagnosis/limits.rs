@@ -113,9 +113,11 @@ impl Limits {
     pub fn share(&self, cost: Cost, whole: u64) -> u64 {
         let share = |used: u64, limit: u64| used.saturating_mul(whole) / limit.max(1);
         let Budget { work, startup_work, min_runs } = self.budget;
-        let of_startup = share(cost.startup_work, startup_work).min(share(1, min_runs as u64));
-        let of_budget = share(cost.work, work).max(of_startup);
-        of_budget.max(share(1, self.runs as u64))
+
+        // The limit on startup work applies only after `min_runs`, so the smaller of those two shares counts.
+        let startup_share = share(cost.startup_work, startup_work).min(share(1, min_runs as u64));
+        let budget_share = share(cost.work, work).max(startup_share);
+        budget_share.max(share(1, self.runs as u64))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Lets the faults of a plan outlast its operations.
 
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::nemesis::{Family, Fault};
+use gossip_gloomers_simulator::nemesis::Family;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{Scenario, ScenarioAction, ScenarioStep};
 
@@ -10,32 +10,48 @@ use gossip_gloomers_simulator::scenario::{Scenario, ScenarioAction, ScenarioStep
 /// gossip, and it leaves a node that retries enough time to reply before its client gives up.
 pub(crate) const FAULT_MARGIN: Duration = Duration::from_secs(2);
 
+/// A fault that has begun and has not ended yet.
+struct LastingFault {
+    family: Family,
+    /// The time until which the fault must last, once an operation has met it.
+    earliest_end: Option<Duration>,
+}
+
 /// Returns the plan in which each fault lasts for [`FAULT_MARGIN`] after the last operation that starts during it.
 pub(crate) fn with_margin(plan: &TestConfig) -> TestConfig {
-    let (mut steps, mut shift) = (Vec::new(), Duration::ZERO);
-    // For each family of faults that is active, the time of its last operation.
-    let mut active: Vec<(Family, Option<Duration>)> = Vec::new();
+    let mut steps = Vec::new();
+    let mut delay = Duration::ZERO;
+    let mut active: Vec<LastingFault> = Vec::new();
     for step in plan.scenario.steps() {
-        let family = step.action.fault().map(Fault::family);
-        let own = active.iter().position(|(active, _)| Some(*active) == family);
-        if let Some((_, Some(last))) = own.map(|index| active.remove(index)) {
-            shift = shift.max((last + FAULT_MARGIN).saturating_sub(step.at));
-        }
-        let at = step.at + shift;
-        if step.action.is_operation() {
-            for (_, last) in &mut active {
-                *last = Some(at);
+        if let Some(fault) = step.action.fault() {
+            // This step ends or replaces the active fault of its family, so it and all later steps may have to wait.
+            let family = fault.family();
+            for ended in active.extract_if(.., |it| it.family == family) {
+                if let Some(end) = ended.earliest_end {
+                    delay = delay.max(end.saturating_sub(step.at));
+                }
+            }
+            let needs_margin = family.is_of_links() || matches!(family, Family::Kill | Family::Pause);
+            if needs_margin && step.action.begins(fault) {
+                active.push(LastingFault { family, earliest_end: None });
             }
         }
-        let begun = step.action.fault().filter(|fault| step.action.begins(*fault)).map(Fault::family);
-        active.extend(
-            begun.filter(|it| it.is_of_links() || matches!(it, Family::Kill | Family::Pause)).map(|it| (it, None)),
-        );
-        steps.push(ScenarioStep { at, until: step.until.map(|until| until + shift), ..step.clone() });
+
+        let at = step.at + delay;
+        if step.action.is_operation() {
+            for fault in &mut active {
+                fault.earliest_end = Some(at + FAULT_MARGIN);
+            }
+        }
+        steps.push(ScenarioStep { at, until: step.until.map(|until| until + delay), ..step.clone() });
     }
-    let end = active.iter().filter_map(|(_, last)| Some((*last)? + FAULT_MARGIN)).max();
-    let end = end.filter(|end| steps.iter().all(|step| !step.action.is_timed() || step.at < *end));
-    steps.extend(end.map(|end| ScenarioStep::of(end, ScenarioAction::Wait, &plan.nodes)));
+
+    // The remaining faults end with the last timed step.
+    if let Some(end) = active.iter().filter_map(|fault| fault.earliest_end).max()
+        && steps.iter().filter(|step| step.action.is_timed()).all(|step| step.at < end)
+    {
+        steps.push(ScenarioStep::of(end, ScenarioAction::Wait, &plan.nodes));
+    }
     with_steps(plan, steps.into_iter())
 }
 

@@ -110,9 +110,13 @@ impl MachineSlot {
 
     /// Ends the slot of a run that has these `kinds` of failure. Returns whether the load may have caused all of them.
     pub(crate) fn finish(self, outcome: &Outcome, kinds: &BTreeSet<FailureKind>) -> bool {
-        let (is_late, mut load) = (is_late(outcome), load());
+        let is_late = is_late(outcome);
+        let mut load = load();
+        // The capacity shrinks by a quarter after an overload, and otherwise grows back.
         load.capacity =
             if is_late { load.capacity * 3 / 4 } else { (load.capacity + self.processes).min(*MAX_CAPACITY) };
+
+        // A kind that the load cannot have caused in this run is trusted in all later runs too.
         let is_doubtful =
             |kind: &FailureKind| is_late || kind.needs(Premise::IdleMachine) || kind.source() == KindSource::Start;
         load.confirmed.extend(kinds.iter().filter(|kind| self.is_alone || !is_doubtful(kind)).cloned());

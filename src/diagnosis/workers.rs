@@ -32,12 +32,23 @@ pub fn parallel_map<T, R: Send>(
             }
         }
     };
-    thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(worker))));
+    thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(worker);
+        }
+    });
+
     let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
     // Items start in order but may finish in any order.
     results.sort_by_key(|(index, _)| *index);
-    let is_in_place = |(position, (index, _)): &(usize, (usize, R))| position == index;
-    results.into_iter().enumerate().take_while(is_in_place).map(|(_, (_, result))| result).collect()
+    let mut prefix = Vec::new();
+    for (index, result) in results {
+        if index != prefix.len() {
+            break;
+        }
+        prefix.push(result);
+    }
+    prefix
 }
 
 #[cfg(test)]
