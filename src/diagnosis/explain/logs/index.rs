@@ -5,19 +5,10 @@ use std::collections::HashMap;
 use gossip_gloomers_checker::edn::{Identity, Value};
 use gossip_gloomers_checker::history::Op;
 
+use super::entries::{PolledEntry, polled_entries, sent_entries};
 use super::polls::{self, Poll};
-use super::{polled, sent};
 use crate::evidence::{ClientOp, Evidence};
 use crate::words::unquoted;
-
-/// A log entry that a successful poll returned.
-pub(super) struct PolledEntry<'a> {
-    /// The completion of the poll.
-    pub(super) op: &'a Op,
-    key: Value,
-    pub(super) offset: i64,
-    pub(super) message: Value,
-}
 
 /// A run, with its sends and polls in history order.
 ///
@@ -36,36 +27,39 @@ pub(super) struct LogIndex<'a> {
 }
 
 impl<'a> LogIndex<'a> {
+    /// Indexes the sends, the polls and the polled entries of a run.
     pub(super) fn new(evidence: &'a Evidence<'a>) -> Self {
-        let mut index = Self {
-            evidence,
-            sends: HashMap::new(),
-            polled: HashMap::new(),
-            polls: polls::by_log(evidence),
-            nonempty_polls: 0,
-        };
-        for pair in evidence.operations() {
-            for (key, _, message) in sent(pair.invocation) {
-                let sends = index.sends.entry([key.identity(), message.identity()]).or_default();
-                if sends.last().is_none_or(|last| !std::ptr::eq(last.invocation, pair.invocation)) {
-                    sends.push(pair);
+        let mut sends: HashMap<_, Vec<ClientOp<'a>>> = HashMap::new();
+        for operation in evidence.operations() {
+            for entry in sent_entries(operation.invocation) {
+                let senders = sends.entry([entry.key.identity(), entry.message.identity()]).or_default();
+                // An operation that sends an entry twice is listed once.
+                if senders.last().is_none_or(|last| !std::ptr::eq(last.invocation, operation.invocation)) {
+                    senders.push(operation);
                 }
             }
         }
-        for op in evidence.successes() {
-            let entries = polled(op);
-            index.nonempty_polls += usize::from(!entries.is_empty());
-            for (key, offset, message) in entries {
-                index.polled.entry(key.identity()).or_default().push(PolledEntry { op, key, offset, message });
+
+        let mut polled: HashMap<_, Vec<_>> = HashMap::new();
+        let mut nonempty_polls = 0;
+        for entries in evidence.successes().map(polled_entries).filter(|entries| !entries.is_empty()) {
+            nonempty_polls += 1;
+            for entry in entries {
+                polled.entry(entry.key.identity()).or_default().push(entry);
             }
         }
-        index
+        Self { evidence, sends, polled, polls: polls::by_log(evidence), nonempty_polls }
     }
 
     /// Returns the operations that send an entry.
     pub(super) fn sends(&self, key: &Value, message: &Value) -> Vec<ClientOp<'a>> {
         let candidates = self.sends.get(&[key.identity(), message.identity()]).into_iter().flatten().copied();
-        candidates.filter(|it| sent(it.invocation).any(|(log, _, other)| log == *key && other == *message)).collect()
+        candidates.filter(|op| sent_entries(op.invocation).any(|it| it.key == *key && it.message == *message)).collect()
+    }
+
+    /// Returns the completion of the first successful send of an entry.
+    pub(super) fn acknowledgment(&self, key: &Value, message: &Value) -> Option<&'a Op> {
+        self.sends(key, message).into_iter().find_map(ClientOp::success)
     }
 
     /// Returns the polls that asked for a log and got a reply.

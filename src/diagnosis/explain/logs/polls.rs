@@ -6,7 +6,7 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Value as Json;
 
-use crate::evidence::{Evidence, Exchange};
+use crate::evidence::{ClientOp, Evidence, Exchange};
 use crate::excerpt::{Focus, body_excerpt};
 use crate::explain::{ExplanationStep, PollExchange, StepFact};
 
@@ -16,8 +16,7 @@ const MAX_REPLY: usize = 120;
 /// A poll of one log.
 pub(super) struct Poll<'a> {
     pub(super) exchange: PollExchange,
-    /// The invocation time in nanoseconds.
-    pub(super) begun: i64,
+    pub(super) invoked_ns: i64,
     /// The completion of the poll.
     pub(super) end: &'a Op,
     reply: &'a MessageRecord,
@@ -26,6 +25,11 @@ pub(super) struct Poll<'a> {
 }
 
 impl Poll<'_> {
+    /// Returns the first offset in the reply that is higher than `offset`.
+    pub(super) fn first_offset_after(&self, offset: i64) -> Option<i64> {
+        self.returned.iter().copied().find(|returned| *returned > offset)
+    }
+
     /// Returns a step with the requested offset and the reply. A long reply keeps the entries around `offset`.
     pub(super) fn step(&self, evidence: &Evidence<'_>, offset: i64) -> ExplanationStep {
         let PollExchange { node, log, request, reply, .. } = &self.exchange;
@@ -38,43 +42,52 @@ impl Poll<'_> {
 }
 
 /// Returns the poll that most clearly should have returned the entry at `offset`, whose send completed at `sent_ns`:
-/// the last one that went beyond the offset, or else the last one that started after the send.
+/// ideally the last one that both started after the send and got as far as the offset, or else one that did either.
 pub(super) fn missing<'p, 'a>(polls: &'p [Poll<'a>], offset: i64, sent_ns: i64) -> Option<&'p Poll<'a>> {
-    let rank = |poll: &&Poll<'_>| {
-        (
-            poll.returned.iter().any(|at| *at >= offset) && poll.begun >= sent_ns,
-            poll.returned.iter().any(|at| *at > offset),
-            poll.begun >= sent_ns,
-        )
-    };
-    let asking = polls.iter().filter(|poll| poll.exchange.from <= offset && poll.end.kind == OpKind::Ok);
-    asking.max_by_key(rank).filter(|poll| rank(poll) != (false, false, false))
+    let candidates = || polls.iter().filter(|poll| poll.exchange.from <= offset && poll.end.kind == OpKind::Ok);
+    let follows_send = |poll: &&Poll<'_>| poll.invoked_ns >= sent_ns;
+    let goes_beyond = |poll: &&Poll<'_>| poll.first_offset_after(offset).is_some();
+
+    candidates()
+        .filter(follows_send)
+        .rfind(goes_beyond)
+        .or_else(|| candidates().filter(follows_send).rfind(|poll| poll.returned.contains(&offset)))
+        .or_else(|| candidates().rfind(goes_beyond))
+        .or_else(|| candidates().rfind(follows_send))
 }
 
 /// Returns the polls that got a reply, grouped by the logs that they asked for.
 pub(super) fn by_log<'a>(evidence: &Evidence<'a>) -> HashMap<String, Vec<Poll<'a>>> {
+    let operations = evidence.operations().filter(|it| matches!(it.name(), "poll" | "txn"));
     let mut polls: HashMap<_, Vec<_>> = HashMap::new();
-    for operation in evidence.operations().filter(|it| matches!(it.name(), "poll" | "txn")) {
-        let Exchange { requests, replies, .. } = evidence.exchange(operation);
-        let Some((request, reply)) = requests.iter().zip(replies).find(|(it, _)| it.kind().as_deref() == Some("poll"))
-        else {
-            continue;
-        };
-        let (Some(Json::Object(offsets)), Some(logs)) = (request.member("offsets"), reply.member("msgs")) else {
-            continue;
-        };
-        if !reply.header.replies_to(&request.header) {
-            continue;
-        }
-        for (log, from) in offsets {
-            let Some(from) = from.as_i64() else { continue };
-            let returned = logs[&log].as_array().into_iter().flatten().filter_map(|pair| pair[0].as_i64()).collect();
-            let node = request.dest.to_string();
-            let exchange = PollExchange { node, log: log.clone(), from, request: request.id, reply: reply.id };
-            let poll =
-                Poll { exchange, begun: operation.invocation.time, end: operation.last_entry(), reply, returned };
-            polls.entry(log).or_default().push(poll);
-        }
+    for poll in operations.filter_map(|operation| parse_polls(evidence, operation)).flatten() {
+        polls.entry(poll.exchange.log.clone()).or_default().push(poll);
     }
     polls
+}
+
+/// Returns one poll for each log in an operation's first `poll` request, or `None` if that got no proper reply.
+fn parse_polls<'a>(evidence: &Evidence<'a>, operation: ClientOp<'a>) -> Option<Vec<Poll<'a>>> {
+    let Exchange { requests, replies, .. } = evidence.exchange(operation);
+    let (request, reply) = requests.iter().zip(replies).find(|(it, _)| it.kind().as_deref() == Some("poll"))?;
+    if !reply.header.replies_to(&request.header) {
+        return None;
+    }
+    let Json::Object(requested_offsets) = request.member("offsets")? else { return None };
+    let entries_by_log = reply.member("msgs")?;
+
+    let mut polls = Vec::new();
+    for (log, from) in requested_offsets {
+        let Some(from) = from.as_i64() else { continue };
+        // Each entry is `[offset, message]`.
+        let entries = entries_by_log[&log].as_array().into_iter().flatten();
+        polls.push(Poll {
+            returned: entries.filter_map(|entry| entry[0].as_i64()).collect(),
+            exchange: PollExchange { node: request.dest.to_string(), log, from, request: request.id, reply: reply.id },
+            invoked_ns: operation.invocation.time,
+            end: operation.last_entry(),
+            reply,
+        });
+    }
+    Some(polls)
 }

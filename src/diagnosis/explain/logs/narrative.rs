@@ -1,0 +1,285 @@
+//! Words the anomalies of a log: their titles, and the steps about sends and polls.
+
+use std::collections::HashSet;
+
+use gossip_gloomers_checker::check::kafka::{LogCase, MessagePair};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{Op, OpKind};
+
+use super::entries::{PolledEntry, assigned_offset, polled_entries, sent_entries};
+use super::index::LogIndex;
+use super::polls::{self, Poll};
+use crate::evidence::OpTime as _;
+use crate::explain::journey::Journey;
+use crate::explain::{ExplanationStep, StepFact, sort_by_time};
+use crate::words::{list, unquoted};
+
+/// The maximum number of operations listed for one log entry.
+const MAX_LISTED: usize = 2;
+
+/// Returns the title of a case that is about these `messages` of the log `key`, or `None` if it is about no entry.
+pub(super) fn title(case: &LogCase, key: &Value, messages: &[Value]) -> Option<String> {
+    let log = unquoted(key);
+    let values = list(messages.iter().map(unquoted));
+    let entry = format!("value {values} in log {log}");
+
+    Some(match case {
+        LogCase::InconsistentOffsets { offset, .. } => format!("offset {offset} of log {log} holds values {values}"),
+        LogCase::Duplicate { offsets, .. } => format!("{entry} was reported at offsets {}", list(offsets)),
+        LogCase::LostWrite { max_read: Some(_), .. } => format!("{entry} was lost: polls moved past it"),
+        LogCase::LostWrite { max_read: None, .. } => format!("{entry} was lost: no poll returned it"),
+        LogCase::AbortedRead { .. } => format!("{entry} was polled although its send failed"),
+        LogCase::RealtimeCycle { .. } => format!("{entry} was polled before it was sent"),
+        LogCase::PrecommittedRead { .. } => format!("{entry} was polled by the operation that sent it"),
+        LogCase::Unseen(_) => format!("{entry} was acknowledged but never polled"),
+        LogCase::Sequence(pair) => {
+            let [first, second] = pair.values.each_ref().map(unquoted);
+            if pair.skipped.is_empty() {
+                format!("in log {log}, value {second} followed {first}, although its offset is not higher")
+            } else {
+                format!("in log {log}, value {second} directly followed {first}, skipping {values}")
+            }
+        }
+        LogCase::CycleExists { .. } | LogCase::EmptyGraph => return None,
+    })
+}
+
+/// Builds the steps about one log.
+pub(super) struct LogNarrator<'a> {
+    pub(super) index: &'a LogIndex<'a>,
+    pub(super) key: &'a Value,
+    /// The path of the first entry that the polls missed, if there is one and it can be traced.
+    pub(super) journey: Option<&'a Journey<'a>>,
+}
+
+/// A poll that should have returned the entry at `offset`.
+#[derive(Clone, Copy)]
+struct BlamedPoll<'a> {
+    poll: &'a Poll<'a>,
+    offset: i64,
+}
+
+impl LogNarrator<'_> {
+    /// Returns the steps of a case that is about these `messages`.
+    pub(super) fn case_steps(&self, case: &LogCase, messages: &[Value]) -> Vec<ExplanationStep> {
+        match case {
+            LogCase::InconsistentOffsets { offset, values, .. } => {
+                let mut steps = Vec::new();
+                for value in values {
+                    steps.extend(self.send_steps(value));
+                    steps.extend(self.poll_steps(value, Some(*offset)));
+                }
+                steps
+            }
+            LogCase::Duplicate { value, offsets, .. } => {
+                let mut steps = self.send_steps(value);
+                steps.extend(offsets.iter().flat_map(|offset| self.poll_steps(value, Some(*offset))));
+                steps
+            }
+            LogCase::AbortedRead { value, reader, .. } => {
+                let mut steps = self.send_steps(value);
+                steps.push(self.event_step(reader, &format!("A poll returned value {}", unquoted(value))));
+                steps
+            }
+            LogCase::RealtimeCycle { sent, polled, .. } => {
+                vec![self.event_step(polled, "The poll completed"), self.event_step(sent, "The send completed")]
+            }
+            LogCase::PrecommittedRead { op, .. } => vec![self.event_step(op, "The operation completed")],
+            LogCase::Sequence(pair) => self.sequence_steps(pair),
+            LogCase::LostWrite { value, max_read, .. } => self.never_polled(value, max_read.as_deref()),
+            LogCase::Unseen(_) => messages.iter().flat_map(|message| self.never_polled(message, None)).collect(),
+            LogCase::CycleExists { .. } | LogCase::EmptyGraph => Vec::new(),
+        }
+    }
+
+    fn event_step(&self, op: &Op, event: &str) -> ExplanationStep {
+        ExplanationStep::from_op(self.index.evidence, op, |node| format!("{event} on {node}"))
+    }
+
+    /// Lists the sends of an entry and the offsets that they were assigned.
+    fn send_steps(&self, message: &Value) -> Vec<ExplanationStep> {
+        let entry = format!("value {} for log {}", unquoted(message), unquoted(self.key));
+        let mut steps = Vec::new();
+        for send in self.index.sends(self.key, message).into_iter().take(MAX_LISTED) {
+            let op = send.last_entry();
+            let verb = match op.kind {
+                OpKind::Ok => "acknowledged",
+                OpKind::Fail => "rejected",
+                OpKind::Info | OpKind::Invoke => "gave no definite reply to",
+            };
+            steps.push(ExplanationStep::from_op(self.index.evidence, op, |node| {
+                match assigned_offset(op, self.key, message) {
+                    Some(offset) => format!("{node} {verb} {entry} at offset {offset}"),
+                    None => format!("{node} {verb} {entry}"),
+                }
+            }));
+        }
+        steps
+    }
+
+    fn polled_step(&self, entry: &PolledEntry<'_>) -> ExplanationStep {
+        ExplanationStep::from_op(self.index.evidence, entry.op, |node| {
+            format!("A poll on {node} returned value {} at offset {}", unquoted(&entry.message), entry.offset)
+        })
+    }
+
+    /// Lists the first poll on each node that returned a message, at `offset` if that is given. If there is none and
+    /// the test ran to its end, says so.
+    pub(super) fn poll_steps(&self, message: &Value, offset: Option<i64>) -> Vec<ExplanationStep> {
+        let evidence = self.index.evidence;
+        let mut seen_nodes = HashSet::new();
+        let matching =
+            self.index.polled(self.key).filter(|it| it.message == *message && offset.is_none_or(|at| at == it.offset));
+        let first_per_node = matching.filter(|entry| seen_nodes.insert(evidence.node_of(entry.op)));
+
+        let mut steps: Vec<_> = first_per_node.take(MAX_LISTED).map(|entry| self.polled_step(entry)).collect();
+        if steps.is_empty() && !evidence.setting.has_ended_early() {
+            steps.push(StepFact::NotPolled { value: unquoted(message), offset }.step());
+        }
+        steps
+    }
+
+    /// Explains operations that skipped entries or went backward, and shows the sends of the skipped entries.
+    fn sequence_steps(&self, pair: &MessagePair) -> Vec<ExplanationStep> {
+        let evidence = self.index.evidence;
+        let MessagePair { values: [_, second_value], skipped, ops, .. } = pair;
+        let mut steps: Vec<_> = skipped.iter().take(MAX_LISTED).flat_map(|message| self.send_steps(message)).collect();
+        let Some(last_op) = ops.last() else { return steps };
+
+        if let Some(journey) = self.journey
+            && let Some(message) = skipped.first()
+        {
+            let node = evidence.node_of(last_op);
+            let until_us = last_op.time_us();
+            let had_message = journey.first_receipt(node).is_some_and(|receipt| evidence.us(receipt.time) <= until_us);
+            if !had_message {
+                steps.extend(journey.explain_missing(evidence, node, &value_phrase(message), until_us));
+            }
+        }
+
+        for op in ops {
+            if op == last_op {
+                steps.extend(self.quote_reply(op, second_value));
+            }
+            let process = op.process.to_value();
+            let activity = describe_activity(pair, op);
+            steps
+                .push(ExplanationStep::from_op(evidence, op, |node| format!("Process {process} on {node} {activity}")));
+        }
+        steps
+    }
+
+    /// Quotes the reply to a poll around a message that it returned.
+    fn quote_reply(&self, completion: &Op, message: &Value) -> Option<ExplanationStep> {
+        let poll = self.index.polls(self.key).iter().find(|poll| poll.end.index == completion.index)?;
+        let entry = polled_entries(completion).into_iter().find(|it| it.key == *self.key && it.message == *message)?;
+        Some(poll.step(self.index.evidence, entry.offset))
+    }
+
+    /// Explains why no poll returned an acknowledged entry. `furthest_poll` is given if polls moved past the entry.
+    fn never_polled(&self, message: &Value, furthest_poll: Option<&Op>) -> Vec<ExplanationStep> {
+        let blamed = self.blamed_poll(message);
+        // The poll that got furthest may not have asked for the entry's offset, so a blamed one is preferred.
+        let passing_poll = furthest_poll.map(|furthest| blamed.map_or(furthest, |it| it.poll.end));
+
+        let mut steps = self.send_steps(message);
+        steps.extend(self.steps_after_acknowledgment(message));
+        steps.extend(self.replication_steps(message, passing_poll));
+        sort_by_time(&mut steps);
+
+        steps.extend(self.omission_steps(message, blamed, furthest_poll));
+        steps.push(StepFact::InNoPoll { value: unquoted(message), polls: self.index.nonempty_polls }.step());
+        steps
+    }
+
+    /// Finds the poll that most clearly should have returned an acknowledged entry.
+    fn blamed_poll(&self, message: &Value) -> Option<BlamedPoll<'_>> {
+        let acknowledgment = self.index.acknowledgment(self.key, message)?;
+        let offset = assigned_offset(acknowledgment, self.key, message)?;
+        let poll = polls::missing(self.index.polls(self.key), offset, acknowledgment.time)?;
+        Some(BlamedPoll { poll, offset })
+    }
+
+    /// Shows what may have erased an acknowledged entry: another value at its offset, or a kill of its node.
+    fn steps_after_acknowledgment(&self, message: &Value) -> Vec<ExplanationStep> {
+        let evidence = self.index.evidence;
+        let Some(acknowledgment) = self.index.acknowledgment(self.key, message) else { return Vec::new() };
+        let offset = assigned_offset(acknowledgment, self.key, message);
+        let node = evidence.node_of(acknowledgment);
+
+        let mut steps = Vec::new();
+        if let Some(rival) = self.index.polled(self.key).find(|it| Some(it.offset) == offset && it.message != *message)
+        {
+            steps.push(self.polled_step(rival));
+        }
+        if let Some(kill) = evidence.faults().kill_of(node, acknowledgment.time_us(), i64::MAX) {
+            steps.push(ExplanationStep::outage(evidence, kill));
+        }
+        steps
+    }
+
+    /// Shows why an entry did not reach the node of a poll that passed it, or without such a poll, where it did arrive.
+    fn replication_steps(&self, message: &Value, passing_poll: Option<&Op>) -> Vec<ExplanationStep> {
+        let evidence = self.index.evidence;
+        let phrase = value_phrase(message);
+        match (self.journey, passing_poll) {
+            (Some(journey), Some(poll)) if journey.first_receipt(evidence.node_of(poll)).is_none() => {
+                journey.explain_missing(evidence, evidence.node_of(poll), &phrase, poll.time_us())
+            }
+            (Some(journey), None) => journey.holder_steps(evidence, &phrase),
+            (None, _) if evidence.has_messages_between_nodes() => vec![StepFact::LogsNotVisible.step()],
+            _ => Vec::new(),
+        }
+    }
+
+    /// Shows one poll that omitted an entry: the blamed one, or else the one that got furthest, or else the last one.
+    fn omission_steps(
+        &self,
+        message: &Value,
+        blamed: Option<BlamedPoll<'_>>,
+        furthest_poll: Option<&Op>,
+    ) -> Vec<ExplanationStep> {
+        let evidence = self.index.evidence;
+        let phrase = value_phrase(message);
+        if let Some(BlamedPoll { poll, offset }) = blamed {
+            let sentence = |node: &str| format!("That poll on {node} did not return {phrase}");
+            return vec![poll.step(evidence, offset), ExplanationStep::from_op(evidence, poll.end, sentence)];
+        }
+
+        if let Some(op) = furthest_poll {
+            let offsets = polled_entries(op).into_iter().filter(|it| it.key == *self.key).map(|it| it.offset);
+            let progress = match offsets.max() {
+                Some(offset) => format!("reached offset {offset}"),
+                None => "moved on".to_owned(),
+            };
+            let sentence = |node: &str| format!("A poll on {node} {progress} without returning {phrase}");
+            return vec![ExplanationStep::from_op(evidence, op, sentence)];
+        }
+
+        // The last poll shows what the clients asked for instead.
+        Vec::from_iter(self.index.polls(self.key).last().map(|last| last.step(evidence, last.exchange.from)))
+    }
+}
+
+fn value_phrase(message: &Value) -> String {
+    format!("value {}", unquoted(message))
+}
+
+/// Says what one of a pair's operations polled from the pair's log, or else what it sent to that log.
+fn describe_activity(pair: &MessagePair, op: &Op) -> String {
+    let MessagePair { key, values: [first_value, _], ops, .. } = pair;
+    let polled: Vec<_> = polled_entries(op).into_iter().filter(|entry| entry.key == *key).collect();
+    if polled.is_empty() {
+        let sent: Vec<_> = sent_entries(op).filter(|it| it.key == *key).map(|it| unquoted(&it.message)).collect();
+        return if sent.is_empty() {
+            "polled nothing from this log".to_owned()
+        } else {
+            format!("sent {}", list(sent))
+        };
+    }
+
+    // A long list is truncated when printed, so if one poll has both values, the list starts at the first of them.
+    let start = if ops.len() == 1 { polled.iter().position(|it| it.message == *first_value).unwrap_or(0) } else { 0 };
+    let entries = list(polled[start..].iter().map(|it| format!("{} (offset {})", unquoted(&it.message), it.offset)));
+    if start > 0 { format!("polled earlier entries, then {entries}") } else { format!("polled {entries}") }
+}
