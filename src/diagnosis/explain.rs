@@ -34,6 +34,7 @@ mod majority;
 mod muted;
 mod operations;
 mod priority;
+mod question;
 mod registers;
 mod remarks;
 mod reported;
@@ -71,6 +72,7 @@ pub use facts::{
 pub use gist::SplitExplanation;
 pub use hints::Hint;
 pub(crate) use majority::stalled_majority;
+pub use question::{Question, QuestionError};
 pub use remarks::{BadWrite, StepFact};
 pub use reported::violated_facts;
 pub(crate) use requests::may_be_from_follower;
@@ -87,8 +89,10 @@ pub(crate) use unusual::{EventOrigin, unusual_events};
 
 use gossip_gloomers_checker::check::echo::EchoReport;
 use gossip_gloomers_checker::check::{CheckError, CheckReport, Paragraph, Verdict};
+#[cfg(test)]
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_checker::words::whole_list;
 use gossip_gloomers_simulator::judge::{AddedFindings, Disturbance};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::workload::Data;
@@ -242,23 +246,33 @@ impl Explanation {
     /// Returns whether both explanations have the same cause, in which case a report shows only one of them.
     #[must_use]
     pub fn has_same_cause(&self, other: &Self) -> bool {
-        // Ignore the steps of traced values, because values that are lost for the same reason take different paths.
-        let shape =
-            |it: &Self| it.value.is_none().then(|| it.steps.iter().map(ExplanationStep::shape).collect::<Vec<_>>());
-        self.topic == other.topic
+        let has_same_steps = match (&self.value, &other.value) {
+            // The steps of traced values are ignored, because values that are lost for one reason take different paths.
+            (Some(_), Some(_)) => true,
+            (None, None) => {
+                self.steps.iter().map(ExplanationStep::shape).eq(other.steps.iter().map(ExplanationStep::shape))
+            }
+            (Some(_), None) | (None, Some(_)) => false,
+        };
+        has_same_steps
+            && self.topic == other.topic
             && self.hints.iter().map(discriminant).eq(other.hints.iter().map(discriminant))
             && self.symptom.without_digits() == other.symptom.without_digits()
-            && shape(self) == shape(other)
     }
 
     /// Returns the node whose stderr the explanation quotes, and the quoted lines.
     #[must_use]
     pub fn quoted_stderr(&self) -> Option<(&str, Vec<String>)> {
-        let facts = self.steps.iter().filter_map(ExplanationStep::fact);
-        let node =
-            facts.clone().find_map(|fact| if let StepFact::Stderr { node, .. } = fact { Some(node) } else { None })?;
-        let line = |fact: &StepFact| if let StepFact::StderrLine { line } = fact { Some(line.clone()) } else { None };
-        Some((node, facts.filter_map(line).collect()))
+        let mut first_node = None;
+        let mut lines = Vec::new();
+        for fact in self.steps.iter().filter_map(ExplanationStep::fact) {
+            if let StepFact::Stderr { node, .. } = fact {
+                first_node.get_or_insert(node.as_str());
+            } else if let StepFact::StderrLine { line } = fact {
+                lines.push(line.clone());
+            }
+        }
+        Some((first_node?, lines))
     }
 
     /// Converts a checker's description of an anomaly, which is based on the history alone.
@@ -298,19 +312,19 @@ impl ExplanationStep {
         Self::new(claim, sentence).at(evidence.us(record.sent)).with([record.id])
     }
 
+    /// Creates a step about a kill or a pause. If the kill was a power failure, the step says what it undid.
     fn outage(evidence: &Evidence<'_>, outage: &Outage) -> Self {
-        let is_power_failure = evidence.setting.has_power_loss && outage.stop == OutageKind::Killed;
-        let power = match &outage.undone[..] {
-            [] if !is_power_failure || outage.is_fail_stop => String::new(),
-            [] => " The kill was a power failure, which can undo unsynced writes.".to_owned(),
-            [only] => format!(" The kill was a power failure, which undid {only}."),
-            [first @ .., last] => {
-                format!(" The kill was a power failure, which undid {} and {last}.", first.join(", "))
-            }
+        let is_power_failure =
+            evidence.setting.has_power_loss && outage.stop == OutageKind::Killed && !outage.is_fail_stop;
+        let description = outage.describe_from_start();
+        let sentence = if !outage.undone.is_empty() {
+            format!("{description}. The kill was a power failure, which undid {}.", whole_list(&outage.undone))
+        } else if is_power_failure {
+            format!("{description}. The kill was a power failure, which can undo unsynced writes.")
+        } else {
+            format!("{description}.")
         };
-        Self::new(Claim::Outage, format!("{}.{power}", outage.describe_from_start()))
-            .at(outage.from_us)
-            .on(&outage.node)
+        Self::new(Claim::Outage, sentence).at(outage.from_us).on(&outage.node)
     }
 
     /// Creates a [note](StepFact::Note) about runs other than the one being explained.
@@ -383,114 +397,31 @@ fn outcome_step(node: &str, op: &Op, argument: &str) -> ExplanationStep {
 
 /// Sorts steps by time. A step without a time stays behind the step that it follows.
 fn sort_by_time(steps: &mut Vec<ExplanationStep>) {
-    let mut now = i64::MIN;
-    let with_time = |step: ExplanationStep| {
-        now = step.time_us.unwrap_or(now);
-        (now, step)
-    };
-    let mut timed: Vec<_> = steps.drain(..).map(with_time).collect();
+    let mut current_us = i64::MIN;
+    let mut timed = Vec::with_capacity(steps.len());
+    for step in steps.drain(..) {
+        current_us = step.time_us.unwrap_or(current_us);
+        timed.push((current_us, step));
+    }
     timed.sort_by_key(|(time, _)| *time);
     steps.extend(timed.into_iter().map(|(_, step)| step));
 }
 
 /// Returns a hint if the steps involve several nodes that must agree but did not communicate.
 fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<Hint> {
+    // Unique IDs need no agreement.
+    if evidence.workload_data() == Data::Ids || evidence.has_server_messages() || evidence.has_socket_data() {
+        return None;
+    }
+
     // A node that merely had a fault in the meantime is not involved.
     let involved = steps.iter().filter(|step| step.op.is_some() || !step.messages.is_empty());
     let mut nodes = involved.filter_map(|step| step.node.as_ref()).filter(|name| evidence.is_node(name));
-    let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
-    let is_silent = !evidence.has_server_messages() && !evidence.has_socket_data();
-    let must_agree = are_several && evidence.workload_data() != Data::Ids;
-    if !must_agree || !is_silent {
+    let first_node = nodes.next()?;
+    if nodes.all(|node| node == first_node) {
         return None;
     }
     Some(Hint::NoCommunication { has_ended_early: evidence.setting.has_ended_early() })
-}
-
-/// A user's question about a run. The run may have passed or failed.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Question {
-    /// Asks for the path of a value through the cluster.
-    Value {
-        /// The key that the value belongs to, in workloads that have keys.
-        key: Option<Value>,
-        /// The value to trace.
-        value: Value,
-    },
-    /// Asks for the trace of the operation with this index.
-    Operation(u64),
-    /// Asks for a summary of this node's activity.
-    Node(String),
-}
-
-/// The reason why a [`Question`] cannot be answered.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum QuestionError {
-    /// The workload has no values to trace.
-    #[error("this workload has no values to trace")]
-    NoValues,
-    /// A key was given, but the workload has none.
-    #[error("this workload has no keys; omit --key")]
-    UnexpectedKey,
-    /// The workload needs a key.
-    #[error("values in this workload belong to a key; specify it with --key")]
-    MissingKey,
-    /// No node generated this ID.
-    #[error("no node generated the ID {0}")]
-    UnknownId(String),
-    /// No client sent this value.
-    #[error("no client sent the value {0}")]
-    UnknownValue(String),
-    /// No client operation has this index.
-    #[error("there is no client operation with index {0}")]
-    UnknownOperation(u64),
-    /// No node has this name.
-    #[error("there is no node named {0}")]
-    UnknownNode(String),
-}
-
-impl Question {
-    /// Returns the explanations that answer the question.
-    ///
-    /// # Errors
-    /// Fails if the run has no such value, operation or node, or if the question does not apply to the workload.
-    pub fn answer(&self, evidence: &Evidence<'_>) -> Result<Vec<Explanation>, QuestionError> {
-        match self {
-            Self::Value { key, value } => {
-                let data = evidence.workload_data();
-                let only = |journey: Option<Explanation>| journey.into_iter().collect::<Vec<_>>();
-                let explanations = match (data, key) {
-                    (Data::Nothing | Data::Opaque, _) => return Err(QuestionError::NoValues),
-                    (Data::Set, None) => sets::explain_value(evidence, value),
-                    (Data::Ids, None) => only(ids::explain_value(evidence, value)),
-                    (Data::Counter, None) => only(counters::explain_value(evidence, value)),
-                    (Data::Set | Data::Ids | Data::Counter, Some(_)) => {
-                        return Err(QuestionError::UnexpectedKey);
-                    }
-                    (Data::Logs, Some(key)) => only(logs::explain_value(evidence, key, value)),
-                    (Data::Registers, Some(key)) => only(registers::explain_value(evidence, key, value)),
-                    (Data::Lists | Data::Versions, Some(key)) => {
-                        only(transactions::explain_value(evidence, key, value))
-                    }
-                    (Data::Logs | Data::Registers | Data::Lists | Data::Versions, None) => {
-                        return Err(QuestionError::MissingKey);
-                    }
-                };
-                if explanations.is_empty() {
-                    let unknown =
-                        if data == Data::Ids { QuestionError::UnknownId } else { QuestionError::UnknownValue };
-                    return Err(unknown(value.to_json()));
-                }
-                Ok(explanations)
-            }
-            Self::Operation(index) => requests::explain_operation(evidence, *index)
-                .map(|operation| vec![operation])
-                .ok_or(QuestionError::UnknownOperation(*index)),
-            Self::Node(name) => requests::explain_node(evidence, name)
-                .map(|node| vec![node])
-                .ok_or_else(|| QuestionError::UnknownNode(name.clone())),
-        }
-    }
 }
 
 /// The explained anomalies of a run, most important first.
@@ -514,16 +445,14 @@ impl ExplainedAnomalies {
     /// report is ignored, unless it has an anomaly that the crash cannot have caused.
     #[must_use]
     pub fn explain(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
-        let report =
-            report.filter(|it| evidence.journal.crashes().is_empty() || Self::is_invalid_despite_crash(evidence, *it));
-        let mut of_values =
-            report.and_then(|report| Self::of_values(evidence, report)).filter(|it| !it.explanations.is_empty());
-        for explanation in of_values.iter_mut().flat_map(|cases| &mut cases.explanations) {
-            sockets::add_context(evidence, &mut explanation.steps);
-            hosts::add_context(evidence, &mut explanation.steps);
-        }
-        let mut cases =
-            of_values.or_else(|| report.map(|report| Self::of_history(evidence, report))).unwrap_or_default();
+        let has_crashes = !evidence.journal.crashes().is_empty();
+        let mut cases = match report {
+            Some(report) if !has_crashes || Self::is_invalid_despite_crash(evidence, report) => {
+                Self::from_report(evidence, report)
+            }
+            Some(_) | None => Self::default(),
+        };
+
         for explanation in &mut cases.explanations {
             explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
             if explanation.topic.anomaly_row().is_some_and(|row| row.may_follow(Disturbance::Kill)) {
@@ -541,19 +470,35 @@ impl ExplainedAnomalies {
             && (report.verdict() == Verdict::False || report.extended_verdict() == Some(Verdict::False))
     }
 
-    /// Explains a history that fails Maelstrom's checks or the extended checks, without tracing any value.
-    fn of_history(evidence: &Evidence<'_>, report: &dyn CheckReport) -> Self {
-        let counts = report.verdict() != Verdict::True;
-        let has_failed = counts || report.extended_verdict() == Some(Verdict::False);
-        let paragraphs = if has_failed { report.paragraphs() } else { Vec::new() };
-        let cases =
-            Self::explain_first(paragraphs, |paragraph| Some(Explanation::with_operations(evidence, paragraph)));
-        Self { decisive: if counts { cases.decisive } else { 0 }, ..cases }
+    /// Explains the checker's anomalies using the messages, or else using the history alone.
+    fn from_report(evidence: &Evidence<'_>, report: &dyn CheckReport) -> Self {
+        let Some(mut cases) = Self::from_messages(evidence, report).filter(|it| !it.explanations.is_empty()) else {
+            return Self::from_history(evidence, report);
+        };
+        for explanation in &mut cases.explanations {
+            sockets::add_context(evidence, &mut explanation.steps);
+            hosts::add_context(evidence, &mut explanation.steps);
+        }
+        cases
     }
 
-    /// Explains the checker's anomalies using the messages. Returns `None` if the checker gave up, or if the nodes of
-    /// the operations are unknown.
-    fn of_values(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
+    /// Explains a history that fails Maelstrom's checks or the extended checks, without tracing any value.
+    fn from_history(evidence: &Evidence<'_>, report: &dyn CheckReport) -> Self {
+        let passes_maelstrom = report.verdict() == Verdict::True;
+        if passes_maelstrom && report.extended_verdict() != Some(Verdict::False) {
+            return Self::default();
+        }
+
+        let mut cases = Self::explain_first(report.paragraphs(), |it| Some(Explanation::with_operations(evidence, it)));
+        if passes_maelstrom {
+            cases.decisive = 0;
+        }
+        cases
+    }
+
+    /// Explains the checker's anomalies using the messages. Returns `None` if the workload's data cannot be traced, or
+    /// if the nodes of the operations are unknown.
+    fn from_messages(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
         if let Some(error) = report.downcast_ref::<CheckError>() {
             return Some(Self::explain_first([error], |error| unexplained::undecided(evidence, error)));
         }
@@ -576,11 +521,11 @@ impl ExplainedAnomalies {
     }
 
     /// Explains the first `MAX_EXPLAINED` anomalies and counts the rest.
-    fn explain_first<T>(all: impl IntoIterator<Item = T>, explain: impl FnMut(T) -> Option<Explanation>) -> Self {
-        let mut all = all.into_iter();
-        let explanations: Vec<_> = all.by_ref().filter_map(explain).take(MAX_EXPLAINED).collect();
+    fn explain_first<T>(anomalies: impl IntoIterator<Item = T>, explain: impl FnMut(T) -> Option<Explanation>) -> Self {
+        let mut remaining = anomalies.into_iter();
+        let explanations: Vec<_> = remaining.by_ref().filter_map(explain).take(MAX_EXPLAINED).collect();
         let decisive = explanations.len();
-        Self { explanations, omitted: all.count(), decisive, strict: 0, has_workload_anomalies: decisive > 0 }
+        Self { explanations, omitted: remaining.count(), decisive, strict: 0, has_workload_anomalies: decisive > 0 }
     }
 }
 

@@ -22,6 +22,7 @@ fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &Loca
     let mut steps = steps_before_violation(evidence, host, *time_us);
     let fact = StepFact::AssertionViolated { node: host.clone(), others: other_hosts.clone() };
     steps.push(fact.step().at(*time_us).on(host));
+
     let site = |place: &Place| Site { event: SiteEvent::Asserted { node: host.clone() }, places: vec![place.clone()] };
     let title = format!("{host} violated {assertion} at {}", seconds(*time_us));
     Explanation {
@@ -36,17 +37,24 @@ fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &Loca
 /// disk, and the host's last input.
 pub(super) fn steps_before_violation(evidence: &Evidence<'_>, host: &str, time_us: i64) -> Vec<ExplanationStep> {
     let faults = evidence.faults();
-    let partition = faults.partitions.iter().rfind(|cut| cut.from_us <= time_us && !cut.is_empty());
-    let partition = partition.map(|cut| StepFact::Partition { cut: cut.clone() }.step().at(cut.from_us));
-    let outages = faults.outages.iter().filter(|outage| outage.from_us <= time_us);
-    let outage = outages.max_by_key(|outage| (outage.from_us, outage.node == host));
     let mut steps = hosts::fault_steps(evidence, |node| node == host, time_us..=time_us);
-    steps.extend(partition.into_iter().chain(outage.map(|outage| ExplanationStep::outage(evidence, outage))));
+    if let Some(cut) = faults.partitions.iter().rfind(|cut| cut.from_us <= time_us && !cut.is_empty()) {
+        steps.push(StepFact::Partition { cut: cut.clone() }.step().at(cut.from_us));
+    }
+
+    // Among simultaneous outages, the host's own is preferred.
+    let earlier_outages = faults.outages.iter().filter(|outage| outage.from_us <= time_us);
+    if let Some(outage) = earlier_outages.max_by_key(|outage| (outage.from_us, outage.node == host)) {
+        steps.push(ExplanationStep::outage(evidence, outage));
+    }
+
     if evidence.is_recorded_until(time_us) {
         let end = evidence.latest_report_time(time_us);
         let inputs = last_input_steps(evidence, host, end, &format!("{host} received"));
-        steps.extend(inputs.into_iter().filter(|step| step.time_us >= Some(time_us.saturating_sub(MAX_INPUT_AGE_US))));
+        let oldest_us = time_us.saturating_sub(MAX_INPUT_AGE_US);
+        steps.extend(inputs.into_iter().filter(|step| step.time_us.is_some_and(|us| us >= oldest_us)));
     }
+
     sort_by_time(&mut steps);
     steps
 }

@@ -1,9 +1,8 @@
 //! Reconstructs the nodes' calls to key-value services, and searches them for stale reads, lost updates, initialization
 //! races and decreasing counters.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
-use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 use serde_json::Value as Json;
@@ -11,7 +10,7 @@ use serde_json::Value as Json;
 use crate::evidence::bodies::TracedItem;
 use crate::evidence::{ClientOp, Evidence, RecordExt as _, is_service};
 use crate::excerpt::{Focus, excerpt};
-use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, OutageKind, ServiceCall, StepFact};
+use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, ServiceCall, StepFact};
 
 /// The error code for a missing key (protocol §2.3).
 const NO_SUCH_KEY: u64 = 20;
@@ -61,8 +60,12 @@ impl KvCall<'_> {
 
     /// Returns the request in the form that hints and remarks use.
     pub(super) fn to_service_call(&self) -> ServiceCall {
-        let (node, service) = (self.node.to_owned(), self.service.to_owned());
-        ServiceCall { node, service, key: self.key.to_string(), message: self.request.id }
+        ServiceCall {
+            node: self.node.to_owned(),
+            service: self.service.to_owned(),
+            key: self.key.to_string(),
+            message: self.request.id,
+        }
     }
 
     /// Pairs the call's request or reply with the time at which the service handled the call.
@@ -72,28 +75,40 @@ impl KvCall<'_> {
 
     /// Returns the value that the call tried to store for a workload key. The node may use one service key per workload
     /// key, or a single service key that holds a map of all workload keys.
-    fn of_key(&self, key: &str) -> Option<&Json> {
-        let new = if let CallKind::Refused(new) = &self.action { new } else { self.stored()? };
-        new.get(key).or_else(|| names_key(&self.key, key).then_some(new))
+    fn attempted_value(&self, key: &str) -> Option<&Json> {
+        let attempted = if let CallKind::Refused(value) = &self.action { value } else { self.stored()? };
+        match attempted.get(key) {
+            Some(entry) => Some(entry),
+            None if names_key(&self.key, key) => Some(attempted),
+            None => None,
+        }
     }
 
     /// Returns whether the call tried to store this item, alone or in a list.
-    pub(super) fn tries_to_store(&self, TracedItem { key, value }: &TracedItem) -> bool {
-        let (Some(new), Ok(value)) = (key.as_ref().and_then(|key| self.of_key(key)), value.parse()) else {
-            return false;
-        };
-        *new == value || new.as_array().is_some_and(|list| list.contains(&value))
+    pub(super) fn tries_to_store(&self, item: &TracedItem) -> bool {
+        let Some(attempted) = item.key.as_ref().and_then(|key| self.attempted_value(key)) else { return false };
+        let Ok(value) = item.value.parse::<Json>() else { return false };
+        *attempted == value || attempted.as_array().is_some_and(|list| list.contains(&value))
+    }
+
+    /// Returns whether the call succeeded in storing this item, alone or in a list.
+    pub(super) fn stores(&self, item: &TracedItem) -> bool {
+        self.stored().is_some() && self.tries_to_store(item)
     }
 }
 
 /// One version of a key: its value and the call that wrote it.
-type KeyVersion<'a> = (&'a Json, &'a KvCall<'a>);
+#[derive(Clone, Copy)]
+struct KvVersion<'a> {
+    value: &'a Json,
+    write: &'a KvCall<'a>,
+}
 
 /// The versions of one key.
 #[derive(Default)]
 struct KeyHistory<'a> {
     /// The versions in the order in which they were written.
-    versions: Vec<KeyVersion<'a>>,
+    versions: Vec<KvVersion<'a>>,
     /// For each value, the index of the last version with that value.
     last_index: HashMap<&'a Json, usize>,
 }
@@ -104,23 +119,46 @@ pub(super) struct CallProblem {
     kind: FindingKind,
     pub(super) key: Json,
     pub(super) step: ExplanationStep,
-    /// The nodes involved, each with the times of its first and last relevant call.
-    calls: Vec<(String, [i64; 2])>,
+    /// The faulty call, starting with the read that it was based on if it lost an update.
+    culprit: CallSpan,
+    /// The write that the faulty call missed or overwrote.
+    victim: CallSpan,
 }
 
-/// The kinds of problem in a service call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The interval in which a service handled one call of a node, or two related ones.
+#[derive(Debug, Clone)]
+struct CallSpan {
+    node: String,
+    first_us: i64,
+    last_us: i64,
+}
+
+impl CallSpan {
+    fn new(call: &KvCall<'_>) -> Self {
+        Self { node: call.node.to_owned(), first_us: call.at_us, last_us: call.at_us }
+    }
+
+    fn is_within(&self, evidence: &Evidence<'_>, op: ClientOp<'_>) -> bool {
+        let span_us = op.span_us();
+        self.node == evidence.node_of(op.invocation)
+            && span_us.contains(&self.first_us)
+            && span_us.contains(&self.last_us)
+    }
+}
+
+/// The kinds of problem in a service call, in the order of their hints.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum FindingKind {
     /// A write overwrote a value that its node had not read.
     LostUpdate,
-    /// A node overwrote another node's value during startup.
-    InitRace,
-    /// A read returned an overwritten value, or reported an existing key as missing.
-    StaleRead { is_missing: bool },
     /// A cas succeeded although its expected value had already been replaced.
     StaleSwap,
+    /// A node overwrote another node's value during startup.
+    InitRace,
     /// A write lowered a number, although the workload only increments.
     Decrease,
+    /// A read returned an overwritten value, or reported an existing key as missing.
+    StaleRead { is_missing: bool },
 }
 
 impl CallProblem {
@@ -132,23 +170,14 @@ impl CallProblem {
     /// `ops`.
     fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[ClientOp<'_>]) -> bool {
         // Where clients overwrite values by design, being overwritten is normal, so only the overwriting call counts.
-        let overwrites = matches!(evidence.workload_data(), Data::Registers | Data::Versions);
-        let has = |op: &ClientOp<'_>, (node, times): &(String, [i64; 2])| {
-            node == evidence.node_of(op.invocation) && times.iter().all(|us| op.span_us().contains(us))
-        };
-        self.calls.iter().take(if overwrites { 1 } else { 2 }).any(|call| ops.iter().any(|op| has(op, call)))
+        let victim_counts = !matches!(evidence.workload_data(), Data::Registers | Data::Versions);
+        let is_within_ops = |span: &CallSpan| ops.iter().any(|op| span.is_within(evidence, *op));
+        is_within_ops(&self.culprit) || (victim_counts && is_within_ops(&self.victim))
     }
 
-    fn new(
-        kind: FindingKind,
-        call: &KvCall<'_>,
-        other: &KvCall<'_>,
-        fact: StepFact,
-        messages: &[&MessageRecord],
-    ) -> Self {
-        let calls = [call, other].map(|call| (call.node.to_owned(), [call.at_us; 2])).to_vec();
-        let step = fact.step().at(call.at_us).on(call.node).with(messages.iter().map(|it| it.id));
-        Self { kind, key: call.key.clone(), step, calls }
+    fn new(kind: FindingKind, culprit: &KvCall<'_>, victim: &KvCall<'_>, fact: StepFact, messages: &[u64]) -> Self {
+        let step = fact.step().at(culprit.at_us).on(culprit.node).with(messages.iter().copied());
+        Self { kind, key: culprit.key.clone(), step, culprit: CallSpan::new(culprit), victim: CallSpan::new(victim) }
     }
 }
 
@@ -162,9 +191,11 @@ fn contrasted(value: &Json, other: &Json) -> String {
     excerpt(&value.to_string(), MAX_VALUE_CHARS, &[Focus::Difference(other.clone())])
 }
 
-fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a MessageRecord) -> Option<KvCall<'a>> {
-    let [body, response] = [request, reply].map(|record| serde_json::from_str::<Json>(&record.body).ok());
-    let (body, response) = (body?, response?);
+/// Parses a request and its reply. Returns `None` if either is malformed, or if the reply is an unexpected error.
+fn parse_call<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a MessageRecord) -> Option<KvCall<'a>> {
+    let body: Json = serde_json::from_str(&request.body).ok()?;
+    let response: Json = serde_json::from_str(&reply.body).ok()?;
+
     let member = |name: &str| body.get(name).cloned().unwrap_or_default();
     let action = match (request.header.kind_or_empty(), reply.header.kind_or_empty()) {
         ("read", "read_ok") => CallKind::Read,
@@ -174,6 +205,7 @@ fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a Mess
         ("cas", "cas_ok") => CallKind::Swap { from: member("from"), to: member("to") },
         _ => return None,
     };
+
     Some(KvCall {
         node: &request.src,
         service: &request.dest,
@@ -188,20 +220,20 @@ fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a Mess
 
 /// Returns all calls in the order in which the services handled them.
 pub(super) fn reconstruct<'a>(evidence: &Evidence<'a>) -> Vec<KvCall<'a>> {
-    let mut open: HashMap<(&str, &str, _), &MessageRecord> = HashMap::new();
+    let mut open_requests: HashMap<(&str, &str, _), &MessageRecord> = HashMap::new();
     let mut calls = Vec::new();
-    let records = evidence.journal.records().iter();
-    for record in records.filter(|record| record.involves_service()) {
+    for record in evidence.journal.records().iter().filter(|record| record.involves_service()) {
         if is_service(&record.dest) {
             if let Some(id) = &record.header.msg_id {
-                open.insert((&record.src, &record.dest, id), record);
+                open_requests.insert((&record.src, &record.dest, id), record);
             }
         } else if let Some(id) = &record.header.in_reply_to
-            && let Some(request) = open.remove(&(&*record.dest, &*record.src, id))
+            && let Some(request) = open_requests.remove(&(&*record.dest, &*record.src, id))
         {
-            calls.extend(read(evidence, request, record));
+            calls.extend(parse_call(evidence, request, record));
         }
     }
+
     calls.sort_by_key(|call| (call.at_us, call.reply.id));
     calls
 }
@@ -221,31 +253,35 @@ pub(super) fn during<'c, 'a>(
 
 /// Returns the stale reads and faulty writes in chronological order.
 pub(super) fn find_problems(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<CallProblem> {
-    let mut states: HashMap<(&str, String), KeyHistory<'_>> = HashMap::new();
-    let mut last_read: HashMap<(&str, &str, String), &KvCall<'_>> = HashMap::new();
-    let only_adds = evidence.workload_data() == Data::Counter && evidence.has_only_increments();
-    let mut findings = Vec::new();
+    let must_grow = evidence.workload_data() == Data::Counter && evidence.has_only_increments();
+    let mut histories: HashMap<_, KeyHistory<'_>> = HashMap::new();
+    let mut last_reads = HashMap::new();
+    let mut problems = Vec::new();
+
     for call in calls {
         let key = call.key.to_string();
-        let past = states.entry((call.service, key.clone())).or_default();
-        let own = (call.node, call.service, key);
-        let value = match &call.action {
+        let history = histories.entry((call.service, key.clone())).or_default();
+        let key_on_node = (call.node, call.service, key);
+        match &call.action {
             CallKind::Read => {
-                findings.extend(stale_read(call, past));
-                last_read.insert(own, call);
-                continue;
+                problems.extend(stale_read(call, history));
+                last_reads.insert(key_on_node, call);
             }
             // seq-kv may order a cas that changes nothing at an earlier point in time. The first one creates the key.
-            CallKind::Swap { from, to } if from == to && !past.versions.is_empty() => continue,
-            CallKind::Refused(_) => continue,
-            CallKind::Write(value) | CallKind::Swap { to: value, .. } => value,
-        };
-        let last = past.versions.last().map(|last| (last, last_read.get(&own).copied()));
-        findings.extend(last.and_then(|(last, read)| overwritten(evidence, (value, call), *last, read, only_adds)));
-        past.last_index.insert(value, past.versions.len());
-        past.versions.push((value, call));
+            CallKind::Swap { from, to } if from == to && !history.versions.is_empty() => {}
+            CallKind::Refused(_) => {}
+            CallKind::Write(value) | CallKind::Swap { to: value, .. } => {
+                let new = KvVersion { value, write: call };
+                if let Some(&old) = history.versions.last() {
+                    let last_read = last_reads.get(&key_on_node).copied();
+                    problems.extend(KeyOverwrite { old, new, must_grow }.find_problem(evidence, last_read));
+                }
+                history.last_index.insert(value, history.versions.len());
+                history.versions.push(new);
+            }
+        }
     }
-    findings
+    problems
 }
 
 /// Returns the findings related to these operations. A stale read counts only if the node relied on it, that is, if the
@@ -253,16 +289,24 @@ pub(super) fn find_problems(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Ve
 pub(super) fn problems_during(
     evidence: &Evidence<'_>,
     calls: &[KvCall<'_>],
-    all: &[CallProblem],
+    problems: &[CallProblem],
     ops: &[ClientOp<'_>],
 ) -> Vec<CallProblem> {
-    let each: Vec<_> = ops.iter().map(|op| during(evidence, calls, *op)).collect();
-    let calls = each.iter().enumerate().flat_map(|(op, own)| own.iter().map(move |call| (op, call)));
-    let relied: HashMap<_, _> = calls.map(|(op, call)| ((op, &call.key), call.reply.id)).collect();
-    let relied: HashSet<u64> = relied.into_values().collect();
-    let is_relied_on = |finding: &CallProblem| finding.step.messages.iter().any(|id| relied.contains(id));
-    let is_own = |it: &&CallProblem| if it.is_stale() { is_relied_on(it) } else { it.is_part_of(evidence, ops) };
-    all.iter().filter(is_own).cloned().collect()
+    let mut relied_on = HashSet::new();
+    for op in ops {
+        let last_reply_by_key: HashMap<_, _> =
+            during(evidence, calls, *op).into_iter().map(|call| (&call.key, call.reply.id)).collect();
+        relied_on.extend(last_reply_by_key.into_values());
+    }
+
+    let is_related = |problem: &&CallProblem| {
+        if problem.is_stale() {
+            problem.step.messages.iter().any(|id| relied_on.contains(id))
+        } else {
+            problem.is_part_of(evidence, ops)
+        }
+    };
+    problems.iter().filter(is_related).cloned().collect()
 }
 
 /// A service's reply to a read.
@@ -286,120 +330,180 @@ pub(super) fn never_stored(
     op: ClientOp<'_>,
     item: &TracedItem,
 ) -> Option<Hint> {
+    let acknowledgment = op.success()?;
     let refused = during(evidence, calls, op).into_iter().rfind(|call| call.tries_to_store(item))?;
-    let is_lost = !evidence.is_truncated() && !calls.iter().any(|it| it.stored().is_some() && it.tries_to_store(item));
-    let op = op.completion.filter(|end| is_lost && end.kind == OpKind::Ok)?.index;
-    let (node, cas) = (refused.node.to_owned(), evidence.when(refused.request));
-    Some(Hint::ValueNeverStored { node, key: item.key.clone()?, value: item.value.clone(), cas, op })
-}
-
-fn stale_read(call: &KvCall<'_>, past: &KeyHistory<'_>) -> Option<CallProblem> {
-    let KvCall { node, service, key, at_us, request, reply, value, .. } = call;
-    let next = value.as_ref().map_or(Some(0), |value| Some(past.last_index.get(value)? + 1))?;
-    let (newer, writer) = past.versions.get(next)?;
-    let fact = StepFact::StaleRead {
-        node: (*node).to_owned(),
-        service: (*service).to_owned(),
-        key: key.to_string(),
-        value: value.as_ref().map(|value| contrasted(value, newer)),
-        reply: call.handled(reply),
-        writer: writer.node.to_owned(),
-        age_us: at_us - writer.at_us,
-    };
-    Some(CallProblem::new(
-        FindingKind::StaleRead { is_missing: value.is_none() },
-        call,
-        writer,
-        fact,
-        &[request, reply],
-    ))
-}
-
-/// Returns the problem with a write, if it has one. `read` is the node's most recent read of the key.
-fn overwritten(
-    evidence: &Evidence<'_>,
-    (value, call): KeyVersion<'_>,
-    (old, writer): KeyVersion<'_>,
-    read: Option<&KvCall<'_>>,
-    only_adds: bool,
-) -> Option<CallProblem> {
-    let KvCall { node, service, key, at_us, request, action, .. } = call;
-    let finding = |kind, fault: BadWrite, proof: Option<&MessageRecord>| {
-        let fact = StepFact::Overwrite {
-            node: (*node).to_owned(),
-            service: (*service).to_owned(),
-            key: key.to_string(),
-            value: contrasted(value, old),
-            write: call.handled(request),
-            old_value: contrasted(old, value),
-            old_writer: writer.node.to_owned(),
-            old_write: writer.handled(writer.request),
-            fault,
-        };
-        let messages: Vec<_> = proof.into_iter().chain([writer.request, request]).collect();
-        Some(CallProblem::new(kind, call, writer, fact, &messages))
-    };
-    // The client requests sent to the node before the write, newest first.
-    let before = evidence.messages_before(request).iter().rev();
-    let asked = before.filter(|it| &*it.dest == *node && evidence.is_client(&it.src));
-    let init = || asked.clone().find(|it| it.arrivals().any(|at| at <= request.sent));
-    let is_known = |read: &&KvCall<'_>| {
-        let mut outages = evidence.faults().outages_of(node, read.at_us, evidence.us(request.sent));
-        read.reply.arrivals().any(|at| at <= request.sent) && outages.all(|outage| outage.stop != OutageKind::Killed)
-    };
-    // A node knows about its own writes, unless two of its handlers both read before either one writes.
-    let is_undone = |read: &KvCall<'_>| {
-        let shrinks = match (value, old) {
-            (Json::Array(new), Json::Array(old)) => new.len() <= old.len() && !old.starts_with(new),
-            _ => only_adds && value.as_i64() < old.as_i64(),
-        };
-        shrinks && read.at_us <= writer.at_us
-    };
-    match (action, read.filter(is_known)) {
-        (CallKind::Swap { from, .. }, _) if from != old => {
-            return finding(FindingKind::StaleSwap, BadWrite::StaleSwap { from: contrasted(from, old) }, None);
-        }
-        (CallKind::Write(_), Some(read))
-            if (writer.node != *node || is_undone(read)) && read.value.as_ref() != Some(old) =>
-        {
-            let fault = BadWrite::LostUpdate {
-                value: read.value.as_ref().map(|value| contrasted(value, old)),
-                reply: read.handled(read.reply),
-            };
-            let mut finding = finding(FindingKind::LostUpdate, fault, Some(read.reply))?;
-            finding.calls[0].1[0] = read.at_us;
-            return Some(finding);
-        }
-        (CallKind::Write(_), None) if writer.node != *node && old != value => {
-            if let Some(init) = init().filter(|last| last.kind().as_deref() == Some("init")) {
-                return finding(FindingKind::InitRace, BadWrite::InitRace { init: init.id }, Some(init));
-            }
-        }
-        _ => {}
-    }
-    if !only_adds || value.as_i64()? >= old.as_i64()? {
+    // A truncated journal may lack the call that stored the value.
+    if evidence.is_truncated() || calls.iter().any(|call| call.stores(item)) {
         return None;
     }
-    let unread = !read.as_ref().is_some_and(is_known) && writer.node == *node;
-    let restart = evidence.faults().kill_of(node, writer.at_us, *at_us).filter(|_| unread);
-    finding(FindingKind::Decrease, BadWrite::Fall { restart: restart.cloned() }, None)
+
+    Some(Hint::ValueNeverStored {
+        node: refused.node.to_owned(),
+        key: item.key.clone()?,
+        value: item.value.clone(),
+        cas: evidence.when(refused.request),
+        op: acknowledgment.index,
+    })
 }
 
-/// Returns one hint for each kind of finding.
-pub(super) fn hints(findings: &[CallProblem]) -> Vec<Hint> {
-    let of = |kind: FindingKind, hint: fn(usize) -> Hint| {
-        let count = findings.iter().filter(|finding| finding.kind == kind).count();
-        (count > 0).then(|| hint(count))
+/// Returns a problem if the key already had a newer version than the one that a read returned.
+fn stale_read(read: &KvCall<'_>, history: &KeyHistory<'_>) -> Option<CallProblem> {
+    let newer = match &read.value {
+        Some(value) => history.versions.get(history.last_index.get(value)? + 1)?,
+        None => history.versions.first()?,
     };
-    // The other kinds of faulty write may lower a number too, which would make the count of such writes too low.
-    let are_all_decreases = findings.iter().all(|it| it.is_stale() || it.kind == FindingKind::Decrease);
-    let hints = [
-        of(FindingKind::LostUpdate, |count| Hint::LostUpdates { count }),
-        of(FindingKind::StaleSwap, |count| Hint::StaleSwaps { count }),
-        of(FindingKind::InitRace, |count| Hint::InitRaces { count }),
-        of(FindingKind::Decrease, |count| Hint::FallingCounter { count }).filter(|_| are_all_decreases),
-        of(FindingKind::StaleRead { is_missing: false }, |count| Hint::StaleReads { count }),
-        of(FindingKind::StaleRead { is_missing: true }, |count| Hint::StaleMissingKeys { count }),
-    ];
-    hints.into_iter().flatten().collect()
+
+    let fact = StepFact::StaleRead {
+        node: read.node.to_owned(),
+        service: read.service.to_owned(),
+        key: read.key.to_string(),
+        value: read.value.as_ref().map(|value| contrasted(value, newer.value)),
+        reply: read.handled(read.reply),
+        writer: newer.write.node.to_owned(),
+        age_us: read.at_us - newer.write.at_us,
+    };
+    let kind = FindingKind::StaleRead { is_missing: read.value.is_none() };
+    Some(CallProblem::new(kind, read, newer.write, fact, &[read.request.id, read.reply.id]))
+}
+
+/// Two successive versions of a key.
+struct KeyOverwrite<'a> {
+    old: KvVersion<'a>,
+    new: KvVersion<'a>,
+    /// Whether the workload is a counter that clients only increment.
+    must_grow: bool,
+}
+
+impl KeyOverwrite<'_> {
+    /// Returns the problem with the new version, if it has one. `last_read` is its writer's latest read of the key.
+    fn find_problem(&self, evidence: &Evidence<'_>, last_read: Option<&KvCall<'_>>) -> Option<CallProblem> {
+        let known_read = last_read.filter(|read| self.writer_knows(evidence, read));
+        let specific_problem = match (&self.new.write.action, known_read) {
+            (CallKind::Swap { from, .. }, _) if from != self.old.value => {
+                let fault = BadWrite::StaleSwap { from: contrasted(from, self.old.value) };
+                Some(self.problem(FindingKind::StaleSwap, fault, None))
+            }
+            (CallKind::Write(_), Some(read)) => self.lost_update(read),
+            (CallKind::Write(_), None) => self.init_race(evidence),
+            _ => None,
+        };
+        specific_problem.or_else(|| self.decrease(evidence, known_read))
+    }
+
+    /// Returns whether the result of a read reached the writer before its write, and no kill erased it.
+    fn writer_knows(&self, evidence: &Evidence<'_>, read: &KvCall<'_>) -> bool {
+        let KvCall { node, request, .. } = self.new.write;
+        read.reply.arrivals().any(|at| at <= request.sent)
+            && evidence.faults().kills_overlapping(node, read.at_us, evidence.us(request.sent)).next().is_none()
+    }
+
+    fn has_same_writer(&self) -> bool {
+        self.old.write.node == self.new.write.node
+    }
+
+    /// Returns whether the write replaces an element of a list without extending it, or lowers a growing counter.
+    fn undoes_old_write(&self) -> bool {
+        match (self.new.value, self.old.value) {
+            (Json::Array(new), Json::Array(old)) => new.len() <= old.len() && !old.starts_with(new),
+            (new, old) => self.must_grow && new.as_i64() < old.as_i64(),
+        }
+    }
+
+    /// Returns a problem if the write replaced a value other than the one that its node had `read`.
+    fn lost_update(&self, read: &KvCall<'_>) -> Option<CallProblem> {
+        if read.value.as_ref() == Some(self.old.value) {
+            return None;
+        }
+        // A node knows about its own writes, unless two of its handlers both read before either one writes.
+        let have_handlers_raced = read.at_us <= self.old.write.at_us && self.undoes_old_write();
+        if self.has_same_writer() && !have_handlers_raced {
+            return None;
+        }
+
+        let fault = BadWrite::LostUpdate {
+            value: read.value.as_ref().map(|value| contrasted(value, self.old.value)),
+            reply: read.handled(read.reply),
+        };
+        let mut problem = self.problem(FindingKind::LostUpdate, fault, Some(read.reply));
+        problem.culprit.first_us = read.at_us;
+        Some(problem)
+    }
+
+    /// Returns a problem if the write changed another node's value while `init` was its node's latest client request.
+    fn init_race(&self, evidence: &Evidence<'_>) -> Option<CallProblem> {
+        if self.has_same_writer() || self.old.value == self.new.value {
+            return None;
+        }
+
+        let write = self.new.write;
+        let last_request = evidence
+            .messages_before(write.request)
+            .iter()
+            .filter(|it| &*it.dest == write.node && evidence.is_client(&it.src))
+            .rfind(|it| it.arrivals().any(|at| at <= write.request.sent))?;
+        if last_request.kind().as_deref() != Some("init") {
+            return None;
+        }
+        Some(self.problem(FindingKind::InitRace, BadWrite::InitRace { init: last_request.id }, Some(last_request)))
+    }
+
+    /// Returns a problem if the write lowered a number that must grow.
+    fn decrease(&self, evidence: &Evidence<'_>, known_read: Option<&KvCall<'_>>) -> Option<CallProblem> {
+        let Self { old, new, must_grow } = self;
+        if !must_grow || new.value.as_i64()? >= old.value.as_i64()? {
+            return None;
+        }
+
+        // A restart explains why a node forgot its own write, unless the node has read the key since.
+        let restart = if self.has_same_writer() && known_read.is_none() {
+            evidence.faults().kill_of(new.write.node, old.write.at_us, new.write.at_us).cloned()
+        } else {
+            None
+        };
+        Some(self.problem(FindingKind::Decrease, BadWrite::Fall { restart }, None))
+    }
+
+    /// Creates a problem whose step cites the `proof`, followed by both writes.
+    fn problem(&self, kind: FindingKind, fault: BadWrite, proof: Option<&MessageRecord>) -> CallProblem {
+        let Self { old, new, .. } = self;
+        let fact = StepFact::Overwrite {
+            node: new.write.node.to_owned(),
+            service: new.write.service.to_owned(),
+            key: new.write.key.to_string(),
+            value: contrasted(new.value, old.value),
+            write: new.write.handled(new.write.request),
+            old_value: contrasted(old.value, new.value),
+            old_writer: old.write.node.to_owned(),
+            old_write: old.write.handled(old.write.request),
+            fault,
+        };
+
+        let mut messages = Vec::from_iter(proof.map(|it| it.id));
+        messages.extend([old.write.request.id, new.write.request.id]);
+        CallProblem::new(kind, new.write, old.write, fact, &messages)
+    }
+}
+
+/// Returns one hint for each kind of problem, in the order of [`FindingKind`].
+pub(super) fn hints(problems: &[CallProblem]) -> Vec<Hint> {
+    let mut counts: BTreeMap<FindingKind, usize> = BTreeMap::new();
+    for problem in problems {
+        *counts.entry(problem.kind).or_default() += 1;
+    }
+    // The other kinds of faulty write may lower a number too, which would make the count of decreases too low.
+    if problems.iter().any(|it| !it.is_stale() && it.kind != FindingKind::Decrease) {
+        counts.remove(&FindingKind::Decrease);
+    }
+
+    counts
+        .into_iter()
+        .map(|(kind, count)| match kind {
+            FindingKind::LostUpdate => Hint::LostUpdates { count },
+            FindingKind::StaleSwap => Hint::StaleSwaps { count },
+            FindingKind::InitRace => Hint::InitRaces { count },
+            FindingKind::Decrease => Hint::FallingCounter { count },
+            FindingKind::StaleRead { is_missing: false } => Hint::StaleReads { count },
+            FindingKind::StaleRead { is_missing: true } => Hint::StaleMissingKeys { count },
+        })
+        .collect()
 }

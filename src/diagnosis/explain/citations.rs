@@ -11,13 +11,16 @@ impl Explanation {
     /// Returns what a trace beside this explanation must show.
     #[must_use]
     pub fn trace_subject(&self) -> TraceSubject {
-        let mut citations: Vec<_> = self.steps.iter().flat_map(of_step).collect();
-        citations.extend(self.hints.iter().flat_map(of_hint));
+        let mut citations: Vec<_> = self.steps.iter().flat_map(step_citations).collect();
+        citations.extend(self.hints.iter().flat_map(hint_citations));
         citations.extend(self.title_ops.iter().copied().map(Citation::Operation));
         if let Some((host, lines)) = self.quoted_stderr() {
             citations.extend(lines.into_iter().map(|quote| Citation::Log { host: host.to_owned(), quote }));
         }
-        let [key, value] = [&self.key, &self.value].map(|json| Some(json.as_ref()?.trim_matches('"').to_owned()));
+
+        let unquote = |json: &str| json.trim_matches('"').to_owned();
+        let key = self.key.as_deref().map(unquote);
+        let value = self.value.as_deref().map(unquote);
         let focus = self.focus.iter().cloned().chain([Focus::Item { key: key.clone(), value }]).collect();
         TraceSubject {
             citations,
@@ -31,8 +34,9 @@ impl Explanation {
     }
 }
 
-fn of_step(step: &ExplanationStep) -> Vec<Citation> {
-    let message = |&id: &u64| {
+/// Returns the messages, operations and incidents that a step names.
+fn step_citations(step: &ExplanationStep) -> Vec<Citation> {
+    let cite_message = |&id: &u64| {
         if let Claim::Sent { to, fate: Some(Fate::Ignored) } = &step.claim {
             Citation::IgnoredMessage { id, to: to.clone() }
         } else {
@@ -40,22 +44,23 @@ fn of_step(step: &ExplanationStep) -> Vec<Citation> {
         }
     };
     // A step may have every retry of a message, but its sentence lists only the first ones.
-    let mut citations: Vec<_> = step.messages.iter().take(MAX_LISTED).map(message).collect();
+    let mut citations: Vec<_> = step.messages.iter().take(MAX_LISTED).map(cite_message).collect();
     citations.extend(step.op.map(Citation::Operation));
-    let incident =
+
+    let cite_incident =
         |host: Option<&String>| step.time_us.map(|time_us| Citation::Incident { host: host.cloned(), time_us });
     match step.fact() {
-        None if step.claim == Claim::Outage => citations.extend(incident(step.node.as_ref())),
+        None if step.claim == Claim::Outage => citations.extend(cite_incident(step.node.as_ref())),
         Some(StepFact::Partition { cut }) => citations.push(Citation::Incident { host: None, time_us: cut.from_us }),
         Some(
             StepFact::DiskFault { node, .. }
             | StepFact::ClockBack { node, .. }
             | StepFact::InvalidOutput { node, .. }
             | StepFact::MutedBeforeAnswer { node, .. },
-        ) => citations.extend(incident(Some(node))),
+        ) => citations.extend(cite_incident(Some(node))),
         Some(StepFact::FactReported { report, .. }) => citations.push(Citation::Fact(report.clone())),
         Some(StepFact::SocketPeers { op, .. }) => citations.push(Citation::Operation(*op)),
-        Some(StepFact::Deliveries { failed, .. }) => citations.extend(failed.iter().take(MAX_LISTED).map(message)),
+        Some(StepFact::Deliveries { failed, .. }) => citations.extend(failed.iter().take(MAX_LISTED).map(cite_message)),
         Some(StepFact::Received { from, .. }) => {
             citations.extend(from.iter().take(MAX_LISTED).map(|it| Citation::Message(it.message)));
         }
@@ -64,8 +69,9 @@ fn of_step(step: &ExplanationStep) -> Vec<Citation> {
     citations
 }
 
+/// Returns the messages, operations and incidents that a hint names.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other hints name only the messages of `Hint::messages`")]
-fn of_hint(hint: &Hint) -> Vec<Citation> {
+fn hint_citations(hint: &Hint) -> Vec<Citation> {
     use Citation::{Message, Operation};
     let mut citations = match hint {
         Hint::ValueReplaced { witness: Witness::Message(id), op, .. } => vec![Message(*id), Operation(*op)],

@@ -26,41 +26,52 @@ pub(super) fn are_nodes_known(evidence: &Evidence<'_>) -> bool {
 /// Explains the failure of a client program, unless it is a crash, which has an explanation of its own.
 pub(super) fn failure(evidence: &Evidence<'_>) -> Option<Explanation> {
     let ClientFailure { name, what, .. } = evidence.setting.client_programs.as_ref()?.failure.as_ref()?;
-    let last = evidence.operations().filter(|it| evidence.client_of(it.invocation) == Some(name)).last();
-    let steps = operations(evidence, last.map(|it| it.invocation.index));
-    let has_crashed = evidence.has_crashed(name);
-    (!has_crashed).then(|| Explanation::new(Topic::Client, format!("{name} {what}"), steps))
+    if evidence.has_crashed(name) {
+        return None;
+    }
+
+    let last_operation = evidence.operations().filter(|it| evidence.client_of(it.invocation) == Some(name)).last();
+    let steps = operations(evidence, last_operation.map(|it| it.invocation.index));
+    Some(Explanation::new(Topic::Client, format!("{name} {what}"), steps))
 }
 
 /// Returns the invocation and the completion of each operation that has one of these indices, in the order of time.
 pub(super) fn operations(evidence: &Evidence<'_>, indices: impl IntoIterator<Item = u64>) -> Vec<ExplanationStep> {
-    let mut pairs: Vec<ClientOp<'_>> = Vec::new();
-    for pair in indices.into_iter().filter_map(|index| evidence.operation(index)) {
-        if pairs.len() < MAX_OPERATIONS && pairs.iter().all(|it| it.invocation.index != pair.invocation.index) {
-            pairs.push(pair);
+    let mut listed: Vec<ClientOp<'_>> = Vec::new();
+    for operation in indices.into_iter().filter_map(|index| evidence.operation(index)) {
+        let is_new = listed.iter().all(|it| it.invocation.index != operation.invocation.index);
+        if is_new && listed.len() < MAX_OPERATIONS {
+            listed.push(operation);
         }
     }
-    let mut ops: Vec<_> = pairs.into_iter().flat_map(ClientOp::entries).collect();
-    ops.sort_by_key(|op| op.index);
-    let mut steps =
-        ops.into_iter().map(|op| ExplanationStep::from_op(evidence, op, |node| describe(evidence, op, node))).collect();
+
+    // Entries with the same time stay in history order.
+    let mut entries: Vec<_> = listed.into_iter().flat_map(ClientOp::entries).collect();
+    entries.sort_by_key(|op| op.index);
+    let mut steps = entries
+        .into_iter()
+        .map(|op| ExplanationStep::from_op(evidence, op, |node| describe(evidence, op, node)))
+        .collect();
     sort_by_time(&mut steps);
     steps
 }
 
 /// Describes an entry of the history, such as `c2 invoked enqueue 5 on n0` or `c2's read completed as ok with [3]`.
 fn describe(evidence: &Evidence<'_>, op: &Op, node: &str) -> String {
-    let client = evidence.client_of(op).map_or_else(|| process_name(op), Clone::clone);
-    let (f, kind) = (&op.f, outcome_in_words(op.kind, None));
+    let client = evidence.client_of(op).cloned().unwrap_or_else(|| process_name(op));
+    let name = &op.f;
     let value = excerpt(&op.value.to_json(), MAX_VALUE, &[]);
     if op.kind == OpKind::Invoke {
         let argument = if op.value.is_nil() { String::new() } else { format!(" {value}") };
-        return format!("{client} invoked {f}{argument}{}", on_node(evidence, node));
+        return format!("{client} invoked {name}{argument}{}", on_node(evidence, node));
     }
+
+    let outcome = outcome_in_words(op.kind, None);
+    // A completion that only repeats the argument has no result.
     let is_result = evidence.operation(op.index).is_some_and(|it| it.invocation.value != op.value);
     let result = if is_result { format!(" with {value}") } else { String::new() };
     let error = error_of(op).map(|error| format!(": {error}")).unwrap_or_default();
-    format!("{client}'s {f} completed as {kind}{result}{error}")
+    format!("{client}'s {name} completed as {outcome}{result}{error}")
 }
 
 fn process_name(op: &Op) -> String {

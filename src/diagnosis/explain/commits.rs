@@ -3,7 +3,7 @@
 
 use std::slice::from_ref;
 
-use gossip_gloomers_checker::history::{OpKind, TxnStep, txn_steps};
+use gossip_gloomers_checker::history::{Op, OpKind, TxnStep, txn_steps};
 use serde_json::Value as Json;
 
 use crate::evidence::bodies::TracedItem;
@@ -13,21 +13,26 @@ use crate::explain::calls::{self, KvCall};
 use crate::explain::operations::written_items;
 
 /// Returns the first hint that matches the service calls of these transactions.
-pub(super) fn hints(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[ClientOp<'_>]) -> Vec<Hint> {
-    let mut writes =
-        named.iter().flat_map(|txn| written_items(txn.invocation).into_iter().map(move |item| (*txn, item)));
-    let hint = writes.find_map(|(txn, item)| {
-        aborted(evidence, calls, txn, &item).or_else(|| calls::never_stored(evidence, calls, txn, &item))
-    });
-    let hint = hint.or_else(|| named.iter().find_map(|txn| retried(evidence, calls, *txn)));
-    hint.or_else(|| interleaved(evidence, calls, named)).into_iter().collect()
+pub(super) fn hints(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txns: &[ClientOp<'_>]) -> Vec<Hint> {
+    let hint = txns
+        .iter()
+        .find_map(|txn| misreported_write(evidence, calls, *txn))
+        .or_else(|| txns.iter().find_map(|txn| retried(evidence, calls, *txn)))
+        .or_else(|| interleaved(evidence, calls, txns));
+    Vec::from_iter(hint)
+}
+
+/// Returns a hint if a failed transaction stored one of its writes, or a successful one did not.
+fn misreported_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> Option<Hint> {
+    written_items(txn.invocation).iter().find_map(|item| {
+        aborted(evidence, calls, txn, item).or_else(|| calls::never_stored(evidence, calls, txn, item))
+    })
 }
 
 /// Returns a hint if a transaction stored a write and then failed.
 fn aborted(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>, item: &TracedItem) -> Option<Hint> {
     let end = txn.completion.filter(|end| end.kind == OpKind::Fail)?;
-    let stored =
-        calls::during(evidence, calls, txn).into_iter().find(|it| it.stored().is_some() && it.tries_to_store(item))?;
+    let stored = calls::during(evidence, calls, txn).into_iter().find(|it| it.stores(item))?;
     Some(Hint::WrittenBeforeAbort {
         node: stored.node.to_owned(),
         key: item.key.clone()?,
@@ -41,47 +46,87 @@ fn aborted(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>, ite
 /// Returns a hint if a retried transaction stored a map of all keys, and the map has a value that the transaction's
 /// reads omit.
 fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> Option<Hint> {
-    let (reader, own, attempts) = (txn.completion?, written_items(txn.invocation), calls::during(evidence, calls, txn));
-    let mut attempts = attempts.into_iter().filter(|call| own.last().is_some_and(|item| call.tries_to_store(item)));
-    let (failed, stored) =
-        (attempts.next().filter(|it| it.stored().is_none())?, attempts.find(|it| it.stored().is_some())?);
-    let missed =
-        txn_steps(&reader.value).filter(TxnStep::is_read).find_map(|TxnStep { key, value: read, .. }| {
-            let (key, read) = (key.to_json(), read.to_json().parse::<Json>().ok()?);
-            let new = stored.stored()?.get(&key)?;
-            let mut values = new.as_array().map_or(from_ref(new), Vec::as_slice).iter();
-            let item = |value: &Json| TracedItem { key: Some(key.clone()), value: value.to_string() };
-            let is_read = |value: &Json| read.as_array().map_or(read == *value, |list| list.contains(value));
-            values.find(|it| !is_read(it) && !own.contains(&item(it)) && !failed.tries_to_store(&item(it))).map(item)
-        })?;
-    let (node, op) = (stored.node.to_owned(), reader.index);
-    let [failed, succeeded] = [failed, stored].map(|call| evidence.when(call.request));
-    Some(Hint::ReadsOfEarlierAttempt { node, failed, succeeded, key: missed.key?, value: missed.value, op })
+    let completion = txn.completion?;
+    let writes = written_items(txn.invocation);
+    let last_write = writes.last()?;
+
+    let mut attempts = calls::during(evidence, calls, txn).into_iter().filter(|call| call.tries_to_store(last_write));
+    let failed = attempts.next().filter(|call| call.stored().is_none())?;
+    let succeeded = attempts.find(|call| call.stored().is_some())?;
+
+    // The value must have come from another transaction, between the two attempts.
+    let missed = unread_items(completion, succeeded.stored()?)
+        .into_iter()
+        .find(|item| !writes.contains(item) && !failed.tries_to_store(item))?;
+    Some(Hint::ReadsOfEarlierAttempt {
+        node: succeeded.node.to_owned(),
+        failed: evidence.when(failed.request),
+        succeeded: evidence.when(succeeded.request),
+        key: missed.key?,
+        value: missed.value,
+        op: completion.index,
+    })
+}
+
+/// Returns the values that a map of all keys holds, but that a transaction's reads of their keys did not return.
+fn unread_items(completion: &Op, database: &Json) -> Vec<TracedItem> {
+    let mut unread = Vec::new();
+    for read in txn_steps(&completion.value).filter(TxnStep::is_read) {
+        let key = read.key.to_json();
+        let Ok(returned) = read.value.to_json().parse::<Json>() else { continue };
+        let Some(stored) = database.get(&key) else { continue };
+
+        for value in elements(stored).iter().filter(|value| !elements(&returned).contains(value)) {
+            unread.push(TracedItem { key: Some(key.clone()), value: value.to_string() });
+        }
+    }
+    unread
+}
+
+/// Returns the elements of a list, or any other value as the only element.
+fn elements(value: &Json) -> &[Json] {
+    value.as_array().map_or(from_ref(value), Vec::as_slice)
 }
 
 /// Returns a hint if a transaction accessed several service keys in separate calls, and another transaction made a
 /// conflicting call in between.
-fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[ClientOp<'_>]) -> Option<Hint> {
-    let of = |txn: &ClientOp<'_>| {
-        let (keys, writes): (Vec<_>, _) =
-            (txn_steps(&txn.invocation.value).map(|step| step.key.to_json()).collect(), written_items(txn.invocation));
-        let is_own = |call: &&KvCall<'_>| match call.stored() {
-            Some(_) => writes.iter().any(|item| call.tries_to_store(item)),
-            None => call.action == calls::CallKind::Read && keys.iter().any(|key| calls::names_key(&call.key, key)),
-        };
-        calls::during(evidence, calls, *txn).into_iter().filter(is_own).collect::<Vec<_>>()
-    };
-    let each: Vec<_> = named.iter().map(of).collect();
-    each.iter().find_map(|own| {
-        let (first, last) = (own.first()?, own.iter().rfind(|last| last.key != own[0].key)?);
-        let mut others = each.iter().flatten().filter(|other| own.iter().all(|it| it.request.id != other.request.id));
-        let conflicts =
-            |other: &KvCall<'_>| own.iter().any(|it| it.key == other.key && it.stored().or(other.stored()).is_some());
-        let between = others.find(|other| (first.at_us..=last.at_us).contains(&other.at_us) && conflicts(other))?;
+fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txns: &[ClientOp<'_>]) -> Option<Hint> {
+    let calls_by_txn: Vec<_> = txns.iter().map(|txn| calls_for(evidence, calls, *txn)).collect();
+    calls_by_txn.iter().find_map(|txn_calls| {
+        let first = txn_calls.first()?;
+        let last = txn_calls.iter().rfind(|call| call.key != first.key)?;
+
+        let between = calls_by_txn
+            .iter()
+            .flatten()
+            .find(|other| (first.at_us..=last.at_us).contains(&other.at_us) && conflicts_with(other, txn_calls))?;
         Some(Hint::KeyByKey {
             first: first.to_service_call(),
             last: last.to_service_call(),
             between: between.to_service_call(),
         })
     })
+}
+
+/// Returns whether `other` is not among a transaction's calls, but shares a key with one, and either of the two writes.
+fn conflicts_with(other: &KvCall<'_>, txn_calls: &[&KvCall<'_>]) -> bool {
+    let is_foreign = txn_calls.iter().all(|call| call.request.id != other.request.id);
+    let mut on_same_key = txn_calls.iter().filter(|call| call.key == other.key);
+    is_foreign && on_same_key.any(|call| call.stored().is_some() || other.stored().is_some())
+}
+
+/// Returns the calls during a transaction that read one of its keys or stored one of its writes.
+fn calls_for<'c, 'a>(evidence: &Evidence<'_>, calls: &'c [KvCall<'a>], txn: ClientOp<'_>) -> Vec<&'c KvCall<'a>> {
+    let keys: Vec<_> = txn_steps(&txn.invocation.value).map(|step| step.key.to_json()).collect();
+    let writes = written_items(txn.invocation);
+
+    let mut txn_calls = calls::during(evidence, calls, txn);
+    txn_calls.retain(|call| {
+        if call.action == calls::CallKind::Read {
+            keys.iter().any(|key| calls::names_key(&call.key, key))
+        } else {
+            writes.iter().any(|item| call.stores(item))
+        }
+    });
+    txn_calls
 }

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, HashSet};
 
 use gossip_gloomers_checker::check::set_full::{StableElement, stable_elements};
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
 use crate::evidence::times::ms_to_us;
 use crate::evidence::{Evidence, OpTime as _};
-use crate::explain::journey::{FirstReceipt, Journey};
+use crate::explain::journey::Journey;
 use crate::explain::sets::trace_elements;
 use crate::explain::{Explanation, ExplanationStep, StepFact, Topic, TypeCount};
 use crate::words::duration;
@@ -23,6 +22,10 @@ const MAX_KINDS: usize = 3;
 /// A message type counts as growing if its mean size increases by this factor and reaches `MIN_GROWN_BYTES`.
 const MIN_GROWTH_FACTOR: usize = 5;
 const MIN_GROWN_BYTES: usize = 500;
+/// Growth is measured between the first and the last of this many equal parts of the messages.
+const GROWTH_PARTS: usize = 5;
+/// The minimum number of messages in each of those parts.
+const MIN_PART_LEN: usize = 5;
 
 /// Explains the path of the slowest value and the number of messages per value. Returns `None` if no value became
 /// stable or the servers exchanged no messages.
@@ -32,106 +35,146 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
         return None;
     }
     let stable = stable_elements(evidence.history);
-    let StableElement { value: slowest, latency_ms: latency } = stable.last()?;
+    let StableElement { value: slowest, latency_ms } = stable.last()?;
+    let latency_us = ms_to_us(*latency_ms);
+
     // The journal of a long run is truncated, so skip values that may still have been spreading when it ended.
-    let truncated_at = evidence.journal.truncated_at().servers.map(|end| evidence.us(end));
-    let begun_by = truncated_at.map_or(i64::MAX, |end| end - ms_to_us(*latency));
-    let begun = evidence.invocations().filter(|op| op.time_us() <= begun_by);
-    let begun: HashSet<_> = begun.map(|op| op.value.identity()).collect();
-    let shown = stable.iter().rev().map(|it| &it.value).filter(|value| begun.contains(&value.identity()));
-    let values: Vec<Value> = shown.take(MAX_VALUES).cloned().collect();
-    let subjects = trace_elements(evidence, &values);
-    let first = subjects.first().filter(|_| values.first() == Some(slowest));
-    let mut steps: Vec<ExplanationStep> =
-        first.and_then(|slowest| delay_breakdown(evidence, &slowest.journey)).into_iter().collect();
-    steps.push(kinds(evidence, truncated_at));
-    let journeys: Vec<_> = subjects.iter().map(|subject| &subject.journey).collect();
-    steps.extend(copies(evidence, &journeys));
-    steps.extend(growth(evidence));
+    let truncated_us = evidence.journal.truncated_at().servers.map(|end| evidence.us(end));
+    let added_by_us = truncated_us.map_or(i64::MAX, |end_us| end_us - latency_us);
+    let values = slowest_values(evidence, &stable, added_by_us);
+    let traced = trace_elements(evidence, &values);
+    let journeys: Vec<_> = traced.iter().map(|it| &it.journey).collect();
+
+    let mut steps = Vec::new();
+    if values.first() == Some(slowest)
+        && let Some(journey) = journeys.first()
+    {
+        steps.extend(delay_breakdown(evidence, journey));
+    }
+    steps.push(frequent_types(evidence, truncated_us));
+    steps.extend(count_copies(evidence, &journeys));
+    steps.extend(growing_types(evidence));
+
     let name = slowest.to_json();
+    let title = title(&name, latency_us);
+    Some(Explanation { value: Some(name), ..Explanation::new(Topic::Cost, title, steps) })
+}
+
+/// Returns the slowest values that were added by a time, slowest first. `stable` is in ascending order of latency.
+fn slowest_values(evidence: &Evidence<'_>, stable: &[StableElement], added_by_us: i64) -> Vec<Value> {
+    let added: HashSet<_> =
+        evidence.invocations().filter(|op| op.time_us() <= added_by_us).map(|op| op.value.identity()).collect();
+    let slowest_first = stable.iter().rev().map(|it| &it.value);
+    slowest_first.filter(|value| added.contains(&value.identity())).take(MAX_VALUES).cloned().collect()
+}
+
+/// Returns a title that names the slowest value and its stable latency.
+fn title(name: &str, latency_us: i64) -> String {
     // The stable latency only says what the reads saw. The value may have arrived long after the last read missed it.
-    let title = if *latency == 0 {
+    if latency_us == 0 {
         format!("no values were lost, and no read found one missing for 1 ms or more; value {name} is an example")
     } else {
-        let took = duration(ms_to_us(*latency));
+        let took = duration(latency_us);
         format!(
             "no values were lost; the slowest, {name}, was last missing from a read {took} after it was acknowledged"
         )
-    };
-    Some(Explanation { value: Some(name), ..Explanation::new(Topic::Cost, title, steps) })
+    }
 }
 
 /// Splits the time that a value took to reach the last node into time in transit and time waiting on nodes.
 fn delay_breakdown(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<ExplanationStep> {
-    let (last, last_receipt) = journey.holders.iter().max_by_key(|(name, receipt)| (receipt.time, *name))?;
-    let (mut hops, mut in_transit, mut holds) = (0_usize, 0, Vec::new());
-    let mut node = *last;
-    // Each hop leads back to a node that had the value earlier, so there are at most as many hops as nodes.
-    while let Some(FirstReceipt { time: arrived, message: record }) =
-        journey.first_receipt(node).filter(|receipt| !evidence.is_client(&receipt.message.src))
-    {
-        let since = journey.first_receipt(&record.src).filter(|receipt| receipt.time <= record.sent)?.time;
-        hops += 1;
-        in_transit += evidence.us(arrived) - evidence.us(record.sent);
-        holds.push((evidence.us(record.sent) - evidence.us(since), &*record.src));
-        node = &record.src;
-        if hops > journey.holders.len() {
+    let (last_node, last_receipt) = journey.holders.iter().max_by_key(|(name, receipt)| (receipt.time, *name))?;
+
+    // Follow the value back to the client's request.
+    let mut in_transit_us = 0;
+    let mut holds = Vec::new();
+    let mut receipt = *last_receipt;
+    while !evidence.is_client(&receipt.message.src) {
+        let message = receipt.message;
+        let sender_receipt = journey.first_receipt(&message.src).filter(|it| it.time <= message.sent)?;
+        in_transit_us += evidence.us(receipt.time) - evidence.us(message.sent);
+        let held_us = evidence.us(message.sent) - evidence.us(sender_receipt.time);
+        holds.push((held_us, &*message.src));
+
+        // A path with more hops than nodes is a cycle.
+        if holds.len() > journey.holders.len() {
             return None;
         }
+        receipt = sender_receipt;
     }
-    let (longest, holder) = holds.iter().max()?;
-    let held = holds.iter().map(|(us, _)| us).sum();
-    let at = evidence.us(last_receipt.time);
+
+    let &(longest_hold_us, longest_holder) = holds.iter().max()?;
+    let time_us = evidence.us(last_receipt.time);
     let arrival = StepFact::LastArrival {
-        node: (*last).to_owned(),
-        time_us: at,
-        hops,
-        in_transit_us: in_transit,
-        held_us: held,
-        longest_hold_us: *longest,
-        longest_holder: (*holder).to_owned(),
+        node: (*last_node).to_owned(),
+        time_us,
+        hops: holds.len(),
+        in_transit_us,
+        held_us: holds.iter().map(|(held_us, _)| held_us).sum(),
+        longest_hold_us,
+        longest_holder: longest_holder.to_owned(),
     };
-    Some(arrival.step().at(at).on(last))
+    Some(arrival.step().at(time_us).on(last_node))
 }
 
 /// Counts the most frequent message types between servers, up to the time at which the journal was truncated.
-fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> ExplanationStep {
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+fn frequent_types(evidence: &Evidence<'_>, until_us: Option<i64>) -> ExplanationStep {
+    let mut by_type: BTreeMap<String, usize> = BTreeMap::new();
     for record in evidence.server_messages() {
-        *counts.entry(record.kind().unwrap_or_default()).or_default() += 1;
+        *by_type.entry(record.kind().unwrap_or_default()).or_default() += 1;
     }
-    let mut counts: Vec<_> = counts.into_iter().map(|(kind, count)| (count, kind)).collect();
-    counts.sort_unstable_by(|one, other| other.cmp(one));
-    let invocations = evidence.invocations();
-    let operations = invocations.filter(|op| until.is_none_or(|until| op.time_us() <= until)).count();
+
+    let mut counts: Vec<_> =
+        by_type.into_iter().map(|(message_type, count)| TypeCount { message_type, count }).collect();
+    counts.sort_by_key(|it| it.count);
+    counts.reverse();
     let omitted = counts.len().saturating_sub(MAX_KINDS);
-    let counts = counts.into_iter().take(MAX_KINDS).map(|(count, message_type)| TypeCount { message_type, count });
-    StepFact::MessagesPerOperation { operations, until_us: until, counts: counts.collect(), omitted }.step()
+    counts.truncate(MAX_KINDS);
+
+    let operations = evidence.invocations().filter(|op| until_us.is_none_or(|us| op.time_us() <= us)).count();
+    StepFact::MessagesPerOperation { operations, until_us, counts, omitted }.step()
 }
 
 /// Counts how often the values were sent, and how many of those copies were redundant.
-fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<ExplanationStep> {
-    let all: usize = journeys.iter().map(|journey| journey.carriers.len()).sum();
-    let is_late = |journey: &Journey<'_>, record: &MessageRecord| {
-        journey.first_receipt(&record.dest).is_some_and(|receipt| receipt.message.id != record.id)
-    };
-    let late = journeys.iter().map(|journey| journey.carriers.iter().filter(|of| is_late(journey, of)).count());
-    let (redundant, needed_per_value) = (late.sum(), evidence.setting.nodes.len() - 1);
-    (all > 0).then(|| StepFact::Copies { values: journeys.len(), copies: all, redundant, needed_per_value }.step())
+fn count_copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<ExplanationStep> {
+    let copies: usize = journeys.iter().map(|journey| journey.carriers.len()).sum();
+    if copies == 0 {
+        return None;
+    }
+
+    let mut redundant = 0;
+    for journey in journeys {
+        for carrier in &journey.carriers {
+            if journey.first_receipt(&carrier.dest).is_some_and(|receipt| receipt.message.id != carrier.id) {
+                redundant += 1;
+            }
+        }
+    }
+
+    // One node gets the value from a client, and each other node needs a copy.
+    let needed_per_value = evidence.setting.nodes.len() - 1;
+    Some(StepFact::Copies { values: journeys.len(), copies, redundant, needed_per_value }.step())
 }
 
 /// Reports message types whose size grows over time, which is typical of nodes that send their full state.
-fn growth(evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
-    let mut lengths: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+fn growing_types(evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
+    let mut sizes_by_type: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for record in evidence.server_messages() {
-        lengths.entry(record.kind().unwrap_or_default()).or_default().push(record.body_length());
+        sizes_by_type.entry(record.kind().unwrap_or_default()).or_default().push(record.body_length());
     }
-    let mean = |lengths: &[usize]| lengths.iter().sum::<usize>() / lengths.len().max(1);
-    let of = |(kind, lengths): (String, Vec<usize>)| {
-        let part = lengths.len() / 5;
-        let (first, last) = (mean(&lengths[..part]), mean(&lengths[lengths.len() - part..]));
-        let growth = StepFact::GrowingMessages { message_type: kind, first_bytes: first, last_bytes: last };
-        (part >= 5 && last >= MIN_GROWTH_FACTOR * first && last >= MIN_GROWN_BYTES).then(|| growth.step())
-    };
-    lengths.into_iter().filter_map(of).collect()
+
+    let mut steps = Vec::new();
+    for (message_type, sizes) in sizes_by_type {
+        let part_len = sizes.len() / GROWTH_PARTS;
+        if part_len < MIN_PART_LEN {
+            continue;
+        }
+
+        let first_bytes = sizes.iter().take(part_len).sum::<usize>() / part_len;
+        let last_bytes = sizes.iter().rev().take(part_len).sum::<usize>() / part_len;
+        if last_bytes >= MIN_GROWTH_FACTOR * first_bytes && last_bytes >= MIN_GROWN_BYTES {
+            steps.push(StepFact::GrowingMessages { message_type, first_bytes, last_bytes }.step());
+        }
+    }
+    steps
 }

@@ -1,16 +1,15 @@
 //! Explains final counter reads that are not a possible sum of the adds. Shows the adds on each node, the final reads,
 //! and any stale reads or lost updates in a service.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use gossip_gloomers_checker::check::counter::CounterReport;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
-use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Value as Json;
 
 use crate::evidence::{ClientOp, Evidence, OpTime as _, RecordExt as _};
-use crate::explain::calls::{CallKind, CallProblem, KvCall};
+use crate::explain::calls::{CallKind, CallProblem, KvCall, ServiceReadReply};
 use crate::explain::requests::message_step;
 use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, StepFact, Topic, calls,
@@ -32,165 +31,246 @@ pub(super) fn explain_value(evidence: &Evidence<'_>, value: &Value) -> Option<Ex
     let adds = evidence.operations_named("add").filter(|add| add.invocation.value == *value);
     let steps: Vec<_> =
         adds.map(|add| outcome_step(evidence.node_of(add.invocation), add.last_entry(), &value.to_json())).collect();
+    if steps.is_empty() {
+        return None;
+    }
+
     let title = format!("{} of {}", counted(steps.len(), "add"), value.to_json());
-    (!steps.is_empty()).then(|| Explanation::new(Topic::Journey, title, steps))
+    Some(Explanation::new(Topic::Journey, title, steps))
 }
 
-/// Returns the acknowledged adds with their deltas.
-fn adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = (ClientOp<'a>, i64)> + use<'a> {
+#[derive(Clone, Copy)]
+struct AcknowledgedAdd<'a> {
+    op: ClientOp<'a>,
+    delta: i64,
+}
+
+fn acknowledged_adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = AcknowledgedAdd<'a>> + use<'a> {
     evidence
         .operations()
         .filter(|op| op.name() == "add" && op.has_succeeded())
-        .filter_map(|add| Some((add, add.invocation.value.as_int()?)))
+        .filter_map(|op| Some(AcknowledgedAdd { op, delta: op.invocation.value.as_int()? }))
 }
 
-fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[CallProblem], read: &Op) -> Explanation {
+/// Explains one wrong final read. `run_problems` are the problems in all service calls of the run.
+fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], run_problems: &[CallProblem], read: &Op) -> Explanation {
     let node = evidence.node_of(read);
     let value = read.value.as_int().unwrap_or_default();
-    let sum: i64 = adds(evidence).map(|(_, by)| by).sum();
-    let title = format!("{node}'s final read returned {value}, but the acknowledged adds total {sum}");
-    let mut by_node: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
-    for (add, by) in adds(evidence) {
-        let entry = by_node.entry(evidence.node_of(add.invocation)).or_default();
-        *entry = (entry.0 + 1, entry.1 + by);
-    }
-    let shares = by_node.into_iter().map(|(node, (adds, sum))| NodeAdds { node: node.to_owned(), adds, sum }).collect();
-    let mut steps = vec![StepFact::AcknowledgedAdds { shares, sum }.step()];
-    let indeterminate =
-        evidence.operations_named("add").filter(|add| add.completion.is_none_or(|end| end.kind == OpKind::Info));
-    let indeterminate = indeterminate.count();
-    if indeterminate > 0 {
-        steps.push(StepFact::IndeterminateAdds { count: indeterminate }.step());
-    }
-    let findings = findings(evidence, calls, all, read, sum);
-    if findings.is_empty() && value < sum {
+    let total: i64 = acknowledged_adds(evidence).map(|add| add.delta).sum();
+    let problems = problems_behind(evidence, calls, run_problems, read, total);
+
+    let mut steps = summarize_adds(evidence, total);
+    if problems.is_empty() && value < total {
         steps.extend(first_dropped(evidence));
     }
-    steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
-    steps
-        .extend(not_shown(findings.len(), calls::MAX_FINDINGS, "suspicious service call").map(ExplanationStep::remark));
-    let is =
-        |op: &Op| ExplanationStep::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value));
-    steps.extend(evidence.successes().filter(|op| op.f == "read" && op.is_final()).map(is));
-    let mut hints: Vec<_> =
-        applied_twice(evidence, calls, value, sum).into_iter().chain(calls::hints(&findings)).collect();
-    if findings.iter().any(CallProblem::is_stale)
-        && let Some(no_op) = no_op_cas(evidence, node, read).or_else(|| no_op_write(evidence, calls, read))
-    {
-        hints.insert(0, no_op);
+    steps.extend(problems.iter().take(calls::MAX_FINDINGS).map(|problem| problem.step.clone()));
+    let omitted = not_shown(problems.len(), calls::MAX_FINDINGS, "suspicious service call");
+    steps.extend(omitted.map(ExplanationStep::remark));
+    steps.extend(final_read_steps(evidence));
+
+    let mut hints = Vec::new();
+    if problems.iter().any(CallProblem::is_stale) {
+        hints.extend(no_op_cas(evidence, node, read).or_else(|| no_op_write(evidence, calls, read)));
     }
+    hints.extend(applied_twice(evidence, calls, value, total));
+    hints.extend(calls::hints(&problems));
+
+    let title = format!("{node}'s final read returned {value}, but the acknowledged adds total {total}");
     let mut explanation = Explanation { hints, ..Explanation::new(Topic::WrongSum, title, steps) };
-    // Only the loss of a negative add makes a sum too high.
-    if adds(evidence).any(|(_, by)| by.cmp(&0) == sum.cmp(&value)) {
+    // The loss of a positive add makes the read too low, and the loss of a negative one makes it too high.
+    let may_have_lost_add = acknowledged_adds(evidence).any(|add| add.delta.cmp(&0) == total.cmp(&value));
+    if may_have_lost_add {
         super::hosts::mention_kill_without_disk(evidence, &mut explanation);
     }
     explanation
 }
 
-/// Returns the findings for the service keys that the node read. If one key held the sum that the node returned, the
-/// findings are narrowed to that key. A stale read counts only if it was the node's last read of its key, and if
-/// fresh values would have made up for the difference to the acknowledged `total`.
-fn findings(
+/// Returns a step with each node's share of the acknowledged `total`, and one for any adds with an unknown outcome.
+fn summarize_adds(evidence: &Evidence<'_>, total: i64) -> Vec<ExplanationStep> {
+    let mut shares = BTreeMap::new();
+    for add in acknowledged_adds(evidence) {
+        let node = evidence.node_of(add.op.invocation);
+        let share = shares.entry(node).or_insert_with(|| NodeAdds { node: node.to_owned(), adds: 0, sum: 0 });
+        share.adds += 1;
+        share.sum += add.delta;
+    }
+    let mut steps = vec![StepFact::AcknowledgedAdds { shares: shares.into_values().collect(), sum: total }.step()];
+
+    let is_indeterminate = |add: &ClientOp<'_>| add.completion.is_none_or(|end| end.kind == OpKind::Info);
+    let count = evidence.operations_named("add").filter(is_indeterminate).count();
+    if count > 0 {
+        steps.push(StepFact::IndeterminateAdds { count }.step());
+    }
+    steps
+}
+
+fn final_read_steps(evidence: &Evidence<'_>) -> impl Iterator<Item = ExplanationStep> {
+    evidence
+        .successes()
+        .filter(|op| op.f == "read" && op.is_final())
+        .map(|op| ExplanationStep::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value)))
+}
+
+/// Returns the problems with the service keys that a final read is based on. A stale read counts only if it was the
+/// node's last read of its key, and if fresh values would have made up for the difference to the acknowledged `total`.
+fn problems_behind(
     evidence: &Evidence<'_>,
     calls: &[KvCall<'_>],
-    all: &[CallProblem],
+    problems: &[CallProblem],
     read: &Op,
     total: i64,
 ) -> Vec<CallProblem> {
-    let before = &calls[..calls.partition_point(|call| call.at_us <= read.time_us())];
-    let mut last_reads = calls::last_read_replies(before, evidence.node_of(read));
-    let sum = read.value.as_int().map(Json::from);
-    if last_reads.values().any(|reply| reply.value == sum.as_ref()) {
-        // A key that is missing or zero may still be one term of the sum.
-        last_reads.retain(|_, reply| reply.value == sum.as_ref() || reply.value.is_none_or(|value| value == 0));
-    }
     let value = read.value.as_int().unwrap_or_default();
-    let only_adds = evidence.has_only_increments();
+    let has_only_increments = evidence.has_only_increments();
     // Neither a stale read nor an overwritten value can raise a sum of positive numbers.
-    if only_adds && value > total {
+    if has_only_increments && value > total {
         return Vec::new();
     }
-    let shortfall = last_reads.iter().try_fold(0_i64, |sum, (key, reply)| {
-        let newest = before.iter().rev().filter(|call| call.key == **key).find_map(KvCall::stored);
-        let [newest, seen] = [newest, reply.value].map(|value| value.map_or(Some(0), Json::as_i64));
-        sum.checked_add(newest?.checked_sub(seen?)?)
-    });
-    let can_be_stale = !only_adds || shortfall.is_none_or(|shortfall| value.saturating_add(shortfall) >= total);
-    let is_own = |finding @ CallProblem { key, step, .. }: &&CallProblem| {
-        let is_last = |id| step.messages.contains(id) && !evidence.is_truncated();
-        last_reads.get(key).is_some_and(|reply| !finding.is_stale() || can_be_stale && is_last(&reply.message_id))
+
+    let earlier_calls = &calls[..calls.partition_point(|call| call.at_us <= read.time_us())];
+    let replies = replies_behind(evidence, earlier_calls, read);
+    let is_low_even_if_fresh = has_only_increments
+        && missed_amount(earlier_calls, &replies).is_some_and(|missed| value.saturating_add(missed) < total);
+    // A truncated journal does not show which read was the last.
+    let stale_reads_count = !is_low_even_if_fresh && !evidence.is_truncated();
+
+    let is_relevant = |problem: &&CallProblem| match replies.get(&problem.key) {
+        Some(reply) if problem.is_stale() => stale_reads_count && problem.step.messages.contains(&reply.message_id),
+        Some(_) => true,
+        None => false,
     };
-    all.iter().filter(is_own).cloned().collect()
+    problems.iter().filter(is_relevant).cloned().collect()
+}
+
+/// Returns the last reply for each service key that the node of a final read had read. If one key held the very sum
+/// that the node returned, keys with other values are omitted.
+fn replies_behind<'c>(
+    evidence: &Evidence<'_>,
+    earlier_calls: &'c [KvCall<'_>],
+    read: &Op,
+) -> HashMap<&'c Json, ServiceReadReply<'c>> {
+    let mut replies = calls::last_read_replies(earlier_calls, evidence.node_of(read));
+    let sum = read.value.as_int().map(Json::from);
+    if replies.values().any(|reply| reply.value == sum.as_ref()) {
+        // A key that is missing or zero may still be one term of the sum.
+        replies.retain(|_, reply| reply.value == sum.as_ref() || reply.value.is_none_or(|value| value == 0));
+    }
+    replies
+}
+
+/// Returns by how much the newest values of the keys exceed those in the `replies`. A missing key counts as zero.
+/// Returns `None` if a value is not an integer, or on overflow.
+fn missed_amount(calls: &[KvCall<'_>], replies: &HashMap<&Json, ServiceReadReply<'_>>) -> Option<i64> {
+    let number = |value: Option<&Json>| value.map_or(Some(0), Json::as_i64);
+    replies.iter().try_fold(0_i64, |sum, (key, reply)| {
+        let newest = calls.iter().rev().filter(|call| call.key == **key).find_map(KvCall::stored);
+        let missed = number(newest)?.checked_sub(number(reply.value)?)?;
+        sum.checked_add(missed)
+    })
 }
 
 /// Returns a step for the first message that a node sent during an acknowledged add and that was dropped, with the
 /// number of later ones of its type.
 fn first_dropped(evidence: &Evidence<'_>) -> Option<ExplanationStep> {
-    let is_dropped = |it: &&MessageRecord| it.is_dropped() && !it.header.is_reply();
-    let adds: Vec<_> = adds(evidence).map(|(add, _)| (evidence.node_of(add.invocation), add.span_us())).collect();
-    let is_of_add =
-        |it: &&MessageRecord| adds.iter().any(|(node, span)| **node == *it.src && span.contains(&evidence.us(it.sent)));
-    let mut dropped = evidence.server_messages().filter(is_dropped);
-    let first = dropped.find(is_of_add)?;
-    let count = 1 + dropped.filter(|it| it.kind() == first.kind()).count();
-    let more = if count > 1 {
-        format!(". {} of this type did not arrive either", counted(count - 1, "later message"))
-    } else {
-        String::new()
+    let adds: Vec<_> =
+        acknowledged_adds(evidence).map(|add| (evidence.node_of(add.op.invocation), add.op.span_us())).collect();
+    let is_adding = |sender: &str, us| adds.iter().any(|(node, span_us)| *node == sender && span_us.contains(&us));
+
+    let mut dropped = evidence.server_messages().filter(|it| it.is_dropped() && !it.header.is_reply());
+    let first = dropped.find(|it| is_adding(&it.src, evidence.us(it.sent)))?;
+    let suffix = match dropped.filter(|it| it.kind() == first.kind()).count() {
+        0 => String::new(),
+        later => format!(". {} of this type did not arrive either", counted(later, "later message")),
     };
-    Some(message_step(evidence, first, &more))
+    Some(message_step(evidence, first, &suffix))
 }
 
 /// Returns a hint if the node's last seq-kv request was a no-op cas, which may see stale state (protocol §8.3).
 fn no_op_cas(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
-    let until = read.time_us();
-    let own = evidence.server_messages().filter(|record| &*record.src == node && &*record.dest == "seq-kv");
-    let last = own.take_while(|record| evidence.us(record.sent) <= until).last()?;
+    let requests = evidence.server_messages().filter(|record| &*record.src == node && &*record.dest == "seq-kv");
+    let last = requests.take_while(|record| evidence.us(record.sent) <= read.time_us()).last()?;
+
     let body: Json = serde_json::from_str(&last.body).ok()?;
-    let [from, to] = ["from", "to"].map(|name| body.get(name));
-    let hint = Hint::CasToSameValue { node: node.to_owned(), value: from?.to_string(), cas: evidence.when(last) };
-    (last.header.kind_or_empty() == "cas" && from == to).then_some(hint)
+    let from = body.get("from")?;
+    if last.header.kind_or_empty() != "cas" || body.get("to") != Some(from) {
+        return None;
+    }
+    Some(Hint::CasToSameValue { node: node.to_owned(), value: from.to_string(), cas: evidence.when(last) })
 }
 
 /// Returns a hint if the node's last seq-kv write before the read did not change the key's value.
 fn no_op_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: &Op) -> Option<Hint> {
-    let before = calls.iter().rev().filter(|call| call.at_us <= read.time_us() && call.service == "seq-kv");
-    let mut stores = before.filter(|call| call.stored().is_some());
-    let KvCall { node, key, action: CallKind::Write(value), request, .. } =
-        stores.find(|it| it.node == evidence.node_of(read))?
-    else {
+    let node = evidence.node_of(read);
+    let mut stores_newest_first = calls
+        .iter()
+        .rev()
+        .filter(|call| call.at_us <= read.time_us() && call.service == "seq-kv" && call.stored().is_some());
+    let last = stores_newest_first.find(|call| call.node == node)?;
+    let previous = stores_newest_first.find(|call| call.key == last.key)?;
+
+    if !matches!(last.action, CallKind::Write(_)) || last.stored() != previous.stored() {
         return None;
-    };
-    let hint = Hint::WriteOfSameValue { node: (*node).to_owned(), key: key.to_string(), write: evidence.when(request) };
-    (stores.find(|call| call.key == *key)?.stored()? == value).then_some(hint)
+    }
+    Some(Hint::WriteOfSameValue {
+        node: node.to_owned(),
+        key: last.key.to_string(),
+        write: evidence.when(last.request),
+    })
+}
+
+/// Returns the amount by which a successful cas raised an integer.
+fn cas_increment(call: &KvCall<'_>) -> Option<i64> {
+    let CallKind::Swap { from, to } = &call.action else { return None };
+    to.as_i64()?.checked_sub(from.as_i64()?)
 }
 
 /// Returns a hint if two cas requests succeeded for one add, the read equals the sum of the increments of all
 /// successful cas requests, and that add would move it away from the acknowledged `total`.
-fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: i64, total: i64) -> Option<Hint> {
-    let added = |call: &KvCall<'_>| {
-        let CallKind::Swap { from, to } = &call.action else { return None };
-        to.as_i64()?.checked_sub(from.as_i64()?)
-    };
-    (calls.iter().filter_map(added).map(i128::from).sum::<i128>() == read.into()).then_some(())?;
-    let suspects =
-        adds(evidence).filter(|(_, by)| *by != 0 && by.cmp(&0) == read.cmp(&total)).filter_map(|(add, by)| {
-            let mut own = calls::during(evidence, calls, add).into_iter().filter(|call| added(call) == Some(by));
-            Some((add, by, own.next()?, own.next()?))
-        });
-    let has_peers = evidence.has_messages_between_nodes();
-    suspects.take(MAX_EXPLAINED).find_map(|(add, by, first, again)| {
-        // An add on another node may have been forwarded to this one.
-        let is_like = |other: &ClientOp<'_>| {
-            other.invocation.value == add.invocation.value
-                && (has_peers || evidence.node_of(other.invocation) == first.node)
-        };
-        let is_beside =
-            |other: &ClientOp<'_>| other.span_us().contains(&first.at_us) || other.span_us().contains(&again.at_us);
-        let is_alone = evidence.operations().filter(is_like).filter(is_beside).count() == 1;
-        let (node, op) = (first.node.to_owned(), add.completion?.index);
-        let first_took_us = first.reply.arrivals().next().map(|at| evidence.us(at) - evidence.us(first.request.sent));
-        let [first, second] = [first, again].map(|call| evidence.when(call.request));
-        is_alone.then_some(Hint::AddedTwice { node, delta: by, op, first, second, first_took_us })
+fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read_value: i64, total: i64) -> Option<Hint> {
+    let cas_total: i128 = calls.iter().filter_map(cas_increment).map(i128::from).sum();
+    if cas_total != i128::from(read_value) {
+        return None;
+    }
+
+    let error_sign = read_value.cmp(&total);
+    let may_forward = evidence.has_messages_between_nodes();
+    let DoubledAdd { add, first, second } = acknowledged_adds(evidence)
+        .filter(|add| add.delta != 0 && add.delta.cmp(&0) == error_sign)
+        .filter_map(|add| DoubledAdd::find(evidence, calls, add))
+        .take(MAX_EXPLAINED)
+        .find(|suspect| suspect.is_unambiguous(evidence, may_forward))?;
+
+    Some(Hint::AddedTwice {
+        node: first.node.to_owned(),
+        delta: add.delta,
+        op: add.op.completion?.index,
+        first: evidence.when(first.request),
+        second: evidence.when(second.request),
+        first_took_us: first.reply.arrivals().next().map(|at| evidence.us(at) - evidence.us(first.request.sent)),
     })
+}
+
+/// An add during which two cas requests of its node each added its delta.
+struct DoubledAdd<'a> {
+    add: AcknowledgedAdd<'a>,
+    first: &'a KvCall<'a>,
+    second: &'a KvCall<'a>,
+}
+
+impl<'a> DoubledAdd<'a> {
+    fn find(evidence: &Evidence<'_>, calls: &'a [KvCall<'a>], add: AcknowledgedAdd<'a>) -> Option<Self> {
+        let mut swaps =
+            calls::during(evidence, calls, add.op).into_iter().filter(|call| cas_increment(call) == Some(add.delta));
+        Some(Self { add, first: swaps.next()?, second: swaps.next()? })
+    }
+
+    /// Returns whether no other add can have caused either cas. If nodes `may_forward` adds, those on all nodes count.
+    fn is_unambiguous(&self, evidence: &Evidence<'_>, may_forward: bool) -> bool {
+        let possible_causes = evidence
+            .operations()
+            .filter(|op| op.invocation.value == self.add.op.invocation.value)
+            .filter(|op| may_forward || evidence.node_of(op.invocation) == self.first.node)
+            .filter(|op| op.span_us().contains(&self.first.at_us) || op.span_us().contains(&self.second.at_us));
+        possible_causes.count() == 1
+    }
 }

@@ -34,20 +34,21 @@ struct CrashGroup<'a> {
 
 impl<'a> CrashGroup<'a> {
     /// Groups the crashes by cause, ordered by the first crash in each group.
-    fn of(journal: &'a Journal) -> Vec<Self> {
+    fn all_in(journal: &'a Journal) -> Vec<Self> {
         let kind = |crash: &CrashRecord| {
             (crash.status.clone(), CrashIdentity::report_group(&crash.stderr_excerpt, &crash.status))
         };
         let mut sorted: Vec<_> = journal.crashes().iter().collect();
         sorted.sort_by_key(|crash| crash.at);
-        let mut all: Vec<Self> = Vec::new();
+
+        let mut groups: Vec<Self> = Vec::new();
         for crash in sorted {
-            match all.iter_mut().find(|group| kind(group.first) == kind(crash)) {
+            match groups.iter_mut().find(|group| kind(group.first) == kind(crash)) {
                 Some(group) => group.nodes.push(&crash.node),
-                None => all.push(Self { first: crash, nodes: vec![&crash.node] }),
+                None => groups.push(Self { first: crash, nodes: vec![&crash.node] }),
             }
         }
-        all
+        groups
     }
 
     /// Returns ` at 1.31 s` for one node, or `, starting at 1.31 s` for several.
@@ -57,46 +58,80 @@ impl<'a> CrashGroup<'a> {
     }
 
     /// Lists possible triggers of the first crash: the messages received just before it, and a request without a reply.
-    fn last(&self, evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
-        let CrashRecord { node, at, .. } = self.first;
-        if !evidence.is_recorded_until(evidence.us(*at)) {
+    fn trigger_steps(&self, evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
+        let crash = self.first;
+        let crash_us = evidence.us(crash.at);
+        if !evidence.is_recorded_until(crash_us) {
             return Vec::new();
         }
-        let mut received = last_input_steps(evidence, node, *at, "Its last input before the crash was");
-        let data = evidence.journal.transfers().iter().filter(|it| it.dest == *node && it.src != *node);
-        let last_data = data.flat_map(MessageRecord::arrivals).filter(|came| came <= at).max();
-        // Socket data is input too, but its content is not recorded.
-        received.retain(|step| last_data.map(|came| evidence.us(came)) <= step.time_us);
-        let is_recent =
-            received.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < MAX_CRASH_DELAY_US);
-        let own = evidence.sent_by(node).rev().filter(|it| evidence.is_between_servers(it));
-        // A node with a dead thread can still send after its crash.
-        let asked = own.filter(|it| it.sent <= *at && it.is_request());
-        let is_open = |request: &&MessageRecord| {
-            let reply = evidence.reply_to(request);
-            let is_lost = request.is_dropped() || reply.is_some_and(MessageRecord::is_dropped);
-            is_lost || !is_recent && reply.is_none_or(|it| it.arrivals().all(|came| came > *at))
-        };
-        // If a request was retried, only the last attempt counts.
-        let mut later = HashSet::new();
-        let asked = asked.take(MAX_REQUESTS).filter(|it| later.insert((&it.dest, it.content())));
-        let Some(open) = asked.filter(is_open).last() else { return received };
-        let waited = duration(evidence.us(*at) - evidence.us(open.sent));
-        let open =
-            message_step(evidence, open, &format!(". {node} crashed {waited} after sending it, with no reply yet"));
-        std::iter::once(open).chain(received.into_iter().filter(|_| is_recent)).collect()
+
+        let inputs = inputs_before_crash(evidence, crash);
+        let input_us = inputs.first().and_then(|step| step.time_us);
+        let has_recent_input = input_us.is_some_and(|us| crash_us - us < MAX_CRASH_DELAY_US);
+        let Some(request) = unanswered_request(evidence, crash, has_recent_input) else { return inputs };
+
+        let waited = duration(crash_us - evidence.us(request.sent));
+        let suffix = format!(". {} crashed {waited} after sending it, with no reply yet", crash.node);
+        let mut steps = vec![message_step(evidence, request, &suffix)];
+        if has_recent_input {
+            steps.extend(inputs);
+        }
+        steps
     }
 
     fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
-        let CrashRecord { node, status, stderr_excerpt: wrote, .. } = self.first;
+        let CrashRecord { node, status, stderr_excerpt, .. } = self.first;
         let nodes = node_list(&self.nodes, &evidence.setting.hosts());
         let title = format!("{nodes} crashed ({status}){}", self.when(evidence));
+
         let log = StepFact::LogFile { node: node.to_string() }.step();
-        let steps = stderr_steps(node, wrote).chain(self.last(evidence)).chain([log]);
+        let steps = stderr_steps(node, stderr_excerpt).chain(self.trigger_steps(evidence)).chain([log]);
         let steps = steps.map(|step| step.on(node)).collect();
-        let symptom = ObservedSymptom::Output(CrashIdentity::report_group(wrote, status));
+        let symptom = ObservedSymptom::Output(CrashIdentity::report_group(stderr_excerpt, status));
         Explanation { symptom, ..Explanation::new(Topic::Crashed, title, steps) }
     }
+}
+
+/// Lists the last messages that a node received before its crash, unless socket data followed them.
+fn inputs_before_crash(evidence: &Evidence<'_>, crash: &CrashRecord) -> Vec<ExplanationStep> {
+    let mut inputs = last_input_steps(evidence, &crash.node, crash.at, "Its last input before the crash was");
+
+    // Socket data is input too, but its content is not recorded.
+    let transfers = evidence.journal.transfers().iter().filter(|it| it.dest == crash.node && it.src != crash.node);
+    if let Some(last_data) = transfers.flat_map(MessageRecord::arrivals).filter(|at| *at <= crash.at).max() {
+        inputs.retain(|step| step.time_us.is_some_and(|us| us >= evidence.us(last_data)));
+    }
+    inputs
+}
+
+/// Returns the oldest of a crashed node's recent requests that had no reply. If the node `has_recent_input`, which may
+/// explain the crash, a request counts only if it or its reply was dropped.
+fn unanswered_request<'a>(
+    evidence: &Evidence<'a>,
+    crash: &CrashRecord,
+    has_recent_input: bool,
+) -> Option<&'a MessageRecord> {
+    // A node with a dead thread can still send after its crash.
+    let requests = evidence
+        .sent_by(&crash.node)
+        .filter(|it| evidence.is_between_servers(it) && it.sent <= crash.at && it.is_request());
+
+    let mut seen = HashSet::new();
+    let mut oldest = None;
+    for request in requests.rev().take(MAX_REQUESTS) {
+        // If a request was retried, only the last attempt counts.
+        if !seen.insert((&request.dest, request.content())) {
+            continue;
+        }
+
+        let reply = evidence.reply_to(request);
+        let is_lost = request.is_dropped() || reply.is_some_and(MessageRecord::is_dropped);
+        let is_pending = reply.is_none_or(|it| it.arrivals().all(|at| at > crash.at));
+        if is_lost || (is_pending && !has_recent_input) {
+            oldest = Some(request);
+        }
+    }
+    oldest
 }
 
 /// Returns an excerpt from a node's stderr as a heading and one step per line.
@@ -109,50 +144,86 @@ pub(super) fn stderr_steps(node: &str, lines: &[String]) -> impl Iterator<Item =
 
 /// Returns one explanation for each distinct cause of crashes.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
-    CrashGroup::of(evidence.journal).into_iter().map(|group| group.explain(evidence))
+    CrashGroup::all_in(evidence.journal).into_iter().map(|group| group.explain(evidence))
 }
 
 /// Summarizes the crashes in one line, such as
 /// `n0 through n4 crashed, starting at 1.31 s (exit status: 1): KeyError: 'n1'`.
 #[must_use]
 pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
-    let (all, nodes) = (CrashGroup::of(evidence.journal), &evidence.setting.nodes);
-    let causes = all.iter().take(MAX_CAUSES).map(|group| {
-        let crashed = node_list(&group.nodes, &evidence.setting.hosts());
-        let cause = cause(&group.first.stderr_excerpt).map_or_else(String::new, |cause| format!(": {cause}"));
-        format!("{crashed} crashed{} ({}){cause}", group.when(evidence), group.first.status)
-    });
-    let causes = causes.collect::<Vec<_>>().join("; ");
-    let others: usize = all.iter().skip(MAX_CAUSES).map(|group| group.nodes.len()).sum();
-    let others = if others > 0 { format!("; {others} more crashed for other reasons") } else { String::new() };
+    let groups = CrashGroup::all_in(evidence.journal);
+    let mut clauses = Vec::new();
+    for group in groups.iter().take(MAX_CAUSES) {
+        let nodes = node_list(&group.nodes, &evidence.setting.hosts());
+        let error = cause(&group.first.stderr_excerpt).map(|error| format!(": {error}")).unwrap_or_default();
+        clauses.push(format!("{nodes} crashed{} ({}){error}", group.when(evidence), group.first.status));
+    }
+
+    let omitted: usize = groups.iter().skip(MAX_CAUSES).map(|group| group.nodes.len()).sum();
+    if omitted > 0 {
+        clauses.push(format!("{omitted} more crashed for other reasons"));
+    }
+
+    let summary = clauses.join("; ");
     let crashed = evidence.journal.crashes().iter().filter(|crash| evidence.is_node(&crash.node)).count();
-    let everyone = if crashed == nodes.len() && crashed > 1 { "all nodes are down: " } else { "" };
-    format!("{everyone}{causes}{others}")
+    if crashed > 1 && crashed == evidence.setting.nodes.len() {
+        format!("all nodes are down: {summary}")
+    } else {
+        summary
+    }
+}
+
+/// One delivery of a message to a node. A duplicated message has two.
+struct DeliveredInput<'a> {
+    time: Time,
+    message: &'a MessageRecord,
+}
+
+impl DeliveredInput<'_> {
+    /// Quotes the message, and says whether it repeats one of the `earlier` inputs.
+    fn describe(&self, earlier: &[Self]) -> String {
+        let MessageRecord { id, src, header, .. } = self.message;
+        let body = body_excerpt(self.message, MAX_BODY, &[]);
+        let bytes = self.message.body_length();
+        let size = if bytes > MAX_BODY { format!(" ({bytes} bytes)") } else { String::new() };
+
+        let from_same_sender = || earlier.iter().map(|it| it.message).filter(|it| it.src == *src);
+        let repetition = if from_same_sender().any(|it| it.id == *id) {
+            " for the second time".to_owned()
+        } else if let Some(msg_id) = &header.in_reply_to
+            && from_same_sender().any(|it| it.header.in_reply_to == header.in_reply_to)
+        {
+            format!(", a second reply to msg_id {msg_id}")
+        } else {
+            String::new()
+        };
+        format!("{body}{size} from {src} (message {id}){repetition}")
+    }
+}
+
+/// Returns the deliveries to a node at or before `end`, in time order.
+fn inputs_until<'a>(evidence: &Evidence<'a>, node: &str, end: Time) -> Vec<DeliveredInput<'a>> {
+    let mut inputs = Vec::new();
+    for message in evidence.sent_to(node) {
+        inputs.extend(message.arrivals().filter(|time| *time <= end).map(|time| DeliveredInput { time, message }));
+    }
+    inputs.sort_by_key(|input| (input.time, input.message.id));
+    inputs
 }
 
 /// Lists the last messages delivered to a node at or before `end`. If several arrived at the same instant, all are
-/// listed, because we cannot tell which one the node read last.
-pub(super) fn last_input_steps(evidence: &Evidence<'_>, node: &str, end: Time, words: &str) -> Vec<ExplanationStep> {
-    let received = evidence.sent_to(node);
-    let mut received: Vec<_> =
-        received.flat_map(|it| it.arrivals().filter(|at| *at <= end).map(move |at| (at, it))).collect();
-    received.sort_by_key(|(at, record)| (*at, record.id));
-    let first = received.last().map_or(0, |(last, _)| received.partition_point(|(at, _)| at < last));
-    let step = |place: usize| {
-        let (at, record @ MessageRecord { id, src, .. }) = received[place];
-        let mut earlier = received[..place].iter().filter(|(_, other)| other.src == *src);
-        let again = match &record.header.in_reply_to {
-            _ if earlier.clone().any(|(_, other)| other.id == *id) => " for the second time".to_owned(),
-            Some(number) if earlier.any(|(_, it)| it.header.in_reply_to.as_ref() == Some(number)) => {
-                format!(", a second reply to msg_id {number}")
-            }
-            _ => String::new(),
-        };
-        let (at, body, bytes) = (evidence.us(at), body_excerpt(record, MAX_BODY, &[]), record.body_length());
-        let body = if bytes > MAX_BODY { format!("{body} ({bytes} bytes)") } else { body };
-        let words = if place > first { "At the same instant, it received" } else { words };
-        let sentence = format!("{words} {body} from {src} (message {id}){again}.");
-        ExplanationStep::new(Claim::Had, sentence).at(at).on(node).with([*id])
-    };
-    (first..received.len()).take(MAX_RECEIVED).map(step).collect()
+/// listed, because we cannot tell which one the node read last. The first sentence starts with `opening`.
+pub(super) fn last_input_steps(evidence: &Evidence<'_>, node: &str, end: Time, opening: &str) -> Vec<ExplanationStep> {
+    let inputs = inputs_until(evidence, node, end);
+    let Some(last) = inputs.last() else { return Vec::new() };
+    let earlier_count = inputs.partition_point(|input| input.time < last.time);
+    let time_us = evidence.us(last.time);
+
+    let mut steps = Vec::new();
+    for (position, input) in inputs.iter().enumerate().skip(earlier_count).take(MAX_RECEIVED) {
+        let opening = if steps.is_empty() { opening } else { "At the same instant, it received" };
+        let sentence = format!("{opening} {}.", input.describe(&inputs[..position]));
+        steps.push(ExplanationStep::new(Claim::Had, sentence).at(time_us).on(node).with([input.message.id]));
+    }
+    steps
 }

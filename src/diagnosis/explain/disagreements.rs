@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_simulator::judge::Check;
 use gossip_gloomers_simulator::network::MessageRecord;
 
@@ -23,72 +24,124 @@ const MIN_OBSERVED_US: i64 = 5_000_000;
 /// nodes' data.
 #[must_use]
 pub fn disagreement(evidence: &Evidence<'_>, check: &str, why: &str) -> Option<Explanation> {
-    let explanation = |steps| Explanation::new(Topic::FailedCheck, why.to_owned(), steps);
+    let mut explanation = Explanation::new(Topic::FailedCheck, why.to_owned(), Vec::new());
     if check == Check::FinalReads.name() {
-        return final_reads(evidence).map(|(reads, focus)| {
-            let steps = quote_operations(evidence, reads, &focus);
-            Explanation { focus, ..explanation(steps) }
-        });
+        let ComparedReads { reads, difference } = compare_final_reads(evidence)?;
+        explanation.focus.extend(difference.map(|value| Focus::item(None, Some(&Value::Int(value)))));
+        explanation.steps = quote_operations(evidence, reads, &explanation.focus);
+        return Some(explanation);
     }
-    (check == Check::Converged.name()).then(|| missing_write(evidence, why).unwrap_or_else(|| explanation(Vec::new())))
+    if check != Check::Converged.name() {
+        return None;
+    }
+
+    if let Some(write) = UnreplicatedWrite::find(evidence) {
+        explanation.key = Some(write.key.to_json());
+        explanation.value = Some(write.value.to_json());
+        explanation.steps = write.steps(evidence);
+    }
+    Some(explanation)
 }
 
-/// Returns the first final read, the first one that differs from it, and the difference. Returns `None` if the check
-/// met a read that did not succeed before it met a difference.
-fn final_reads<'a>(evidence: &Evidence<'a>) -> Option<(Vec<ClientOp<'a>>, Vec<Focus>)> {
+struct ComparedReads<'a> {
+    /// The first final read, followed by the first one that differs from it, if any does.
+    reads: Vec<ClientOp<'a>>,
+    /// The lowest number that only one of the two returned.
+    difference: Option<i64>,
+}
+
+/// Compares the final reads, of which each client thread has one. Returns `None` if a read that did not succeed comes
+/// before any difference.
+fn compare_final_reads<'a>(evidence: &Evidence<'a>) -> Option<ComparedReads<'a>> {
     let reads: Vec<_> = evidence.operations_named("read").collect();
-    let (first, others) = reads[reads.len().checked_sub(evidence.setting.concurrency)?..].split_first()?;
-    let contents = |read: &ClientOp<'_>| -> Option<BTreeSet<i64>> {
-        let value = &read.success()?.value;
-        Some(value.items().into_iter().flatten().filter_map(|item| item.as_int()).chain(value.as_int()).collect())
-    };
-    let expected = contents(first)?;
-    for other in others {
-        if let Some(value) = expected.symmetric_difference(&contents(other)?).next() {
-            return Some((vec![*first, *other], vec![Focus::item(None, Some(&Value::Int(*value)))]));
+    let final_start = reads.len().checked_sub(evidence.setting.concurrency)?;
+    let (&first, others) = reads[final_start..].split_first()?;
+
+    let expected = returned_numbers(first.success()?);
+    for &other in others {
+        let actual = returned_numbers(other.success()?);
+        if let Some(&number) = expected.symmetric_difference(&actual).next() {
+            return Some(ComparedReads { reads: vec![first, other], difference: Some(number) });
         }
     }
-    Some((vec![*first], Vec::new()))
+    Some(ComparedReads { reads: vec![first], difference: None })
 }
 
-/// Traces a write that one replica of a register has and the other lacks. If there are two such writes, one that never
-/// arrived is preferred, and then the later one.
-fn missing_write(evidence: &Evidence<'_>, why: &str) -> Option<Explanation> {
-    let DivergedRegister { key, replicas: [one, other] } = evidence.setting.diverged_register.as_ref()?;
-    let key = Value::Int(*key);
-    let candidates = [(one.value, &other.node), (other.value, &one.node)].into_iter().filter_map(|(value, lacking)| {
-        let value = Value::Int(value?);
-        let write = evidence.operations().find(|txn| txn_writes(txn.invocation).any(|it| it == (&key, &value)))?;
-        let traced =
-            TracedValue::trace_all(evidence, written_items, &[TracedItem::keyed(&key, &value)], &[vec![write]])
-                .pop()?;
-        Some((write.invocation, value, lacking, traced.journey))
-    });
-    let (write, value, lacking, journey) = candidates
-        .max_by_key(|(write, _, lacking, journey)| (journey.first_receipt(lacking).is_none(), write.index))?;
-    let what = format!("the write of {value} to key {key}");
-    let mut steps = vec![ExplanationStep::from_op(evidence, write, |node| format!("A client sent {node} {what}"))];
-    let (since, until) = (write.time_us(), evidence.end_us());
-    if since + MIN_OBSERVED_US <= until {
-        if journey.first_receipt(lacking).is_some() {
-            steps.extend(journey.explain_forgotten(evidence, lacking, "the value", until));
-        } else if was_never_sent(evidence, &journey, lacking, since) {
-            let sentence = format!("{} never sent {lacking} {what}.", evidence.node_of(write));
-            steps.push(ExplanationStep::new(Claim::NotSent, sentence).at(since).on(lacking));
+/// Returns the elements of the set that a read returned, or the value of the counter.
+fn returned_numbers(read: &Op) -> BTreeSet<i64> {
+    match read.value.items() {
+        Some(items) => items.filter_map(|item| item.as_int()).collect(),
+        None => read.value.as_int().into_iter().collect(),
+    }
+}
+
+/// A write that one replica of a register has and another lacks.
+struct UnreplicatedWrite<'a> {
+    invocation: &'a Op,
+    key: Value,
+    value: Value,
+    lacking_node: &'a str,
+    journey: Journey<'a>,
+}
+
+impl<'a> UnreplicatedWrite<'a> {
+    /// Finds the write behind the diverged register. If each replica lacks the other's write, one that never arrived is
+    /// preferred, and then the later one.
+    fn find(evidence: &Evidence<'a>) -> Option<Self> {
+        let DivergedRegister { key, replicas: [one, other] } = evidence.setting.diverged_register.as_ref()?;
+        [(one, other), (other, one)]
+            .into_iter()
+            .filter_map(|(holder, lacking)| {
+                Self::trace(evidence, Value::Int(*key), Value::Int(holder.value?), &lacking.node)
+            })
+            .max_by_key(|write| (!write.has_arrived(), write.invocation.index))
+    }
+
+    fn trace(evidence: &Evidence<'a>, key: Value, value: Value, lacking_node: &'a str) -> Option<Self> {
+        let txn = evidence.operations().find(|txn| txn_writes(txn.invocation).any(|it| it == (&key, &value)))?;
+        let item = TracedItem::keyed(&key, &value);
+        let traced = TracedValue::trace_all(evidence, written_items, &[item], &[vec![txn]]).pop()?;
+        Some(Self { invocation: txn.invocation, key, value, lacking_node, journey: traced.journey })
+    }
+
+    fn has_arrived(&self) -> bool {
+        self.journey.first_receipt(self.lacking_node).is_some()
+    }
+
+    /// Shows the write and, if the journal covers enough time after it, why the node lacks it.
+    fn steps(&self, evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
+        let Self { invocation, key, value, lacking_node, journey } = self;
+        let phrase = format!("the write of {value} to key {key}");
+        let mut steps =
+            vec![ExplanationStep::from_op(evidence, invocation, |node| format!("A client sent {node} {phrase}"))];
+
+        let written_us = invocation.time_us();
+        let end_us = evidence.end_us();
+        if written_us + MIN_OBSERVED_US > end_us {
+            return steps;
+        }
+
+        if self.has_arrived() {
+            steps.extend(journey.explain_forgotten(evidence, lacking_node, "the value", end_us));
+        } else if was_never_sent(evidence, journey, lacking_node, written_us) {
+            let sentence = format!("{} never sent {lacking_node} {phrase}.", evidence.node_of(invocation));
+            steps.push(ExplanationStep::new(Claim::NotSent, sentence).at(written_us).on(lacking_node));
         } else {
-            steps.extend(journey.explain_missing(evidence, lacking, "the value", until));
+            steps.extend(journey.explain_missing(evidence, lacking_node, "the value", end_us));
         }
+        steps
     }
-    let (key, value) = (Some(key.to_json()), Some(value.to_json()));
-    Some(Explanation { key, value, ..Explanation::new(Topic::FailedCheck, why.to_owned(), steps) })
 }
 
-/// Returns whether no message carried a write, and writes can be recognized in everything sent to `node` from `since`
-/// on.
-fn was_never_sent(evidence: &Evidence<'_>, journey: &Journey<'_>, node: &str, since: i64) -> bool {
-    let kinds: BTreeSet<_> = evidence.server_messages().filter_map(MessageRecord::kind).collect();
-    let known: Vec<_> =
-        kinds.into_iter().filter(|kind| evidence.value_paths(written_items).are_in(kind)).map(Some).collect();
-    let is_recorded = !evidence.is_truncated() && !evidence.has_unknown_paths();
-    journey.carriers.is_empty() && is_recorded && !evidence.has_other_messages(node, since, &known)
+/// Returns whether no message carried a write, and writes can be recognized in everything sent to `node` from
+/// `since_us` on.
+fn was_never_sent(evidence: &Evidence<'_>, journey: &Journey<'_>, node: &str, since_us: i64) -> bool {
+    if !journey.carriers.is_empty() || evidence.is_truncated() || evidence.has_unknown_paths() {
+        return false;
+    }
+
+    let paths = evidence.value_paths(written_items);
+    let types: BTreeSet<_> = evidence.server_messages().filter_map(MessageRecord::kind).collect();
+    let known_types: Vec<_> = types.into_iter().filter(|kind| paths.are_in(kind)).map(Some).collect();
+    !evidence.has_other_messages(node, since_us, &known_types)
 }

@@ -37,14 +37,18 @@ struct FailureGroup<'a> {
 }
 
 impl FailedOperations {
+    /// Explains one example of each group of failures, and classifies it by its effect on the verdict.
     pub(super) fn explain(evidence: &Evidence<'_>) -> Self {
         let stats = stats::check(evidence.history);
         let must_all_succeed = evidence.setting.is_total;
         let mut groups = group_failures(evidence, &stats);
 
         // An error that a correct node may return says little if operations of the same name also got another one.
-        let unusual: HashSet<_> = groups.iter().filter(|it| !is_ordinary(&it.error)).map(|it| &it.first.f).collect();
-        groups.retain(|it| must_all_succeed || !is_ordinary(&it.error) || !unusual.contains(&it.first.f));
+        if !must_all_succeed {
+            let names_with_unusual_error: HashSet<_> =
+                groups.iter().filter(|it| !is_ordinary(&it.error)).map(|it| &it.first.f).collect();
+            groups.retain(|it| !is_ordinary(&it.error) || !names_with_unusual_error.contains(&it.first.f));
+        }
 
         // The groups that fail a check come first, so that the limit never drops them in favor of others.
         groups.sort_by_key(|it| {
@@ -97,6 +101,8 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
         }
         let group = &mut groups[position];
         group.count += 1;
+
+        // The run describes only one malformed reply, so its operation becomes the group's example.
         if let Some(reply) = &evidence.setting.malformed_reply
             && reply.operation == operation.invocation.index
         {
@@ -126,13 +132,14 @@ impl FailureGroup<'_> {
     /// Returns the title of a group with several operations.
     fn title(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> String {
         let Self { first: Op { f, .. }, error, count, .. } = self;
-        let all = evidence.operations_named(f).count();
-        if *count == all {
-            format!("none of the {all} {f} operations succeeded ({error}). The first was:")
-        } else if count + stats.by_f[&**f].ok < all {
-            format!("{count} of {all} {f} operations ended with the same error ({error}). The first was:")
+        let invoked = evidence.operations_named(f).count();
+        let has_other_failures = count + stats.by_f[&**f].ok < invoked;
+        if *count == invoked {
+            format!("none of the {invoked} {f} operations succeeded ({error}). The first was:")
+        } else if has_other_failures {
+            format!("{count} of {invoked} {f} operations ended with the same error ({error}). The first was:")
         } else {
-            format!("{count} of {all} {f} operations did not succeed ({error}). The first was:")
+            format!("{count} of {invoked} {f} operations did not succeed ({error}). The first was:")
         }
     }
 }

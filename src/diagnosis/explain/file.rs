@@ -86,6 +86,40 @@ struct StoredHeader {
     requests: Vec<(u64, u64)>,
 }
 
+impl StoredHeader {
+    fn new(setting: &RunInfo, journal: &Journal) -> Self {
+        let TruncationTimes { clients, servers } = journal.truncated_at();
+        Self {
+            version: Version,
+            setting: setting.clone(),
+            zero_ns: journal.zero_ns(),
+            threads: journal.threads().to_vec(),
+            missing_from_ns: [clients.map(Time::as_nanos), servers.map(Time::as_nanos)],
+            muted: journal.mutes().iter().map(StoredMute::new).collect(),
+            died: journal.crashes().iter().map(StoredCrash::new).collect(),
+            stderr: journal.stderr().iter().map(StoredStderr::new).collect(),
+            step_effects: journal.step_effects.clone(),
+            requests: journal.requests.clone(),
+        }
+    }
+
+    /// Combines the header with the messages that followed it, and with a warning about its unknown keys.
+    fn into_journal(self, messages: RestoredMessages, warning: Option<String>) -> StoredJournal {
+        let zero = Time::from_nanos(self.zero_ns);
+        let mutes = self.muted.into_iter().map(StoredMute::restored).collect();
+        let [clients, servers] = self.missing_from_ns.map(|end| end.map(Time::from_nanos));
+        let truncation = TruncationTimes { clients, servers };
+
+        let mut journal = Journal::stored(zero, messages.records, messages.ignored, mutes, self.threads, truncation)
+            .with_stored_transfers(messages.transfers)
+            .with_crashes(self.died.into_iter().map(StoredCrash::restored).collect())
+            .with_stderr(self.stderr.into_iter().map(StoredStderr::restored).collect());
+        journal.step_effects = self.step_effects;
+        journal.requests = self.requests;
+        StoredJournal { setting: self.setting, journal, ignored: warning }
+    }
+}
+
 /// A node's stderr output. Each line's time is stored as a delta from the previous line.
 #[derive(Serialize, Deserialize)]
 struct StoredStderr {
@@ -99,7 +133,7 @@ struct StoredStderr {
 }
 
 impl StoredStderr {
-    fn of((node, Stderr { text, times, printed_before, left, traces }): &(Rc<str>, Stderr)) -> Self {
+    fn new((node, Stderr { text, times, printed_before, left, traces }): &(Rc<str>, Stderr)) -> Self {
         let before = std::iter::once(&Time::ZERO).chain(times);
         Self {
             node: node.to_string(),
@@ -112,14 +146,15 @@ impl StoredStderr {
     }
 
     fn restored(self) -> (Rc<str>, Stderr) {
-        let mut now = 0_u64;
-        let times = self.after_ns.into_iter().map(|after| {
-            now = now.saturating_add(after);
-            Time::from_nanos(now)
-        });
-        let traces = self.traces.into_iter().map(|(at, lines)| (Time::from_nanos(at), lines));
-        let Self { text, printed_before, left, .. } = self;
-        let stderr = Stderr { text, times: times.collect(), printed_before, left, traces: traces.collect() };
+        let mut now_ns = 0_u64;
+        let mut times = Vec::with_capacity(self.after_ns.len());
+        for delta_ns in self.after_ns {
+            now_ns = now_ns.saturating_add(delta_ns);
+            times.push(Time::from_nanos(now_ns));
+        }
+
+        let traces = self.traces.into_iter().map(|(ns, lines)| (Time::from_nanos(ns), lines)).collect();
+        let stderr = Stderr { text: self.text, times, printed_before: self.printed_before, left: self.left, traces };
         (self.node.into(), stderr)
     }
 }
@@ -131,6 +166,26 @@ struct StoredCrash {
     status: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     wrote: Vec<String>,
+}
+
+impl StoredCrash {
+    fn new(crash: &CrashRecord) -> Self {
+        Self {
+            at_ns: crash.at.as_nanos(),
+            node: crash.node.to_string(),
+            status: crash.status.clone(),
+            wrote: crash.stderr_excerpt.clone(),
+        }
+    }
+
+    fn restored(self) -> CrashRecord {
+        CrashRecord {
+            at: Time::from_nanos(self.at_ns),
+            node: self.node.into(),
+            status: self.status,
+            stderr_excerpt: self.wrote,
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -147,6 +202,17 @@ struct StoredMute {
 impl StoredMute {
     /// How the reason for a second `init_ok` begins in the journals that have no key for it.
     const OLD_SECOND_INIT_OK: &str = "a second init_ok";
+
+    fn new(mute: &MuteRecord) -> Self {
+        Self {
+            at_ns: mute.at.as_nanos(),
+            node: mute.node.to_string(),
+            line: mute.line.clone(),
+            reason: mute.reason.clone(),
+            unknown: mute.unknown.clone(),
+            second_init_ok: Some(mute.is_second_init_ok),
+        }
+    }
 
     fn restored(self) -> MuteRecord {
         let is_second_init_ok =
@@ -197,46 +263,25 @@ struct StoredList {
 /// # Errors
 /// Fails if a message body is not valid JSON.
 pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
-    let muted = journal.mutes().iter().map(|mute| StoredMute {
-        at_ns: mute.at.as_nanos(),
-        node: mute.node.to_string(),
-        line: mute.line.clone(),
-        reason: mute.reason.clone(),
-        unknown: mute.unknown.clone(),
-        second_init_ok: Some(mute.is_second_init_ok),
-    });
-    let died = journal.crashes().iter().map(|CrashRecord { at, node, status, stderr_excerpt: wrote }| StoredCrash {
-        at_ns: at.as_nanos(),
-        node: node.to_string(),
-        status: status.clone(),
-        wrote: wrote.clone(),
-    });
-    let header = StoredHeader {
-        version: Version,
-        setting: setting.clone(),
-        zero_ns: journal.zero_ns(),
-        threads: journal.threads().to_vec(),
-        missing_from_ns: [journal.truncated_at().clients, journal.truncated_at().servers]
-            .map(|end| end.map(Time::as_nanos)),
-        muted: muted.collect(),
-        died: died.collect(),
-        stderr: journal.stderr().iter().map(StoredStderr::of).collect(),
-        step_effects: journal.step_effects.clone(),
-        requests: journal.requests.clone(),
-    };
-    let mut text = serde_json::to_vec(&header)?;
+    let mut text = serde_json::to_vec(&StoredHeader::new(setting, journal))?;
     text.push(b'\n');
+
     let mut lists = DeltaEncoder::up_to(MAX_ELEMENTS);
-    let messages = journal.records().iter().chain(journal.ignored_messages()).map(|record| (record, false));
-    for (record, is_transfer) in messages.chain(journal.transfers().iter().map(|record| (record, true))) {
-        serde_json::to_writer(&mut text, &StoredMessage { is_transfer, ..StoredMessage::of(record, &mut lists)? })?;
+    for record in journal.records().iter().chain(journal.ignored_messages()) {
+        serde_json::to_writer(&mut text, &StoredMessage::encode(record, &mut lists)?)?;
+        text.push(b'\n');
+    }
+    for record in journal.transfers() {
+        let transfer = StoredMessage { is_transfer: true, ..StoredMessage::encode(record, &mut lists)? };
+        serde_json::to_writer(&mut text, &transfer)?;
         text.push(b'\n');
     }
     Ok(text)
 }
 
 impl<'a> StoredMessage<'a> {
-    fn of(record: &'a MessageRecord, lists: &mut DeltaEncoder<'a>) -> io::Result<Self> {
+    /// Converts a message. `lists` remembers its long list as the base for the sender's next one.
+    fn encode(record: &'a MessageRecord, lists: &mut DeltaEncoder<'a>) -> io::Result<Self> {
         let list = record.array.as_deref().and_then(|array| {
             let delta = lists.encode(&record.src, array.list())?;
             Some(StoredList {
@@ -281,63 +326,99 @@ pub fn read(from: impl Read) -> io::Result<StoredJournal> {
 
 /// Reads the decompressed text of a journal.
 fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJournal> {
-    let mut lines = io::BufReader::new(text).take(limits.text_bytes + 1);
+    // The extra byte distinguishes a text that exceeds the limit from one that just reaches it.
+    let mut reader = io::BufReader::new(text).take(limits.text_bytes + 1);
     // Replaces `line` with the next line, and returns whether there was one.
     let mut next_line = |line: &mut String| -> io::Result<bool> {
         line.clear();
-        let length = lines.read_line(line);
-        if lines.limit() == 0 { Err(ExceededLimit::Text(limits.text_bytes).into()) } else { Ok(length? > 0) }
+        let result = reader.read_line(line);
+        // The limit is checked first, because it may have cut a character in two.
+        if reader.limit() == 0 {
+            return Err(ExceededLimit::Text(limits.text_bytes).into());
+        }
+        Ok(result? > 0)
     };
+
     let mut line = String::new();
     next_line(&mut line)?;
     let header: StoredHeader = serde_json::from_str(&line)?;
-    let ignored_keys = format::unknown_keys_note(&serde_json::from_str(&line)?, &header);
-    let (mut records, mut ignored, mut transfers) = (Vec::new(), Vec::new(), Vec::new());
-    let mut lists: HashMap<Rc<str>, Ints> = HashMap::new();
-    let mut names: HashMap<String, Rc<str>> = HashMap::new();
+    let warning = format::unknown_keys_note(&serde_json::from_str(&line)?, &header);
+
+    let mut messages = RestoredMessages::default();
     while next_line(&mut line)? {
-        if records.len() + ignored.len() + transfers.len() == limits.messages {
+        if messages.count() == limits.messages {
             return Err(ExceededLimit::Messages(limits.messages).into());
         }
-        let StoredMessage { id, src, dest, sent, fates, twice, is_transfer, body, list } = serde_json::from_str(&line)?;
-        let [src, dest] = [src, dest]
-            .map(|name| Rc::clone(names.entry(name.clone().into_owned()).or_insert_with(|| name.into_owned().into())));
-        let array = list.map(|StoredList { at, length, keep, new }| {
-            let list = lists.entry(Rc::clone(&src)).or_default();
-            *list = list.with(keep, &new);
-            Box::new(EmbeddedList::restored(at, length, list.clone()))
-        });
-        let fate = |(at, name): (u64, Cow<'_, str>)| {
-            let fate = Fate::ALL.into_iter().find(|fate| fate.name() == name);
-            let unknown = || io::Error::other(format!("unknown message fate {name:?}"));
-            fate.map(|fate| (Time::from_nanos(at), fate)).ok_or_else(unknown)
-        };
-        let fates: smallvec::SmallVec<_> = fates.into_iter().map(fate).collect::<io::Result<_>>()?;
-        let is_ignored = fates.iter().any(|(_, fate)| *fate == Fate::Ignored);
-        let header = Header::parse(body.get(), array.as_deref());
-        let (body, sent) = (body.get().into(), Time::from_nanos(sent));
-        let record = MessageRecord { id, src, dest, body, header, array, sent, fates, is_duplicated: twice };
-        match (is_transfer, is_ignored) {
-            (true, _) => transfers.push(record),
-            (false, true) => ignored.push(record),
-            (false, false) => records.push(record),
-        }
+        messages.add(serde_json::from_str(&line)?)?;
     }
-    let mutes = header.muted.into_iter().map(StoredMute::restored).collect();
-    let crash = |StoredCrash { at_ns, node, status, wrote }| {
-        let (at, node) = (Time::from_nanos(at_ns), node.into());
-        CrashRecord { at, node, status, stderr_excerpt: wrote }
-    };
-    let crashes = header.died.into_iter().map(crash).collect();
-    let [clients, servers] = header.missing_from_ns.map(|end| end.map(Time::from_nanos));
-    let ends = TruncationTimes { clients, servers };
-    let journal = Journal::stored(Time::from_nanos(header.zero_ns), records, ignored, mutes, header.threads, ends);
-    let mut journal = journal.with_stored_transfers(transfers);
-    journal.step_effects = header.step_effects;
-    journal.requests = header.requests;
-    let setting = header.setting;
-    let stderr = header.stderr.into_iter().map(StoredStderr::restored).collect();
-    Ok(StoredJournal { setting, journal: journal.with_crashes(crashes).with_stderr(stderr), ignored: ignored_keys })
+    Ok(header.into_journal(messages, warning))
+}
+
+/// The messages that have been read from a file so far.
+#[derive(Default)]
+struct RestoredMessages {
+    records: Vec<MessageRecord>,
+    ignored: Vec<MessageRecord>,
+    transfers: Vec<MessageRecord>,
+    /// The latest long list of each sender.
+    last_lists: HashMap<Rc<str>, Ints>,
+    /// The names of the hosts, which all messages share.
+    names: HashMap<String, Rc<str>>,
+}
+
+impl RestoredMessages {
+    fn count(&self) -> usize {
+        self.records.len() + self.ignored.len() + self.transfers.len()
+    }
+
+    /// Restores the next message of the file. Fails if it has an unknown fate.
+    fn add(&mut self, stored: StoredMessage<'_>) -> io::Result<()> {
+        let mut fates = smallvec::SmallVec::new();
+        for (ns, name) in stored.fates {
+            fates.push((Time::from_nanos(ns), parse_fate(&name)?));
+        }
+
+        let src = self.intern(&stored.src);
+        let dest = self.intern(&stored.dest);
+        let array = stored.list.map(|delta| Box::new(self.apply_delta(&src, &delta)));
+        let body = stored.body.get();
+        let record = MessageRecord {
+            id: stored.id,
+            src,
+            dest,
+            body: body.into(),
+            header: Header::parse(body, array.as_deref()),
+            array,
+            sent: Time::from_nanos(stored.sent),
+            fates,
+            is_duplicated: stored.twice,
+        };
+
+        if stored.is_transfer {
+            self.transfers.push(record);
+        } else if record.fates.iter().any(|(_, fate)| *fate == Fate::Ignored) {
+            self.ignored.push(record);
+        } else {
+            self.records.push(record);
+        }
+        Ok(())
+    }
+
+    fn intern(&mut self, name: &str) -> Rc<str> {
+        Rc::clone(self.names.entry(name.to_owned()).or_insert_with(|| name.into()))
+    }
+
+    /// Updates a sender's latest list, and returns the result.
+    fn apply_delta(&mut self, sender: &Rc<str>, delta: &StoredList) -> EmbeddedList {
+        let list = self.last_lists.entry(Rc::clone(sender)).or_default();
+        *list = list.with(delta.keep, &delta.new);
+        EmbeddedList::restored(delta.at, delta.length, list.clone())
+    }
+}
+
+fn parse_fate(name: &str) -> io::Result<Fate> {
+    let fate = Fate::ALL.into_iter().find(|fate| fate.name() == name);
+    fate.ok_or_else(|| io::Error::other(format!("unknown message fate {name:?}")))
 }
 
 #[cfg(test)]

@@ -19,49 +19,86 @@ const MIN_COPIES: usize = 10;
 const MAX_SKIPPED: usize = 500;
 /// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 100;
+/// Replies only follow a flood, unless they outnumber the other messages by more than this factor.
+const MAX_REPLIES_PER_REQUEST: usize = 2;
+/// The number of messages shown if they form no loop.
+const EXAMPLE_COUNT: usize = 2;
 
 /// Explains the flood of a test, if there was one.
 pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
     if !evidence.setting.is_flooded && !evidence.setting.has_slow_flood {
         return None;
     }
-    let all: Vec<_> = evidence.server_messages().filter(|record| evidence.is_node(&record.src)).collect();
-    // Acknowledgments only follow a flood, unless they far outnumber the other messages.
-    let requests: Vec<_> = all.iter().copied().filter(|record| !record.header.is_reply()).collect();
-    let candidates = if 3 * requests.len() >= all.len() { &requests } else { &all };
-    let (kind, of_kind) = most_common(candidates, MessageRecord::kind)?;
-    let kind = kind.map_or_else(|| "without a type".to_owned(), |kind| format!("of type `{kind}`"));
-    let (content, copies) = most_common(&of_kind, |record| (record.content(), record.array.is_some()))?;
-    // The content of a message omits its long list, so messages with such lists may differ.
-    let (messages, what) = match content {
-        (body, false) if copies.len() >= MIN_COPIES => {
-            let what = format!("{} {} times", excerpt(&body, MAX_BODY, &[]), copies.len());
-            let others = if copies.len() < of_kind.len() {
-                format!(" (among {} messages {kind})", of_kind.len())
-            } else {
-                String::new()
-            };
-            (copies, what + &others)
+
+    let flood = FloodMessages::find(evidence)?;
+    let title = match &evidence.setting.endless_poll {
+        Some(description) => description.clone(),
+        None if evidence.is_truncated() => {
+            format!("in the recorded part of the test, the nodes sent {}", flood.describe())
         }
-        _ => {
-            let what = format!("{} messages {kind}", of_kind.len());
-            (of_kind, what)
-        }
+        None => format!("the nodes sent {}", flood.describe()),
     };
-    let at_least = if evidence.is_truncated() { "in the recorded part of the test, " } else { "" };
+    Some(Explanation::new(Topic::Flood, title, example_steps(evidence, &flood.messages)))
+}
+
+/// The messages that make up a flood.
+struct FloodMessages<'a> {
+    /// The copies of `repeated_body` if there is one, and otherwise all messages of the type. Never empty.
+    messages: Vec<&'a MessageRecord>,
+    repeated_body: Option<String>,
+    message_type: Option<String>,
+    /// The number of messages of the type, whatever their body.
+    type_count: usize,
+}
+
+impl<'a> FloodMessages<'a> {
+    /// Finds the type that the nodes sent most often, and narrows it to one body if that has enough copies.
+    fn find(evidence: &Evidence<'a>) -> Option<Self> {
+        let sent: Vec<_> = evidence.server_messages().filter(|record| evidence.is_node(&record.src)).collect();
+        let requests: Vec<_> = sent.iter().copied().filter(|record| !record.header.is_reply()).collect();
+        let reply_count = sent.len() - requests.len();
+        let candidates = if reply_count > MAX_REPLIES_PER_REQUEST * requests.len() { sent } else { requests };
+
+        let (message_type, messages) = most_common(&candidates, MessageRecord::kind)?;
+        let type_count = messages.len();
+        let ((body, has_long_list), copies) = most_common(&messages, |it| (it.content(), it.array.is_some()))?;
+        // The content of a message omits its long list, so messages with such lists may differ.
+        if has_long_list || copies.len() < MIN_COPIES {
+            return Some(Self { messages, repeated_body: None, message_type, type_count });
+        }
+        Some(Self { messages: copies, repeated_body: Some(body), message_type, type_count })
+    }
+
+    /// Returns the words that follow "the nodes sent".
+    fn describe(&self) -> String {
+        let whole_type = match &self.message_type {
+            Some(name) => format!("{} messages of type `{name}`", self.type_count),
+            None => format!("{} messages without a type", self.type_count),
+        };
+        let Some(body) = &self.repeated_body else { return whole_type };
+
+        let copies = format!("{} {} times", excerpt(body, MAX_BODY, &[]), self.messages.len());
+        if self.messages.len() < self.type_count { format!("{copies} (among {whole_type})") } else { copies }
+    }
+}
+
+/// Shows a loop among the messages of a flood, or else successive messages on one link. `messages` must not be empty.
+fn example_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Vec<ExplanationStep> {
     let times: Vec<_> = messages.iter().map(|message| evidence.us(message.sent)).collect();
     let later = &messages[first_shown(&times)..];
-    let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
-    let step = |copy: &&MessageRecord| {
-        let error = evidence.reply_to(copy).filter(|it| it.header.kind_or_empty() == "error");
+    // The later messages may have been held until the end of the test, so the earlier ones are searched as well.
+    if let Some(steps) = loop_steps(evidence, later).or_else(|| loop_steps(evidence, messages)) {
+        return steps;
+    }
+
+    let first = later[0];
+    let mut steps = Vec::new();
+    for message in later.iter().filter(|it| it.src == first.src && it.dest == first.dest).take(EXAMPLE_COUNT) {
+        let error = evidence.reply_to(message).filter(|it| it.header.kind_or_empty() == "error");
         let refusal = error.map(|error| format!(", and refused with {}", error_text(error)));
-        message_step(evidence, copy, &refusal.unwrap_or_default())
-    };
-    // The later messages may have been held until the end of the test.
-    let of_loop = loop_steps(evidence, later).or_else(|| loop_steps(evidence, &messages));
-    let steps = of_loop.unwrap_or_else(|| on_one_link.take(2).map(step).collect());
-    let title = evidence.setting.endless_poll.clone().unwrap_or_else(|| format!("{at_least}the nodes sent {what}"));
-    Some(Explanation::new(Topic::Flood, title, steps))
+        steps.push(message_step(evidence, message, &refusal.unwrap_or_default()));
+    }
+    steps
 }
 
 /// Returns the steps in which a node sends a message, receives a copy, and sends the message on the same link again.

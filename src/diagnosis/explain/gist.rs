@@ -55,6 +55,20 @@ impl Explanation {
     /// Returns the places in the program to look at first, apart from those of the unusual events.
     #[must_use]
     pub fn main_sites(&self) -> Vec<Site> {
+        let mut main: Vec<Site> = Vec::new();
+        for site in self.telling_sites() {
+            let is_of_event =
+                self.events.iter().any(|event| event.place.is_some() && event.place.as_ref() == site.origin());
+            if !is_of_event && main.iter().all(|earlier| earlier.places != site.places) {
+                main.push(site.clone());
+            }
+        }
+        main.truncate(MAX_SITES);
+        main
+    }
+
+    /// Returns the sites that point at the bug. If there are none and no event has a place, returns the next best site.
+    fn telling_sites(&self) -> Vec<&Site> {
         // A reply to a client is usually further from the bug than other messages are.
         let mut steps: Vec<_> = self.steps.iter().collect();
         steps.sort_by_key(|step| step.op.is_some());
@@ -71,26 +85,16 @@ impl Explanation {
         } else {
             sites.truncate(1);
         }
-
-        let mut main: Vec<Site> = Vec::new();
-        for site in sites {
-            let is_of_event =
-                self.events.iter().any(|event| event.place.is_some() && event.place.as_ref() == site.origin());
-            if !is_of_event && main.iter().all(|earlier| earlier.places != site.places) {
-                main.push(site.clone());
-            }
-        }
-        main.truncate(MAX_SITES);
-        main
+        sites
     }
 
-    /// Returns the explanation without the steps that only retell what a trace shows.
+    /// Returns the explanation without the steps that only retell what a trace shows. A step with the place of a thread
+    /// switch is always kept.
     #[must_use]
     pub fn beside_trace(&self) -> Self {
         let has_switch =
             |step: &ExplanationStep| step.sites.iter().any(|site| matches!(site.event, SiteEvent::Switched { .. }));
         let is_in_trace = |step: &ExplanationStep| match step.claim {
-            _ if has_switch(step) => false,
             // The messages of a flood are its decisive events.
             Claim::Sent { .. } | Claim::Had => self.topic != Topic::Flood,
             Claim::Operation { .. } | Claim::Has | Claim::Lacks => {
@@ -99,7 +103,7 @@ impl Explanation {
             Claim::Remark { .. } => matches!(step.fact(), Some(StepFact::AnsweredNobody { .. })),
             Claim::NotSent | Claim::Outage => false,
         };
-        self.without_steps(is_in_trace)
+        self.without_steps(|step| is_in_trace(step) && !has_switch(step))
     }
 
     /// Returns the explanation without the last input of a node, if the story has that.
@@ -141,22 +145,28 @@ impl Explanation {
             gist.steps.push(ExplanationStep::remark(format!("The error on {node} was: {error}")));
         }
 
-        if !fits(&gist) {
-            for place in gist.sites.iter_mut().flat_map(|site| &mut site.places) {
-                *place = place.abbreviated();
-            }
-        }
-        while !fits(&gist) {
-            let Some(shorter) = gist.without_least_part() else { break };
-            gist = shorter;
-        }
+        gist.shorten_until(fits);
 
+        // The details keep the sites and events for which the gist has no room.
         details.sites.retain(|site| !gist.sites.contains(site));
         for step in &mut details.steps {
             step.sites.retain(|site| !gist.sites.contains(site));
         }
         details.events = self.events[gist.events.len()..].to_vec();
         SplitExplanation { details, gist }
+    }
+
+    /// Abbreviates the places of a gist and then drops its least useful parts, until it `fits` or cannot shrink.
+    fn shorten_until(&mut self, fits: impl Fn(&Self) -> bool) {
+        if !fits(self) {
+            for place in self.sites.iter_mut().flat_map(|site| &mut site.places) {
+                *place = place.abbreviated();
+            }
+        }
+        while !fits(self) {
+            let Some(shorter) = self.without_least_part() else { break };
+            *self = shorter;
+        }
     }
 
     /// Returns the position of the step without which the title is hard to understand.
@@ -169,6 +179,9 @@ impl Explanation {
     }
 
     /// Returns a gist without its least useful part, or `None` if only one place or one event is left.
+    ///
+    /// Events that outnumber the sites go first, then the further places of a site, then further sites, and finally the
+    /// event beside the last site.
     fn without_least_part(&self) -> Option<Self> {
         let mut gist = self.clone();
         if gist.events.len() > gist.sites.len().max(1) {

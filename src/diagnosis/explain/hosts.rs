@@ -2,11 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, HistoryPoint};
+use gossip_gloomers_simulator::nemesis::{Family, HistoryPoint};
 
 use crate::evidence::Evidence;
-use crate::explain::{Explanation, Topic};
-use crate::explain::{ExplanationStep, StepFact};
+use crate::explain::{Explanation, ExplanationStep, Outage, StepFact, Topic};
 use crate::words::{at_time, not_shown};
 
 /// The maximum number of faults that are added to one explanation, so that they do not bury its other steps.
@@ -19,30 +18,43 @@ pub(super) fn fault_steps(
     is_selected: impl Fn(&str) -> bool,
     during: RangeInclusive<i64>,
 ) -> Vec<ExplanationStep> {
-    let step = |span: &FaultSpan| {
-        let node = span.host.as_ref().filter(|host| is_selected(host))?;
-        let (from_us, until_us) = (span.start.us(), span.over().map(HistoryPoint::us));
-        let (fact, last_us) = if let Family::Disk(fault) = span.kind.family() {
-            (StepFact::DiskFault { node: node.clone(), fault, until_us }, until_us.unwrap_or(i64::MAX))
-        } else {
-            (StepFact::ClockBack { node: node.clone(), back_us: span.back_us()? }, from_us)
-        };
-        (from_us <= *during.end() && last_us >= *during.start()).then(|| fact.step().at(from_us).on(node))
-    };
-    let mut steps: Vec<_> = evidence.faults().spans.all().iter().filter_map(step).collect();
+    let mut steps = Vec::new();
+    for span in evidence.faults().spans.all() {
+        let Some(node) = span.host.as_ref().filter(|host| is_selected(host)) else { continue };
+        let from_us = span.start.us();
+
+        if let Family::Disk(fault) = span.kind.family() {
+            let until_us = span.over().map(HistoryPoint::us);
+            let overlaps = from_us <= *during.end() && until_us.is_none_or(|us| us >= *during.start());
+            if overlaps {
+                steps.push(StepFact::DiskFault { node: node.clone(), fault, until_us }.step().at(from_us).on(node));
+            }
+        } else if let Some(back_us) = span.back_us()
+            && during.contains(&from_us)
+        {
+            steps.push(StepFact::ClockBack { node: node.clone(), back_us }.step().at(from_us).on(node));
+        }
+    }
+
     steps.sort_by_key(ExplanationStep::order);
     steps
+}
+
+/// Returns the interval from the earliest to the latest step, or `None` if no step has a time.
+fn time_span<'s>(steps: impl Iterator<Item = &'s ExplanationStep> + Clone) -> Option<RangeInclusive<i64>> {
+    let times = steps.filter_map(|step| step.time_us);
+    Some(times.clone().min()?..=times.max()?)
 }
 
 /// Inserts the faults that the nodes of an explanation had between its first and its last step. If the paths of values
 /// are unknown, any node may have stored the value, so the faults of all nodes count.
 pub(super) fn add_context(evidence: &Evidence<'_>, explained: &mut Vec<ExplanationStep>) {
-    let times = explained.iter().filter_map(|step| step.time_us);
-    let (Some(from), Some(to)) = (times.clone().min(), times.max()) else { return };
+    let Some(span_us) = time_span(explained.iter()) else { return };
     let has_unknown_paths = evidence.has_unknown_paths();
     let is_involved = |node: &str| has_unknown_paths || explained.iter().any(|step| step.node.as_deref() == Some(node));
-    let mut added = fault_steps(evidence, is_involved, from..=to);
+    let mut added = fault_steps(evidence, is_involved, span_us);
     added.retain(|step| !explained.contains(step));
+
     let omitted = not_shown(added.len(), MAX_FAULTS, "disk or clock fault");
     for step in added.into_iter().take(MAX_FAULTS) {
         let later = explained.iter().position(|other| other.time_us >= step.time_us);
@@ -53,27 +65,42 @@ pub(super) fn add_context(evidence: &Evidence<'_>, explained: &mut Vec<Explanati
 
 /// Starts the title of a lost write with the kill that is closest to the write, if the nodes have no disks. No other
 /// fact matters more, because such a node forgets everything.
-pub(super) fn mention_kill_without_disk(
-    evidence: &Evidence<'_>,
-    Explanation { topic, title, steps, .. }: &mut Explanation,
-) {
-    let times = steps.iter().filter(|it| it.op.is_some()).filter_map(|it| it.time_us);
-    let Some((start, end)) = times.clone().min().zip(times.max()) else { return };
-    let is_named = |node: &String| steps.iter().any(|step| step.node.as_ref() == Some(node));
-    // The journey of a value names every node that had it.
-    let nodes = evidence.setting.nodes.iter().filter(|node| is_named(node) || *topic != Topic::Anomaly("lost"));
-    let kills = nodes.flat_map(|node| evidence.faults().kills_overlapping(node, i64::MIN, end));
-    // An earlier kill erased no copy of the value, but its writer may have forgotten where to send it.
-    let writer = steps.iter().find(|it| it.op.is_some()).and_then(|it| it.node.as_ref());
-    let counts_before_write =
-        |node: &String| *topic != Topic::NotLinearizable && (*topic != Topic::Anomaly("lost") || writer == Some(node));
-    let kill = kills
-        .filter(|it| it.from_us >= start || counts_before_write(&it.node))
-        .min_by_key(|it| (!is_named(&it.node), it.from_us < start, it.from_us.abs_diff(start)));
+pub(super) fn mention_kill_without_disk(evidence: &Evidence<'_>, explanation: &mut Explanation) {
     // A server stores its data in the node's folder even without `--durable`. Client programs and recorded socket
     // traffic are the signs of a server.
-    if let Some(kill) = kill.filter(|_| evidence.setting.has_no_disks && !evidence.has_unknown_paths()) {
-        let (node, when) = (&kill.node, at_time(kill.from_us));
-        *title = format!("{node} was killed {when} and had no disk (see --durable); {title}");
+    if !evidence.setting.has_no_disks || evidence.has_unknown_paths() {
+        return;
     }
+
+    if let Some(Outage { node, from_us, .. }) = closest_kill(evidence, explanation) {
+        let when = at_time(*from_us);
+        explanation.title = format!("{node} was killed {when} and had no disk (see --durable); {}", explanation.title);
+    }
+}
+
+/// Returns the kill that best explains the loss of a write, which is the explanation's first operation. Kills of nodes
+/// that the steps name are preferred, then kills after the write, and then the closest in time.
+fn closest_kill<'e>(evidence: &'e Evidence<'_>, explanation: &Explanation) -> Option<&'e Outage> {
+    let Explanation { topic, steps, .. } = explanation;
+    let mut operation_steps = steps.iter().filter(|step| step.op.is_some());
+    let (write_us, end_us) = time_span(operation_steps.clone())?.into_inner();
+    let writer = operation_steps.next()?.node.as_ref();
+    let is_named = |node: &String| steps.iter().any(|step| step.node.as_ref() == Some(node));
+
+    let may_explain_loss = |kill: &&Outage| {
+        let follows_write = kill.from_us >= write_us;
+        if *topic == Topic::Anomaly("lost") {
+            // The journey of a value names every node that had it. An earlier kill erased no copy of the value, but
+            // its writer may have forgotten where to send it.
+            is_named(&kill.node) && (follows_write || writer == Some(&kill.node))
+        } else {
+            follows_write || *topic != Topic::NotLinearizable
+        }
+    };
+
+    let nodes = evidence.setting.nodes.iter();
+    nodes
+        .flat_map(|node| evidence.faults().kills_overlapping(node, i64::MIN, end_us))
+        .filter(may_explain_loss)
+        .min_by_key(|kill| (!is_named(&kill.node), kill.from_us < write_us, kill.from_us.abs_diff(write_us)))
 }

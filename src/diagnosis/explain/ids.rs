@@ -19,6 +19,12 @@ const MAX_REQUESTS: usize = 4;
 /// 2^53, above which a 64-bit float cannot hold every integer.
 const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
 
+const NS_PER_SECOND: i128 = 1_000_000_000;
+/// A number counts as a timestamp only above this value, which Unix time in seconds passed in 2004.
+const MIN_TIMESTAMP: i128 = 1 << 30;
+/// The time by which two completions may be more than a tick apart, and still count as falling into one tick.
+const TICK_TOLERANCE_NS: i128 = 1_000_000;
+
 /// Explains each duplicate ID.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> ExplainedAnomalies {
     let calls = calls::reconstruct(evidence);
@@ -37,51 +43,74 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &UniqueIdsRepor
 /// Shows which nodes generated an ID. Returns `None` if no node did.
 pub(super) fn explain_value(evidence: &Evidence<'_>, id: &Value) -> Option<Explanation> {
     let explanation = explain(evidence, &[], &[], id);
-    let topic = if explanation.steps.len() > 1 { explanation.topic } else { Topic::Id };
-    (!explanation.steps.is_empty()).then_some(Explanation { topic, ..explanation })
-}
-
-fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], findings: &[CallProblem], id: &Value) -> Explanation {
-    let is_match = |op: &ClientOp<'_>| op.success().is_some_and(|end| end.value == *id);
-    let pairs: Vec<_> = evidence.operations().filter(is_match).collect();
-    let (generated, name): (Vec<&Op>, _) = (pairs.iter().filter_map(|it| it.completion).collect(), id.to_json());
-    let nodes: BTreeSet<&str> = generated.iter().map(|end| evidence.node_of(end)).collect();
-    let title = format!("ID {name} was generated {} on {}", times(generated.len()), list(&nodes));
-    let step = |end: &&Op| {
-        let before = of_node(evidence, end).take_while(|other| other.index < end.index).last();
-        let before =
-            before.map_or_else(|| "as its first ID".to_owned(), |it| format!("right after {}", it.value.to_json()));
-        ExplanationStep::from_op(evidence, end, |node| format!("{node} generated {name} {before}"))
-    };
-    let mut steps: Vec<_> = generated.iter().take(MAX_REQUESTS).map(step).collect();
-    steps.extend(not_shown(generated.len(), MAX_REQUESTS, "duplicate").map(ExplanationStep::remark));
-    let mut hints: Vec<Hint> = Vec::new();
-    if let [first, second, ..] = generated[..] {
-        let kill = evidence.faults().kill_of(evidence.node_of(first), first.time_us(), second.time_us());
-        if let Some(kill) = kill.filter(|_| nodes.len() == 1) {
-            steps.insert(1, ExplanationStep::outage(evidence, kill));
-            hints.extend(repeated_after_restart(evidence, second, kill));
-        }
-        let findings = calls::problems_during(evidence, calls, findings, &pairs);
-        steps.extend(findings.first().map(|finding| finding.step.clone()));
-        hints.extend(calls::hints(&findings));
-        hints.extend(pairs.iter().find_map(|op| refused(evidence, calls, *op)));
-        let two = [first, second];
-        let made = || clock_based(evidence, two).or_else(|| same_sequence(evidence, two));
-        hints.extend(hints.is_empty().then(made).flatten());
+    match explanation.steps.len() {
+        0 => None,
+        1 => Some(Explanation { topic: Topic::Id, ..explanation }),
+        _ => Some(explanation),
     }
-    Explanation { value: Some(name), hints, ..Explanation::new(Topic::DuplicateId, title, steps) }
 }
 
-/// Returns all successful operations on the same node as `end`.
-fn of_node<'e>(evidence: &'e Evidence<'_>, end: &'e Op) -> impl DoubleEndedIterator<Item = &'e Op> + Clone {
-    evidence.successes().filter(|other| evidence.node_of(other) == evidence.node_of(end))
+/// Lists the operations that returned an ID and, if there are several, looks for the cause.
+fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], run_problems: &[CallProblem], id: &Value) -> Explanation {
+    let ops: Vec<_> = evidence.operations().filter(|op| op.success().is_some_and(|end| end.value == *id)).collect();
+    let completions: Vec<&Op> = ops.iter().filter_map(|op| op.completion).collect();
+    let nodes: BTreeSet<&str> = completions.iter().map(|end| evidence.node_of(end)).collect();
+
+    let name = id.to_json();
+    let title = format!("ID {name} was generated {} on {}", times(completions.len()), list(&nodes));
+    let steps = generation_steps(evidence, &completions, &name);
+    let mut explanation = Explanation { value: Some(name), ..Explanation::new(Topic::DuplicateId, title, steps) };
+    let [first, second, ..] = completions[..] else { return explanation };
+
+    if nodes.len() == 1
+        && let Some(kill) = evidence.faults().kill_of(evidence.node_of(first), first.time_us(), second.time_us())
+    {
+        // The kill goes between the steps of the first two operations.
+        explanation.steps.insert(1, ExplanationStep::outage(evidence, kill));
+        explanation.hints.extend(repeated_after_restart(evidence, kill));
+    }
+
+    let problems = calls::problems_during(evidence, calls, run_problems, &ops);
+    explanation.steps.extend(problems.first().map(|problem| problem.step.clone()));
+    explanation.hints.extend(calls::hints(&problems));
+    explanation.hints.extend(ops.iter().find_map(|op| after_failed_cas(evidence, calls, *op)));
+
+    // A pattern in the IDs is mentioned only if no event of the run accounts for the duplicate.
+    if explanation.hints.is_empty() {
+        let pattern = clock_based(evidence, first, second).or_else(|| same_sequence(evidence, first, second));
+        explanation.hints.extend(pattern);
+    }
+    explanation
 }
 
-/// Returns a hint if the ID was returned right after a failed cas.
-fn refused(evidence: &Evidence<'_>, calls: &[KvCall<'_>], op: ClientOp<'_>) -> Option<Hint> {
-    let own = Some(calls::during(evidence, calls, op)).filter(|own| own.iter().all(|call| call.stored().is_none()))?;
-    let last = own.last().filter(|call| matches!(call.action, CallKind::Refused(_)))?;
+/// Lists the first operations that returned an ID, each with the previous ID of its node.
+fn generation_steps(evidence: &Evidence<'_>, completions: &[&Op], id: &str) -> Vec<ExplanationStep> {
+    let mut steps = Vec::new();
+    for end in completions.iter().take(MAX_REQUESTS) {
+        let earlier = successes_on(evidence, evidence.node_of(end)).take_while(|op| op.index < end.index);
+        let when = match earlier.last() {
+            Some(previous) => format!("right after {}", previous.value.to_json()),
+            None => "as its first ID".to_owned(),
+        };
+        steps.push(ExplanationStep::from_op(evidence, end, |node| format!("{node} generated {id} {when}")));
+    }
+
+    steps.extend(not_shown(completions.len(), MAX_REQUESTS, "duplicate").map(ExplanationStep::remark));
+    steps
+}
+
+/// Returns the completions of the successful operations on a node.
+fn successes_on<'e>(evidence: &'e Evidence<'_>, node: &'e str) -> impl DoubleEndedIterator<Item = &'e Op> + Clone {
+    evidence.successes().filter(move |op| evidence.node_of(op) == node)
+}
+
+/// Returns a hint if the ID was returned right after a failed cas, and the node stored nothing during the operation.
+fn after_failed_cas(evidence: &Evidence<'_>, calls: &[KvCall<'_>], op: ClientOp<'_>) -> Option<Hint> {
+    let op_calls = calls::during(evidence, calls, op);
+    let last = op_calls.last()?;
+    if !matches!(last.action, CallKind::Refused(_)) || op_calls.iter().any(|call| call.stored().is_some()) {
+        return None;
+    }
     Some(Hint::IdAfterFailedCas {
         node: last.node.to_owned(),
         cas: evidence.when(last.request),
@@ -90,42 +119,82 @@ fn refused(evidence: &Evidence<'_>, calls: &[KvCall<'_>], op: ClientOp<'_>) -> O
 }
 
 /// Returns a hint if, after a kill, the node repeated earlier IDs in the same order.
-fn repeated_after_restart(evidence: &Evidence<'_>, end: &Op, kill: &Outage) -> Option<Hint> {
-    let (before, after): (Vec<_>, Vec<_>) = of_node(evidence, end).partition(|op| op.time_us() <= kill.from_us);
-    let place = before.iter().position(|op| after.first().is_some_and(|next| next.value == op.value))?;
-    let [first, last, next] = [before[0], before.last()?, after[0]].map(|op| op.value.to_json());
-    let repeats = before[place..].iter().zip(&after).take(MAX_REQUESTS).all(|(old, new)| old.value == new.value);
-    repeats.then(|| Hint::IdsRepeatAfterRestart { outage: kill.clone(), first, last, next })
+fn repeated_after_restart(evidence: &Evidence<'_>, kill: &Outage) -> Option<Hint> {
+    let (before, after): (Vec<_>, Vec<_>) =
+        successes_on(evidence, &kill.node).partition(|op| op.time_us() <= kill.from_us);
+    let next = after.first()?;
+    let repeat_start = before.iter().position(|op| op.value == next.value)?;
+    if before[repeat_start..].iter().zip(&after).take(MAX_REQUESTS).any(|(old, new)| old.value != new.value) {
+        return None;
+    }
+
+    Some(Hint::IdsRepeatAfterRestart {
+        outage: kill.clone(),
+        first: before.first()?.value.to_json(),
+        last: before.last()?.value.to_json(),
+        next: next.value.to_json(),
+    })
 }
 
 /// Returns a hint if the longest number in a node's IDs advances like a clock, and both duplicates fall in one tick.
-fn clock_based(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
-    let number = |op: &Op| -> Option<i128> {
-        op.value.to_json().split(|letter: char| !letter.is_ascii_digit()).max_by_key(|it| it.len())?.parse().ok()
-    };
-    let mut all = of_node(evidence, two[0]);
-    let (first, last) = (all.next()?, all.next_back()?);
-    let (rise, ns) = (number(last)?.checked_sub(number(first)?)?, i128::from(last.time - first.time));
-    let is_clock =
-        |rate: i128| (rise - ns * rate / 1_000_000_000).abs() <= 1 + rise / 100 && number(first) > Some(1 << 30);
-    let rate = (0..=9).map(|power| 10_i128.pow(power)).find(|rate| rise > 1 && is_clock(*rate))?;
-    let apart = (two[1].time - two[0].time).abs();
-    let (node, per_second) = (evidence.node_of(first).to_owned(), i64::try_from(rate).ok()?);
-    let hint = Hint::IdsFromClock { node, per_second, apart_us: ns_to_us(apart) };
-    (i128::from(apart) < 1_000_000_000 / rate + 1_000_000).then_some(hint)
+fn clock_based(evidence: &Evidence<'_>, first: &Op, second: &Op) -> Option<Hint> {
+    let node = evidence.node_of(first);
+    let mut generated = successes_on(evidence, node);
+    let rate = ticks_per_second(generated.next()?, generated.next_back()?)?;
+
+    let tick_ns = NS_PER_SECOND / rate;
+    let apart_ns = (second.time - first.time).abs();
+    if i128::from(apart_ns) >= tick_ns + TICK_TOLERANCE_NS {
+        return None;
+    }
+    Some(Hint::IdsFromClock {
+        node: node.to_owned(),
+        per_second: i64::try_from(rate).ok()?,
+        apart_us: ns_to_us(apart_ns),
+    })
+}
+
+/// Returns the rate of the clock that the longest numbers in two IDs seem to come from. The candidates are the powers
+/// of ten, from seconds to nanoseconds.
+fn ticks_per_second(earlier: &Op, later: &Op) -> Option<i128> {
+    let start = longest_number(&earlier.value)?;
+    let ticks = longest_number(&later.value)?.checked_sub(start)?;
+    if start <= MIN_TIMESTAMP || ticks <= 1 {
+        return None;
+    }
+
+    // Allow one tick for rounding, plus one percent.
+    let tolerance = 1 + ticks / 100;
+    let elapsed_ns = i128::from(later.time - earlier.time);
+    let mut rates = (0..=NS_PER_SECOND.ilog10()).map(|power| 10_i128.pow(power));
+    rates.find(|rate| (ticks - elapsed_ns * rate / NS_PER_SECOND).abs() <= tolerance)
+}
+
+fn longest_number(id: &Value) -> Option<i128> {
+    id.to_json().split(|letter: char| !letter.is_ascii_digit()).max_by_key(|digits| digits.len())?.parse().ok()
 }
 
 /// Returns a hint if every ID is an integer above 2^53 with exactly the digits that printing a float gives.
 fn as_floats(evidence: &Evidence<'_>) -> Option<Hint> {
     let is_float = |id: String| id.parse().is_ok_and(|float: f64| float > MAX_EXACT_FLOAT && float.to_string() == id);
-    let are_floats = evidence.successes().map(|op| op.value.to_json()).all(is_float);
-    are_floats.then(|| Hint::IdsAreFloats { count: evidence.successes().count() })
+    if !evidence.successes().map(|op| op.value.to_json()).all(is_float) {
+        return None;
+    }
+    Some(Hint::IdsAreFloats { count: evidence.successes().count() })
 }
 
-/// Returns a hint if two nodes generate the same IDs in the same order.
-fn same_sequence(evidence: &Evidence<'_>, [one, other]: [&Op; 2]) -> Option<Hint> {
-    let mut both = of_node(evidence, one).zip(of_node(evidence, other));
-    let (count, [a, b]) = (both.clone().count(), [one, other].map(|end| evidence.node_of(end)));
-    (a != b && count > 1 && both.all(|(a, b)| a.value == b.value))
-        .then(|| Hint::SameIdsOnEachNode { count, nodes: [a, b].map(str::to_owned) })
+/// Returns a hint if the nodes of two operations generate the same IDs in the same order.
+fn same_sequence(evidence: &Evidence<'_>, first: &Op, second: &Op) -> Option<Hint> {
+    let first_node = evidence.node_of(first);
+    let second_node = evidence.node_of(second);
+    if first_node == second_node {
+        return None;
+    }
+
+    let mut pairs = successes_on(evidence, first_node).zip(successes_on(evidence, second_node));
+    let count = pairs.clone().count();
+    if count <= 1 || pairs.any(|(one, other)| one.value != other.value) {
+        return None;
+    }
+    Some(Hint::SameIdsOnEachNode { count, nodes: [first_node.to_owned(), second_node.to_owned()] })
 }

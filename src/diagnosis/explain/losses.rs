@@ -2,12 +2,10 @@
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
-use std::rc::Rc;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_checker::json;
-use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Map;
 
@@ -26,125 +24,205 @@ const MAX_COMPARED: usize = 1_000;
 /// The maximum number of values in a batch that a hint lists.
 const MAX_BATCH: usize = 12;
 
-/// Returns the length of the longest list in a message.
-fn size(record: &MessageRecord) -> Option<usize> {
-    let body: Map<_, _> = serde_json::from_str(&record.full_body()).ok()?;
-    body.values().filter_map(|member| member.as_array().map(Vec::len)).max()
+/// Returns whether any field of a message is a list.
+fn has_list(record: &MessageRecord) -> bool {
+    serde_json::from_str(&record.full_body())
+        .is_ok_and(|body: Map<_, _>| body.values().any(serde_json::Value::is_array))
+}
+
+/// Returns the lists among the fields of a message, apart from the elements of a long list.
+fn lists_in(record: &MessageRecord) -> Vec<Vec<Value>> {
+    let Ok(body) = json::value(&record.body) else { return Vec::new() };
+    let lists = body.entries().unwrap_or_default().iter().filter_map(|(_, field)| field.items());
+    lists.map(|items| items.map(Cow::into_owned).collect()).collect()
+}
+
+/// Returns whether messages of this one's type carry the values of the set.
+fn type_holds_values(evidence: &Evidence<'_>, record: &MessageRecord) -> bool {
+    record.kind().is_some_and(|kind| evidence.value_paths(added_items).are_in(&kind))
+}
+
+/// Proof that a node had a value, and a later read on that node which lacks the value.
+struct Disappearance<'a> {
+    had_us: i64,
+    witness: Witness,
+    lacking_read: &'a Op,
+}
+
+/// Finds the first read that lacks the value although the node had received it, and the latest witness before it.
+fn find_disappearance<'a>(
+    evidence: &Evidence<'a>,
+    journey: &Journey<'_>,
+    value: &Value,
+    node: &str,
+) -> Option<Disappearance<'a>> {
+    let received_us = evidence.us(journey.first_receipt(node)?.time);
+    let reads: Vec<_> = evidence
+        .completions_invoked_after(received_us)
+        .filter(|op| op.f == "read" && op.kind == OpKind::Ok && evidence.node_of(op) == node)
+        .collect();
+    let lacking_read = *reads.iter().find(|read| !read_includes(read, value))?;
+    let lacked_us = lacking_read.time_us();
+
+    let mut witnesses = Vec::new();
+    for read in reads.iter().filter(|read| read.time_us() < lacked_us && read_includes(read, value)) {
+        witnesses.push((read.time_us(), Witness::Op(read.index)));
+    }
+    for message in journey.carriers.iter().filter(|it| &*it.src == node) {
+        let sent_us = evidence.us(message.sent);
+        // Forwarding a value immediately, or on its own, does not prove that the node stored it.
+        if received_us < sent_us && sent_us < lacked_us && has_list(message) {
+            witnesses.push((sent_us, Witness::Message(message.id)));
+        }
+    }
+
+    let (had_us, witness) = witnesses.into_iter().max()?;
+    Some(Disappearance { had_us, witness, lacking_read })
 }
 
 /// Returns a hint if a node demonstrably had the value, and then lost it after receiving a message that lacked it.
 pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, node: &str) -> Option<Hint> {
-    let given = evidence.us(journey.first_receipt(node)?.time);
-    let later = evidence.completions_invoked_after(given);
-    let reads: Vec<_> =
-        later.filter(|op| op.f == "read" && op.kind == OpKind::Ok && evidence.node_of(op) == node).collect();
-    let lacking = reads.iter().find(|read| !read_includes(read, value))?;
-    let earlier = reads.iter().filter(|read| read.time < lacking.time && read_includes(read, value));
-    let read = earlier.map(|it| (it.time_us(), Witness::Op(it.index)));
-    // Forwarding a value immediately, or on its own, does not prove that the node stored it.
-    let sent = journey.carriers.iter().map(|it| (evidence.us(it.sent), *it));
-    let sent =
-        sent.filter(|(us, it)| &*it.src == node && (given + 1..lacking.time_us()).contains(us) && size(it).is_some());
-    let sent = sent.map(|(us, it)| (us, Witness::Message(it.id)));
-    let (shown, witness) = read.chain(sent).filter(|(us, ..)| *us < lacking.time_us()).max()?;
-    let until = lacking.time_us();
-    let is_between =
-        |it: &&MessageRecord| &*it.dest == node && it.arrivals().any(|at| (shown..=until).contains(&evidence.us(at)));
-    let carriers: HashSet<u64> = journey.carriers.iter().map(|carrier| carrier.id).collect();
-    let is_without = |it: &&MessageRecord| !carriers.contains(&it.id);
-    let holds_values =
-        |it: &&MessageRecord| it.kind().is_some_and(|kind| evidence.value_paths(added_items).are_in(&kind));
-    let without = evidence.server_messages().filter(is_between).filter(is_without).find(holds_values)?;
-    let hint = Hint::ValueReplaced {
+    let Disappearance { had_us, witness, lacking_read } = find_disappearance(evidence, journey, value, node)?;
+    let lacked_us = lacking_read.time_us();
+    // An outage or an unrecorded message might also explain the loss.
+    if evidence.faults().has_outage(node, had_us, lacked_us) || evidence.is_truncated() {
+        return None;
+    }
+
+    let carrier_ids: HashSet<u64> = journey.carriers.iter().map(|carrier| carrier.id).collect();
+    let replacement = evidence
+        .server_messages()
+        .filter(|it| &*it.dest == node && it.arrivals().any(|at| (had_us..=lacked_us).contains(&evidence.us(at))))
+        .find(|it| !carrier_ids.contains(&it.id) && type_holds_values(evidence, it))?;
+
+    Some(Hint::ValueReplaced {
         node: node.to_owned(),
-        had_us: shown,
+        had_us,
         witness,
-        op: lacking.index,
-        lacked_us: until,
-        sender: without.src.to_string(),
-        message_type: without.kind()?,
-        replacement: evidence.when(without),
-    };
-    let was_out = evidence.faults().has_outage(node, shown, until);
-    (!was_out && !evidence.is_truncated()).then_some(hint)
+        op: lacking_read.index,
+        lacked_us,
+        sender: replacement.src.to_string(),
+        message_type: replacement.kind()?,
+        replacement: evidence.when(replacement),
+    })
 }
 
 /// Returns a hint if the node that acknowledged a value was killed before any copy that it sent had arrived.
 pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) -> Option<Hint> {
-    let end = subject.acknowledgment().filter(|_| subject.is_traceable && !evidence.is_truncated())?;
-    let (node, at) = (evidence.node_of(end), end.time_us());
-    let death = evidence.faults().kill_of(node, at, i64::MAX).filter(|outage| !outage.is_fail_stop)?;
-    let is_out =
-        |it: &&MessageRecord| &*it.src == node && it.arrivals().any(|arrived| evidence.us(arrived) <= death.from_us);
-    (!subject.journey.carriers.iter().any(is_out)).then(|| Hint::ReplyBeforeReplication {
-        node: node.to_owned(),
-        replied_us: at,
-        killed_us: death.from_us,
-    })
+    if !subject.is_traceable || evidence.is_truncated() {
+        return None;
+    }
+
+    let acknowledgment = subject.acknowledgment()?;
+    let node = evidence.node_of(acknowledgment);
+    let replied_us = acknowledgment.time_us();
+    let killed_us = evidence.faults().kill_of(node, replied_us, i64::MAX).filter(|kill| !kill.is_fail_stop)?.from_us;
+
+    let copies = subject.journey.carriers.iter().filter(|it| &*it.src == node);
+    if copies.flat_map(|it| it.arrivals()).any(|at| evidence.us(at) <= killed_us) {
+        return None;
+    }
+    Some(Hint::ReplyBeforeReplication { node: node.to_owned(), replied_us, killed_us })
 }
 
 /// Returns a hint if a node had the value and kept sending other values to a node that never received this one,
 /// although no copy was dropped. `origin`, the node that acknowledged the value, is examined first, because other nodes
 /// may not be meant to forward it.
-pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
-    let is_without = |it: &&MessageRecord| {
-        let has_it = journey.first_receipt(&it.src).is_some_and(|receipt| receipt.time < it.sent);
-        has_it && journey.first_receipt(&it.dest).is_none() && it.has_arrived() && evidence.is_node(&it.dest)
-    };
-    let carrying =
-        |it: &'a MessageRecord| Some((it, it.kind().filter(|kind| evidence.value_paths(added_items).are_in(kind))?));
-    let all = evidence.server_messages().filter(is_without).filter_map(carrying);
-    let (record @ MessageRecord { src, dest, .. }, kind) = all.min_by_key(|(it, _)| origin != Some(&*it.src))?;
-    let since = journey.first_receipt(src).map_or(record.sent, |receipt| receipt.time);
-    let is_plain = !evidence.is_truncated() && !evidence.has_other_messages(dest, 0, &[Some(kind.clone())]);
-    let all_arrived = journey.carriers.iter().all(|record| record.has_arrived());
-    (is_plain && all_arrived && evidence.is_node(src) && stuck::is_healthy(evidence, src, since)).then(|| {
-        let (node, to, batch) = (src.to_string(), dest.to_string(), evidence.when(record));
-        Hint::NotPassedOn { node, since_us: evidence.us(since), to, message_type: kind, batch }
+pub(super) fn not_forwarded(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
+    if evidence.is_truncated() || journey.carriers.iter().any(|record| !record.has_arrived()) {
+        return None;
+    }
+
+    let batch = evidence
+        .server_messages()
+        .filter(|it| journey.first_receipt(&it.src).is_some_and(|receipt| receipt.time < it.sent))
+        .filter(|it| journey.first_receipt(&it.dest).is_none() && evidence.is_node(&it.dest))
+        .filter(|it| it.has_arrived() && type_holds_values(evidence, it))
+        .min_by_key(|it| origin != Some(&*it.src))?;
+    let MessageRecord { src, dest, .. } = batch;
+
+    // A message of another type may have carried the value in a form that we cannot recognize.
+    if evidence.has_other_messages(dest, 0, &[batch.kind()]) {
+        return None;
+    }
+    let received = journey.first_receipt(src)?.time;
+    if !evidence.is_node(src) || !stuck::is_healthy(evidence, src, received) {
+        return None;
+    }
+
+    Some(Hint::NotPassedOn {
+        node: src.to_string(),
+        since_us: evidence.us(received),
+        to: dest.to_string(),
+        message_type: batch.kind()?,
+        batch: evidence.when(batch),
     })
 }
 
 /// Returns a hint if a node received the value in a small batch and kept only part of the batch.
 pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, read: &Op) -> Option<Hint> {
+    // An outage might also explain the loss.
+    if !evidence.faults().outages.is_empty() {
+        return None;
+    }
+
     let node = evidence.node_of(read);
-    let FirstReceipt { time: at, message: record } =
-        journey.first_receipt(node).filter(|_| evidence.faults().outages.is_empty())?;
-    let lists = |it: &MessageRecord| {
-        let members = json::value(&it.body).ok().and_then(|body| Some(body.entries()?.to_vec())).unwrap_or_default();
-        members.into_iter().filter_map(|(_, member)| Some(member.items()?.map(Cow::into_owned).collect::<Vec<_>>()))
-    };
-    let batch = lists(record).find(|list| list.contains(value)).filter(|batch| batch.len() <= MAX_BATCH)?;
-    let earlier = evidence.successes().filter(|op| op.time_us() < evidence.us(at) && evidence.node_of(op) == node);
-    let added: Vec<_> = earlier.filter(|op| !added_items(op).is_empty()).map(|op| op.value.clone()).collect();
-    let came =
-        evidence.server_messages().filter(|it| &*it.dest == node && it.id != record.id && it.kind() == record.kind());
-    let came: Vec<_> = came.filter(|it| it.arrivals().any(|came| came <= at)).collect();
-    let before: Vec<_> = came.into_iter().rev().take(MAX_COMPARED).flat_map(lists).flatten().chain(added).collect();
-    let of = |it: &Value| BatchValue {
-        value: it.to_json(),
-        is_read: read_includes(read, it),
-        was_known: before.contains(it),
-    };
-    let values: Vec<_> = batch.iter().map(of).collect();
-    values.iter().any(|it| it.is_read).then(|| Hint::PartOfBatch { node: node.to_owned(), message: record.id, values })
+    let receipt = journey.first_receipt(node)?;
+    let batch = lists_in(receipt.message).into_iter().find(|list| list.contains(value))?;
+    if batch.len() > MAX_BATCH || !batch.iter().any(|item| read_includes(read, item)) {
+        return None;
+    }
+
+    let known = values_known_before(evidence, node, receipt);
+    let values = batch.iter().map(|item| BatchValue {
+        value: item.to_json(),
+        is_read: read_includes(read, item),
+        was_known: known.contains(item),
+    });
+    Some(Hint::PartOfBatch { node: node.to_owned(), message: receipt.message.id, values: values.collect() })
+}
+
+/// Returns the values that a node had before a receipt: from recent messages of the same type, and from its clients.
+fn values_known_before(evidence: &Evidence<'_>, node: &str, receipt: FirstReceipt<'_>) -> Vec<Value> {
+    let FirstReceipt { time, message } = receipt;
+    let earlier_batches: Vec<_> = evidence
+        .server_messages()
+        .filter(|it| &*it.dest == node && it.id != message.id && it.kind() == message.kind())
+        .filter(|it| it.arrivals().any(|at| at <= time))
+        .collect();
+    let received = earlier_batches.into_iter().rev().take(MAX_COMPARED).flat_map(lists_in).flatten();
+
+    let earlier_ops =
+        evidence.successes().filter(|op| op.time_us() < evidence.us(time) && evidence.node_of(op) == node);
+    let added = earlier_ops.filter(|op| !added_items(op).is_empty()).map(|op| op.value.clone());
+    received.chain(added).collect()
 }
 
 /// Returns a hint if a node received the value from another node and never returned it. The node's last `read` must
 /// have only values from its own clients, because a node that accepts other values may have had this one between reads.
 pub(super) fn never_returned(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, read: &Op) -> Option<Hint> {
     let node = evidence.node_of(read);
-    let FirstReceipt { time: at, message: record } =
-        journey.first_receipt(node).filter(|receipt| evidence.is_node(&receipt.message.src))?;
-    let is_own = |op: &&Op| evidence.node_of(op) == node;
-    let added: HashSet<_> = evidence.invocations().filter(is_own).flat_map(added_items).collect();
-    if read.value.items().into_iter().flatten().any(|item| !added.contains(&TracedItem::unkeyed(&item)))
-        || evidence.successes().filter(is_own).any(|op| op.f == "read" && read_includes(op, value))
-        || evidence.faults().kill_of(node, evidence.us(at), read.time_us()).is_some()
-    {
+    let FirstReceipt { time, message } = journey.first_receipt(node)?;
+    let was_killed = evidence.faults().kill_of(node, evidence.us(time), read.time_us()).is_some();
+    if was_killed || !evidence.is_node(&message.src) {
         return None;
     }
-    let (node, sender) = (node.to_owned(), record.src.to_string());
-    Some(Hint::NeverReturned { node, sender, message_type: record.kind()?, delivery: evidence.when(record) })
+
+    let is_on_node = |op: &&Op| evidence.node_of(op) == node;
+    let added_locally: HashSet<_> = evidence.invocations().filter(is_on_node).flat_map(added_items).collect();
+    let has_foreign_values =
+        read.value.items().into_iter().flatten().any(|item| !added_locally.contains(&TracedItem::unkeyed(&item)));
+    let mut reads = evidence.successes().filter(is_on_node).filter(|op| op.f == "read");
+    if has_foreign_values || reads.any(|op| read_includes(op, value)) {
+        return None;
+    }
+
+    Some(Hint::NeverReturned {
+        node: node.to_owned(),
+        sender: message.src.to_string(),
+        message_type: message.kind()?,
+        delivery: evidence.when(message),
+    })
 }
 
 /// Returns a hint about the failed attempts to send the value to a node. Applies only if the steps show that the
@@ -155,24 +233,33 @@ pub(super) fn failed_delivery_hint(
     carriers: &[&MessageRecord],
     steps: &[ExplanationStep],
 ) -> Option<Hint> {
-    let none_followed = steps.iter().find(|step| step.claim == Claim::NotSent)?;
-    let failed: Vec<_> = carriers.iter().filter(|record| &*record.dest == node).collect();
-    let (count, last) = (failed.len(), evidence.us(failed.last()?.sent));
-    let mut senders = HashMap::new();
-    let pause =
-        |it: &&&MessageRecord| Some(evidence.us(it.sent) - evidence.us(senders.insert(it.src.clone(), it.sent)?));
-    let longest = failed.iter().filter_map(pause).max();
-    let could = |(src, at): (&Rc<str>, &Time)| evidence.is_node(src) && stuck::is_healthy(evidence, src, *at);
-    if failed.iter().any(|record| record.fates.is_empty()) || !senders.iter().all(could) {
+    let not_sent_step = steps.iter().find(|step| step.claim == Claim::NotSent)?;
+    let attempts: Vec<_> = carriers.iter().filter(|record| &*record.dest == node).collect();
+    let last_us = evidence.us(attempts.last()?.sent);
+
+    let mut last_by_sender = HashMap::new();
+    let mut retry_intervals_us = Vec::new();
+    for attempt in &attempts {
+        if let Some(previous) = last_by_sender.insert(&attempt.src, attempt.sent) {
+            retry_intervals_us.push(evidence.us(attempt.sent) - evidence.us(previous));
+        }
+    }
+
+    let is_any_in_flight = attempts.iter().any(|record| record.fates.is_empty());
+    let could_retry = |sender: &str, since| evidence.is_node(sender) && stuck::is_healthy(evidence, sender, since);
+    if is_any_in_flight || !last_by_sender.iter().all(|(sender, sent)| could_retry(sender, *sent)) {
         return None;
     }
-    let to = node.to_owned();
-    let Some(longest) = longest else { return Some(Hint::NoRetry { to, count }) };
-    let healed_us = none_followed.time_us.filter(|healed| *healed > last);
-    (last + MAX_BACKOFF_FACTOR * longest < evidence.end_us()).then_some(Hint::GaveUp {
-        to,
-        count,
-        last_us: last,
-        healed_us,
-    })
+
+    let Some(longest_interval_us) = retry_intervals_us.into_iter().max() else {
+        return Some(Hint::NoRetry { to: node.to_owned(), count: attempts.len() });
+    };
+    let may_be_backing_off = last_us + MAX_BACKOFF_FACTOR * longest_interval_us >= evidence.end_us();
+    if may_be_backing_off {
+        return None;
+    }
+
+    // If a partition dropped the last attempt, the step has the time at which it healed.
+    let healed_us = not_sent_step.time_us.filter(|us| *us > last_us);
+    Some(Hint::GaveUp { to: node.to_owned(), count: attempts.len(), last_us, healed_us })
 }

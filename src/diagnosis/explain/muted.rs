@@ -8,33 +8,28 @@ use crate::words::seconds;
 
 /// Returns one explanation for each muted node.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
-    evidence.journal.mutes().iter().map(|mute| of(evidence, mute))
+    evidence.journal.mutes().iter().map(|mute| explain_mute(evidence, mute))
 }
 
-fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
-    let MuteRecord { at, node, line, reason, unknown, is_second_init_ok } = mute;
-    let at = evidence.us(*at);
-    let when = if at < 0 { "during its start".to_owned() } else { format!("at {}", seconds(at)) };
-    let title = format!("{node} was muted {when}, so all of its later output was ignored");
+/// Shows the line that muted a node, why it was invalid, and the messages that were ignored as a result.
+fn explain_mute(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
+    let MuteRecord { node, line, reason, .. } = mute;
+    let muted_us = evidence.us(mute.at);
     let printed = StepFact::InvalidOutput { node: node.to_string(), reason: reason.clone(), line: line.clone() };
-    let mut steps = vec![printed.step().at(at).on(node)];
+    let mut steps = vec![printed.step().at(muted_us).on(node)];
+
     let mut hints = Vec::new();
-    let requests = || evidence.journal.records().iter().filter(|record| Some(&*record.src) == unknown.as_deref());
-    let last = requests().filter(|record| evidence.us(record.sent) <= at && record.dest == *node).last();
-    if let (Some(client), Some(last)) = (unknown, last)
-        && !was_answered(evidence, last)
-    {
-        steps.push(late(evidence, client, last, at));
-        hints.push(Hint::LateReply { node: node.to_string(), client: client.clone(), time_us: at });
-    } else if !is_second_init_ok {
+    if let Some(request) = timed_out_request(evidence, mute) {
+        steps.push(timeout_step(evidence, request, muted_us));
+        hints.push(Hint::LateReply { node: node.to_string(), client: request.src.to_string(), time_us: muted_us });
+    } else if !mute.is_second_init_ok {
+        // A second `init_ok` is well-formed, so the rule for output would not explain it.
         steps.push(StepFact::OutputRule.step());
     }
-    let unheard = evidence.journal.ignored_messages().iter().filter(|record| record.src == *node);
-    if let Some(first) = unheard.clone().next() {
-        let (to, time_us) = (first.dest.to_string(), evidence.us(first.sent));
-        let unheard = StepFact::Unheard { count: unheard.count(), message_type: first.kind(), to, time_us };
-        steps.push(unheard.step().at(time_us).on(node));
-    }
+    steps.extend(ignored_messages_step(evidence, node));
+
+    let when = if muted_us < 0 { "during its start".to_owned() } else { format!("at {}", seconds(muted_us)) };
+    let title = format!("{node} was muted {when}, so all of its later output was ignored");
     Explanation {
         hints,
         symptom: ObservedSymptom::Output(line.clone()),
@@ -42,18 +37,36 @@ fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
     }
 }
 
-/// Returns whether a client got the reply to its request, and so did not time out.
-fn was_answered(evidence: &Evidence<'_>, request: &MessageRecord) -> bool {
-    evidence.journal.records().iter().any(|it| it.answers(request) && it.has_arrived())
+/// If a node was muted for writing to a client that no longer exists, returns that client's last request to the node,
+/// unless it got a reply.
+fn timed_out_request<'a>(evidence: &Evidence<'a>, mute: &MuteRecord) -> Option<&'a MessageRecord> {
+    let client = mute.unknown.as_deref()?;
+    let request =
+        evidence.sent_by(client).rfind(|it| it.dest == mute.node && evidence.us(it.sent) <= evidence.us(mute.at))?;
+    let was_answered = evidence.journal.records().iter().any(|it| it.answers(request) && it.has_arrived());
+    if was_answered { None } else { Some(request) }
 }
 
-fn late(evidence: &Evidence<'_>, client: &str, request: &MessageRecord, at: i64) -> ExplanationStep {
-    let sent = evidence.us(request.sent);
-    let kind = request.kind().map_or_else(|| "request".to_owned(), |kind| format!("`{kind}` request"));
-    let waited = seconds(at - sent);
+/// Says that a client had stopped waiting when the reply to its request came.
+fn timeout_step(evidence: &Evidence<'_>, request: &MessageRecord, replied_us: i64) -> ExplanationStep {
+    let MessageRecord { id, src: client, .. } = request;
+    let kind = match request.kind() {
+        Some(kind) => format!("`{kind}` request"),
+        None => "request".to_owned(),
+    };
+    let waited = seconds(replied_us - evidence.us(request.sent));
     let sentence = format!(
-        "{client} sent its last {kind} (message {}). It had stopped waiting when the reply came {waited} later.",
-        request.id
+        "{client} sent its last {kind} (message {id}). It had stopped waiting when the reply came {waited} later."
     );
     ExplanationStep::sent(evidence, request, sentence)
+}
+
+/// Counts the messages of a muted node that were ignored, and names the first.
+fn ignored_messages_step(evidence: &Evidence<'_>, node: &str) -> Option<ExplanationStep> {
+    let ignored = evidence.journal.ignored_messages().iter().filter(|record| &*record.src == node);
+    let first = ignored.clone().next()?;
+    let time_us = evidence.us(first.sent);
+    let fact =
+        StepFact::Unheard { count: ignored.count(), message_type: first.kind(), to: first.dest.to_string(), time_us };
+    Some(fact.step().at(time_us).on(node))
 }

@@ -12,10 +12,17 @@ const MAX_ERROR: usize = 300;
 /// Returns the name of an operation's error. For a malformed reply, returns only what is wrong with the reply.
 pub(super) fn error_of(end: &Op) -> Option<String> {
     let error = end.error.as_ref()?;
-    let first = error.items().and_then(|mut items| items.next());
-    let name = error.as_keyword().or_else(|| first.as_ref()?.as_keyword()).or_else(|| error.as_str());
-    let fault = end.extra("exception").and_then(|exception| exception.get("data")?.get("fault")?.as_str());
-    Some(truncate_chars(&fault.or(name).map_or_else(|| error.to_json(), str::to_owned), MAX_ERROR))
+    if let Some(fault) = end.extra("exception").and_then(|exception| exception.get("data")?.get("fault")?.as_str()) {
+        return Some(truncate_chars(fault, MAX_ERROR));
+    }
+
+    // An error is usually a keyword, a list that starts with one, or a string.
+    let first_item = error.items().and_then(|mut items| items.next());
+    let name = error.as_keyword().or_else(|| first_item.as_ref()?.as_keyword()).or_else(|| error.as_str());
+    Some(match name {
+        Some(name) => truncate_chars(name, MAX_ERROR),
+        None => truncate_chars(&error.to_json(), MAX_ERROR),
+    })
 }
 
 /// Returns the values that an operation adds to a set.

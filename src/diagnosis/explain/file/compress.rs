@@ -1,6 +1,8 @@
 //! Compresses the journal with Zstandard. [`ruzstd`] encodes the blocks, and this module finds their matches, because
 //! the matcher of [`ruzstd`] indexes every byte and would take most of the time.
 
+use std::ops::Range;
+
 use ruzstd::encoding::{CompressionLevel, FrameCompressor, Matcher, Sequence};
 
 /// The size of a block in bytes, which is the maximum that Zstandard allows. Matches stay within their block.
@@ -48,26 +50,24 @@ impl Matcher for GreedyMatcher {
         let block = &self.block[..];
         // For each hash, the last position at which a word had that hash.
         let mut latest = vec![0; 1 << TABLE_BITS];
-        let (mut emitted, mut at) = (0, 1);
-        while let Some(word) = word_at(block, at) {
-            let earlier = std::mem::replace(&mut latest[hash(word)], at);
-            if word_at(block, earlier) != Some(word) {
-                at += 1;
+        let mut emitted = 0;
+        // The first byte has nothing before it to match.
+        let mut position = 1;
+
+        while let Some(word) = word_at(block, position) {
+            let candidate = std::mem::replace(&mut latest[hash(word)], position);
+            if word_at(block, candidate) != Some(word) {
+                position += 1;
                 continue;
             }
-            let (offset, mut start, mut end) = (at - earlier, at, at + MIN_MATCH);
-            while start > emitted.max(offset) && block[start - 1] == block[start - 1 - offset] {
-                start -= 1;
-            }
-            while word_at(block, end).is_some_and(|word| word_at(block, end - offset) == Some(word)) {
-                end += MIN_MATCH;
-            }
-            while end < block.len() && block[end] == block[end - offset] {
-                end += 1;
-            }
+
+            let offset = position - candidate;
+            let Range { start, end } = extend_match(block, position, offset, emitted);
             emit(Sequence::Triple { literals: &block[emitted..start], offset, match_len: end - start });
-            (emitted, at) = (end, end);
+            emitted = end;
+            position = end;
         }
+
         if emitted < block.len() {
             emit(Sequence::Literals { literals: &block[emitted..] });
         }
@@ -78,6 +78,26 @@ impl Matcher for GreedyMatcher {
     fn window_size(&self) -> u64 {
         BLOCK as u64
     }
+}
+
+/// Returns the longest range around the word at `position` that repeats the text `offset` bytes earlier. The word
+/// itself must match. The range starts no earlier than `min_start`.
+#[inline]
+fn extend_match(block: &[u8], position: usize, offset: usize, min_start: usize) -> Range<usize> {
+    let mut start = position;
+    while start > min_start.max(offset) && block[start - 1] == block[start - 1 - offset] {
+        start -= 1;
+    }
+
+    // Compare whole words for speed, and then the remaining bytes.
+    let mut end = position + MIN_MATCH;
+    while word_at(block, end).is_some_and(|word| word_at(block, end - offset) == Some(word)) {
+        end += MIN_MATCH;
+    }
+    while end < block.len() && block[end] == block[end - offset] {
+        end += 1;
+    }
+    start..end
 }
 
 /// Returns the [`MIN_MATCH`] bytes at a position, unless the block ends before them.

@@ -1,0 +1,276 @@
+//! Explains why a node lacks a value: it never received the value, or forgot it.
+
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::network::{Fate, MessageRecord};
+
+use super::Journey;
+use crate::evidence::Evidence;
+use crate::evidence::faults::{Outage, OutageKind, PartitionSpan};
+use crate::explain::requests::describe_fate;
+use crate::explain::{Claim, ExplanationStep, StepFact};
+use crate::words::{counted, list, seconds, subject_and_verb, times};
+
+/// The shortest gap in socket traffic that is reported. It is longer than typical heartbeat intervals.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
+
+/// The maximum number of steps about undelivered messages.
+const MAX_GROUPS: usize = 4;
+
+impl<'a> Journey<'a> {
+    /// Returns the messages with the value that were sent to a node, in send order.
+    fn carriers_to(&self, node: &str) -> impl DoubleEndedIterator<Item = &'a MessageRecord> {
+        self.carriers.iter().copied().filter(move |record| &*record.dest == node)
+    }
+
+    /// Explains why a node had not received the value by `until_us`. `phrase` refers to the value.
+    pub(in crate::explain) fn explain_missing(
+        &self,
+        evidence: &Evidence<'_>,
+        node: &str,
+        phrase: &str,
+        until_us: i64,
+    ) -> Vec<ExplanationStep> {
+        let has_failed = |record: &&MessageRecord| evidence.us(record.sent) <= until_us && !record.has_arrived();
+        if let Some(last_attempt) = self.carriers_to(node).rfind(has_failed) {
+            let mut steps = undelivered_steps(evidence, self.carriers_to(node).filter(has_failed), phrase);
+            steps.push(self.step_after_failure(evidence, last_attempt));
+            return steps;
+        }
+
+        // No message to this node failed, so show how far the value got, and where it stopped.
+        let mut steps = self.holder_steps(evidence, phrase);
+        let to_unreached = self.carriers.iter().copied().filter(|record| self.first_receipt(&record.dest).is_none());
+        steps.extend(undelivered_steps(evidence, to_unreached.filter(has_failed), phrase));
+        steps.push(match self.carriers_to(node).next() {
+            Some(late) => too_late(evidence, late),
+            None if evidence.has_socket_data() => {
+                self.socket_silence(evidence, node).unwrap_or_else(|| StepFact::OwnSockets.step())
+            }
+            None => self.never_sent(evidence, node),
+        });
+        steps
+    }
+
+    /// Says what followed the last failed attempt to send the value to a node: a copy that came too late, or nothing.
+    fn step_after_failure(&self, evidence: &Evidence<'_>, attempt: &MessageRecord) -> ExplanationStep {
+        let node = &*attempt.dest;
+        let is_retry = |record: &MessageRecord| (record.sent, record.id) > (attempt.sent, attempt.id);
+        if let Some(late) = self.carriers_to(node).find(|it| is_retry(it) || it.has_arrived()) {
+            return too_late(evidence, late);
+        }
+
+        let sent_us = evidence.us(attempt.sent);
+        let healed_us = dropping_partition(evidence, attempt).and_then(|partition| partition.to_us);
+        let when = if healed_us.is_some() { " after the partition healed" } else { "" };
+        let sentence = format!("The value was never resent to {node}{when}.");
+        self.not_sent(evidence, node, sent_us, sentence).at(healed_us.unwrap_or(sent_us))
+    }
+
+    /// Says which nodes the value reached, and that none of them sent it to `node`.
+    fn never_sent(&self, evidence: &Evidence<'_>, node: &str) -> ExplanationStep {
+        let since_us = self.holders.values().map(|receipt| evidence.us(receipt.time)).min().unwrap_or_default();
+        let holders: Vec<_> = self.holders.keys().filter(|name| evidence.is_node(name)).collect();
+
+        let reached = if holders.is_empty() { "no node".to_owned() } else { list(holders) };
+        let sentence = format!("The value reached {reached} but was never sent to {node}.");
+        self.not_sent(evidence, node, since_us, sentence).at(since_us)
+    }
+
+    /// Returns a step claiming that the value was not sent to a node after `since_us`. Falls back to a weaker remark if
+    /// the journal cannot prove the claim.
+    fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since_us: i64, sentence: String) -> ExplanationStep {
+        let known_types: Vec<_> = self.carriers_to(node).map(MessageRecord::kind).collect();
+        if evidence.is_truncated() {
+            StepFact::JournalIncomplete.step()
+        } else if evidence.has_other_messages(node, since_us, &known_types) {
+            let is_visible = !self.carriers.is_empty();
+            StepFact::OtherMessages { node: node.to_owned(), since_us, is_visible }.step()
+        } else if evidence.setting.has_ended_early() {
+            let sentence = format!("The test ended early, while {node} still lacked the value.");
+            ExplanationStep::new(Claim::NotSent, sentence).on(node)
+        } else {
+            ExplanationStep::new(Claim::NotSent, sentence).on(node)
+        }
+    }
+
+    /// Reports for how long no socket data reached `node` from the value's holder. Returns `None` unless exactly one
+    /// holder uses sockets, and the journal proves a long gap.
+    fn socket_silence(&self, evidence: &Evidence<'_>, node: &str) -> Option<ExplanationStep> {
+        let transfers = evidence.journal.transfers();
+        let uses_sockets = |name: &str| transfers.iter().any(|transfer| &*transfer.src == name);
+        let holders: Vec<_> = self.holders.iter().filter(|(name, _)| uses_sockets(name)).collect();
+        let [(&holder, receipt)] = holders[..] else { return None };
+
+        let on_link = transfers.iter().filter(|transfer| &*transfer.src == holder && &*transfer.dest == node);
+        let next_arrival = on_link.flat_map(MessageRecord::arrivals).filter(|at| *at >= receipt.time).min();
+        let how_long = match next_arrival {
+            Some(at) if at.since(receipt.time) < MIN_SILENCE => return None,
+            Some(at) => format!("until {}", seconds(evidence.us(at))),
+            None if evidence.journal.are_transfers_truncated() => return None,
+            None => "for the rest of the test".to_owned(),
+        };
+
+        let sentence = format!("No socket data from {holder} reached {node} {how_long}.");
+        Some(ExplanationStep::new(Claim::NotSent, sentence).on(node).at(evidence.us(receipt.time)))
+    }
+
+    /// Explains how a node that had received the value lost it by `until_us`. `phrase` refers to the value.
+    pub(in crate::explain) fn explain_forgotten(
+        &self,
+        evidence: &Evidence<'_>,
+        node: &str,
+        phrase: &str,
+        until_us: i64,
+    ) -> Vec<ExplanationStep> {
+        let Some(receipt) = self.first_receipt(node) else { return Vec::new() };
+        let kills: Vec<_> = evidence.faults().kills_overlapping(node, evidence.us(receipt.time), until_us).collect();
+        let mut steps = vec![receipt.step(evidence, phrase)];
+        steps.extend(kills.iter().map(|kill| ExplanationStep::outage(evidence, kill)));
+
+        if evidence.has_socket_data() {
+            // The node may have passed the value on to another node, in data that is not recorded.
+            steps.push(StepFact::OwnSockets.step());
+        } else if let Some(last_kill) = kills.last() {
+            let restarted_us = last_kill.to_us.unwrap_or(until_us);
+            if let Some(step) = self.received_again(evidence, node, restarted_us) {
+                steps.push(step);
+            } else {
+                steps.push(self.not_received_again(evidence, node, restarted_us));
+                steps.extend(self.other_holders(evidence, node, until_us));
+            }
+        } else if evidence.faults().outages.iter().any(|outage| outage.stop == OutageKind::Killed) {
+            // The run has kills, so rule them out as the cause.
+            steps.push(StepFact::NotKilled { node: node.to_owned() }.step());
+        }
+        steps
+    }
+
+    /// Returns a step for the last message that delivered the value to a node after its restart.
+    fn received_again(&self, evidence: &Evidence<'_>, node: &str, restarted_us: i64) -> Option<ExplanationStep> {
+        let message = self.carriers_to(node).rfind(|it| it.arrivals().any(|at| evidence.us(at) > restarted_us))?;
+        let arrived_us = evidence.us(message.arrivals().last()?);
+        let sentence = format!("{node} received the value again (message {}).", message.id);
+        Some(ExplanationStep::new(Claim::Had, sentence).at(arrived_us).on(node).with([message.id]))
+    }
+
+    /// Says how often the value was sent in vain to a node after its restart.
+    fn not_received_again(&self, evidence: &Evidence<'_>, node: &str, restarted_us: i64) -> ExplanationStep {
+        let attempts = self.carriers_to(node).filter(|record| evidence.us(record.sent) > restarted_us).count();
+        let sentence = if attempts == 0 {
+            format!("The value was never resent to {node} after that.")
+        } else {
+            format!("After that, {node} was sent the value in {}, but never received it.", counted(attempts, "message"))
+        };
+        self.not_sent(evidence, node, restarted_us, sentence).at(restarted_us)
+    }
+
+    /// Names the other nodes that had the value and survived until `until_us`, or else those that were killed.
+    fn other_holders(&self, evidence: &Evidence<'_>, node: &str, until_us: i64) -> Option<ExplanationStep> {
+        let mut killed = Vec::new();
+        let mut survivors = Vec::new();
+        for (&holder, receipt) in &self.holders {
+            let received_us = evidence.us(receipt.time);
+            if holder == node || !evidence.is_node(holder) || received_us > until_us {
+                continue;
+            }
+            if evidence.faults().kills_overlapping(holder, received_us, until_us).next().is_some() {
+                killed.push(holder.to_owned());
+            } else {
+                survivors.push(holder.to_owned());
+            }
+        }
+
+        if !survivors.is_empty() {
+            Some(StepFact::HoldersSurvived { nodes: survivors }.step())
+        } else if !killed.is_empty() {
+            Some(StepFact::HoldersKilled { nodes: killed }.step())
+        } else {
+            None
+        }
+    }
+}
+
+/// Returns a step for a message that carried the value but did not deliver it in time.
+fn too_late(evidence: &Evidence<'_>, record: &MessageRecord) -> ExplanationStep {
+    let MessageRecord { id, src, dest, .. } = record;
+    let outcome = match record.arrivals().next() {
+        Some(at) => format!("it arrived too late, at {}", seconds(evidence.us(at))),
+        None => "it did not arrive in time".to_owned(),
+    };
+    let sentence = format!("{src} sent the value to {dest} (message {id}), but {outcome}.");
+    ExplanationStep::sent(evidence, record, sentence).on(src)
+}
+
+/// Returns the partition that dropped a message, if one did.
+fn dropping_partition<'e>(evidence: &'e Evidence<'_>, record: &MessageRecord) -> Option<&'e PartitionSpan> {
+    let Some(&(time, Fate::Partitioned)) = record.fates.first() else { return None };
+    evidence.faults().partition_at(&record.src, &record.dest, evidence.us(time))
+}
+
+/// Returns the outage of the receiver that kept a message from arriving, if one did.
+fn blocking_outage<'e>(evidence: &'e Evidence<'_>, record: &'e MessageRecord) -> Option<&'e Outage> {
+    match record.fates.first() {
+        // The message was still in flight when the test ended.
+        None => evidence.faults().outages_of(&record.dest, evidence.end_us(), evidence.end_us()).next(),
+        Some(&(time, Fate::Discarded)) => {
+            let discarded_us = evidence.us(time);
+            evidence.faults().kills_overlapping(&record.dest, discarded_us, discarded_us).next()
+        }
+        Some(_) => None,
+    }
+}
+
+/// Where and why a message failed to arrive.
+#[derive(PartialEq)]
+struct DeliveryObstacle<'a> {
+    src: &'a str,
+    dest: &'a str,
+    fate: Option<Fate>,
+    partition: Option<&'a PartitionSpan>,
+}
+
+/// Lists undelivered messages, with one step for all that met the same obstacle.
+fn undelivered_steps<'a>(
+    evidence: &Evidence<'_>,
+    records: impl Iterator<Item = &'a MessageRecord>,
+    phrase: &str,
+) -> Vec<ExplanationStep> {
+    let mut groups: Vec<(DeliveryObstacle<'_>, Vec<&MessageRecord>)> = Vec::new();
+    for record in records {
+        let obstacle = DeliveryObstacle {
+            src: &record.src,
+            dest: &record.dest,
+            fate: record.fates.first().map(|(_, fate)| *fate),
+            partition: dropping_partition(evidence, record),
+        };
+        match groups.iter_mut().find(|(known, _)| *known == obstacle) {
+            Some((_, attempts)) => attempts.push(record),
+            None => groups.push((obstacle, vec![record])),
+        }
+    }
+
+    let mut steps: Vec<_> =
+        groups.iter().take(MAX_GROUPS).map(|(_, attempts)| attempts_step(evidence, attempts, phrase)).collect();
+    if groups.len() > MAX_GROUPS {
+        steps.push(StepFact::MoreFailures { count: groups.len() - MAX_GROUPS }.step());
+    }
+    steps
+}
+
+/// Describes one or more messages that met the same obstacle. `phrase` refers to the value that they carried.
+fn attempts_step(evidence: &Evidence<'_>, attempts: &[&MessageRecord], phrase: &str) -> ExplanationStep {
+    let first @ MessageRecord { src, dest, .. } = attempts[0];
+    let ids: Vec<_> = attempts.iter().map(|record| record.id).collect();
+    let citation = if attempts.len() == 1 {
+        format!("(message {})", first.id)
+    } else {
+        let send_times = attempts.iter().map(|record| seconds(evidence.us(record.sent)));
+        format!("{}, at {} (messages {})", times(attempts.len()), list(send_times), list(&ids))
+    };
+
+    let they_were = subject_and_verb(attempts.len());
+    let fate = describe_fate(evidence, first);
+    let reason = blocking_outage(evidence, first).map(|outage| format!(": {}", outage.describe())).unwrap_or_default();
+    let sentence = format!("{src} sent {phrase} to {dest} {citation}. {they_were} {fate}{reason}.");
+    ExplanationStep { messages: ids, ..ExplanationStep::sent(evidence, first, sentence).on(src) }
+}
