@@ -16,6 +16,7 @@ mod ranks;
 mod rows;
 mod short;
 mod story;
+mod wire;
 
 use std::ops::RangeInclusive;
 
@@ -47,9 +48,11 @@ impl Filter {
     }
 
     fn admits(&self, evidence: &Evidence<'_>, event: &Event<'_>) -> bool {
-        let fates = event.record().into_iter().flat_map(|record| &record.fates).map(|(at, _)| *at);
-        (self.hosts.is_empty() || self.hosts.iter().any(|host| event.concerns(host)))
-            && fates.chain([event.at]).any(|at| self.times_us.contains(&evidence.us(at)))
+        if !self.hosts.is_empty() && !self.hosts.iter().any(|host| event.concerns(host)) {
+            return false;
+        }
+        let is_in_range = |time| self.times_us.contains(&evidence.us(time));
+        is_in_range(event.at) || event.fates().iter().any(|(time, _)| is_in_range(*time))
     }
 }
 
@@ -62,7 +65,10 @@ pub fn has_host(evidence: &Evidence<'_>, name: &str) -> bool {
 /// Returns one row for each event that passes the filter. Only socket transfers are folded, and nothing is cut.
 pub fn whole(evidence: &Evidence<'_>, places: &SendPlaces<'_>, filter: &Filter) -> Vec<String> {
     let mut events = events::collect(evidence);
-    events.retain(|event| !(event.is_setup && event.message().is_some()) && filter.admits(evidence, event));
+    events.retain(|event| {
+        let is_setup_message = event.is_setup && event.message().is_some();
+        !is_setup_message && filter.admits(evidence, event)
+    });
     let rows = folding::fold(&events, &vec![FoldRole::Other; events.len()], Folding::Transfers);
     let writer = RowWriter { evidence, events: &events, places, focus: None };
     rows.iter().map(|row| writer.text(row)).collect()

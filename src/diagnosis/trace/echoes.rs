@@ -19,6 +19,9 @@ const IDS: [&str; 3] = ["id", "msgid", "inreplyto"];
 /// A node may log a message this long before it is sent.
 const MAX_LEAD: Duration = Duration::from_secs(1);
 
+/// A message is compared with log lines only if it is at most this many times as long as the longest logged one.
+const MAX_LENGTH_RATIO: usize = 2;
+
 /// The messages of one node, in the form in which log lines are compared with them.
 pub(super) struct Echoes {
     filler: HashSet<&'static str>,
@@ -30,36 +33,56 @@ pub(super) struct Echoes {
 }
 
 impl Echoes {
+    /// Indexes those of a node's `messages` that its `stderr` may repeat.
     pub(super) fn new<'a>(stderr: &Stderr, messages: impl Iterator<Item = &'a MessageRecord>) -> Self {
-        let lines = || stderr.text.lines().filter_map(split);
-        let max_bytes = 2 * lines().map(|(_, rest)| rest.len()).max().unwrap_or_default();
-        let is_loggable = |record: &&MessageRecord| {
-            stderr.times.last().is_some_and(|last| record.sent <= *last + MAX_LEAD) && record.body_length() <= max_bytes
+        let longest_logged = stderr.text.lines().filter_map(split_label).map(|(_, body)| body.len()).max();
+        let max_bytes = MAX_LENGTH_RATIO * longest_logged.unwrap_or_default();
+        let loggable: Vec<_> = messages
+            .filter(|record| stderr.times.last().is_some_and(|last| record.sent <= *last + MAX_LEAD))
+            .filter(|record| record.body_length() <= max_bytes)
+            .collect();
+        let host_names: BTreeSet<&str> = loggable.iter().flat_map(|record| [&*record.src, &*record.dest]).collect();
+
+        // The contents and the labels come last, because `content` needs the filler and the hosts.
+        let mut echoes = Self {
+            filler: FILLER.split_whitespace().collect(),
+            hosts: host_names.into_iter().flat_map(words).collect(),
+            labels: HashSet::new(),
+            contents: HashSet::new(),
         };
-        let messages: Vec<_> = messages.filter(is_loggable).collect();
-        let names: BTreeSet<&str> = messages.iter().flat_map(|record| [&*record.src, &*record.dest]).collect();
-        let hosts = names.into_iter().flat_map(words).collect();
-        let filler = FILLER.split_whitespace().collect();
-        let mut echoes = Self { filler, labels: HashSet::new(), hosts, contents: HashSet::new() };
-        let content = |record: &&MessageRecord| echoes.content(&record.body_prefix(max_bytes));
-        let is_init = |record: &&&MessageRecord| matches!(record.kind().as_deref(), Some("init" | "init_ok"));
-        let inits: Vec<_> = messages.iter().filter(is_init).take(2).map(content).collect();
-        let contents = messages.iter().map(content).collect();
-        let labels = lines().filter(|(_, rest)| inits.contains(&echoes.content(rest))).take(inits.len());
-        let labels = labels.flat_map(|(label, _)| words(label)).collect();
-        (echoes.labels, echoes.contents) = (labels, contents);
+        echoes.contents = loggable.iter().map(|record| echoes.content(&record.body_prefix(max_bytes))).collect();
+        echoes.labels = echoes.init_labels(stderr, &loggable, max_bytes);
         echoes
     }
 
+    /// Returns the words of the labels with which the node logged its first `init` and the reply.
+    fn init_labels(&self, stderr: &Stderr, messages: &[&MessageRecord], max_bytes: usize) -> HashSet<String> {
+        const INIT_TYPES: [&str; 2] = ["init", "init_ok"];
+
+        let init_contents: Vec<_> = messages
+            .iter()
+            .filter(|record| record.kind().is_some_and(|kind| INIT_TYPES.contains(&&*kind)))
+            .take(INIT_TYPES.len())
+            .map(|record| self.content(&record.body_prefix(max_bytes)))
+            .collect();
+        stderr
+            .text
+            .lines()
+            .filter_map(split_label)
+            .filter(|(_, body)| init_contents.contains(&self.content(body)))
+            .take(init_contents.len())
+            .flat_map(|(label, _)| words(label))
+            .collect()
+    }
+
+    /// Returns whether a log line consists of a routine label and one of the node's messages.
     pub(super) fn is_echo(&self, line: &str) -> bool {
-        // A word that starts with a digit is part of a timestamp.
-        let is_routine = |word: String| {
-            word.starts_with(|first: char| first.is_ascii_digit())
-                || self.is_filler(&word)
-                || self.labels.contains(&word)
-        };
-        split(line)
-            .is_some_and(|(label, rest)| words(label).all(is_routine) && self.contents.contains(&self.content(rest)))
+        let Some((label, body)) = split_label(line) else { return false };
+        let has_routine_label = words(label).all(|word| {
+            let is_timestamp = word.starts_with(|first: char| first.is_ascii_digit());
+            is_timestamp || self.is_filler(&word) || self.labels.contains(&word)
+        });
+        has_routine_label && self.contents.contains(&self.content(body))
     }
 
     fn is_filler(&self, word: &str) -> bool {
@@ -68,11 +91,13 @@ impl Echoes {
 
     /// Returns the words of a message that do not depend on its notation.
     fn content(&self, text: &str) -> BTreeSet<String> {
-        let (mut content, mut follows_id) = (BTreeSet::new(), false);
-        for word in words(text).filter(|word| !self.is_filler(word)) {
-            let is_number_of_id = follows_id && word.bytes().all(|byte| byte.is_ascii_digit());
-            follows_id = IDS.contains(&&*word);
-            if !follows_id && !is_number_of_id && word != "type" {
+        let mut content = BTreeSet::new();
+        let mut remaining = words(text).filter(|word| !self.is_filler(word)).peekable();
+        while let Some(word) = remaining.next() {
+            if IDS.contains(&&*word) {
+                // Skip the number of the ID too, if it has one.
+                remaining.next_if(|next| next.bytes().all(|byte| byte.is_ascii_digit()));
+            } else if word != "type" {
                 content.insert(word);
             }
         }
@@ -81,7 +106,7 @@ impl Echoes {
 }
 
 /// Splits a line into its label and the rest, if it has a brace.
-fn split(line: &str) -> Option<(&str, &str)> {
+fn split_label(line: &str) -> Option<(&str, &str)> {
     line.find('{').map(|brace| line.split_at(brace))
 }
 

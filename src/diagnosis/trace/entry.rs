@@ -1,23 +1,22 @@
 //! Follows the write that a finding cites from node to node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{Op, OpKind, TxnStep, txn_steps};
+use gossip_gloomers_checker::history::{Op, TxnStep, txn_steps};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 
 use super::marks::{Citation, TraceSubject};
 use crate::evidence::bodies::TracedItem;
-use crate::evidence::{ClientOp, Evidence, OpTime as _};
+use crate::evidence::{ClientOp, Evidence};
 
 /// The messages on the path of a write. In each list, the most telling come first.
-#[derive(Debug, Default)]
 pub(super) struct WritePath<'a> {
     /// The first message that carried the write to each node, or else the first that failed to.
     pub(super) copies: Vec<&'a MessageRecord>,
-    /// The note for the rows of those copies.
-    pub(super) note: String,
+    /// The key and the value that were written.
+    pub(super) item: TracedItem,
     /// The older messages that a copy overtook, and the last answers before the write was acknowledged.
     pub(super) context: Vec<&'a MessageRecord>,
 }
@@ -25,57 +24,87 @@ pub(super) struct WritePath<'a> {
 impl<'a> WritePath<'a> {
     /// Follows the last acknowledged write that a finding cites, up to the time `end`.
     pub(super) fn for_subject(evidence: &Evidence<'a>, subject: &TraceSubject, end: Time) -> Option<Self> {
-        let ([invocation, completion], item) = cited_write(evidence, &subject.citations, subject.key.as_deref())?;
-        let note = format!("mentions value {} of key {}", item.value, item.key.as_deref().unwrap_or_default());
-        let [invoked, acknowledged] = [invocation, completion].map(|op| evidence.time(op.time_us()));
-        let mut carriers = evidence.carriers(evidence.value_paths(written), &[item]).swap_remove(0);
-        carriers.retain(|it| (invoked..=end).contains(&it.sent));
-        let arrival = |record: &MessageRecord| record.arrivals().find(|at| *at <= end);
-        // A later operation can mention the value too.
-        carriers.sort_by_key(|it| (it.sent > acknowledged, arrival(it).is_none(), arrival(it)));
-        let mut receivers = BTreeSet::new();
-        carriers.retain(|it| receivers.insert(&it.dest));
+        let (write, item) = cited_write(evidence, &subject.citations, subject.key.as_deref())?;
+        let invoked = evidence.time(write.start_us());
+        let acknowledged = evidence.time(write.end_us());
 
-        let (mut overtaken, mut answers) = (Vec::new(), Vec::new());
-        for copy in carriers.iter().rev() {
-            let is_overtaken = |it: &&MessageRecord| {
-                (&it.src, &it.dest, &it.header.kind) == (&copy.src, &copy.dest, &copy.header.kind)
-                    && it.id < copy.id
-                    && arrival(copy).is_some_and(|first| it.arrivals().any(|at| first < at && at <= end))
-            };
-            let is_answer = |it: &&MessageRecord| {
-                (&it.src, &it.dest) == (&copy.dest, &copy.src)
-                    && arrival(it).is_some_and(|at| (copy.sent..=acknowledged).contains(&at))
-            };
-            overtaken.extend(evidence.server_messages().filter(is_overtaken).last());
-            answers.extend(evidence.server_messages().filter(is_answer).last());
-        }
-        Some(Self { copies: carriers, note, context: [overtaken, answers].concat() })
+        let mut copies = evidence.carriers(evidence.value_paths(written), std::slice::from_ref(&item)).swap_remove(0);
+        copies.retain(|copy| (invoked..=end).contains(&copy.sent));
+        copies.sort_by_key(|copy| {
+            let may_belong_to_later_write = copy.sent > acknowledged;
+            let arrival = arrival_by(copy, end);
+            (may_belong_to_later_write, arrival.is_none(), arrival)
+        });
+        // Keep only the best copy for each receiver.
+        let mut receivers = BTreeSet::new();
+        copies.retain(|copy| receivers.insert(&copy.dest));
+
+        let overtaken = copies.iter().rev().filter_map(|copy| last_overtaken(evidence, copy, end));
+        let answers = copies.iter().rev().filter_map(|copy| last_answer(evidence, copy, acknowledged, end));
+        let context = overtaken.chain(answers).collect();
+        Some(Self { copies, item, context })
+    }
+
+    /// Returns the note for the rows of the copies.
+    pub(super) fn note(&self) -> String {
+        format!("mentions value {} of key {}", self.item.value, self.item.key.as_deref().unwrap_or_default())
     }
 }
 
-/// Returns the last cited write that was acknowledged. The last cited operation shows the anomaly, and is skipped.
+/// Returns the first arrival of a message, unless it is later than `end`.
+fn arrival_by(record: &MessageRecord, end: Time) -> Option<Time> {
+    record.arrivals().find(|arrival| *arrival <= end)
+}
+
+/// Returns the last older message of the same link and type that arrived after `copy`, but by the `end`.
+fn last_overtaken<'a>(evidence: &Evidence<'a>, copy: &MessageRecord, end: Time) -> Option<&'a MessageRecord> {
+    let copy_arrival = arrival_by(copy, end)?;
+    evidence
+        .server_messages()
+        .filter(|it| it.src == copy.src && it.dest == copy.dest && it.header.kind == copy.header.kind)
+        .filter(|it| it.id < copy.id && it.arrivals().any(|arrival| copy_arrival < arrival && arrival <= end))
+        .last()
+}
+
+/// Returns the last message that came back from the receiver of `copy` before the write was `acknowledged`.
+fn last_answer<'a>(
+    evidence: &Evidence<'a>,
+    copy: &MessageRecord,
+    acknowledged: Time,
+    end: Time,
+) -> Option<&'a MessageRecord> {
+    evidence
+        .server_messages()
+        .filter(|it| it.src == copy.dest && it.dest == copy.src)
+        .filter(|it| arrival_by(it, end).is_some_and(|arrival| (copy.sent..=acknowledged).contains(&arrival)))
+        .last()
+}
+
+/// Returns the last cited write that was acknowledged, and the item that it wrote to `focus_key`, if that is given.
 fn cited_write<'a>(
     evidence: &Evidence<'a>,
     citations: &[Citation],
     focus_key: Option<&str>,
-) -> Option<([&'a Op; 2], TracedItem)> {
-    let mut cited = Vec::new();
+) -> Option<(ClientOp<'a>, TracedItem)> {
+    let mut cited_by_completion = BTreeMap::new();
     for citation in citations {
         if let Citation::Operation(index) = citation
-            && let Some(ClientOp { invocation, completion: Some(completion) }) = evidence.operation(*index)
+            && let Some(operation) = evidence.operation(*index)
+            && let Some(completion) = operation.completion
         {
-            cited.push((invocation, completion));
+            cited_by_completion.entry(completion.index).or_insert(operation);
         }
     }
-    cited.sort_by_key(|(_, completion)| completion.index);
-    cited.dedup_by_key(|(_, completion)| completion.index);
-    cited.pop();
-    cited.retain(|(_, completion)| completion.kind == OpKind::Ok);
-    cited.into_iter().rev().find_map(|(invocation, completion)| {
-        let item = written(invocation).into_iter().find(|it| focus_key.is_none() || it.key.as_deref() == focus_key)?;
-        Some(([invocation, completion], item))
-    })
+    // The last operation is the one that shows the anomaly.
+    cited_by_completion.pop_last();
+
+    let is_in_focus = |item: &TracedItem| focus_key.is_none() || item.key.as_deref() == focus_key;
+    for operation in cited_by_completion.into_values().rev().filter(|it| it.has_succeeded()) {
+        if let Some(item) = written(operation.invocation).into_iter().find(is_in_focus) {
+            return Some((operation, item));
+        }
+    }
+    None
 }
 
 /// Returns the values that an operation on registers or lists asks to write.

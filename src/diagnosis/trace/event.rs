@@ -39,7 +39,8 @@ pub(super) enum EventKind<'a> {
     },
     /// An entry of the history that no message shows, such as a timeout. The parts of its text are cut separately.
     Operation {
-        hosts: [&'a str; 2],
+        client: &'a str,
+        node: &'a str,
         index: u64,
         parts: Vec<String>,
     },
@@ -65,12 +66,36 @@ impl<'a> Event<'a> {
 
     /// Returns the ID of a message or a transfer. The ignored messages of a muted node have no IDs of their own.
     pub(super) fn id(&self) -> Option<u64> {
-        self.record().filter(|record| record.fates.iter().all(|(_, fate)| *fate != Fate::Ignored)).map(|it| it.id)
+        let record = self.record()?;
+        if is_ignored(record) { None } else { Some(record.id) }
+    }
+
+    /// Returns the fate of each copy of a message or a transfer. Other events have none.
+    pub(super) fn fates(&self) -> &'a [(Time, Fate)] {
+        self.record().map_or(&[], |record| &record.fates[..])
+    }
+
+    pub(super) const fn is_log(&self) -> bool {
+        matches!(self.kind, EventKind::Log { .. })
+    }
+
+    pub(super) const fn is_transfer(&self) -> bool {
+        matches!(self.kind, EventKind::Transfer(_))
+    }
+
+    pub(super) const fn is_incident(&self) -> bool {
+        matches!(self.kind, EventKind::Incident { .. })
     }
 
     /// Returns the text of a line that this host wrote to stderr.
     pub(super) fn line_of(&self, name: &str) -> Option<&'a str> {
-        if let EventKind::Log { host, line, .. } = self.kind { (host == name).then_some(line) } else { None }
+        if let EventKind::Log { host, line, .. } = self.kind
+            && host == name
+        {
+            Some(line)
+        } else {
+            None
+        }
     }
 
     /// Returns the record of a message or a transfer.
@@ -99,8 +124,18 @@ impl<'a> Event<'a> {
             EventKind::Message(record) | EventKind::Transfer(record) => &*record.src == name || &*record.dest == name,
             EventKind::LateArrival { record, .. } => &*record.dest == name,
             EventKind::Log { host, .. } => *host == name,
-            EventKind::Operation { hosts, .. } => hosts.contains(&name),
+            EventKind::Operation { client, node, .. } => *client == name || *node == name,
             EventKind::Incident { hosts, .. } => hosts.is_empty() || hosts.iter().any(|host| host == name),
         }
     }
+}
+
+/// Returns whether a muted node printed the message.
+pub(super) fn is_ignored(record: &MessageRecord) -> bool {
+    record.fates.iter().any(|(_, fate)| *fate == Fate::Ignored)
+}
+
+/// Returns the messages among the events, each with the index of its event.
+pub(super) fn messages_in<'a>(events: &[Event<'a>]) -> impl Iterator<Item = (usize, &'a MessageRecord)> + Clone {
+    events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)))
 }

@@ -5,170 +5,223 @@
 //! record on the wire that it precedes.
 
 use std::collections::HashMap;
-use std::ops::Range;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::crash_output::call_stack_lines;
-use gossip_gloomers_simulator::network::{Fate, Header, MessageRecord, Stderr, StepEffect, TruncationTimes};
+use gossip_gloomers_simulator::network::{Header, MessageRecord, Stderr, StepEffect, TruncationTimes};
 
 use super::echoes::Echoes;
-use super::event::{Event, EventKind, MIN_NOTABLE_DELAY};
+use super::event::{Event, EventKind, MIN_NOTABLE_DELAY, is_ignored};
 use super::faults;
-use crate::evidence::Evidence;
+use super::wire::{Wire, WireEntry};
+use crate::evidence::{ClientOp, Evidence};
 use crate::words::counted;
 
-/// An event and its slot.
-type Slotted<'a> = (usize, Event<'a>);
+struct SlottedEvent<'a> {
+    slot: usize,
+    event: Event<'a>,
+}
+
+impl<'a> SlottedEvent<'a> {
+    const fn new(slot: usize, at: Time, kind: EventKind<'a>) -> Self {
+        Self { slot, event: Event::new(at, kind) }
+    }
+
+    /// Creates an incident that follows all records of its instant. Without a `host`, it concerns every host.
+    fn incident(wire: &Wire<'_>, at: Time, host: Option<&str>, text: String) -> Self {
+        let hosts = Vec::from_iter(host.map(str::to_owned));
+        Self::new(wire.instant(at).end, at, EventKind::Incident { hosts, text })
+    }
+}
 
 /// Returns the events in order, without the log lines that repeat a message.
 pub(super) fn collect<'a>(evidence: &Evidence<'a>) -> Vec<Event<'a>> {
-    let wire = Wire::of(evidence);
-    let mut all = of_history(evidence, &wire);
-    all.extend(late_arrivals(evidence, &wire));
+    let wire = Wire::new(evidence);
+
+    // The sort is stable, so the events of one slot stay in this order, which ends with the slot's own record.
+    let mut slotted = history_events(evidence, &wire);
+    slotted.extend(evidence.journal.records().iter().filter_map(|record| late_arrival(evidence, &wire, record)));
     for (host, stderr) in evidence.journal.stderr() {
-        all.extend(of_stderr(&wire, host, stderr));
+        slotted.extend(log_events(&wire, host, stderr));
     }
-    all.extend(incidents(evidence, &wire));
-    let (mut setup, mut setup_end) = (SetupRequests::default(), evidence.time(0));
-    for (index, &(record, is_transfer)) in wire.0.iter().enumerate() {
-        let is_setup = setup.includes(evidence, record);
-        if is_setup {
-            setup_end = setup_end.max(record.sent);
-        }
+    slotted.extend(mutes_and_crashes(evidence, &wire));
+    slotted.extend(recording_ends(evidence, &wire));
+    slotted.extend(wire_events(evidence, &wire));
+    slotted.sort_by_key(|it| (it.event.at, it.slot));
+
+    let mut events: Vec<_> = slotted.into_iter().map(|it| it.event).collect();
+    flag_setup_logs(evidence, &mut events);
+    events
+}
+
+/// Returns an event for each message and each transfer.
+fn wire_events<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
+    let mut setup_requests = SetupRequests::default();
+    let mut events = Vec::with_capacity(wire.entries.len());
+    for (slot, &WireEntry { record, is_transfer }) in wire.entries.iter().enumerate() {
         let kind = if is_transfer { EventKind::Transfer(record) } else { EventKind::Message(record) };
-        all.push((index, Event { is_setup, ..Event::new(record.sent, kind) }));
+        let is_setup = setup_requests.track(evidence, record);
+        events.push(SlottedEvent { slot, event: Event { is_setup, ..Event::new(record.sent, kind) } });
     }
-    // The sort is stable, so a record follows the events in its slot.
-    all.sort_by_key(|(slot, event)| (event.at, *slot));
-    let mut events: Vec<_> = all.into_iter().map(|(_, event)| event).collect();
-    let is_step = |event: &Event<'_>| match event.kind {
+    events
+}
+
+/// Sets `is_setup` for the log lines that precede both the end of the setup and the first step of the test.
+fn flag_setup_logs(evidence: &Evidence<'_>, events: &mut [Event<'_>]) {
+    let history_start = evidence.time(0);
+    let last_setup_message = events.iter().rfind(|event| event.is_setup);
+    let setup_end = last_setup_message.map_or(history_start, |event| event.at.max(history_start));
+
+    let is_test_step = |event: &Event<'_>| match event.kind {
         EventKind::Message(record) => !event.is_setup && !evidence.is_between_servers(record),
         EventKind::Transfer(_) | EventKind::LateArrival { .. } | EventKind::Log { .. } => false,
         EventKind::Operation { .. } | EventKind::Incident { .. } => true,
     };
-    for event in events.iter_mut().take_while(|event| event.at <= setup_end && !is_step(event)) {
-        event.is_setup |= matches!(event.kind, EventKind::Log { .. });
+    for event in events.iter_mut().take_while(|event| event.at <= setup_end && !is_test_step(event)) {
+        if event.is_log() {
+            event.is_setup = true;
+        }
     }
-    events
 }
 
-/// The `init` and `topology` requests that await their replies, by client and node.
+/// The `init` and `topology` requests that await their replies.
 #[derive(Default)]
-struct SetupRequests<'a>(HashMap<[&'a str; 2], &'a Header>);
+struct SetupRequests<'a> {
+    by_client_and_node: HashMap<[&'a str; 2], &'a Header>,
+}
 
 impl<'a> SetupRequests<'a> {
-    /// Returns whether the next message is such a request or its proper reply. Any other `topology_ok` may be the bug.
-    fn includes(
-        &mut self,
-        evidence: &Evidence<'_>,
-        MessageRecord { src, dest, header, .. }: &'a MessageRecord,
-    ) -> bool {
+    /// Updates the open requests with the next message. Returns whether the message is a setup request or its proper
+    /// reply. Any other `topology_ok` may be the bug.
+    fn track(&mut self, evidence: &Evidence<'_>, message: &'a MessageRecord) -> bool {
+        let MessageRecord { src, dest, header, .. } = message;
         if evidence.is_client(src) && matches!(header.kind_or_empty(), "init" | "topology") {
-            self.0.insert([src, dest], header);
+            self.by_client_and_node.insert([src, dest], header);
             return true;
         }
-        self.0.remove(&[&**dest, &**src]).is_some_and(|request| {
-            header.replies_to(request) && header.kind_or_empty().strip_suffix("_ok") == Some(request.kind_or_empty())
-        })
+        let Some(request) = self.by_client_and_node.remove(&[&**dest, &**src]) else { return false };
+        header.replies_to(request) && header.kind_or_empty().strip_suffix("_ok") == Some(request.kind_or_empty())
     }
 }
 
-/// Returns the last arrival of each message that a step postponed or repeated, unless it directly follows the previous
+/// Returns the last arrival of a message that a step postponed or repeated, unless it directly follows the previous
 /// event of that message.
-fn late_arrivals<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> {
-    let arrival = |record: &'a MessageRecord| {
-        evidence.step_effects(record.id).find(|it| matches!(it, StepEffect::Postponed | StepEffect::Duplicated))?;
-        let times: Vec<_> = std::iter::once(record.sent).chain(record.arrivals()).collect();
-        let [.., previous, at] = times[..] else { return None };
-        let kind = EventKind::LateArrival { record, is_repeat: record.arrivals().count() > 1 };
-        (at.since(previous) >= MIN_NOTABLE_DELAY).then(|| (wire.instant(at).start, Event::new(at, kind)))
-    };
-    evidence.journal.records().iter().filter_map(arrival).collect()
-}
-
-/// The messages and the socket transfers in the order of sending, each with whether it is a transfer.
-struct Wire<'a>(Vec<(&'a MessageRecord, bool)>);
-
-impl<'a> Wire<'a> {
-    /// Transfers are not numbered together with messages. They go before the first reply to a client in their instant,
-    /// because that reply may depend on them.
-    fn of(evidence: &Evidence<'a>) -> Self {
-        let journal = evidence.journal;
-        let mut first_replies = HashMap::new();
-        for reply in journal.records().iter().filter(|record| evidence.is_client(&record.dest)) {
-            first_replies.entry(reply.sent.as_nanos()).or_insert(reply.id);
-        }
-        let messages = journal.records().iter().chain(journal.ignored_messages()).map(|record| (record, false));
-        let mut all: Vec<_> = messages.chain(journal.transfers().iter().map(|record| (record, true))).collect();
-        all.sort_by_key(|&(record, is_transfer)| {
-            let reply = first_replies.get(&record.sent.as_nanos()).filter(|_| is_transfer);
-            (record.sent, reply.copied().unwrap_or(record.id), !is_transfer)
-        });
-        Self(all)
+fn late_arrival<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>, record: &'a MessageRecord) -> Option<SlottedEvent<'a>> {
+    if !evidence.step_effects(record.id).any(|it| matches!(it, StepEffect::Postponed | StepEffect::Duplicated)) {
+        return None;
+    }
+    let times: Vec<_> = std::iter::once(record.sent).chain(record.arrivals()).collect();
+    let [.., previous, last_arrival] = times[..] else { return None };
+    if last_arrival.since(previous) < MIN_NOTABLE_DELAY {
+        return None;
     }
 
-    /// Returns the indices of the records that were sent at an instant.
-    fn instant(&self, at: Time) -> Range<usize> {
-        self.0.partition_point(|(it, _)| it.sent < at)..self.0.partition_point(|(it, _)| it.sent <= at)
-    }
-
-    /// Returns the indices of the records of an instant that pass a test.
-    fn find(&self, at: Time, test: impl Fn(&MessageRecord) -> bool) -> impl DoubleEndedIterator<Item = usize> {
-        self.instant(at).filter(move |index| test(self.0[*index].0))
-    }
+    let kind = EventKind::LateArrival { record, is_repeat: record.arrivals().count() > 1 };
+    Some(SlottedEvent::new(wire.instant(last_arrival).start, last_arrival, kind))
 }
 
 /// Returns the faults, the operations of client programs, and the failures that no reply shows, in history order.
-fn of_history<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> {
-    let ops = evidence.history.ops();
-    let mut faults = faults::rows(evidence);
-    let (mut events, mut slot) = (Vec::new(), 0);
-    for (position, op) in ops.iter().enumerate() {
-        let at = evidence.time_of(op);
-        slot = wire.instant(at).start.max(slot);
+fn history_events<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
+    let mut faults_by_position = faults::rows(evidence);
+    let mut placer = HistoryPlacer { evidence, wire, slot: 0, events: Vec::new() };
+    for (position, op) in evidence.history.ops().iter().enumerate() {
+        placer.advance_to(wire.instant(evidence.time_of(op)).start);
         if !op.is_client() {
-            events.extend(faults.remove(&position).into_iter().flatten().map(|kind| (slot, Event::new(at, kind))));
+            let faults = faults_by_position.remove(&position).unwrap_or_default();
+            for fault in faults {
+                placer.push(op, fault);
+            }
             continue;
         }
+
         let Some(operation) = evidence.operation(op.index) else { continue };
-        let node = evidence.node_of(op);
-        let described = if let Some(client) = evidence.client_of(op) {
-            let mut later = ops[position + 1..].iter().take_while(|later| later.time == op.time);
-            let goes_on = later.any(|later| evidence.client_of(later) == Some(client));
-            if op.kind != OpKind::Invoke {
-                // If the client invokes again at once, its traffic cannot be divided between the two operations.
-                let mut received = wire.find(at, |it| *it.dest == **client).filter(|index| *index >= slot);
-                slot = if goes_on { received.next() } else { received.next_back() }.map_or(slot, |index| index + 1);
-            }
-            Some((&**client, describe_operation(client, op)))
-        } else {
-            let exchange = evidence.exchange(operation);
-            let last = if op.kind == OpKind::Invoke { exchange.requests.first() } else { exchange.replies.last() };
-            let index = last.and_then(|last| wire.find(at, |it| it.id == last.id).next());
-            slot = index.map_or(slot, |index| slot.max(index + 1));
-            exchange.requests.last().and_then(|request| Some((&*request.src, vec![describe_failure(request, op)?])))
-        };
-        if let Some((client, parts)) = described {
-            let kind = EventKind::Operation { hosts: [client, node], index: op.index, parts };
-            events.push((slot, Event::new(at, kind)));
+        match evidence.client_of(op) {
+            Some(client) => placer.place_program_entry(client, position),
+            None => placer.place_built_in_entry(op, operation),
         }
     }
-    events
+    placer.events
 }
 
-/// Describes an entry that a client program recorded.
+/// Assigns slots to the entries of the history.
+struct HistoryPlacer<'w, 'a> {
+    evidence: &'w Evidence<'a>,
+    wire: &'w Wire<'a>,
+    /// The slot of the next event. It never decreases, so the events stay in history order.
+    slot: usize,
+    events: Vec<SlottedEvent<'a>>,
+}
+
+impl<'a> HistoryPlacer<'_, 'a> {
+    fn advance_to(&mut self, slot: usize) {
+        self.slot = self.slot.max(slot);
+    }
+
+    fn push(&mut self, op: &Op, kind: EventKind<'a>) {
+        self.events.push(SlottedEvent::new(self.slot, self.evidence.time_of(op), kind));
+    }
+
+    fn push_operation(&mut self, client: &'a str, op: &Op, parts: Vec<String>) {
+        self.push(op, EventKind::Operation { client, node: self.evidence.node_of(op), index: op.index, parts });
+    }
+
+    /// Adds the entry of a client program at this position in the history. A completion is placed after the records
+    /// that were sent to the client in the same instant.
+    fn place_program_entry(&mut self, client: &'a String, position: usize) {
+        let Self { evidence, wire, slot, .. } = *self;
+        let ops = evidence.history.ops();
+        let op = &ops[position];
+        if op.kind != OpKind::Invoke {
+            let mut rest_of_instant = ops[position + 1..].iter().take_while(|later| later.time == op.time);
+            let invokes_again = rest_of_instant.any(|later| evidence.client_of(later) == Some(client));
+            let mut received =
+                wire.indices_at(evidence.time_of(op), |it| *it.dest == **client).filter(|index| *index >= slot);
+            // If the client invokes again at once, any record but the first may belong to its next operation.
+            let preceding = if invokes_again { received.next() } else { received.next_back() };
+            if let Some(index) = preceding {
+                self.advance_to(index + 1);
+            }
+        }
+        self.push_operation(client, op, describe_operation(client, op));
+    }
+
+    /// Advances past the request or the reply that shows the entry `op` of a built-in client. Adds an event only for a
+    /// failure that no reply shows.
+    fn place_built_in_entry(&mut self, op: &Op, operation: ClientOp<'a>) {
+        let exchange = self.evidence.exchange(operation);
+        let message = if op.kind == OpKind::Invoke { exchange.requests.first() } else { exchange.replies.last() };
+        if let Some(message) = message
+            && let Some(slot) = self.wire.slot_after(message, self.evidence.time_of(op))
+        {
+            self.advance_to(slot);
+        }
+
+        if let Some(request) = exchange.requests.last()
+            && let Some(failure) = describe_failure(request, op)
+        {
+            self.push_operation(&request.src, op, vec![failure]);
+        }
+    }
+}
+
+/// Describes an entry that a client program recorded, in parts that are cut separately.
 fn describe_operation(client: &str, op: &Op) -> Vec<String> {
-    let value = (op.value != Value::Nil).then(|| [" ".to_owned(), op.value.to_json()]);
-    let error = op.error.as_ref().map(|error| [", error ".to_owned(), error.to_json()]);
-    let start = format!("{client} {}: {}", op.kind.name(), op.f);
-    std::iter::once(start).chain(value.into_iter().chain(error).flatten()).collect()
+    let mut parts = vec![format!("{client} {}: {}", op.kind.name(), op.f)];
+    if op.value != Value::Nil {
+        parts.extend([" ".to_owned(), op.value.to_json()]);
+    }
+    if let Some(error) = &op.error {
+        parts.extend([", error ".to_owned(), error.to_json()]);
+    }
+    parts
 }
 
 /// Describes how a built-in client's operation failed, unless an error reply shows that.
 fn describe_failure(request: &MessageRecord, completion: &Op) -> Option<String> {
-    let (error, MessageRecord { src: client, dest: node, .. }) = (completion.error.as_ref()?, request);
+    let error = completion.error.as_ref()?;
+    let MessageRecord { src: client, dest: node, .. } = request;
     let kind = request.kind().unwrap_or_else(|| completion.f.to_string());
     if error.as_keyword() == Some("net-timeout") {
         return Some(format!("{client} times out: no reply to its `{kind}` from {node}"));
@@ -177,56 +230,90 @@ fn describe_failure(request: &MessageRecord, completion: &Op) -> Option<String> 
     Some(format!("{client} gives up its `{kind}` to {node}: {exception}"))
 }
 
+/// A line of stderr.
+struct TimedLine<'a> {
+    index: usize,
+    at: Time,
+    text: &'a str,
+}
+
+impl<'a> TimedLine<'a> {
+    fn all_in(stderr: &'a Stderr) -> Vec<Self> {
+        let lines = stderr.times.iter().zip(stderr.text.lines());
+        lines.enumerate().map(|(index, (&at, text))| Self { index, at, text }).collect()
+    }
+}
+
 /// Returns the lines of a host's stderr that do not repeat a message.
 ///
 /// A line goes before the next message that the host sent in the same instant. If there is none, or the run did not
 /// record which it is, the line follows everything that the host sent and was sent in that instant.
-fn of_stderr<'a>(wire: &Wire<'a>, host: &'a str, stderr: &'a Stderr) -> Vec<Slotted<'a>> {
-    let is_own = |record: &MessageRecord| &*record.src == host || &*record.dest == host;
-    let messages = wire.0.iter().filter(|(record, is_transfer)| !is_transfer && is_own(record));
-    let echoes = Echoes::new(stderr, messages.map(|(record, _)| *record));
-    let lines: Vec<_> = stderr.times.iter().zip(stderr.text.lines()).enumerate().collect();
-    let (mut events, call_stack) = (Vec::new(), call_stack_lines(&stderr.text));
-    for at_once in lines.chunk_by(|(_, (one, _)), (_, (other, _))| one == other) {
-        let (_, (&at, _)) = at_once[0];
-        let sent: Vec<_> = wire.find(at, |it| &*it.src == host).filter(|index| !wire.0[*index].1).collect();
-        let end = wire.find(at, is_own).next_back().map_or(wire.instant(at).start, |last| last + 1);
-        for &(number, (_, line)) in at_once.iter().filter(|(_, (_, line))| !echoes.is_echo(line)) {
-            let next = stderr.printed_before.get(number).and_then(|count| sent.get(*count as usize));
-            let kind = EventKind::Log { host, line, is_call_stack: call_stack[number] };
-            events.push((next.copied().unwrap_or(end), Event::new(at, kind)));
+fn log_events<'a>(wire: &Wire<'a>, host: &'a str, stderr: &'a Stderr) -> Vec<SlottedEvent<'a>> {
+    let involves_host = |record: &MessageRecord| &*record.src == host || &*record.dest == host;
+    let echoes = Echoes::new(stderr, wire.messages().filter(|record| involves_host(record)));
+    let is_call_stack = call_stack_lines(&stderr.text);
+
+    let mut events = Vec::new();
+    for simultaneous in TimedLine::all_in(stderr).chunk_by(|line, next| line.at == next.at) {
+        let at = simultaneous[0].at;
+        let send_slots: Vec<_> =
+            wire.indices_at(at, |it| &*it.src == host).filter(|index| !wire.entries[*index].is_transfer).collect();
+        let fallback_slot = match wire.indices_at(at, involves_host).next_back() {
+            Some(last) => last + 1,
+            None => wire.instant(at).start,
+        };
+
+        for line in simultaneous.iter().filter(|line| !echoes.is_echo(line.text)) {
+            let earlier_sends = stderr.printed_before.get(line.index);
+            let next_send_slot = earlier_sends.and_then(|count| send_slots.get(*count as usize)).copied();
+            let kind = EventKind::Log { host, line: line.text, is_call_stack: is_call_stack[line.index] };
+            events.push(SlottedEvent::new(next_send_slot.unwrap_or(fallback_slot), at, kind));
         }
     }
     events
 }
 
-/// Returns the mutes, the crashes, and the moments from which the run was not recorded in full.
-fn incidents<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> {
-    let journal = evidence.journal;
-    let last = |at: Time, host: Option<&str>, text: String| {
-        let hosts = host.into_iter().map(str::to_owned).collect();
-        (wire.instant(at).end, Event::new(at, EventKind::Incident { hosts, text }))
-    };
+/// Returns an incident for each mute and each crash. A mute precedes the messages that were ignored because of it.
+fn mutes_and_crashes<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
     let mut events = Vec::new();
-    for mute in journal.mutes() {
+    for mute in evidence.journal.mutes() {
         let text = format!("{} is muted (ignored) for an invalid line ({}): {}", mute.node, mute.reason, mute.line);
-        let (end, event) = last(mute.at, Some(&mute.node), text);
-        let is_ignored = |it: &MessageRecord| it.src == mute.node && it.fates.iter().any(|it| it.1 == Fate::Ignored);
-        events.push((wire.find(mute.at, is_ignored).next().unwrap_or(end), event));
+        let mut incident = SlottedEvent::incident(wire, mute.at, Some(&mute.node), text);
+        if let Some(first_ignored) = wire.indices_at(mute.at, |it| it.src == mute.node && is_ignored(it)).next() {
+            incident.slot = first_ignored;
+        }
+        events.push(incident);
     }
-    for crash in journal.crashes() {
-        events.push(last(crash.at, Some(&crash.node), format!("{} crashes ({})", crash.node, crash.status)));
+
+    for crash in evidence.journal.crashes() {
+        let text = format!("{} crashes ({})", crash.node, crash.status);
+        events.push(SlottedEvent::incident(wire, crash.at, Some(&crash.node), text));
     }
+    events
+}
+
+/// Returns an incident for each moment from which a part of the run was not recorded.
+fn recording_ends<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
+    let journal = evidence.journal;
     let TruncationTimes { clients, servers } = journal.truncated_at();
-    let transfers = journal.transfers().last().filter(|_| journal.are_transfers_truncated()).map(|last| last.sent);
-    for (end, what) in
-        [(clients, "messages of clients"), (servers, "messages between servers"), (transfers, "socket transfers")]
-    {
-        events.extend(end.map(|at| last(at, None, format!("the journal is full, and has no later {what}"))));
+    let transfers = if journal.are_transfers_truncated() { journal.transfers().last().map(|it| it.sent) } else { None };
+    let ends =
+        [(clients, "messages of clients"), (servers, "messages between servers"), (transfers, "socket transfers")];
+
+    let mut events = Vec::new();
+    for (end, category) in ends {
+        let Some(end) = end else { continue };
+        let text = format!("the journal is full, and has no later {category}");
+        events.push(SlottedEvent::incident(wire, end, None, text));
     }
-    for (host, stderr) in journal.stderr().iter().filter(|(_, stderr)| stderr.left > 0) {
-        let text = format!("the journal lacks the last {} of {host}'s stderr", counted(stderr.left, "line"));
-        events.extend(stderr.times.last().map(|at| last(*at, Some(host), text)));
+
+    for (host, stderr) in journal.stderr() {
+        if stderr.left > 0
+            && let Some(&end) = stderr.times.last()
+        {
+            let text = format!("the journal lacks the last {} of {host}'s stderr", counted(stderr.left, "line"));
+            events.push(SlottedEvent::incident(wire, end, Some(host), text));
+        }
     }
     events
 }

@@ -9,34 +9,58 @@ use super::event::EventKind;
 use crate::evidence::Evidence;
 use crate::evidence::faults::PartitionSpan;
 
+/// The start or the end of a fault.
+#[derive(PartialEq)]
+struct FaultChange {
+    /// The position in the history of the nemesis's invocation.
+    position: usize,
+    host: Option<String>,
+    text: String,
+}
+
 /// Returns the rows for each position of the history at which an operation of the nemesis was invoked.
 pub(super) fn rows<'a>(evidence: &Evidence<'a>) -> BTreeMap<usize, Vec<EventKind<'a>>> {
-    let spans = &evidence.faults().spans;
+    let mut changes = starts(evidence);
+    changes.extend(explicit_ends(evidence));
+    for (invoked, name) in evidence.faults().spans.unfinished() {
+        let text = format!("`{name}` begins, and the test ends before it completes");
+        changes.push(FaultChange { position: invoked.position, host: None, text });
+    }
+
     let mut rows = BTreeMap::<_, Vec<_>>::new();
-    let mut add = |position, host: Option<String>, text: String| {
+    for FaultChange { position, host, text } in changes {
         let row = EventKind::Incident { hosts: Vec::from_iter(host), text: format!("fault: {text}") };
         rows.entry(position).or_default().push(row);
-    };
-    for span in spans.all() {
-        let damage = span.damage.as_ref().map(|what| format!("`{}` {what} on {}", span.kind.name(), span.place()));
-        for text in describe_start(span, evidence.setting.has_power_loss).into_iter().chain(damage) {
-            add(span.start.position, span.host.clone(), text);
-        }
-    }
-    let explicit = spans.ended().filter(|(_, end)| !end.is_implicit);
-    let mut ends: Vec<_> =
-        explicit.map(|(span, end)| (end.invoked.position, span.host.clone(), describe_end(span))).collect();
-    // One restart ends both a kill and the damage that followed it.
-    ends.dedup();
-    for (position, host, text) in ends {
-        add(position, host, text);
-    }
-    for (invoked, name) in spans.unfinished() {
-        add(invoked.position, None, format!("`{name}` begins, and the test ends before it completes"));
     }
     rows
 }
 
+/// Returns the start of each fault, followed by the damage that the fault did.
+fn starts(evidence: &Evidence<'_>) -> Vec<FaultChange> {
+    let mut starts = Vec::new();
+    for span in evidence.faults().spans.all() {
+        let change = |text| FaultChange { position: span.start.position, host: span.host.clone(), text };
+        if let Some(text) = describe_start(span, evidence.setting.has_power_loss) {
+            starts.push(change(text));
+        }
+        if let Some(damage) = &span.damage {
+            starts.push(change(format!("`{}` {damage} on {}", span.kind.name(), span.place())));
+        }
+    }
+    starts
+}
+
+fn explicit_ends(evidence: &Evidence<'_>) -> Vec<FaultChange> {
+    let mut ends = Vec::new();
+    for (span, end) in evidence.faults().spans.ended().filter(|(_, end)| !end.is_implicit) {
+        ends.push(FaultChange { position: end.invoked.position, host: span.host.clone(), text: describe_end(span) });
+    }
+    // One restart ends both a kill and the damage that followed it.
+    ends.dedup();
+    ends
+}
+
+/// Describes the start of a fault. Returns `None` for a fault of the kill family that did not itself kill its host.
 fn describe_start(span: &FaultSpan, has_power_loss: bool) -> Option<String> {
     let place = span.place();
     let is_client = client_id(&place).is_some_and(|id| client_name(id) == place);

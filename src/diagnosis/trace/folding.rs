@@ -27,7 +27,7 @@ pub(super) enum FoldRole {
     Pinned,
     /// A request of the final operations, which shares a row with those that say the same.
     FinalRequest,
-    /// A reply to such a request. The shared row is that of the last reply, so that it follows the causes of all.
+    /// A reply to such a request.
     FinalReply,
     Other,
 }
@@ -54,45 +54,64 @@ struct Likeness<'a> {
 
 /// Returns the rows of the events, in order. `roles` has an entry for each event.
 pub(super) fn fold(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -> Vec<Row> {
-    let (mut groups, mut numbers) = (Vec::<Vec<usize>>::new(), HashMap::new());
-    let mut stretch = 0;
-    for (index, event) in events.iter().enumerate() {
-        stretch += usize::from(!matches!(event.kind, EventKind::Transfer(_)));
-        let number = likeness(event, roles[index], folding, stretch)
-            .map_or(groups.len(), |likeness| *numbers.entry(likeness).or_insert(groups.len()));
-        groups.resize_with(groups.len().max(number + 1), Vec::new);
-        groups[number].push(index);
-    }
     let mut rows = Vec::new();
-    for mut group in groups {
-        let (role, is_transfer) = (roles[group[0]], matches!(events[group[0]].kind, EventKind::Transfer(_)));
-        if role == FoldRole::Other && !is_transfer && group.len() < MIN_REPEATS {
-            rows.extend(group.into_iter().map(|shown| Row { shown, folded: Vec::new(), role }));
-        } else {
-            let shown = group.remove(if role == FoldRole::FinalReply { group.len() - 1 } else { 0 });
+    for mut group in group_alike(events, roles, folding) {
+        let first = group[0];
+        let role = roles[first];
+        let always_folds = role != FoldRole::Other || events[first].is_transfer();
+        if always_folds || group.len() >= MIN_REPEATS {
+            // The row of the final replies is that of the last one, so that it follows the causes of all.
+            let representative = if role == FoldRole::FinalReply { group.len() - 1 } else { 0 };
+            let shown = group.remove(representative);
             rows.push(Row { shown, folded: group, role });
+        } else {
+            rows.extend(group.into_iter().map(|shown| Row { shown, folded: Vec::new(), role }));
         }
     }
     rows.sort_by_key(|row| row.shown);
     rows
 }
 
-/// Returns what an event must share with others to be folded, or `None` if it is not folded. `stretch` numbers the
-/// runs of transfers that no other event interrupts.
-fn likeness<'a>(event: &Event<'a>, role: FoldRole, folding: Folding, stretch: usize) -> Option<Likeness<'a>> {
-    let content = match event.kind {
-        _ if role == FoldRole::Pinned => return None,
-        EventKind::Transfer(record) => {
-            let stretch = if folding == Folding::Transfers { stretch } else { 0 };
-            format!("{stretch} {}", record.member("port").unwrap_or_default())
+/// Groups the indices of the events by [`Likeness`]. No group is empty, and the groups are in no particular order.
+fn group_alike(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -> Vec<Vec<usize>> {
+    let mut groups = Vec::new();
+    let mut by_likeness: HashMap<_, Vec<usize>> = HashMap::new();
+    let mut transfer_run = 0;
+    for (index, event) in events.iter().enumerate() {
+        // At the lowest level, transfers are not folded across another event.
+        if folding == Folding::Transfers && !event.is_transfer() {
+            transfer_run += 1;
         }
-        _ if role == FoldRole::Other && folding == Folding::Transfers => return None,
+        match likeness(event, roles[index], folding, transfer_run) {
+            Some(likeness) => by_likeness.entry(likeness).or_default().push(index),
+            None => groups.push(vec![index]),
+        }
+    }
+    groups.extend(by_likeness.into_values());
+    groups
+}
+
+/// Returns what an event must share with others to be folded, or `None` if it is not folded. Transfers are alike only
+/// within one `transfer_run`.
+fn likeness<'a>(event: &Event<'a>, role: FoldRole, folding: Folding, transfer_run: usize) -> Option<Likeness<'a>> {
+    let may_fold = match role {
+        FoldRole::Pinned => false,
+        FoldRole::FinalRequest | FoldRole::FinalReply => true,
+        FoldRole::Other => event.is_transfer() || folding > Folding::Transfers,
+    };
+    if !may_fold {
+        return None;
+    }
+
+    let content = match event.kind {
+        EventKind::Transfer(record) => format!("{transfer_run} {}", record.member("port").unwrap_or_default()),
         EventKind::Message(record) => without_ids(record),
         EventKind::Log { line, .. } => line.replace(|letter: char| letter.is_ascii_digit(), ""),
         EventKind::LateArrival { .. } | EventKind::Operation { .. } | EventKind::Incident { .. } => return None,
     };
-    let link = event.link().filter(|_| role == FoldRole::Other && folding < Folding::AcrossLinks);
-    let fates = event.record().into_iter().flat_map(|record| &record.fates).map(|(_, fate)| fate.name()).collect();
+    let is_per_link = role == FoldRole::Other && folding < Folding::AcrossLinks;
+    let link = if is_per_link { event.link() } else { None };
+    let fates = event.fates().iter().map(|(_, fate)| fate.name()).collect();
     Some(Likeness { role, link, content, fates })
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashSet};
 use gossip_gloomers_simulator::cluster::facts::{FactReport, fingerprint};
 use serde::Serialize;
 
-use super::event::{Event, EventKind};
+use super::event::{Event, EventKind, is_ignored};
 use crate::evidence::Evidence;
 use crate::excerpt::Focus;
 
@@ -63,10 +63,9 @@ impl OpMessages {
             let exchange = evidence.exchange(operation);
             let mut all: Vec<_> = exchange.requests.iter().chain(&exchange.replies).map(|record| record.id).collect();
             all.sort_unstable();
-            (
-                operation.invocation.index,
-                Self { all, reply: evidence.reply_of(operation.invocation.index).map(|record| record.id) },
-            )
+            let index = operation.invocation.index;
+            let reply = evidence.reply_of(index).map(|record| record.id);
+            (index, Self { all, reply })
         })
     }
 }
@@ -74,28 +73,20 @@ impl OpMessages {
 impl Citation {
     /// Returns the position of the cited event, if the run recorded it.
     fn find(&self, evidence: &Evidence<'_>, events: &[Event<'_>]) -> Option<usize> {
-        let mut all = events.iter();
         match self {
-            Self::Message(id) => all.position(|event| event.id() == Some(*id)),
-            Self::IgnoredMessage { id, to } => all.position(|event| {
-                event.id().is_none() && event.message().is_some_and(|it| it.id == *id && *it.dest == **to)
-            }),
-            Self::Operation(cited) => {
-                let own_row =
-                    all.position(|it| matches!(it.kind, EventKind::Operation { index, .. } if index == *cited));
-                own_row.or_else(|| Self::Message(message_of(evidence, *cited)?).find(evidence, events))
-            }
-            Self::Incident { host, time_us } => all.position(|event| {
+            Self::Message(id) => events.iter().position(|event| event.id() == Some(*id)),
+            Self::IgnoredMessage { id, to } => events
+                .iter()
+                .position(|event| event.message().is_some_and(|it| is_ignored(it) && it.id == *id && *it.dest == **to)),
+            Self::Operation(index) => find_history_entry(evidence, events, *index),
+            Self::Incident { host, time_us } => events.iter().position(|event| {
                 matches!(&event.kind, EventKind::Incident { hosts, .. } if hosts.first() == host.as_ref())
                     && evidence.us(event.at) == *time_us
             }),
-            Self::Log { host, quote } => all.rposition(|event| {
-                let is_quoted = |line: &str| {
-                    quote.strip_suffix('…').map_or(line.trim() == quote.trim(), |start| line.starts_with(start))
-                };
-                event.line_of(host).is_some_and(is_quoted)
-            }),
-            Self::Fact(report) => all.position(|event| {
+            Self::Log { host, quote } => {
+                events.iter().rposition(|event| event.line_of(host).is_some_and(|line| matches_quote(line, quote)))
+            }
+            Self::Fact(report) => events.iter().position(|event| {
                 // A report rounds its time and the start of the history separately.
                 evidence.us(event.at).abs_diff(report.time_us) <= 1
                     && event.line_of(&report.host).is_some_and(|line| fingerprint(line.as_bytes()) == report.line)
@@ -104,11 +95,29 @@ impl Citation {
     }
 }
 
-/// Returns the ID of the message that shows an entry of the history: the reply of a completion, or else the request.
-fn message_of(evidence: &Evidence<'_>, index: u64) -> Option<u64> {
-    let operation = evidence.operation(index)?;
-    let reply = evidence.reply_of(index).filter(|_| index != operation.invocation.index);
-    Some(reply.or_else(|| evidence.exchange(operation).requests.first().copied())?.id)
+/// Returns whether a quote, which may be cut off, is of this line.
+fn matches_quote(line: &str, quote: &str) -> bool {
+    match quote.strip_suffix('…') {
+        Some(start) => line.starts_with(start),
+        None => line.trim() == quote.trim(),
+    }
+}
+
+/// Returns the position of the event that shows an entry of the history: its own event, or else the reply of a
+/// completion, or else the request.
+fn find_history_entry(evidence: &Evidence<'_>, events: &[Event<'_>], entry_index: u64) -> Option<usize> {
+    let is_entry = |event: &Event<'_>| matches!(event.kind, EventKind::Operation { index, .. } if index == entry_index);
+    if let Some(position) = events.iter().position(is_entry) {
+        return Some(position);
+    }
+
+    let operation = evidence.operation(entry_index)?;
+    let is_completion = entry_index != operation.invocation.index;
+    let message = match evidence.reply_of(entry_index) {
+        Some(reply) if is_completion => reply,
+        _ => *evidence.exchange(operation).requests.first()?,
+    };
+    events.iter().position(|event| event.id() == Some(message.id))
 }
 
 pub(super) fn mark_cited(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations: &[Citation]) {
@@ -126,10 +135,10 @@ pub(super) fn mark_cited(evidence: &Evidence<'_>, events: &mut [Event<'_>], cita
 pub(super) fn mark(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations: &[Citation]) -> usize {
     mark_cited(evidence, events, citations);
     let selected: BTreeSet<u64> = evidence.journal.step_effects.iter().map(|(id, _)| *id).collect();
-    let first: HashSet<_> = selected.iter().take(MAX_SELECTED).collect();
+    let to_mark: HashSet<_> = selected.iter().take(MAX_SELECTED).collect();
     for event in events {
         let id = if let EventKind::LateArrival { record, .. } = event.kind { Some(record.id) } else { event.id() };
-        event.is_marked |= id.is_some_and(|id| first.contains(&id));
+        event.is_marked |= id.is_some_and(|id| to_mark.contains(&id));
     }
-    selected.len() - first.len()
+    selected.len() - to_mark.len()
 }

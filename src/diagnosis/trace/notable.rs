@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::facts::{NodeRole, reported_role};
+use gossip_gloomers_simulator::network::MessageRecord;
 
-use super::event::{Event, EventKind};
+use super::event::{Event, EventKind, messages_in};
 use crate::evidence::Evidence;
 
 /// A message is unusual if its link has not carried its type for this time, and for this many of its usual gaps.
@@ -19,12 +20,13 @@ const MIN_WAIT: Duration = Duration::from_millis(500);
 
 /// Returns the lines of stderr with which a node reported another role than before.
 pub(super) fn role_changes(events: &[Event<'_>]) -> Vec<usize> {
-    let (mut roles, mut changes) = (BTreeMap::new(), Vec::new());
+    let mut current_roles = BTreeMap::new();
+    let mut changes = Vec::new();
     for (position, event) in events.iter().enumerate() {
-        if let EventKind::Log { host, line, .. } = event.kind
-            && let Some(NodeRole { node, role }) = reported_role(host, line)
-            && roles.insert(node, role.clone()) != Some(role)
-        {
+        let EventKind::Log { host, line, .. } = event.kind else { continue };
+        let Some(NodeRole { node, role }) = reported_role(host, line) else { continue };
+        if current_roles.get(&node) != Some(&role) {
+            current_roles.insert(node, role);
             changes.push(position);
         }
     }
@@ -42,31 +44,43 @@ pub(super) struct UnusualMessage {
 pub(super) fn unusual_messages(evidence: &Evidence<'_>, events: &[Event<'_>], end: Time) -> Vec<UnusualMessage> {
     let mut series: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (position, event) in events.iter().enumerate() {
-        if let Some(it) = event.message()
-            && evidence.is_between_servers(it)
-            && it.arrivals().any(|at| at <= end)
+        if let Some(message) = event.message()
+            && evidence.is_between_servers(message)
+            && message.arrivals().any(|at| at <= end)
         {
-            series.entry((&it.src, &it.dest, it.header.kind_or_empty())).or_default().push(position);
+            let link_and_type = (&message.src, &message.dest, message.header.kind_or_empty());
+            series.entry(link_and_type).or_default().push(position);
         }
     }
-    let mut unusual = Vec::new();
-    for positions in series.into_values() {
-        let gap = |pair: &[usize]| events[pair[1]].at.since(events[pair[0]].at);
-        let mut gaps: Vec<_> = positions.windows(2).map(gap).collect();
-        gaps.sort_unstable();
-        // The usual gap of a series of heartbeats is short. Elections have no usual gap.
-        let usual = gaps.get(gaps.len() / 2).copied().unwrap_or_default();
-        let is_periodic = gaps.len() > MIN_GAPS as usize;
-        let silence = if is_periodic { MIN_SILENCE.max(usual * MIN_GAPS) } else { MIN_SILENCE };
-        let is_rare = positions.len() <= MAX_RARE;
-        unusual.push(UnusualMessage { position: positions[0], frequency: positions.len() });
-        for pair in positions.windows(2) {
-            if is_rare || gap(pair) >= silence {
-                unusual.push(UnusualMessage { position: pair[1], frequency: positions.len() });
-            }
+    series.values().flat_map(|positions| unusual_in_series(events, positions)).collect()
+}
+
+/// Picks from the non-empty series of one link and type the first message and each one that ends a silence. If the type
+/// is rare, all are picked.
+fn unusual_in_series(events: &[Event<'_>], positions: &[usize]) -> Vec<UnusualMessage> {
+    let frequency = positions.len();
+    let gaps: Vec<_> = positions.windows(2).map(|pair| events[pair[1]].at.since(events[pair[0]].at)).collect();
+    let min_silence = min_silence(&gaps);
+
+    let mut unusual = vec![UnusualMessage { position: positions[0], frequency }];
+    for (&position, gap_before) in positions[1..].iter().zip(gaps) {
+        if frequency <= MAX_RARE || gap_before >= min_silence {
+            unusual.push(UnusualMessage { position, frequency });
         }
     }
     unusual
+}
+
+/// Returns the shortest gap that counts as a silence in a series of messages with these gaps.
+fn min_silence(gaps: &[Duration]) -> Duration {
+    // Heartbeats have a usual gap, but a few elections do not.
+    if gaps.len() <= MIN_GAPS as usize {
+        return MIN_SILENCE;
+    }
+    let mut sorted = gaps.to_vec();
+    sorted.sort_unstable();
+    let median = sorted[sorted.len() / 2];
+    MIN_SILENCE.max(median * MIN_GAPS)
 }
 
 /// Returns the requests that one of the `nodes` never answered, from the latest series that no success interrupts.
@@ -80,29 +94,50 @@ pub(super) fn unanswered_requests(
     if evidence.journal.truncated_at().clients.is_some() {
         return Vec::new();
     }
+    let mut requests = delivered_requests(evidence, events);
+    requests.retain(|it| nodes.contains(it.node));
+
+    let is_overdue = |request: &DeliveredRequest<'_>| request.reply.is_none() && end.since(request.sent) >= MIN_WAIT;
+    let Some(last_overdue) = requests.iter().rposition(is_overdue) else { return Vec::new() };
+    let silent_node = requests[last_overdue].node;
+
+    let mut series = Vec::new();
+    for request in requests[..=last_overdue].iter().rev().filter(|it| it.node == silent_node) {
+        let has_succeeded = request.reply.is_some_and(|reply| reply.header.kind_or_empty() != "error");
+        if has_succeeded {
+            break;
+        }
+        if is_overdue(request) {
+            series.push(request.position);
+        }
+    }
+    series.reverse();
+    series
+}
+
+/// A client's request that reached its node.
+struct DeliveredRequest<'a> {
+    position: usize,
+    node: &'a str,
+    sent: Time,
+    reply: Option<&'a MessageRecord>,
+}
+
+/// Pairs each delivered request with its reply, even if the reply was ignored because its node was muted.
+fn delivered_requests<'a>(evidence: &Evidence<'a>, events: &[Event<'a>]) -> Vec<DeliveredRequest<'a>> {
     let mut replies = HashMap::new();
     for reply in evidence.journal.records().iter().chain(evidence.journal.ignored_messages()) {
         if evidence.is_client(&reply.dest) {
             replies.insert((&reply.dest, &reply.header.in_reply_to), reply);
         }
     }
-    let (mut series, mut silent_node) = (Vec::new(), None);
-    for (position, event) in events.iter().enumerate().rev() {
-        let Some(request) = event.message().filter(|it| evidence.is_client(&it.src) && it.has_arrived()) else {
-            continue;
-        };
-        if !nodes.contains(&*request.dest) || silent_node.is_some_and(|node| node != &request.dest) {
-            continue;
-        }
-        match replies.get(&(&request.src, &request.header.msg_id)) {
-            None if end.since(request.sent) >= MIN_WAIT => {
-                series.push(position);
-                silent_node = Some(&request.dest);
-            }
-            Some(reply) if silent_node.is_some() && reply.header.kind_or_empty() != "error" => break,
-            Some(_) | None => {}
+
+    let mut requests = Vec::new();
+    for (position, request) in messages_in(events) {
+        if evidence.is_client(&request.src) && request.has_arrived() {
+            let reply = replies.get(&(&request.src, &request.header.msg_id)).copied();
+            requests.push(DeliveredRequest { position, node: &request.dest, sent: request.sent, reply });
         }
     }
-    series.reverse();
-    series
+    requests
 }

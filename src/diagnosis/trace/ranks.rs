@@ -1,12 +1,12 @@
 //! Ranks the events of a run by how much a reader of its first explanation needs them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
-use super::event::{Event, EventKind};
+use super::event::{Event, EventKind, messages_in};
 use super::folding::FoldRole;
 use super::marks::{Citation, TraceSubject};
 use crate::evidence::{Evidence, OpTime as _, RecordExt as _};
@@ -57,49 +57,18 @@ pub(super) struct Ranking {
 }
 
 impl Ranking {
+    /// Ranks each event by itself, and then raises the messages that matter because of other events.
     pub(super) fn new(evidence: &Evidence<'_>, events: &[Event<'_>], subject: &TraceSubject) -> Self {
-        let marked: Vec<_> = events.iter().filter(|event| event.is_marked).collect();
-        let cited_ops: HashSet<_> = marked
+        let cited_invocations: HashSet<_> = events
             .iter()
-            .flat_map(|it| &it.cited_ops)
-            .filter_map(|index| Some(evidence.operation(*index)?.invocation.index))
+            .flat_map(|event| &event.cited_ops)
+            .filter_map(|index| evidence.operation(*index))
+            .map(|operation| operation.invocation.index)
             .collect();
-        let distance_to_mark = |us| marked.iter().map(|it| evidence.us(it.at).abs_diff(us)).min().unwrap_or_default();
-        let operations = operations_of_messages(evidence);
-        let mut ranking = Self { ranks: Vec::new(), roles: Vec::new() };
-        let (mut last_step, mut begun) = (None, HashSet::new());
-        for event in events {
-            let op = if let EventKind::Operation { index, .. } = event.kind {
-                evidence.operation(index).map(|it| it.invocation)
-            } else {
-                event.id().and_then(|id| operations.get(&id).copied())
-            };
-            let is_final = op.is_some_and(is_final);
-            let mut reason = own_reason(evidence, event);
-            if reason <= Reason::Operation && !is_final {
-                last_step = Some(event.at);
-            }
-            let distance = match op {
-                Some(op) => distance_to_mark(op.time_us()),
-                None if reason == Reason::Incident => distance_to_mark(evidence.us(event.at)),
-                None => last_step.map_or(u64::MAX, |step| event.at.as_nanos() - step.as_nanos()),
-            };
-            let starts_cited_op = op.is_some_and(|op| cited_ops.contains(&op.index) && begun.insert(op.index));
-            if event.is_marked || starts_cited_op {
-                reason = Reason::Required;
-            }
-            ranking.roles.push(match event.message() {
-                _ if event.is_marked => FoldRole::Pinned,
-                Some(record) if is_final && evidence.is_client(&record.src) => FoldRole::FinalRequest,
-                Some(_) if is_final => FoldRole::FinalReply,
-                // An exception that repeats is folded like any other line.
-                _ if reason > Reason::Operation || matches!(event.kind, EventKind::Log { .. }) => FoldRole::Other,
-                _ => FoldRole::Pinned,
-            });
-            ranking.ranks.push(Rank { reason, distance });
-        }
+
+        let mut ranking = Self::initial(evidence, events, &cited_invocations);
         ranking.raise_aftermaths(evidence, events);
-        ranking.raise_calls(evidence, events, &cited_ops);
+        ranking.raise_calls(evidence, events, &cited_invocations);
         ranking.raise_effects(events);
         if subject.is_flood {
             ranking.raise_flood(evidence, events, &subject.citations);
@@ -107,41 +76,64 @@ impl Ranking {
         ranking
     }
 
-    /// Gives an event a row of its own, and at least this rank.
+    /// Ranks each event by its kind, and by its distance. Operations and incidents are measured from the nearest marked
+    /// event, and all else from the preceding step of the test.
+    fn initial(evidence: &Evidence<'_>, events: &[Event<'_>], cited_invocations: &HashSet<u64>) -> Self {
+        let marks_us: Vec<_> = events.iter().filter(|it| it.is_marked).map(|it| evidence.us(it.at)).collect();
+        let distance_to_mark = |us| marks_us.iter().map(|mark_us| mark_us.abs_diff(us)).min().unwrap_or_default();
+        let invocations = invocations_of_events(evidence, events);
+        let cited_starts = first_events_of(cited_invocations, &invocations);
+
+        let mut ranking = Self { ranks: Vec::new(), roles: Vec::new() };
+        let mut last_step = None;
+        for (index, (event, invocation)) in events.iter().zip(invocations).enumerate() {
+            let own_reason = own_reason(evidence, event);
+            let is_step =
+                matches!(own_reason, Reason::Incident | Reason::Operation) && !invocation.is_some_and(is_final);
+            if is_step {
+                last_step = Some(event.at);
+            }
+
+            let distance = match invocation {
+                Some(invocation) => distance_to_mark(invocation.time_us()),
+                None if own_reason == Reason::Incident => distance_to_mark(evidence.us(event.at)),
+                None => last_step.map_or(u64::MAX, |step| event.at.as_nanos() - step.as_nanos()),
+            };
+            let reason = if event.is_marked || cited_starts.contains(&index) { Reason::Required } else { own_reason };
+            ranking.ranks.push(Rank { reason, distance });
+            ranking.roles.push(fold_role(evidence, event, invocation, reason));
+        }
+        ranking
+    }
+
+    /// Gives an event at least this rank.
     fn raise(&mut self, index: usize, reason: Reason, distance: usize) {
         self.ranks[index] = self.ranks[index].min(Rank { reason, distance: distance as u64 });
+    }
+
+    /// Gives an event at least this rank, and a row of its own.
+    fn raise_and_pin(&mut self, index: usize, reason: Reason, distance: usize) {
+        self.raise(index, reason, distance);
         self.roles[index] = FoldRole::Pinned;
     }
 
     /// Raises the first message of each type on each link that reaches or leaves a node after a request. Such a message
     /// may look like hundreds of others, and still be the acknowledgment that makes the node forget the request.
     fn raise_aftermaths(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>]) {
-        let messages = || events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)));
-        for (position, request) in messages().filter(|(_, record)| evidence.is_client(&record.src)) {
-            let Some(came) = request.arrivals().next().filter(|_| self.roles[position] == FoldRole::Pinned) else {
+        for (request_index, request) in messages_in(events).filter(|(_, record)| evidence.is_client(&record.src)) {
+            if self.roles[request_index] != FoldRole::Pinned {
                 continue;
-            };
-            let follows = |at: Time, index: usize| (came, position) < (at, index) && at <= came + AFTERMATH;
-            let near = || messages().take_while(|(_, it)| it.sent <= came + AFTERMATH);
-            let mut incoming: Vec<_> = near()
-                .filter(|(_, it)| it.dest == request.dest && !evidence.is_client(&it.src))
-                // A message that was under way may be delivered after the request, even at the same instant.
-                .filter_map(|(index, it)| {
-                    let at = it.arrivals().find(|at| follows(*at, index) || *at == came && it.sent < came)?;
-                    Some((at, index, it))
-                })
-                .collect();
-            incoming.sort_by_key(|(at, index, _)| (*at, *index));
-            let reason =
-                if self.ranks[position].reason == Reason::Required { Reason::NearCited } else { Reason::Aftermath };
-            for (order, index) in first_of_each_kind(incoming.into_iter().map(|(_, index, it)| (index, it))) {
-                self.raise(index, reason, order);
             }
-            let outgoing = near().filter(|(index, it)| {
-                it.src == request.dest && !evidence.is_client(&it.dest) && follows(it.sent, *index)
-            });
-            for (order, index) in first_of_each_kind(outgoing) {
-                self.raise(index, Reason::Aftermath, order);
+            let Some(start) = request.arrivals().next() else { continue };
+            let aftermath = RequestAftermath { node: &request.dest, request_index, start };
+
+            let is_cited = self.ranks[request_index].reason == Reason::Required;
+            let incoming_reason = if is_cited { Reason::NearCited } else { Reason::Aftermath };
+            for (order, index) in aftermath.incoming(evidence, events).into_iter().enumerate() {
+                self.raise_and_pin(index, incoming_reason, order);
+            }
+            for (order, index) in aftermath.outgoing(evidence, events).into_iter().enumerate() {
+                self.raise_and_pin(index, Reason::Aftermath, order);
             }
         }
     }
@@ -149,42 +141,46 @@ impl Ranking {
     /// Raises the first dropped messages of different links and types, and what a node sends next after a late arrival.
     fn raise_effects(&mut self, events: &[Event<'_>]) {
         let records = || events.iter().enumerate().filter_map(|(index, event)| Some((index, event.record()?)));
-        let dropped = records().filter(|(_, it)| it.fates.iter().any(|(_, fate)| *fate != Fate::Delivered));
-        for (order, index) in first_of_each_kind(dropped) {
-            self.ranks[index] = self.ranks[index].min(Rank { reason: Reason::NearCited, distance: order as u64 });
+        let dropped = records().filter(|(_, record)| has_dropped_copy(record));
+        for (order, index) in first_of_each_kind(dropped).into_iter().enumerate() {
+            self.raise(index, Reason::NearCited, order);
         }
+
         for (position, event) in events.iter().enumerate().filter(|(_, event)| event.is_marked) {
             if let EventKind::LateArrival { record, .. } = event.kind
                 && let Some((index, _)) = records().find(|(index, it)| *index > position && it.src == record.dest)
             {
-                self.raise(index, Reason::NearCited, 0);
+                self.raise_and_pin(index, Reason::NearCited, 0);
             }
         }
     }
 
     /// Raises the calls to services that nodes make for operations. Those of the earliest cited operations come before
     /// the other operations, because they show how two requests interleave.
-    fn raise_calls(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], cited_ops: &HashSet<u64>) {
+    fn raise_calls(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], cited_invocations: &HashSet<u64>) {
         let operations: Vec<_> = evidence.operations().filter(|it| !is_final(it.invocation)).collect();
-        let calls = events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)));
-        for (order, (index, call)) in calls.filter(|(_, it)| it.involves_service()).enumerate() {
-            let during = operations.iter().filter(|it| it.span_us().contains(&evidence.us(call.sent)));
-            if let Some(is_cited) = during.map(|it| cited_ops.contains(&it.invocation.index)).max() {
-                let reason = if is_cited && order < MAX_CALLS { Reason::NearCited } else { Reason::Call };
-                self.ranks[index] = self.ranks[index].min(Rank { reason, distance: order as u64 });
+        let calls = messages_in(events).filter(|(_, message)| message.involves_service());
+        for (order, (index, call)) in calls.enumerate() {
+            let sent_us = evidence.us(call.sent);
+            let mut open_operations = operations.iter().filter(|it| it.span_us().contains(&sent_us)).peekable();
+            if open_operations.peek().is_none() {
+                continue;
             }
+
+            let is_during_cited = open_operations.any(|it| cited_invocations.contains(&it.invocation.index));
+            let reason = if is_during_cited && order < MAX_CALLS { Reason::NearCited } else { Reason::Call };
+            self.raise(index, reason, order);
         }
     }
 
     /// Raises the first messages between servers, starting with the first one of the flood's type.
     fn raise_flood(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], citations: &[Citation]) {
-        let messages = events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)));
-        let messages = messages.filter(|(_, record)| evidence.is_between_servers(record));
-        let cited = messages.clone().find(|(_, record)| citations.contains(&Citation::Message(record.id)));
-        let kind = cited.map(|(_, record)| record.kind());
-        let start = messages.skip_while(|(_, record)| kind.as_ref().is_some_and(|kind| record.kind() != *kind));
+        let messages = messages_in(events).filter(|(_, record)| evidence.is_between_servers(record));
+        let first_cited = messages.clone().find(|(_, record)| citations.contains(&Citation::Message(record.id)));
+        let flood_type = first_cited.map(|(_, record)| record.kind());
+        let start = messages.skip_while(|(_, record)| flood_type.as_ref().is_some_and(|kind| record.kind() != *kind));
         for (index, _) in start.take(FLOOD_START) {
-            self.raise(index, Reason::NearCited, 0);
+            self.raise_and_pin(index, Reason::NearCited, 0);
         }
     }
 }
@@ -194,39 +190,120 @@ pub(super) fn is_final(op: &Op) -> bool {
     op.is_final() || op.extra("poll-ms").is_some()
 }
 
-/// Returns the first [`MAX_FOLLOWERS`] messages that differ in their link or type, as their order and their index.
-fn first_of_each_kind<'a>(messages: impl Iterator<Item = (usize, &'a MessageRecord)>) -> Vec<(usize, usize)> {
+/// The time of [`AFTERMATH`] from the arrival of a client's request at a node.
+struct RequestAftermath<'a> {
+    node: &'a str,
+    request_index: usize,
+    start: Time,
+}
+
+impl RequestAftermath<'_> {
+    fn end(&self) -> Time {
+        self.start + AFTERMATH
+    }
+
+    /// Returns whether a time of the event with this index is in the aftermath. The index breaks a tie with the start.
+    fn contains(&self, time: Time, index: usize) -> bool {
+        (self.start, self.request_index) < (time, index) && time <= self.end()
+    }
+
+    /// Returns the indices of the first messages of each link and type that reach the node from other servers.
+    fn incoming(&self, evidence: &Evidence<'_>, events: &[Event<'_>]) -> Vec<usize> {
+        let mut by_arrival = BTreeMap::new();
+        for (index, message) in messages_in(events).take_while(|(_, it)| it.sent <= self.end()) {
+            if &*message.dest != self.node || evidence.is_client(&message.src) {
+                continue;
+            }
+            // A message that was under way may be delivered after the request, even at the same instant.
+            let was_under_way = message.sent < self.start;
+            let may_follow =
+                |arrival: &Time| self.contains(*arrival, index) || (was_under_way && *arrival == self.start);
+            if let Some(arrival) = message.arrivals().find(may_follow) {
+                by_arrival.insert((arrival, index), message);
+            }
+        }
+        first_of_each_kind(by_arrival.into_iter().map(|((_, index), message)| (index, message)))
+    }
+
+    /// Returns the indices of the first messages of each link and type that the node sends to other servers.
+    fn outgoing(&self, evidence: &Evidence<'_>, events: &[Event<'_>]) -> Vec<usize> {
+        let sent = messages_in(events)
+            .take_while(|(_, it)| it.sent <= self.end())
+            .filter(|(_, it)| &*it.src == self.node && !evidence.is_client(&it.dest))
+            .filter(|(index, it)| self.contains(it.sent, *index));
+        first_of_each_kind(sent)
+    }
+}
+
+/// Returns the indices of the first [`MAX_FOLLOWERS`] messages that differ in their link or type.
+fn first_of_each_kind<'a>(messages: impl Iterator<Item = (usize, &'a MessageRecord)>) -> Vec<usize> {
     let mut seen = HashSet::new();
-    let first = messages.filter(|(_, record)| seen.insert((&record.src, &record.dest, record.kind())));
-    first.take(MAX_FOLLOWERS).map(|(index, _)| index).enumerate().collect()
+    let distinct = messages.filter(|(_, record)| seen.insert((&record.src, &record.dest, record.kind())));
+    distinct.take(MAX_FOLLOWERS).map(|(index, _)| index).collect()
+}
+
+/// Decides how an event may be folded. `invocation` is that of the operation to which the event belongs.
+fn fold_role(evidence: &Evidence<'_>, event: &Event<'_>, invocation: Option<&Op>, reason: Reason) -> FoldRole {
+    if event.is_marked {
+        return FoldRole::Pinned;
+    }
+    if invocation.is_some_and(is_final)
+        && let Some(message) = event.message()
+    {
+        return if evidence.is_client(&message.src) { FoldRole::FinalRequest } else { FoldRole::FinalReply };
+    }
+
+    // An exception is important, but if it repeats, it is folded like any other log line.
+    let is_important = reason <= Reason::Operation;
+    if is_important && !event.is_log() { FoldRole::Pinned } else { FoldRole::Other }
 }
 
 /// Returns the reason to show an event that does not depend on other events.
 fn own_reason(evidence: &Evidence<'_>, event: &Event<'_>) -> Reason {
     match event.kind {
         EventKind::Incident { .. } => Reason::Incident,
-        EventKind::LateArrival { .. } => Reason::Unusual,
         EventKind::Operation { .. } => Reason::Operation,
         EventKind::Message(record) if !evidence.is_between_servers(record) => Reason::Operation,
         EventKind::Message(record) | EventKind::Transfer(record) => {
-            let is_dropped = record.fates.iter().any(|(_, fate)| *fate != Fate::Delivered);
-            if is_dropped || record.is_duplicated { Reason::Unusual } else { Reason::Routine }
+            if has_dropped_copy(record) || record.is_duplicated { Reason::Unusual } else { Reason::Routine }
         }
-        EventKind::Log { host, line, .. } => {
-            let mut ends =
-                evidence.stderr_of(host).flat_map(|stderr| &stderr.traces).flat_map(|(_, it)| [it.first(), it.last()]);
-            if ends.any(|end| end.is_some_and(|end| end == line)) { Reason::Incident } else { Reason::Unusual }
-        }
+        EventKind::Log { host, line, .. } if starts_or_ends_stack_trace(evidence, host, line) => Reason::Incident,
+        EventKind::Log { .. } | EventKind::LateArrival { .. } => Reason::Unusual,
     }
 }
 
-/// Returns the invocation that each request and reply belongs to, by the ID of the message.
-fn operations_of_messages<'a>(evidence: &Evidence<'a>) -> HashMap<u64, &'a Op> {
-    let mut operations = HashMap::new();
+fn has_dropped_copy(record: &MessageRecord) -> bool {
+    record.fates.iter().any(|(_, fate)| *fate != Fate::Delivered)
+}
+
+fn starts_or_ends_stack_trace(evidence: &Evidence<'_>, host: &str, line: &str) -> bool {
+    let is_line = |other: &String| other == line;
+    let mut traces = evidence.stderr_of(host).flat_map(|stderr| &stderr.traces);
+    traces.any(|(_, lines)| lines.first().is_some_and(is_line) || lines.last().is_some_and(is_line))
+}
+
+/// Returns, for each event, the invocation of the operation that it belongs to.
+fn invocations_of_events<'a>(evidence: &Evidence<'a>, events: &[Event<'_>]) -> Vec<Option<&'a Op>> {
+    let mut by_message_id = HashMap::new();
     for operation in evidence.operations() {
         let exchange = evidence.exchange(operation);
-        operations
-            .extend(exchange.requests.iter().chain(&exchange.replies).map(|record| (record.id, operation.invocation)));
+        for message in exchange.requests.iter().chain(&exchange.replies) {
+            by_message_id.insert(message.id, operation.invocation);
+        }
     }
-    operations
+
+    let invocation_of = |event: &Event<'_>| {
+        if let EventKind::Operation { index, .. } = event.kind {
+            evidence.operation(index).map(|it| it.invocation)
+        } else {
+            by_message_id.get(&event.id()?).copied()
+        }
+    };
+    events.iter().map(invocation_of).collect()
+}
+
+/// Returns the index of the first event of each `wanted` invocation. `invocations` has an entry for each event.
+fn first_events_of(wanted: &HashSet<u64>, invocations: &[Option<&Op>]) -> Vec<usize> {
+    let first_event = |index: &u64| invocations.iter().position(|it| it.is_some_and(|op| op.index == *index));
+    wanted.iter().filter_map(first_event).collect()
 }

@@ -16,9 +16,13 @@ use crate::words::{counted, list};
 
 /// The precision of the printed times, in microseconds.
 pub(super) const TICK_US: i64 = 100;
+const TICKS_PER_SECOND: u64 = 10_000;
 
 /// The column at which the text starts in a row, and in a step of an explanation.
 pub const INDENT: usize = 11;
+
+/// The width of the time column, which two spaces separate from the text.
+const TIME_WIDTH: usize = INDENT - 2;
 
 /// The length to which a short trace cuts a text. Requests, and most replies in a minimal test, are shorter.
 pub(super) const MAX_CHARS: usize = 110;
@@ -41,144 +45,192 @@ impl<'a> RowWriter<'a> {
     /// Returns a row as one line: the time, the event, notes in parentheses, and the place of the send.
     pub(super) fn text(&self, row: &Row) -> String {
         let event = &self.events[row.shown];
-        let what = self.describe(event);
-        let notes: Vec<_> = self.labels(event).chain(self.fate(row.shown)).chain(self.repeats(row)).collect();
-        let notes = if notes.is_empty() { String::new() } else { format!("  ({})", notes.join("; ")) };
-        let place = event.id().and_then(|id| self.places.get(&id));
-        let place = place.map(|it| format!("  {}:{}", it.file.rsplit('/').next().unwrap_or_default(), it.line));
-        self.timed(event.at, &format!("{what}{notes}{}", place.unwrap_or_default()))
+        let mut notes = self.labels(event);
+        notes.extend(self.fate(row.shown));
+        notes.extend(self.repeats(row));
+        let mut text = with_notes(self.describe(event), &notes);
+
+        if let Some(place) = event.id().and_then(|id| self.places.get(&id)) {
+            let file_name = place.file.rsplit('/').next().unwrap_or_default();
+            text = format!("{text}  {file_name}:{}", place.line);
+        }
+        self.timed(event.at, &text)
     }
 
     /// Puts a time in front of a text.
     pub(super) fn timed(&self, at: Time, text: &str) -> String {
-        let (at, width) = (self.time(at), INDENT - 2);
-        one_line(format!("{at:>width$}  {text}").trim_end()).into_owned()
+        let time = self.time(at);
+        one_line(format!("{time:>TIME_WIDTH$}  {text}").trim_end()).into_owned()
     }
 
     /// Describes an event for a story, in which a message is summarized and not quoted.
     pub(super) fn brief(&self, index: usize, note: Option<String>) -> String {
         let event = &self.events[index];
-        let summary = event.message().and_then(|it| Some(format!("{} -> {} {}", it.src, it.dest, summarize(it)?)));
-        let what = summary.unwrap_or_else(|| self.describe(event));
-        let notes: Vec<_> = note.into_iter().chain(self.labels(event)).chain(self.fate(index)).collect();
-        if notes.is_empty() { what } else { format!("{what}  ({})", notes.join("; ")) }
+        let description = if let Some(message) = event.message()
+            && let Some(summary) = summarize(message)
+        {
+            format!("{} -> {} {summary}", message.src, message.dest)
+        } else {
+            self.describe(event)
+        };
+
+        let mut notes = Vec::from_iter(note);
+        notes.extend(self.labels(event));
+        notes.extend(self.fate(index));
+        with_notes(description, &notes)
+    }
+
+    /// Shortens a long text around the focus, if the writer has one.
+    fn cut(&self, text: &str) -> String {
+        match self.focus {
+            Some(focus) => excerpt(text, MAX_CHARS, focus),
+            None => text.to_owned(),
+        }
     }
 
     fn describe(&self, event: &Event<'_>) -> String {
-        let cut = |text: &str| self.focus.map_or_else(|| text.to_owned(), |focus| excerpt(text, MAX_CHARS, focus));
         match &event.kind {
-            EventKind::Message(it) => format!("{} -> {} {}", it.src, it.dest, cut(&it.full_body())),
-            EventKind::Transfer(record) => {
-                let number = |name| record.member(name).unwrap_or_default();
-                format!(
-                    "{} -> {} socket data on port {}, {} B",
-                    record.src,
-                    record.dest,
-                    number("port"),
-                    number("bytes")
-                )
+            EventKind::Message(record) => {
+                format!("{} -> {} {}", record.src, record.dest, self.cut(&record.full_body()))
             }
-            EventKind::Log { host, line, .. } => format!("{host} stderr: {}", cut(line)),
+            EventKind::Transfer(record) => {
+                let port = record.member("port").unwrap_or_default();
+                let bytes = record.member("bytes").unwrap_or_default();
+                format!("{} -> {} socket data on port {port}, {bytes} B", record.src, record.dest)
+            }
+            EventKind::Log { host, line, .. } => format!("{host} stderr: {}", self.cut(line)),
             EventKind::LateArrival { record, is_repeat } => {
-                let (sent, again) = (self.time(record.sent), if *is_repeat { " again" } else { "" });
+                let sent = self.time(record.sent);
+                let again = if *is_repeat { " again" } else { "" };
                 format!("{} receives message {}{again}, which {} sent at {sent}", record.dest, record.id, record.src)
             }
-            EventKind::Operation { parts, .. } => parts.iter().map(String::as_str).map(cut).collect(),
+            EventKind::Operation { parts, .. } => parts.iter().map(|part| self.cut(part)).collect(),
             EventKind::Incident { text, .. } => text.clone(),
         }
     }
 
     /// Returns the numbers by which an explanation refers to an event, and the effects of steps that its fate omits.
-    fn labels(&self, event: &Event<'_>) -> impl Iterator<Item = String> {
-        let message = event.record().filter(|_| event.is_marked).map(|record| format!("message {}", record.id));
-        let ops = event.cited_ops.iter().map(|index| format!("operation {index}"));
-        let effects = event.id().into_iter().flat_map(|id| self.evidence.step_effects(id));
-        let effects = effects.filter_map(|effect| match effect {
-            StepEffect::Delayed => Some("LATENCY set by a step"),
-            StepEffect::Postponed => Some("POSTPONED"),
-            StepEffect::StaleReply => Some("STALE"),
-            StepEffect::Dropped | StepEffect::Duplicated | StepEffect::StaleRequest => None,
-        });
-        message.into_iter().chain(ops).chain(effects.map(str::to_owned))
+    fn labels(&self, event: &Event<'_>) -> Vec<String> {
+        let mut labels = Vec::new();
+        if event.is_marked
+            && let Some(record) = event.record()
+        {
+            labels.push(format!("message {}", record.id));
+        }
+        labels.extend(event.cited_ops.iter().map(|index| format!("operation {index}")));
+
+        let Some(id) = event.id() else { return labels };
+        for effect in self.evidence.step_effects(id) {
+            let label = match effect {
+                StepEffect::Delayed => "LATENCY set by a step",
+                StepEffect::Postponed => "POSTPONED",
+                StepEffect::StaleReply => "STALE",
+                StepEffect::Dropped | StepEffect::Duplicated | StepEffect::StaleRequest => continue,
+            };
+            labels.push(label.to_owned());
+        }
+        labels
     }
 
     /// Formats a time of the history to a tenth of a millisecond, such as `1.6334 s`.
     fn time(&self, at: Time) -> String {
         let ticks = self.evidence.us(at).div_euclid(TICK_US);
-        let (sign, ticks) = (if ticks < 0 { "-" } else { "" }, ticks.unsigned_abs());
-        format!("{sign}{}.{:04} s", ticks / 10_000, ticks % 10_000)
+        let sign = if ticks < 0 { "-" } else { "" };
+        let magnitude = ticks.unsigned_abs();
+        format!("{sign}{}.{:04} s", magnitude / TICKS_PER_SECOND, magnitude % TICKS_PER_SECOND)
     }
 
     /// Describes what became of a message, unless it simply arrived.
     fn fate(&self, index: usize) -> Option<String> {
         let record = self.events[index].record()?;
-        if let [(at, Fate::Delivered)] = record.fates[..]
-            && !record.is_duplicated
-            && !self.is_notable_arrival(index, record, at)
-        {
-            return None;
+        if record.is_duplicated {
+            let [original, duplicate] = [0, 1].map(|copy| self.fate_of_copy(record, copy));
+            return Some(format!("DUPLICATED: {original}, and {duplicate}"));
         }
-        let describe = |copy: usize| {
-            let Some(&(at, fate)) = record.fates.get(copy) else { return "not delivered by the end".to_owned() };
-            let when = if at.since(record.sent) < MIN_NOTABLE_DELAY {
-                String::new()
-            } else {
-                format!(" at {}", self.time(at))
-            };
-            match fate {
-                Fate::Delivered => format!("arrives at {}", self.time(at)),
-                Fate::Partitioned => format!("DROPPED by the partition{when}"),
-                Fate::Lost => "DROPPED by message loss".to_owned(),
-                Fate::Discarded => format!("DROPPED because {} was down", record.dest),
-                Fate::Ignored => format!("DROPPED because {} is muted (ignored)", record.src),
-            }
-        };
-        Some(if record.is_duplicated {
-            format!("DUPLICATED: {}, and {}", describe(0), describe(1))
-        } else {
-            describe(0)
-        })
+        match record.fates[..] {
+            [(arrival, Fate::Delivered)] if !self.is_notable_arrival(index, record, arrival) => None,
+            _ => Some(self.fate_of_copy(record, 0)),
+        }
+    }
+
+    /// Describes what became of the copy of a message with this index.
+    fn fate_of_copy(&self, record: &MessageRecord, copy: usize) -> String {
+        let Some(&(at, fate)) = record.fates.get(copy) else { return "not delivered by the end".to_owned() };
+        match fate {
+            Fate::Delivered => format!("arrives at {}", self.time(at)),
+            Fate::Partitioned if at.since(record.sent) < MIN_NOTABLE_DELAY => "DROPPED by the partition".to_owned(),
+            Fate::Partitioned => format!("DROPPED by the partition at {}", self.time(at)),
+            Fate::Lost => "DROPPED by message loss".to_owned(),
+            Fate::Discarded => format!("DROPPED because {} was down", record.dest),
+            Fate::Ignored => format!("DROPPED because {} is muted (ignored)", record.src),
+        }
     }
 
     /// Returns whether the order of the rows would mislead without the arrival time: the message took long, or its
     /// receiver sent something or got a later message in the meantime.
     fn is_notable_arrival(&self, index: usize, record: &MessageRecord, arrival: Time) -> bool {
+        if arrival.since(record.sent) >= MIN_NOTABLE_DELAY {
+            return true;
+        }
+
         let meanwhile = self.events[index + 1..].iter().take(MAX_LOOKAHEAD).take_while(|later| later.at < arrival);
-        let overtakes = |later: &MessageRecord| {
-            later.src == record.dest || later.dest == record.dest && later.arrivals().any(|at| at < arrival)
-        };
-        arrival.since(record.sent) >= MIN_NOTABLE_DELAY
-            || meanwhile.filter_map(Event::record).any(overtakes) && self.time(arrival) != self.time(record.sent)
+        let is_receiver_active = meanwhile.filter_map(Event::record).any(|later| {
+            let overtakes = later.dest == record.dest && later.arrivals().any(|at| at < arrival);
+            overtakes || later.src == record.dest
+        });
+        // An arrival time that prints like the send time would tell the reader nothing.
+        is_receiver_active && self.time(arrival) != self.time(record.sent)
     }
 
     /// Describes the other events that a row stands for.
     fn repeats(&self, row: &Row) -> Option<String> {
-        let folded = || row.folded.iter().map(|index| &self.events[*index]);
-        let (last, count) = (folded().next_back()?, row.folded.len());
-        let records = || folded().filter_map(Event::record);
-        if matches!(row.role, FoldRole::FinalRequest | FoldRole::FinalReply) {
-            let is_request = row.role == FoldRole::FinalRequest;
-            let node = |event: &Event<'a>| event.record().map(|it| if is_request { &*it.dest } else { &*it.src });
-            let nodes: BTreeSet<&str> = folded().filter_map(node).collect();
-            let is_once_per_node =
-                nodes.len() == count && node(&self.events[row.shown]).is_none_or(|shown| !nodes.contains(shown));
-            let amount = if is_once_per_node { "the same".to_owned() } else { format!("{count} more like it") };
-            return Some(format!("{amount} {} {}", if is_request { "to" } else { "from" }, list(nodes)));
-        }
-        let origins = folded().chain([&self.events[row.shown]]).map(Event::link).collect::<BTreeSet<_>>().len();
-        let spread = match (origins, last.record()) {
-            (1, _) => String::new(),
-            (_, Some(_)) => format!(" on {}", counted(origins, "link")),
-            (_, None) => format!(" in {}", counted(origins, "log")),
-        };
-        let amount = if matches!(last.kind, EventKind::Transfer(_)) {
-            let bytes: u64 = records().filter_map(|it| it.member("bytes")?.as_u64()).sum();
+        let last = &self.events[*row.folded.last()?];
+        Some(match row.role {
+            FoldRole::FinalRequest => self.final_repeats(row, "to", |request| &request.dest),
+            FoldRole::FinalReply => self.final_repeats(row, "from", |reply| &reply.src),
+            FoldRole::Pinned | FoldRole::Other => self.repeats_until(row, last),
+        })
+    }
+
+    fn folded_events(&self, row: &Row) -> impl Iterator<Item = &Event<'a>> {
+        row.folded.iter().map(|index| &self.events[*index])
+    }
+
+    /// Describes the folded messages of final operations, such as `the same to n1 and n2`.
+    fn final_repeats(&self, row: &Row, preposition: &str, node_of: fn(&MessageRecord) -> &str) -> String {
+        let count = row.folded.len();
+        let nodes: BTreeSet<&str> = self.folded_events(row).filter_map(Event::record).map(node_of).collect();
+        let repeats_shown_node = self.events[row.shown].record().is_some_and(|shown| nodes.contains(node_of(shown)));
+        let is_once_per_node = nodes.len() == count && !repeats_shown_node;
+        let amount = if is_once_per_node { "the same".to_owned() } else { format!("{count} more like it") };
+        format!("{amount} {preposition} {}", list(nodes))
+    }
+
+    /// Describes the folded events up to the `last`, such as `7 more like it on 2 links until 1.6334 s`.
+    fn repeats_until(&self, row: &Row, last: &Event<'_>) -> String {
+        let count = row.folded.len();
+        let amount = if last.is_transfer() {
+            let bytes: u64 = self.folded_events(row).filter_map(|it| it.record()?.member("bytes")?.as_u64()).sum();
             format!("{count} more with {bytes} B")
         } else {
             format!("{count} more like it")
         };
-        Some(format!("{amount}{spread} until {}", self.time(last.at)))
+
+        let mut links: BTreeSet<_> = self.folded_events(row).map(Event::link).collect();
+        links.insert(self.events[row.shown].link());
+        let spread = if links.len() == 1 {
+            String::new()
+        } else if last.is_log() {
+            format!(" in {}", counted(links.len(), "log"))
+        } else {
+            format!(" on {}", counted(links.len(), "link"))
+        };
+        format!("{amount}{spread} until {}", self.time(last.at))
     }
+}
+
+fn with_notes(description: String, notes: &[String]) -> String {
+    if notes.is_empty() { description } else { format!("{description}  ({})", notes.join("; ")) }
 }
 
 /// Formats a body as its type and its fields, such as `snapshot index=26`. Long fields come last, where the text is

@@ -4,13 +4,13 @@ use gossip_gloomers_simulator::network::MessageRecord;
 
 use super::event::{Event, EventKind};
 use super::events;
-use super::folding::{Folding, Row, fold};
+use super::folding::{FoldRole, Folding, Row, fold};
 use super::marks::{TraceSubject, mark};
 use super::ranks::{Rank, Ranking, Reason, is_final};
 use super::rows::{INDENT, RowWriter, SendPlaces};
 use crate::evidence::Evidence;
 use crate::excerpt::Focus;
-use crate::words::{counted, list};
+use crate::words::{counted, list, singular_or_plural};
 
 /// Starts the row of a cited event, or of a message that a step of the plan selected.
 pub const MARK: char = '>';
@@ -45,11 +45,13 @@ pub struct ShortTrace<'a> {
 
 impl<'a> ShortTrace<'a> {
     /// Folds as little as is needed, and then leaves out the rows that matter least to the subject. The setup and
-    /// the call stacks in logs are left out too. A marked event always has a row of its own.
+    /// the call stacks in logs are left out too. A marked event always has a row of its own. The trace of a run
+    /// with more than [`MAX_OPERATIONS`] is empty.
     pub fn new(evidence: &Evidence<'a>, subject: TraceSubject) -> Self {
         if evidence.operations().filter(|it| !is_final(it.invocation)).count() > MAX_OPERATIONS {
             return Self::default();
         }
+
         let mut events = events::collect(evidence);
         let unmarked = mark(evidence, &mut events, &subject.citations);
         events.retain(|event| event.is_marked || !event.is_setup);
@@ -57,21 +59,12 @@ impl<'a> ShortTrace<'a> {
             !event.is_marked && matches!(event.kind, EventKind::Log { is_call_stack: true, .. })
         };
         let call_stack_lines = events.extract_if(.., is_call_stack).count();
+
         let Ranking { ranks, roles } = Ranking::new(evidence, &events, &subject);
-        let mut rows = Vec::new();
-        for folding in [Folding::Transfers, Folding::PerLink, Folding::AcrossLinks] {
-            rows = fold(&events, &roles, folding);
-            if rows.len() <= MAX_LINES {
-                break;
-            }
-        }
+        let mut rows = fold_to_fit(&events, &roles);
         let mut omitted = Vec::new();
         if rows.len() > MAX_WHOLE_LINES {
-            let rank = |row: &Row| row.folded.iter().map(|index| ranks[*index]).fold(ranks[row.shown], Ord::min);
-            rows.sort_by_cached_key(rank);
-            let required = rows.partition_point(|row| rank(row).reason == Reason::Required);
-            omitted = rows.split_off((required + MIN_CONTEXT).max(MAX_LINES - 1).min(rows.len()));
-            rows.sort_by_key(|row| row.shown);
+            omitted = remove_minor_rows(&mut rows, &ranks);
         }
         Self { events, ranks, rows, omitted, call_stack_lines, unmarked, focus: subject.focus }
     }
@@ -91,42 +84,86 @@ impl<'a> ShortTrace<'a> {
     /// Returns the rows, followed by a count of the events that no row stands for.
     pub fn lines(&self, evidence: &Evidence<'a>, places: &SendPlaces<'_>) -> Vec<String> {
         let writer = RowWriter { evidence, events: &self.events, places, focus: Some(&self.focus) };
-        let line =
-            |row: &Row| format!("{} {}", if self.events[row.shown].is_marked { MARK } else { ' ' }, writer.text(row));
-        let unmarked = (self.unmarked > 0)
-            .then(|| format!("The plan's steps selected {}.", counted(self.unmarked, "more message")));
-        let notes = self.omissions(evidence).into_iter().chain(unmarked).map(|note| format!("  {:INDENT$}{note}", ""));
-        self.rows.iter().map(line).chain(notes).collect()
+        let mut lines = Vec::new();
+        for row in &self.rows {
+            let mark = if self.events[row.shown].is_marked { MARK } else { ' ' };
+            lines.push(format!("{mark} {}", writer.text(row)));
+        }
+
+        let mut notes = Vec::from_iter(self.count_omitted(evidence).describe());
+        if self.unmarked > 0 {
+            notes.push(format!("The plan's steps selected {}.", counted(self.unmarked, "more message")));
+        }
+        lines.extend(notes.iter().map(|note| format!("  {:INDENT$}{note}", "")));
+        lines
     }
 
-    fn omissions(&self, evidence: &Evidence<'_>) -> Option<String> {
-        let mut counts = [
-            ("fault or other incident", "faults or other incidents"),
-            ("client event", "client events"),
-            ("message between servers", "messages between servers"),
-            ("socket transfer", "socket transfers"),
-            ("line of stderr", "lines of stderr"),
-        ]
-        .map(|nouns| (nouns, 0));
-        counts[4].1 = self.call_stack_lines;
+    fn count_omitted(&self, evidence: &Evidence<'_>) -> OmittedEvents {
+        let mut omitted = OmittedEvents { log_lines: self.call_stack_lines, ..OmittedEvents::default() };
         for row in &self.omitted {
-            let category = match self.events[row.shown].kind {
-                EventKind::Incident { .. } | EventKind::LateArrival { .. } => 0,
-                EventKind::Message(record) if evidence.is_between_servers(record) => 2,
-                EventKind::Message(_) | EventKind::Operation { .. } => 1,
-                EventKind::Transfer(_) => 3,
-                EventKind::Log { .. } => 4,
+            let count = match self.events[row.shown].kind {
+                EventKind::Incident { .. } | EventKind::LateArrival { .. } => &mut omitted.incidents,
+                EventKind::Message(record) if evidence.is_between_servers(record) => &mut omitted.server_messages,
+                EventKind::Message(_) | EventKind::Operation { .. } => &mut omitted.client_events,
+                EventKind::Transfer(_) => &mut omitted.transfers,
+                EventKind::Log { .. } => &mut omitted.log_lines,
             };
-            counts[category].1 += 1 + row.folded.len();
+            *count += 1 + row.folded.len();
         }
-        let describe = |((one, many), count): ((&str, &str), usize)| match count {
-            0 => None,
-            1 => Some(counted(1, one)),
-            _ => Some(format!("{count} {many}")),
-        };
-        counts
-            .iter()
-            .any(|(_, count)| *count > 0)
-            .then(|| format!("Not shown: {}.", list(counts.into_iter().filter_map(describe))))
+        omitted
+    }
+}
+
+/// Returns the rows of the lightest folding that fits into [`MAX_LINES`], or else those of the strongest.
+fn fold_to_fit(events: &[Event<'_>], roles: &[FoldRole]) -> Vec<Row> {
+    for folding in [Folding::Transfers, Folding::PerLink] {
+        let rows = fold(events, roles, folding);
+        if rows.len() <= MAX_LINES {
+            return rows;
+        }
+    }
+    fold(events, roles, Folding::AcrossLinks)
+}
+
+/// Removes and returns the least important rows. All required rows stay, with at least [`MIN_CONTEXT`] others.
+fn remove_minor_rows(rows: &mut Vec<Row>, ranks: &[Rank]) -> Vec<Row> {
+    let best_rank = |row: &Row| row.folded.iter().map(|index| ranks[*index]).fold(ranks[row.shown], Ord::min);
+    rows.sort_by_cached_key(best_rank);
+    let required = rows.partition_point(|row| best_rank(row).reason == Reason::Required);
+
+    // One line is left for the count of the omitted events.
+    let max_kept = (required + MIN_CONTEXT).max(MAX_LINES - 1);
+    let removed = rows.split_off(max_kept.min(rows.len()));
+    rows.sort_by_key(|row| row.shown);
+    removed
+}
+
+/// The numbers of events that no row stands for.
+#[derive(Default)]
+struct OmittedEvents {
+    incidents: usize,
+    client_events: usize,
+    server_messages: usize,
+    transfers: usize,
+    log_lines: usize,
+}
+
+impl OmittedEvents {
+    /// Returns a sentence with the counts, unless all are zero.
+    fn describe(&self) -> Option<String> {
+        let categories = [
+            (self.incidents, "fault or other incident", "faults or other incidents"),
+            (self.client_events, "client event", "client events"),
+            (self.server_messages, "message between servers", "messages between servers"),
+            (self.transfers, "socket transfer", "socket transfers"),
+            (self.log_lines, "line of stderr", "lines of stderr"),
+        ];
+        let mut amounts = Vec::new();
+        for (count, singular, plural) in categories {
+            if count > 0 {
+                amounts.push(format!("{count} {}", singular_or_plural(count, singular, plural)));
+            }
+        }
+        if amounts.is_empty() { None } else { Some(format!("Not shown: {}.", list(amounts))) }
     }
 }

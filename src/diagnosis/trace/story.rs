@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::nemesis::Family;
+use gossip_gloomers_simulator::network::MessageRecord;
 
 use super::entry::WritePath;
 use super::event::{Event, EventKind};
@@ -54,56 +55,18 @@ impl Story {
     /// Returns the story of a finding, unless the run has nothing to add to the events that the finding cites.
     pub fn for_subject(evidence: &Evidence<'_>, subject: &TraceSubject) -> Option<Self> {
         let mut events = events::collect(evidence);
-        let (last, is_crash) = mark_failure(evidence, &mut events, subject)?;
-        events.truncate(last + 1);
-        let end = events[last].at;
-        let mut chosen: BTreeSet<_> = (0..=last).rev().filter(|it| events[*it].is_marked).take(MAX_CITED).collect();
-        let cited = chosen.len();
+        let failure = mark_failure(evidence, &mut events, subject)?;
+        events.truncate(failure.position + 1);
+        let end = events[failure.position].at;
 
-        let mut notes = BTreeMap::new();
         let unanswered = notable::unanswered_requests(evidence, &events, &subject.nodes, end);
-        if let [first, later @ ..] = &unanswered[..] {
-            let others = if later.is_empty() {
-                String::new()
-            } else {
-                format!(", like {}", counted(later.len(), "later request"))
-            };
-            let may_answer_later = evidence.setting.has_ended_early() && !is_crash;
-            let state = if may_answer_later { "not answered by the end" } else { "never answered" };
-            notes.insert(*first, format!("{state}{others}"));
-        }
-        let WritePath { copies, note, context } = WritePath::for_subject(evidence, subject, end).unwrap_or_default();
-        let [path, context] = [copies, context].map(|records| -> Vec<usize> {
-            records.iter().filter_map(|record| events.iter().position(|it| it.id() == Some(record.id))).collect()
-        });
-        notes.extend(path.iter().map(|position| (*position, note.clone())));
-        // The path of a write says more about its loss than an unrelated request does.
-        let landmarks = chosen.iter().chain(path.first().or(unanswered.first())).map(|it| events[*it].at).collect();
-        chosen.extend(unanswered.first());
-        let ranking = StoryRanking { events: &events, nodes: &subject.nodes, landmarks };
-        let (faults, unusual) = (ranking.faults(evidence), ranking.unusual_messages(evidence, end));
-        let max_rows = if is_crash { MAX_ROWS_OF_CRASH } else { MAX_ROWS };
-        take_turns(&mut chosen, &[&faults, &path, &context, &unusual, &ranking.role_changes()], max_rows);
-        if chosen.len() == cited {
-            return None;
-        }
+        let write_path = WritePath::for_subject(evidence, subject, end);
+        let leads = StoryLeads::new(&events, unanswered, write_path);
+        let StorySelection { positions, omitted_faults } = select(evidence, &events, subject, failure, &leads)?;
 
         let writer = RowWriter { evidence, events: &events, places: &SendPlaces::new(), focus: Some(&[]) };
-        let mut rows = Vec::new();
-        for &position in &chosen {
-            let event = &events[position];
-            let text = writer.brief(position, notes.remove(&position));
-            let line = format!("{} {}", if event.is_marked { MARK } else { ' ' }, writer.timed(event.at, &text));
-            rows.push(StoryRow {
-                time_us: evidence.us(event.at),
-                message: event.id(),
-                is_cited: event.is_marked,
-                text,
-                line,
-            });
-        }
-        let omitted_faults = faults.iter().filter(|it| Some(*it) > chosen.first() && !chosen.contains(it)).count();
-        Some(Self { rows, omitted_faults })
+        let row = |position| StoryRow::new(&writer, position, leads.note(evidence, failure, position));
+        Some(Self { rows: positions.into_iter().map(row).collect(), omitted_faults })
     }
 
     /// Describes what the rows are.
@@ -119,30 +82,138 @@ impl Story {
     }
 }
 
-/// Marks the events that the finding cites. Returns the position of the failure, and whether it is a crash.
-fn mark_failure(evidence: &Evidence<'_>, events: &mut [Event<'_>], subject: &TraceSubject) -> Option<(usize, bool)> {
-    let crash = evidence.journal.crashes().iter().find(|it| subject.is_crash && subject.nodes.contains(&*it.node));
-    // Faults have their own rows, and one line can stand for a stack trace.
-    let mut citations = subject.citations.clone();
-    citations.retain(|it| !matches!(it, Citation::Log { .. } | Citation::Incident { .. }));
-    if crash.is_none() {
-        citations.extend(subject.citations.iter().find(|it| matches!(it, Citation::Log { .. })).cloned());
+impl StoryRow {
+    fn new(writer: &RowWriter<'_>, position: usize, note: Option<String>) -> Self {
+        let event = &writer.events[position];
+        let text = writer.brief(position, note);
+        let mark = if event.is_marked { MARK } else { ' ' };
+        let line = format!("{mark} {}", writer.timed(event.at, &text));
+        Self { time_us: writer.evidence.us(event.at), message: event.id(), is_cited: event.is_marked, text, line }
     }
-    mark_cited(evidence, events, &citations);
-    if let Some(crash) = crash {
-        let position =
-            events.iter().rposition(|it| it.at == crash.at && is_incident(it) && it.concerns(&crash.node))?;
-        events[position].is_marked = true;
-        return Some((position, true));
-    }
-    // The requests that time out after a thread's panic only follow from it.
-    let logged = events.iter().rposition(|it| it.is_marked && matches!(it.kind, EventKind::Log { .. }));
-    let by_time = || events.iter().rposition(|it| Some(evidence.us(it.at)) <= subject.last_us);
-    Some((logged.or_else(|| events.iter().rposition(|it| it.is_marked)).or_else(by_time)?, false))
 }
 
-const fn is_incident(event: &Event<'_>) -> bool {
-    matches!(event.kind, EventKind::Incident { .. })
+/// The failure with which a story ends.
+#[derive(Clone, Copy)]
+struct StoryEnd {
+    position: usize,
+    is_crash: bool,
+}
+
+/// Marks the events that the finding cites, and its crash if it has one. Returns the event that shows the failure.
+fn mark_failure(evidence: &Evidence<'_>, events: &mut [Event<'_>], subject: &TraceSubject) -> Option<StoryEnd> {
+    // Faults have their own rows, and a stack trace would take too many.
+    let mut citations = subject.citations.clone();
+    citations.retain(|it| !matches!(it, Citation::Log { .. } | Citation::Incident { .. }));
+    mark_cited(evidence, events, &citations);
+
+    if subject.is_crash
+        && let Some(crash) = evidence.journal.crashes().iter().find(|it| subject.nodes.contains(&*it.node))
+    {
+        let position =
+            events.iter().rposition(|it| it.at == crash.at && it.is_incident() && it.concerns(&crash.node))?;
+        events[position].is_marked = true;
+        return Some(StoryEnd { position, is_crash: true });
+    }
+
+    // Without a crash, the first line stands for the stack trace.
+    let first_line = subject.citations.iter().find(|it| matches!(it, Citation::Log { .. })).cloned();
+    mark_cited(evidence, events, first_line.as_slice());
+    Some(StoryEnd { position: last_symptom(evidence, events, subject)?, is_crash: false })
+}
+
+/// Returns the position of the last marked event, or else of the last event up to the explanation's last step.
+fn last_symptom(evidence: &Evidence<'_>, events: &[Event<'_>], subject: &TraceSubject) -> Option<usize> {
+    // A log line takes precedence, because the requests that time out after a thread's panic only follow from it.
+    if let Some(position) = events.iter().rposition(|it| it.is_marked && it.is_log()) {
+        return Some(position);
+    }
+    if let Some(position) = events.iter().rposition(|it| it.is_marked) {
+        return Some(position);
+    }
+    let last_us = subject.last_us?;
+    events.iter().rposition(|it| evidence.us(it.at) <= last_us)
+}
+
+/// The positions of the messages that relate to a finding, whether or not it cites them.
+#[derive(Default)]
+struct StoryLeads<'a> {
+    unanswered: Vec<usize>,
+    write_path: Option<WritePath<'a>>,
+    write_copies: Vec<usize>,
+    write_context: Vec<usize>,
+}
+
+impl<'a> StoryLeads<'a> {
+    fn new(events: &[Event<'_>], unanswered: Vec<usize>, write_path: Option<WritePath<'a>>) -> Self {
+        let Some(path) = write_path else { return Self { unanswered, ..Self::default() } };
+        let position_of = |record: &&MessageRecord| events.iter().position(|it| it.id() == Some(record.id));
+        Self {
+            unanswered,
+            write_copies: path.copies.iter().filter_map(position_of).collect(),
+            write_context: path.context.iter().filter_map(position_of).collect(),
+            write_path: Some(path),
+        }
+    }
+
+    /// Returns the note for the event at this position, if it is a copy of the write or the first unanswered request.
+    fn note(&self, evidence: &Evidence<'_>, failure: StoryEnd, position: usize) -> Option<String> {
+        if self.write_copies.contains(&position) {
+            return self.write_path.as_ref().map(WritePath::note);
+        }
+        let (&first, later) = self.unanswered.split_first()?;
+        if position != first {
+            return None;
+        }
+
+        let may_answer_later = evidence.setting.has_ended_early() && !failure.is_crash;
+        let state = if may_answer_later { "not answered by the end" } else { "never answered" };
+        Some(match later.len() {
+            0 => state.to_owned(),
+            count => format!("{state}, like {}", counted(count, "later request")),
+        })
+    }
+}
+
+/// The events that get a row.
+struct StorySelection {
+    positions: BTreeSet<usize>,
+    omitted_faults: usize,
+}
+
+/// Selects the last cited events and the first unanswered request, and fills the remaining rows with the best
+/// candidates. Returns `None` if there is nothing to add to the cited events.
+fn select(
+    evidence: &Evidence<'_>,
+    events: &[Event<'_>],
+    subject: &TraceSubject,
+    failure: StoryEnd,
+    leads: &StoryLeads<'_>,
+) -> Option<StorySelection> {
+    let cited: BTreeSet<_> = (0..events.len()).rev().filter(|it| events[*it].is_marked).take(MAX_CITED).collect();
+    // The path of a write says more about its loss than an unrelated request does.
+    let main_lead = leads.write_copies.first().or(leads.unanswered.first());
+    let landmarks = cited.iter().chain(main_lead).map(|it| events[*it].at).collect();
+
+    let ranking = StoryRanking { events, nodes: &subject.nodes, landmarks };
+    let faults = ranking.faults(evidence);
+    let unusual = ranking.unusual_messages(evidence, events[failure.position].at);
+    let role_changes = ranking.role_changes();
+
+    let mut positions = cited.clone();
+    positions.extend(leads.unanswered.first());
+    let max_rows = if failure.is_crash { MAX_ROWS_OF_CRASH } else { MAX_ROWS };
+    take_turns(
+        &mut positions,
+        &[&faults, &leads.write_copies, &leads.write_context, &unusual, &role_changes],
+        max_rows,
+    );
+    if positions == cited {
+        return None;
+    }
+
+    let first_shown = positions.first()?;
+    let omitted_faults = faults.iter().filter(|fault| *fault > first_shown && !positions.contains(fault)).count();
+    Some(StorySelection { positions, omitted_faults })
 }
 
 /// Adds the next event of each list in turn, until `max_rows` are chosen.
@@ -179,24 +250,32 @@ impl StoryRanking<'_> {
         if self.nodes.iter().any(|node| event.concerns(node)) { distance } else { distance * PENALTY }
     }
 
-    /// The last change of the network before a landmark comes first, because it still holds there. The
-    /// return of a node's clock or speed to normal comes last.
+    /// Returns the positions of the unmarked incidents, nearest first. However, the changes of the network that still
+    /// hold at a landmark lead, and the return of a node's clock or speed to normal comes last.
     fn faults(&self, evidence: &Evidence<'_>) -> Vec<usize> {
-        let mut faults: Vec<_> =
-            (0..self.events.len()).filter(|it| is_incident(&self.events[*it]) && !self.events[*it].is_marked).collect();
-        let is_of_network = |it: &Event<'_>| matches!(&it.kind, EventKind::Incident { hosts, .. } if hosts.is_empty());
-        let last_before = |at: &Time| self.events.iter().rposition(|it| it.at <= *at && is_of_network(it));
-        let in_effect: Vec<_> = self.landmarks.iter().filter_map(last_before).collect();
+        let in_effect: Vec<_> = self.landmarks.iter().filter_map(|time| self.last_network_change(*time)).collect();
         let mut minor_ends = BTreeSet::new();
         for (span, end) in evidence.faults().spans.ended() {
             if matches!(span.kind.family(), Family::Skew | Family::Slow) && !end.is_implicit {
                 minor_ends.insert(evidence.journal.zero() + end.invoked.at);
             }
         }
-        faults.sort_by_cached_key(|it| {
-            (!in_effect.contains(it), minor_ends.contains(&self.events[*it].at), self.distance(*it))
+
+        let mut faults: Vec<_> =
+            (0..self.events.len()).filter(|it| self.events[*it].is_incident() && !self.events[*it].is_marked).collect();
+        faults.sort_by_cached_key(|&position| {
+            let is_in_effect = in_effect.contains(&position);
+            let is_minor_end = minor_ends.contains(&self.events[position].at);
+            (!is_in_effect, is_minor_end, self.distance(position))
         });
         faults
+    }
+
+    /// Returns the position of the last incident up to this time that concerns every host.
+    fn last_network_change(&self, time: Time) -> Option<usize> {
+        self.events.iter().rposition(|event| {
+            event.at <= time && matches!(&event.kind, EventKind::Incident { hosts, .. } if hosts.is_empty())
+        })
     }
 
     fn role_changes(&self) -> Vec<usize> {
@@ -205,19 +284,24 @@ impl StoryRanking<'_> {
         changes
     }
 
-    /// A frequent type counts less, and so does each further message of a type, so
-    /// that one election cannot fill the story.
+    /// Returns the positions of the unusual messages, ordered by their distance times two quadratic penalties.
     fn unusual_messages(&self, evidence: &Evidence<'_>, end: Time) -> Vec<usize> {
+        // A type that is frequent on its link is less telling.
         let mut ranked = Vec::new();
         for notable::UnusualMessage { position, frequency } in notable::unusual_messages(evidence, self.events, end) {
-            ranked.push((self.distance(position) * frequency.ilog2().max(1).pow(2), position));
+            let frequency_penalty = frequency.ilog2().max(1).pow(2);
+            ranked.push((self.distance(position) * frequency_penalty, position));
         }
         ranked.sort_unstable();
-        let mut counts = BTreeMap::new();
+
+        // In that order, each further message of a type counts less, so that one election cannot fill the story.
+        let mut counts_by_type = BTreeMap::new();
         for (distance, position) in &mut ranked {
-            let count = counts.entry(self.events[*position].message().map(|it| &it.header.kind)).or_insert(0_u32);
+            let message_type = self.events[*position].message().map(|it| &it.header.kind);
+            let count = counts_by_type.entry(message_type).or_insert(0_u32);
             *count += 1;
-            *distance = distance.saturating_mul(count.saturating_pow(2));
+            let repeat_penalty = count.saturating_pow(2);
+            *distance = distance.saturating_mul(repeat_penalty);
         }
         ranked.sort_unstable();
         ranked.into_iter().map(|(_, position)| position).collect()

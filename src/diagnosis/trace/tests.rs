@@ -125,7 +125,9 @@ impl Run {
 
     /// Adds messages that cannot be folded, one in each millisecond.
     fn chatter(&mut self, count: usize) {
-        (0..count as u64).for_each(|ms| self.send(ms, "n1 n2", &format!(r#"{{"term":{ms}}}"#)));
+        for ms in 0..count as u64 {
+            self.send(ms, "n1 n2", &format!(r#"{{"term":{ms}}}"#));
+        }
     }
 }
 
