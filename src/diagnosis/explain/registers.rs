@@ -1,6 +1,8 @@
 //! Explains non-linearizable registers. Shows the operations that prove the violation with their times and values, and
 //! marks the operation that cannot be linearized.
 
+use std::borrow::Cow;
+
 use gossip_gloomers_checker::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolation, Vanished};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
@@ -25,239 +27,357 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &LinearizableRe
         KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
     });
     let calls = calls::reconstruct(evidence);
-    let findings = calls::find_problems(evidence, &calls);
+    let problems = calls::find_problems(evidence, &calls);
     let mut cases = ExplainedAnomalies::explain_first(violations, |(key, violation)| {
-        Some(explain(evidence, &calls, &findings, key, violation))
+        Some(RegisterCase::new(evidence, key, violation).explain(&calls, &problems))
     });
     // Vanished keys affect the verdict only with `--strict`.
-    cases.explanations.extend(report.vanished.first().and_then(|first| vanished(evidence, first)));
+    cases.explanations.extend(report.vanished.first().and_then(|first| explain_vanished(evidence, first)));
     cases
 }
 
 /// Explains a vanished key by showing the last write before the key was first reported missing, and the
 /// faults in between.
-fn vanished(evidence: &Evidence<'_>, Vanished { key, written, missing }: &Vanished) -> Option<Explanation> {
-    let (write, found) = (evidence.operation(*written)?, evidence.operation(*missing.first()?)?);
+fn explain_vanished(evidence: &Evidence<'_>, Vanished { key, written, missing }: &Vanished) -> Option<Explanation> {
+    let write = evidence.operation(*written)?;
+    let first_miss = evidence.operation(*missing.first()?)?;
     let mut steps =
-        vec![op_step(evidence, write, ""), op_step(evidence, found, ". The reply said that the key had no value")];
+        vec![op_step(evidence, write, ""), op_step(evidence, first_miss, ". The reply said that the key had no value")];
     sockets::add_faults(evidence, &mut steps);
     let title = format!("key {} was missing after a client {}", key.to_json(), describe_op(write));
     Some(Explanation::new(Topic::Vanished, title, steps))
 }
 
 /// Returns an operation's argument or result, without the key.
-fn value(op: &Op) -> Value {
-    op.value.items().and_then(|mut items| items.nth(1)).map_or(Value::Nil, std::borrow::Cow::into_owned)
+fn payload(op: &Op) -> Value {
+    nth_item(&op.value, 1).unwrap_or(Value::Nil)
+}
+
+fn nth_item(list: &Value, index: usize) -> Option<Value> {
+    list.items()?.nth(index).map(Cow::into_owned)
 }
 
 fn is_of_key(op: &Op, key: &Value) -> bool {
     op.value.items().and_then(|mut items| items.next()).is_some_and(|it| *it == *key)
 }
 
-/// Returns the value that an operation observes and the value that it stores.
-fn effect(operation: ClientOp<'_>) -> [Option<Value>; 2] {
-    let ClientOp { invocation: begin, completion: end } = operation;
-    let of_pair = |place| value(begin).items()?.nth(place).map(std::borrow::Cow::into_owned);
-    match &*begin.f {
-        "read" => [end.filter(|end| end.kind == OpKind::Ok).map(value), None],
-        "write" => [None, Some(value(begin))],
-        _ => [of_pair(0), of_pair(1)],
+/// The values that an operation observes in a register and stores in it.
+struct RegisterEffect {
+    observed: Option<Value>,
+    stored: Option<Value>,
+}
+
+impl RegisterEffect {
+    fn new(operation: ClientOp<'_>) -> Self {
+        let argument = payload(operation.invocation);
+        match operation.name() {
+            "read" => Self { observed: operation.success().map(payload), stored: None },
+            "write" => Self { observed: None, stored: Some(argument) },
+            // The argument of a cas is `[from, to]`.
+            _ => Self { observed: nth_item(&argument, 0), stored: nth_item(&argument, 1) },
+        }
     }
 }
 
 /// Describes an operation, such as `wrote 4`, `read 3` or `replaced 3 with 4`.
 fn describe_op(operation: ClientOp<'_>) -> String {
-    let ClientOp { invocation: begin, completion: end } = operation;
-    let is_done = operation.has_succeeded();
-    match &*begin.f {
-        "read" if is_done => format!("read {}", value(end.unwrap_or(begin)).to_json()),
-        "read" => "tried to read".to_owned(),
-        "write" => format!("{} {}", if is_done { "wrote" } else { "tried to write" }, value(begin).to_json()),
-        _ => {
-            let pair = value(begin);
-            let parts: Vec<_> = pair.items().into_iter().flatten().map(|part| part.to_json()).collect();
-            format!("{} {}", if is_done { "replaced" } else { "tried to replace" }, parts.join(" with "))
+    let argument = payload(operation.invocation);
+    match (operation.name(), operation.success()) {
+        ("read", Some(completion)) => format!("read {}", payload(completion).to_json()),
+        ("read", None) => "tried to read".to_owned(),
+        ("write", Some(_)) => format!("wrote {}", argument.to_json()),
+        ("write", None) => format!("tried to write {}", argument.to_json()),
+        // The only other operation is a cas.
+        (_, success) => {
+            let verb = if success.is_some() { "replaced" } else { "tried to replace" };
+            let from_and_to: Vec<_> = argument.items().into_iter().flatten().map(|value| value.to_json()).collect();
+            format!("{verb} {}", from_and_to.join(" with "))
         }
     }
 }
 
 /// Returns a step such as `A client of n1 wrote 4 (operation 57, invoked at 1.31 s, took 20 ms).`
 fn op_step(evidence: &Evidence<'_>, operation: ClientOp<'_>, suffix: &str) -> ExplanationStep {
-    let ClientOp { invocation: begin, completion: end } = operation;
-    let (node, action, from) = (evidence.node_of(begin), describe_op(operation), begin.time_us());
-    let timing = end.map_or_else(
-        || "still open at the end".to_owned(),
-        |end| format!("invoked at {}, took {}", seconds(from), duration(end.time_us() - from)),
-    );
-    let op = end.unwrap_or(begin);
-    let sentence = format!("A client of {node} {action} (operation {}, {timing}){suffix}.", op.index);
-    ExplanationStep::operation(op, node, sentence)
+    let start_us = operation.start_us();
+    let timing = match operation.completion {
+        Some(completion) => {
+            format!("invoked at {}, took {}", seconds(start_us), duration(completion.time_us() - start_us))
+        }
+        None => "still open at the end".to_owned(),
+    };
+
+    let node = evidence.node_of(operation.invocation);
+    let action = describe_op(operation);
+    let entry = operation.last_entry();
+    let sentence = format!("A client of {node} {action} (operation {}, {timing}){suffix}.", entry.index);
+    ExplanationStep::operation(entry, node, sentence)
 }
 
 /// Lists every operation that observed or stored a value in a register. Messages are not traced: clients write the same
 /// few values repeatedly, so a message cannot be attributed to one write.
 pub(super) fn explain_value(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Option<Explanation> {
-    let of_key = evidence.operations().filter(|op| is_of_key(op.invocation, key) && !op.has_failed());
-    let pairs: Vec<_> = of_key.filter(|pair| effect(*pair).contains(&Some(value.clone()))).collect();
-    let uses = |place: usize| pairs.iter().filter(|pair| effect(**pair)[place].as_ref() == Some(value)).count();
-    let (found, set) = (uses(0), counted(uses(1), "operation"));
-    let title =
-        format!("value {} in key {} was stored by {set} and observed by {found}", value.to_json(), key.to_json());
-    let steps: Vec<_> = pairs.into_iter().map(|pair| op_step(evidence, pair, "")).collect();
-    (!steps.is_empty()).then(|| Explanation::new(Topic::Journey, title, steps))
-}
-
-fn explain(
-    evidence: &Evidence<'_>,
-    calls: &[KvCall<'_>],
-    findings: &[CallProblem],
-    key: &Value,
-    violation: &RegisterViolation,
-) -> Explanation {
-    let RegisterViolation { op: culprit, values, window_invocations: shown, failed_write: denied, window, .. } =
-        violation;
-    let ops = evidence.history.ops();
-    let node = evidence.node_of(culprit);
-    let name = key.to_json();
-    let mut steps = Vec::new();
-    let mut pairs: Vec<_> = shown.iter().map(|index| ClientOp::at_position(evidence.history, *index)).collect();
-    let is = |end: Option<&Op>, op: &Op| end.is_some_and(|end| end.index == op.index);
-    let denied = denied.as_ref().and_then(|op| evidence.operation(op.index)).filter(|denied| {
-        // If a node rejected a write without contacting any other server, other nodes cannot have observed that write.
-        let (own, during) = (evidence.node_of(denied.invocation), denied.span_us());
-        let mut sent = evidence.server_messages().chain(evidence.journal.transfers()).filter(|it| &*it.src == own);
-        own == node
-            || evidence.is_truncated()
-            || sent.any(|it| during.contains(&evidence.us(it.sent)) && it.has_arrived())
-    });
-    pairs.extend(denied);
-    pairs.sort_by_key(|op| (is(op.completion, culprit), op.invocation.index));
-    let mut what = String::new();
-    let (mut stale, mut early, mut is_elsewhere) = (None, None, false);
-    for &operation in &pairs {
-        let ClientOp { invocation: begin, completion: end } = operation;
-        let is_culprit = is(end, culprit);
-        let suffix = match denied {
-            Some(write) if write.invocation.index == begin.index => {
-                ". It failed with a definite error, so it should have had no effect"
-            }
-            _ if is_culprit && violation.is_window_complete => ". No order of these operations allows this result",
-            _ if is_culprit => ". No order of the operations on this key allows this result; only some are shown",
-            _ => "",
-        };
-        steps.push(op_step(evidence, operation, suffix));
-        steps.extend(network_fault(
-            evidence,
-            operation,
-            denied.is_some_and(|write| write.invocation.index == begin.index),
-        ));
-        if is_culprit {
-            what = describe_op(operation);
-        }
-        // The non-linearizable operation comes last, after the operations that it contradicts.
-        let local_reply = || local_reply(evidence, operation).filter(|_| operation.has_succeeded());
-        if begin.f == "read" {
-            stale = local_reply().filter(|_| is_elsewhere).or(stale);
-        } else {
-            // A node that received the write or took part in it is not a lagging replica.
-            let (writer, during) = (evidence.node_of(begin), operation.start_us()..=operation.last_entry().time_us());
-            let is_involved =
-                |it: &MessageRecord| (&*it.src, &*it.dest) == (node, writer) && during.contains(&evidence.us(it.sent));
-            is_elsewhere |= writer != node && !operation.has_failed() && !evidence.server_messages().any(is_involved);
-            // A node to which others forward their writes is the primary, so it need not wait for another node.
-            let is_passed_on = |it: &MessageRecord| {
-                &*it.dest == writer && it.header.msg_id.is_some() && it.kind().is_some_and(|it| it == "write")
-            };
-            early = local_reply().filter(|_| writer != node && !evidence.server_messages().any(is_passed_on)).or(early);
-        }
-    }
-    let mut findings = calls::problems_during(evidence, calls, findings, &pairs);
-    findings.retain(|finding| calls::names_key(&finding.key, &name));
-    steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
-    steps
-        .extend(not_shown(findings.len(), calls::MAX_FINDINGS, "suspicious service call").map(ExplanationStep::remark));
-    let stale = stale.map(|answer| Hint::StaleReplica { answer });
-    let early = early.map(|answer| Hint::UnconfirmedWrite { answer });
-    let of_cas = |cas: &ClientOp<'_>| created(evidence, calls, &name, values, *cas).or_else(|| unchecked(evidence));
-    let unchecked = pairs.last().filter(|culprit| culprit.name() == "cas").and_then(of_cas);
-    let false_error = denied.and_then(|ClientOp { invocation: begin, completion: end }| {
-        let (node, error) = (evidence.node_of(begin).to_owned(), error_of(end?)?);
-        Some(Hint::FalseDefiniteError { node, f: begin.f.to_string(), error, op: end?.index })
-    });
-    let split = pairs.iter().rev().find_map(|cas| split(evidence, calls, &name, *cas));
-    // With only five values, a failed write of the observed value is often nearby by chance, so its hint comes last.
-    let hints = split
-        .into_iter()
-        .chain(unchecked)
-        .chain(stale)
-        .chain(early)
-        .chain(calls::hints(&findings))
-        .chain(false_error)
-        .collect();
-    let held: Vec<_> = values.iter().map(Value::to_json).collect();
-    if !held.is_empty() {
-        steps.push(StepFact::PossibleValues { key: name.clone(), values: held }.step());
-    }
-    let title = format!("on key {name}, a client of {node} {what} at {}", seconds(culprit.time_us()));
-    // The checker's diagram is labeled by process. Relabel it by node to match the steps.
-    let rows = shown.iter().map(|index| evidence.node_of(&ops[*index])).zip(&window[1..]);
-    let listing = rows.filter_map(|(node, row)| {
-        let (process, rest) = row.split_once(' ')?;
-        Some(format!("{node:<4}{}", rest.replacen("  ", &" ".repeat(process.len() + 1), 1)))
-    });
-    Explanation { hints, listing: listing.collect(), ..Explanation::new(Topic::NotLinearizable, title, steps) }
-}
-
-/// Returns a hint if a node implemented a client's cas as a service read followed by an unconditional write.
-fn split(evidence: &Evidence<'_>, calls: &[KvCall<'_>], key: &str, cas: ClientOp<'_>) -> Option<Hint> {
-    let [Some(from), Some(to)] = effect(cas).map(|value| value.and_then(|it| it.to_json().parse::<Json>().ok())) else {
+    let observes = |op: &ClientOp<'_>| RegisterEffect::new(*op).observed.as_ref() == Some(value);
+    let stores = |op: &ClientOp<'_>| RegisterEffect::new(*op).stored.as_ref() == Some(value);
+    let on_key = evidence.operations().filter(|op| is_of_key(op.invocation, key) && !op.has_failed());
+    let uses: Vec<_> = on_key.filter(|op| observes(op) || stores(op)).collect();
+    if uses.is_empty() {
         return None;
-    };
-    let mut own = calls::during(evidence, calls, cas).into_iter().filter(|call| calls::names_key(&call.key, key));
-    let read = own.find(|call| call.value.as_ref() == Some(&from))?;
-    let write = own.find(|call| call.stored() == Some(&to)).filter(|call| matches!(call.action, CallKind::Write(_)))?;
-    let (node, service, op) = (read.node.to_owned(), read.service.to_owned(), cas.completion?.index);
-    let hint = Hint::CasAsReadAndWrite { node, service, op, read: read.request.id, write: write.request.id };
-    let never_swaps =
-        calls.iter().all(|it| it.key != read.key || matches!(it.action, CallKind::Read | CallKind::Write(_)));
-    never_swaps.then_some(hint)
+    }
+
+    let writers = counted(uses.iter().copied().filter(stores).count(), "operation");
+    let readers = uses.iter().copied().filter(observes).count();
+    let title =
+        format!("value {} in key {} was stored by {writers} and observed by {readers}", value.to_json(), key.to_json());
+    let steps = uses.into_iter().map(|operation| op_step(evidence, operation, "")).collect();
+    Some(Explanation::new(Topic::Journey, title, steps))
 }
 
-/// Returns a hint if a cas succeeded although the key's possible `values` show that the key did not exist.
-fn created(
-    evidence: &Evidence<'_>,
-    calls: &[KvCall<'_>],
-    key: &str,
-    values: &[Value],
-    cas: ClientOp<'_>,
-) -> Option<Hint> {
-    let creates = |call: &&KvCall<'_>| {
-        call.stored().is_some()
-            && calls::names_key(&call.key, key)
-            && call.request.member("create_if_not_exists") == Some(true.into())
-    };
-    let call = calls::during(evidence, calls, cas).into_iter().find(creates).map(KvCall::to_service_call);
-    (values == [Value::Nil]).then_some(Hint::CasCreatedKey { call })
+/// The operations that prove one violation. The *culprit* is the one that cannot be linearized.
+struct RegisterCase<'e, 'a> {
+    evidence: &'e Evidence<'a>,
+    violation: &'e RegisterViolation,
+    /// The key as JSON.
+    key: String,
+    culprit_node: &'a str,
+    /// In the order of their invocations, except that the culprit follows the operations that it contradicts.
+    operations: Vec<ClientOp<'a>>,
+    /// A write that failed definitely, but would explain the culprit if it had taken effect.
+    failed_write: Option<ClientOp<'a>>,
+}
+
+impl<'e, 'a> RegisterCase<'e, 'a> {
+    fn new(evidence: &'e Evidence<'a>, key: &Value, violation: &'e RegisterViolation) -> Self {
+        let culprit_node = evidence.node_of(&violation.op);
+        let failed_write = violation
+            .failed_write
+            .as_ref()
+            .and_then(|completion| evidence.operation(completion.index))
+            .filter(|write| may_have_reached(evidence, *write, culprit_node));
+
+        let positions = violation.window_invocations.iter();
+        let mut operations: Vec<_> = positions.map(|it| ClientOp::at_position(evidence.history, *it)).collect();
+        operations.extend(failed_write);
+        operations.sort_by_key(|op| (is_culprit(violation, *op), op.invocation.index));
+        Self { evidence, violation, key: key.to_json(), culprit_node, operations, failed_write }
+    }
+
+    /// Shows the operations, the suspicious service calls during them, and the values that the key could have held.
+    fn explain(&self, calls: &[KvCall<'_>], all_problems: &[CallProblem]) -> Explanation {
+        let mut problems = calls::problems_during(self.evidence, calls, all_problems, &self.operations);
+        problems.retain(|problem| calls::names_key(&problem.key, &self.key));
+
+        let mut steps = self.operation_steps();
+        steps.extend(problems.iter().take(calls::MAX_FINDINGS).map(|problem| problem.step.clone()));
+        if let Some(omission) = not_shown(problems.len(), calls::MAX_FINDINGS, "suspicious service call") {
+            steps.push(ExplanationStep::remark(omission));
+        }
+        if !self.violation.values.is_empty() {
+            let values = self.violation.values.iter().map(Value::to_json).collect();
+            steps.push(StepFact::PossibleValues { key: self.key.clone(), values }.step());
+        }
+
+        Explanation {
+            hints: self.hints(calls, &problems),
+            listing: self.timeline(),
+            ..Explanation::new(Topic::NotLinearizable, self.title(), steps)
+        }
+    }
+
+    fn title(&self) -> String {
+        let Self { key, culprit_node, violation, .. } = self;
+        let culprit = self.operations.iter().copied().rfind(|op| is_culprit(violation, *op));
+        let action = culprit.map(describe_op).unwrap_or_default();
+        format!("on key {key}, a client of {culprit_node} {action} at {}", seconds(violation.op.time_us()))
+    }
+
+    fn is_failed_write(&self, operation: ClientOp<'_>) -> bool {
+        self.failed_write.is_some_and(|write| write.invocation.index == operation.invocation.index)
+    }
+
+    /// Returns a step for each operation, followed by the network fault that it met, if any.
+    fn operation_steps(&self) -> Vec<ExplanationStep> {
+        let mut steps = Vec::new();
+        for &operation in &self.operations {
+            let suffix = if self.is_failed_write(operation) {
+                ". It failed with a definite error, so it should have had no effect"
+            } else if !is_culprit(self.violation, operation) {
+                ""
+            } else if self.violation.is_window_complete {
+                ". No order of these operations allows this result"
+            } else {
+                ". No order of the operations on this key allows this result; only some are shown"
+            };
+            steps.push(op_step(self.evidence, operation, suffix));
+            if let Some(message) = self.network_fault(operation) {
+                steps.push(message_step(self.evidence, message, ""));
+            }
+        }
+        steps
+    }
+
+    /// Finds a network fault during a client's write: the first request from the node that was duplicated or, if the
+    /// node rejected the write, the first message to the node that did not arrive.
+    fn network_fault(&self, operation: ClientOp<'_>) -> Option<&'a MessageRecord> {
+        if operation.name() == "read" || operation.completion.is_none() {
+            return None;
+        }
+        let evidence = self.evidence;
+        let node = evidence.node_of(operation.invocation);
+        let mut meanwhile = evidence.server_messages().filter(|it| operation.span_us().contains(&evidence.us(it.sent)));
+        meanwhile.find(|message| match message.arrivals().count() {
+            0 => self.is_failed_write(operation) && &*message.dest == node,
+            1 => false,
+            _ => &*message.src == node && !message.header.is_reply(),
+        })
+    }
+
+    /// Returns the checker's timeline, labeled by node instead of by process in order to match the steps.
+    fn timeline(&self) -> Vec<String> {
+        let rows_after_caption = &self.violation.window[1..];
+        let mut relabeled = Vec::new();
+        for (position, row) in self.violation.window_invocations.iter().zip(rows_after_caption) {
+            let Some((process, rest)) = row.split_once(' ') else { continue };
+            let node = self.evidence.node_of(&self.evidence.history.ops()[*position]);
+            // The first gap makes up for the width of the removed label, so that the rows stay aligned.
+            let gap = " ".repeat(process.len() + 1);
+            relabeled.push(format!("{node:<4}{}", rest.replacen("  ", &gap, 1)));
+        }
+        relabeled
+    }
+
+    /// Returns the hints that apply, in the order in which they are shown.
+    fn hints(&self, calls: &[KvCall<'_>], problems: &[CallProblem]) -> Vec<Hint> {
+        let mut hints = Vec::new();
+        hints.extend(self.operations.iter().rev().find_map(|op| self.cas_as_read_and_write(calls, *op)));
+        if let Some(&culprit) = self.operations.last()
+            && culprit.name() == "cas"
+        {
+            hints.extend(self.cas_created_key(calls, culprit).or_else(|| cas_never_refused(self.evidence)));
+        }
+        hints.extend(self.stale_replica());
+        hints.extend(self.unconfirmed_write());
+        hints.extend(calls::hints(problems));
+        // Clients write only five values, so a matching failed write is often nearby by chance. Its hint comes last.
+        hints.extend(self.false_definite_error());
+        hints
+    }
+
+    /// Returns a hint if a read was answered locally after a write that bypassed the culprit's node.
+    fn stale_replica(&self) -> Option<Hint> {
+        let first_bypass = self.operations.iter().position(|op| self.is_write_elsewhere(*op))?;
+        let later_reads = self.operations[first_bypass..].iter().filter(|op| op.name() == "read" && op.has_succeeded());
+        let answer = later_reads.rev().find_map(|read| local_reply(self.evidence, *read))?;
+        Some(Hint::StaleReplica { answer })
+    }
+
+    /// Returns whether an operation may have changed the register without the culprit's node taking part.
+    fn is_write_elsewhere(&self, operation: ClientOp<'_>) -> bool {
+        let evidence = self.evidence;
+        let writer = evidence.node_of(operation.invocation);
+        if operation.name() == "read" || operation.has_failed() || writer == self.culprit_node {
+            return false;
+        }
+
+        let span_us = operation.start_us()..=operation.last_entry().time_us();
+        let mut to_writer =
+            evidence.server_messages().filter(|it| &*it.src == self.culprit_node && &*it.dest == writer);
+        !to_writer.any(|it| span_us.contains(&evidence.us(it.sent)))
+    }
+
+    /// Returns a hint if a node other than the culprit's acknowledged a write without waiting for another server.
+    fn unconfirmed_write(&self) -> Option<Hint> {
+        for &write in self.operations.iter().rev().filter(|op| op.name() != "read" && op.has_succeeded()) {
+            let writer = self.evidence.node_of(write.invocation);
+            // A primary need not wait for another node.
+            if writer != self.culprit_node
+                && let Some(answer) = local_reply(self.evidence, write)
+                && !is_primary(self.evidence, writer)
+            {
+                return Some(Hint::UnconfirmedWrite { answer });
+            }
+        }
+        None
+    }
+
+    fn false_definite_error(&self) -> Option<Hint> {
+        let write = self.failed_write?;
+        let completion = write.completion?;
+        Some(Hint::FalseDefiniteError {
+            node: self.evidence.node_of(write.invocation).to_owned(),
+            f: write.name().to_owned(),
+            error: error_of(completion)?,
+            op: completion.index,
+        })
+    }
+
+    /// Returns a hint if a node implemented a client's cas as a service read followed by an unconditional write.
+    fn cas_as_read_and_write(&self, calls: &[KvCall<'_>], cas: ClientOp<'_>) -> Option<Hint> {
+        let RegisterEffect { observed, stored } = RegisterEffect::new(cas);
+        let from: Json = observed?.to_json().parse().ok()?;
+        let to: Json = stored?.to_json().parse().ok()?;
+
+        // Both searches use one iterator, so the write follows the read.
+        let mut key_calls =
+            calls::during(self.evidence, calls, cas).into_iter().filter(|call| calls::names_key(&call.key, &self.key));
+        let read = key_calls.find(|call| call.value.as_ref() == Some(&from))?;
+        let write = key_calls.find(|call| call.stored() == Some(&to))?;
+        let is_unconditional = matches!(write.action, CallKind::Write(_));
+        let is_key_ever_swapped =
+            calls.iter().any(|it| it.key == read.key && !matches!(it.action, CallKind::Read | CallKind::Write(_)));
+        if !is_unconditional || is_key_ever_swapped {
+            return None;
+        }
+
+        Some(Hint::CasAsReadAndWrite {
+            node: read.node.to_owned(),
+            service: read.service.to_owned(),
+            op: cas.completion?.index,
+            read: read.request.id,
+            write: write.request.id,
+        })
+    }
+
+    /// Returns a hint if the key cannot have existed when a cas succeeded.
+    fn cas_created_key(&self, calls: &[KvCall<'_>], cas: ClientOp<'_>) -> Option<Hint> {
+        if self.violation.values != [Value::Nil] {
+            return None;
+        }
+        let creation = calls::during(self.evidence, calls, cas).into_iter().find(|call| {
+            call.stored().is_some()
+                && calls::names_key(&call.key, &self.key)
+                && call.request.member("create_if_not_exists") == Some(true.into())
+        });
+        Some(Hint::CasCreatedKey { call: creation.map(KvCall::to_service_call) })
+    }
+}
+
+fn is_culprit(violation: &RegisterViolation, operation: ClientOp<'_>) -> bool {
+    operation.completion.is_some_and(|completion| completion.index == violation.op.index)
+}
+
+/// Returns whether `node` may have learned of a write. It cannot have if the write's node contacted no other server.
+fn may_have_reached(evidence: &Evidence<'_>, write: ClientOp<'_>, node: &str) -> bool {
+    let writer = evidence.node_of(write.invocation);
+    // A truncated journal may lack the contact.
+    if writer == node || evidence.is_truncated() {
+        return true;
+    }
+    let mut sent = evidence.server_messages().chain(evidence.journal.transfers()).filter(|it| &*it.src == writer);
+    sent.any(|it| write.span_us().contains(&evidence.us(it.sent)) && it.has_arrived())
+}
+
+/// Returns whether other servers forward their writes to a node.
+fn is_primary(evidence: &Evidence<'_>, node: &str) -> bool {
+    let mut calls = evidence.server_messages().filter(|it| &*it.dest == node && it.header.msg_id.is_some());
+    calls.any(|call| call.kind().as_deref() == Some("write"))
 }
 
 /// Returns a hint if no cas ever failed its comparison.
-fn unchecked(evidence: &Evidence<'_>) -> Option<Hint> {
-    let ends = evidence.operations_named("cas").filter_map(|it| it.completion);
-    let is_refused = |end: &&Op| end.kind == OpKind::Fail && error_of(end).is_none_or(|it| it != "key-does-not-exist");
-    let (refused, others): (Vec<_>, Vec<_>) = ends.partition(is_refused);
-    let accepted = others.iter().filter(|end| end.kind == OpKind::Ok).count();
-    (refused.is_empty() && accepted >= MIN_CAS_SUCCESSES).then_some(Hint::CasNeverRefused { accepted })
-}
-
-/// Finds a network fault during a client's write: the first request from the node that was duplicated or, if the node
-/// rejected the write, the first message to the node that did not arrive.
-fn network_fault(evidence: &Evidence<'_>, operation: ClientOp<'_>, is_denied: bool) -> Option<ExplanationStep> {
-    let ClientOp { invocation: begin, completion: end } = operation;
-    let (node, during) = (evidence.node_of(begin), operation.start_us()..=end?.time_us());
-    let mut all = evidence.server_messages().filter(|it| begin.f != "read" && during.contains(&evidence.us(it.sent)));
-    let is_match = |it: &&MessageRecord| match it.arrivals().count() {
-        0 => is_denied && &*it.dest == node,
-        count => count > 1 && &*it.src == node && !it.header.is_reply(),
-    };
-    Some(message_step(evidence, all.find(is_match)?, ""))
+fn cas_never_refused(evidence: &Evidence<'_>) -> Option<Hint> {
+    let is_refusal = |end: &Op| end.kind == OpKind::Fail && error_of(end).as_deref() != Some("key-does-not-exist");
+    if evidence.operations_named("cas").filter_map(|cas| cas.completion).any(is_refusal) {
+        return None;
+    }
+    let accepted = evidence.operations_named("cas").filter(|cas| cas.has_succeeded()).count();
+    if accepted >= MIN_CAS_SUCCESSES { Some(Hint::CasNeverRefused { accepted }) } else { None }
 }

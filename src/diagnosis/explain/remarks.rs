@@ -390,8 +390,8 @@ pub(super) fn describe_cycle(length: usize) -> String {
     format!("{} is a dependency cycle", names.join(" → "))
 }
 
-/// Formats `count / of` with one decimal place.
-fn quotient(count: usize, of: usize) -> String {
-    let tenths = (10 * count + of / 2) / of.max(1);
+/// Formats a quotient, rounded to one decimal place. A divisor of zero counts as one.
+fn quotient(dividend: usize, divisor: usize) -> String {
+    let tenths = (10 * dividend + divisor / 2) / divisor.max(1);
     format!("{}.{}", tenths / 10, tenths % 10)
 }

@@ -1,7 +1,7 @@
 //! Explains reported facts that break their rule: both reports, and what had just happened before the second.
 
 use gossip_gloomers_simulator::cluster::assertions::Location;
-use gossip_gloomers_simulator::cluster::facts::{FactReport, FactViolation};
+use gossip_gloomers_simulator::cluster::facts::FactViolation;
 
 use crate::evidence::Evidence;
 use crate::explain::assertions::steps_before_violation;
@@ -14,24 +14,28 @@ pub fn violated_facts(evidence: &Evidence<'_>) -> Vec<Explanation> {
 
 fn explain(evidence: &Evidence<'_>, violation: &FactViolation) -> Explanation {
     let FactViolation { key, reports: [_, second], silent, .. } = violation;
-    let reports = violation.distinct_reports();
-    let step = |report: &FactReport| {
-        let remark = StepFact::FactReported { key: key.clone(), report: report.clone() };
-        remark.step().at(report.time_us).on(&report.host)
-    };
-    let mut steps = steps_before_violation(evidence, silent.as_deref().unwrap_or(second.subject()), second.time_us);
-    steps.extend(reports.iter().map(step));
+    let subject = silent.as_deref().unwrap_or(second.subject());
+    let mut steps = steps_before_violation(evidence, subject, second.time_us);
+    for report in violation.distinct_reports() {
+        let fact = StepFact::FactReported { key: key.clone(), report: report.clone() };
+        steps.push(fact.step().at(report.time_us).on(&report.host));
+    }
     sort_by_time(&mut steps);
-    // A replay finds the places that the reports do not name themselves.
-    let site = |(report, is_first): (&FactReport, bool)| {
-        let Location { file, line, function } = report.location.clone()?;
-        let event = SiteEvent::Reported { node: report.host.clone(), fact: violation.kind(), is_first };
-        Some(Site { event, places: vec![Place { file, line, function, source: None }] })
-    };
-    let sites = reports.iter().zip([true, false]).filter_map(site).collect();
+
     Explanation {
-        sites,
+        sites: reported_sites(violation),
         symptom: ObservedSymptom::Fact(violation.kind()),
         ..Explanation::new(Topic::Fact, violation.to_string(), steps)
     }
+}
+
+/// Returns the places that the reports name themselves. A replay finds the others.
+fn reported_sites(violation: &FactViolation) -> Vec<Site> {
+    let mut sites = Vec::new();
+    for (index, report) in violation.distinct_reports().iter().enumerate() {
+        let Some(Location { file, line, function }) = report.location.clone() else { continue };
+        let event = SiteEvent::Reported { node: report.host.clone(), fact: violation.kind(), is_first: index == 0 };
+        sites.push(Site { event, places: vec![Place { file, line, function, source: None }] });
+    }
+    sites
 }

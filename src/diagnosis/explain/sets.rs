@@ -8,13 +8,12 @@ use gossip_gloomers_simulator::judge::AnomalyRow;
 use gossip_gloomers_simulator::network::Fate;
 
 use crate::evidence::bodies::TracedItem;
-use crate::evidence::times::ns_to_us;
 use crate::evidence::{ClientOp, Evidence, LastRead, OpTime as _};
 use crate::excerpt::{Focus, excerpt};
 use crate::explain::journey::TracedValue;
 use crate::explain::operations::{added_items, read_includes};
 use crate::explain::{
-    Claim, ExplainedAnomalies, Explanation, ExplanationStep, MAX_EXPLAINED, MessageFrom, StepFact, Topic, losses,
+    Claim, ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, MessageFrom, StepFact, Topic, losses,
     outcome_step,
 };
 use crate::words::{duration, list, seconds, singular_or_plural, times, unquoted};
@@ -25,48 +24,80 @@ const MAX_FAILED: usize = 5;
 /// The maximum number of characters quoted from the result of a read.
 const MAX_READ: usize = 100;
 
-/// An anomaly that only the extended checks report, or `None` for a lost value.
-type StrictAnomaly<'r> = Option<(SetAnomaly, &'r SetCase)>;
+/// The maximum number of reads that are shown to lack a value.
+const MAX_LACKING_READS: usize = 3;
+
+/// The maximum number of adds that are shown for a value that a read should not contain.
+const MAX_ADDS: usize = 3;
+
+/// A value that has an anomaly.
+#[derive(Clone, Copy)]
+enum WrongElement<'r> {
+    Lost(&'r Value),
+    /// Only the extended checks report the anomaly.
+    Extended(SetAnomaly, &'r SetCase),
+}
+
+impl<'r> WrongElement<'r> {
+    const fn value(self) -> &'r Value {
+        match self {
+            Self::Lost(value) => value,
+            Self::Extended(_, case) => &case.value,
+        }
+    }
+}
 
 /// Returns every value that has an anomaly. Lost values come first, because only they affect Maelstrom's verdict.
-fn wrong(report: &SetReport) -> Vec<(&Value, StrictAnomaly<'_>)> {
-    let mut extended: Vec<_> = report.extended.iter().collect();
-    extended.sort_by_key(|violation| {
+/// Among the others, failures precede warnings, and missing values lead.
+fn wrong_elements(report: &SetReport) -> Vec<WrongElement<'_>> {
+    let mut violations: Vec<_> = report.extended.iter().collect();
+    violations.sort_by_key(|violation| {
         let is_warning = !AnomalyRow::of(AnomalyKind::Set(violation.anomaly)).misses_challenge();
         (is_warning, violation.anomaly != SetAnomaly::Missing)
     });
-    let cases = extended.into_iter().flat_map(|all| all.cases.iter().map(|it| (&it.value, Some((all.anomaly, it)))));
-    report.lost.iter().map(|value| (value, None)).chain(cases).collect()
+
+    let mut elements: Vec<_> = report.lost.iter().map(WrongElement::Lost).collect();
+    for violation in violations {
+        elements.extend(violation.cases.iter().map(|case| WrongElement::Extended(violation.anomaly, case)));
+    }
+    elements
 }
 
+/// Explains the first values that have an anomaly, starting with the lost ones.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAnomalies {
-    let wrong = wrong(report);
-    let values: Vec<_> = wrong.iter().take(MAX_EXPLAINED).map(|(value, _)| (*value).clone()).collect();
-    let mut subjects = trace_elements(evidence, &values).into_iter();
-    let explain = |(value, how)| Some(SetElement { evidence, value, subject: &subjects.next()? }.explain(how));
-    let mut cases = ExplainedAnomalies {
-        decisive: report.lost.len().min(MAX_EXPLAINED),
-        ..ExplainedAnomalies::explain_first(wrong, explain)
-    };
-    // Show explanations with hints first, unless they make up less than a quarter of their group and are thus atypical.
-    let (lost, others) = cases.explanations.split_at_mut(cases.decisive);
-    let is_usual = |some: &&mut [Explanation]| 4 * some.iter().filter(|it| !it.hints.is_empty()).count() >= some.len();
-    for some in [lost, others].into_iter().filter(is_usual) {
-        some.sort_by_key(|it| it.hints.is_empty());
+    let elements = wrong_elements(report);
+    let values: Vec<_> = elements.iter().take(MAX_EXPLAINED).map(|element| element.value().clone()).collect();
+    let traced = trace_elements(evidence, &values);
+    let mut explained = ExplainedAnomalies::explain_first(elements.into_iter().enumerate(), |(index, wrong)| {
+        let element = SetElement { evidence, value: wrong.value(), subject: traced.get(index)? };
+        Some(element.explain(wrong))
+    });
+
+    explained.decisive = report.lost.len().min(MAX_EXPLAINED);
+    let (lost, others) = explained.explanations.split_at_mut(explained.decisive);
+    move_hinted_first(lost);
+    move_hinted_first(others);
+    explained
+}
+
+/// Moves the explanations with hints to the front, unless they make up less than a quarter and are thus atypical.
+fn move_hinted_first(explanations: &mut [Explanation]) {
+    let hinted = explanations.iter().filter(|it| !it.hints.is_empty()).count();
+    if 4 * hinted >= explanations.len() {
+        explanations.sort_by_key(|it| it.hints.is_empty());
     }
-    cases
 }
 
 /// Traces each of the values through the cluster.
 pub(super) fn trace_elements<'e>(evidence: &'e Evidence<'_>, values: &[Value]) -> Vec<TracedValue<'e>> {
     let wanted: Vec<_> = values.iter().map(TracedItem::unkeyed).collect();
-    let adds = |value: &Value| {
+    let adds_of = |value: &Value| {
         evidence
             .operations()
             .filter(|it| it.invocation.value == *value && !added_items(it.invocation).is_empty())
             .collect()
     };
-    let adds: Vec<Vec<_>> = values.iter().map(adds).collect();
+    let adds: Vec<Vec<_>> = values.iter().map(adds_of).collect();
     TracedValue::trace_all(evidence, added_items, &wanted, &adds)
 }
 
@@ -76,9 +107,16 @@ pub(super) fn explain_value(evidence: &Evidence<'_>, value: &Value) -> Vec<Expla
     let subjects = trace_elements(evidence, std::slice::from_ref(value));
     let Some(subject) = subjects.first().filter(|subject| !subject.adds.is_empty()) else { return Vec::new() };
     let element = SetElement { evidence, value, subject };
-    let report = set_full::check(evidence.history).map(|report| report.without_invented(&evidence.scenario_values()));
-    let wrong = report.iter().flat_map(wrong).find(|(other, _)| *other == value).map(|(_, how)| element.explain(how));
-    wrong.into_iter().chain([element.explain_path()]).collect()
+
+    let mut explanations = Vec::new();
+    if let Ok(report) = set_full::check(evidence.history) {
+        let report = report.without_invented(&evidence.scenario_values());
+        if let Some(wrong) = wrong_elements(&report).into_iter().find(|it| it.value() == value) {
+            explanations.push(element.explain(wrong));
+        }
+    }
+    explanations.push(element.explain_path());
+    explanations
 }
 
 /// Returns an element of the read that differs from `value` only in its JSON type, such as `"4"` instead of `4`.
@@ -99,11 +137,11 @@ impl SetElement<'_, '_> {
         self.value.to_json()
     }
 
-    fn explain(&self, how: StrictAnomaly<'_>) -> Explanation {
-        match how {
-            None => self.missing("lost"),
-            Some((SetAnomaly::Missing, _)) => self.missing(SetAnomaly::Missing.name()),
-            Some((anomaly, case)) => self.explain_unexpected(anomaly, case),
+    fn explain(&self, wrong: WrongElement<'_>) -> Explanation {
+        match wrong {
+            WrongElement::Lost(_) => self.explain_missing("lost"),
+            WrongElement::Extended(SetAnomaly::Missing, _) => self.explain_missing(SetAnomaly::Missing.name()),
+            WrongElement::Extended(anomaly, case) => self.explain_unexpected(anomaly, case),
         }
     }
 
@@ -113,99 +151,134 @@ impl SetElement<'_, '_> {
     }
 
     /// Explains why the value is missing from the last reads of some nodes.
-    fn missing(&self, anomaly: &'static str) -> Explanation {
+    fn explain_missing(&self, anomaly: &'static str) -> Explanation {
         let evidence = self.evidence;
-        let name = self.name();
         let mut lacking: Vec<_> = evidence.last_reads().into_iter().filter(|last| self.lacks(last.read)).collect();
-        let reads = singular_or_plural(lacking.len(), "read", "reads");
-        let nodes = list(lacking.iter().map(|last| last.node));
-        let reads =
-            if lacking.is_empty() { "read that started last".to_owned() } else { format!("last {reads} on {nodes}") };
-        let mut steps = Vec::new();
-        let title = match (self.subject.acknowledgment(), self.subject.adds.first()) {
-            (Some(end), _) => {
-                steps.push(ExplanationStep::from_op(evidence, end, |node| format!("{node} acknowledged value {name}")));
-                format!("value {name} was acknowledged but is missing from the {reads}")
-            }
-            (None, Some(ClientOp { invocation: add, .. })) => {
-                steps.push(outcome_step(evidence.node_of(add), add, &name));
-                format!("value {name} was seen by a read but is missing from the {reads}")
-            }
-            (None, None) => format!("value {name} is missing from the {reads}"),
-        };
-        // Start with the earliest node that received the value and lost it, because other nodes may have relied on that
-        // node.
-        let origin = self.subject.acknowledgment().map(|end| evidence.node_of(end));
-        let given = |node: &str, read: &Op| {
-            self.subject
-                .journey
-                .first_receipt(node)
-                .map(|receipt| evidence.us(receipt.time))
-                .filter(|us| *us < read.time_us())
-        };
-        lacking.sort_by_key(|LastRead { node, read }| (Some(*node) != origin, given(node, read).unwrap_or(i64::MAX)));
-        let Some(LastRead { node, read }) = lacking.first().copied() else {
-            return Explanation { value: Some(name), ..Explanation::new(Topic::Anomaly(anomaly), title, steps) };
-        };
-        let until = read.time_us();
-        let begun = evidence.operation(read.index).map_or(until, ClientOp::start_us);
-        let mut hints = Vec::new();
-        let has_traffic = evidence.has_server_messages();
-        if let Some(returned) = with_other_json_type(read, self.value) {
-            steps
-                .push(StepFact::WrongJsonType { node: node.to_owned(), returned, value: name.clone() }.step().on(node));
-        } else if self.subject.journey.first_receipt(node).is_some_and(|receipt| evidence.us(receipt.time) < begun) {
-            let journey = &self.subject.journey;
-            hints.extend(
-                losses::replaced(evidence, journey, self.value, node)
-                    .or_else(|| losses::in_batch(evidence, journey, self.value, read))
-                    .or_else(|| losses::never_returned(evidence, journey, self.value, read)),
-            );
-            steps.extend(self.subject.journey.explain_forgotten(evidence, node, "the value", until));
-        } else if !self.subject.is_traceable && has_traffic {
-            steps.extend(self.summarize_traffic(node, until));
-        } else {
-            let why = self.subject.journey.explain_missing(evidence, node, "the value", until);
-            hints.extend(losses::failed_delivery_hint(evidence, node, &self.subject.journey.carriers, &why));
-            hints.extend(losses::not_forwarded(evidence, &self.subject.journey, origin));
-            steps.extend(why);
-            steps.extend(self.subject.journey.unknown_source(evidence));
-        }
-        let which = |read: &Op| if read.is_final() { "final read" } else { "last read" };
-        let sentence = format!("{node}'s {} does not include the value (operation {}).", which(read), read.index);
-        steps.push(ExplanationStep::new(Claim::Lacks, sentence).at(until).on(node).by(read));
-        for LastRead { node, read } in lacking.iter().skip(1).take(2) {
-            let sentence = format!("{node}'s {} does not include it either (operation {}).", which(read), read.index);
-            steps.push(ExplanationStep::new(Claim::Lacks, sentence).at(read.time_us()).on(node).by(read));
-        }
-        hints.extend(losses::early_reply(evidence, self.subject));
+        // The title lists the nodes in cluster order, so it is written before they are sorted.
+        let title = self.missing_title(&lacking);
+        let mut explanation = Explanation::new(Topic::Anomaly(anomaly), title, Vec::from_iter(self.origin_step()));
+        explanation.value = Some(self.name());
+
+        self.sort_by_receipt(&mut lacking);
+        let Some(&first_lacking) = lacking.first() else { return explanation };
+        self.add_cause(&mut explanation, first_lacking);
+        explanation.steps.extend(lacking_steps(&lacking));
+
+        explanation.hints.extend(losses::early_reply(evidence, self.subject));
         if evidence.setting.has_ended_early() {
-            hints.retain(|hint| !hint.needs_whole_run());
+            explanation.hints.retain(|hint| !hint.needs_whole_run());
         }
-        Explanation { value: Some(name), hints, ..Explanation::new(Topic::Anomaly(anomaly), title, steps) }
+        explanation
+    }
+
+    fn missing_title(&self, lacking: &[LastRead<'_>]) -> String {
+        let reads = if lacking.is_empty() {
+            "read that started last".to_owned()
+        } else {
+            let noun = singular_or_plural(lacking.len(), "read", "reads");
+            format!("last {noun} on {}", list(lacking.iter().map(|last| last.node)))
+        };
+
+        let name = self.name();
+        if self.subject.acknowledgment().is_some() {
+            format!("value {name} was acknowledged but is missing from the {reads}")
+        } else if self.subject.adds.is_empty() {
+            format!("value {name} is missing from the {reads}")
+        } else {
+            format!("value {name} was seen by a read but is missing from the {reads}")
+        }
+    }
+
+    /// Returns a step for the acknowledgment of the value, or else for the first attempt to add it.
+    fn origin_step(&self) -> Option<ExplanationStep> {
+        let name = self.name();
+        if let Some(completion) = self.subject.acknowledgment() {
+            return Some(ExplanationStep::from_op(self.evidence, completion, |node| {
+                format!("{node} acknowledged value {name}")
+            }));
+        }
+        let add = self.subject.adds.first()?.invocation;
+        Some(outcome_step(self.evidence.node_of(add), add, &name))
+    }
+
+    fn acknowledging_node(&self) -> Option<&str> {
+        self.subject.acknowledgment().map(|completion| self.evidence.node_of(completion))
+    }
+
+    /// Returns the time at which a message first brought the value to a node.
+    fn receipt_us(&self, node: &str) -> Option<i64> {
+        self.subject.journey.first_receipt(node).map(|receipt| self.evidence.us(receipt.time))
+    }
+
+    /// Sorts reads by when their nodes got the value, starting with the node that acknowledged it. The earliest node
+    /// that lost the value matters most, because other nodes may have relied on it.
+    fn sort_by_receipt(&self, reads: &mut [LastRead<'_>]) {
+        let origin = self.acknowledging_node();
+        reads.sort_by_key(|&LastRead { node, read }| {
+            let receipt_before_read = self.receipt_us(node).filter(|us| *us < read.time_us());
+            (Some(node) != origin, receipt_before_read.unwrap_or(i64::MAX))
+        });
+    }
+
+    /// Adds the steps and the hints that say why a read lacks the value.
+    fn add_cause(&self, explanation: &mut Explanation, LastRead { node, read }: LastRead<'_>) {
+        let Explanation { steps, hints, .. } = explanation;
+        if let Some(returned) = with_other_json_type(read, self.value) {
+            let fact = StepFact::WrongJsonType { node: node.to_owned(), returned, value: self.name() };
+            steps.push(fact.step().on(node));
+            return;
+        }
+
+        let evidence = self.evidence;
+        let journey = &self.subject.journey;
+        let read_end_us = read.time_us();
+        let read_start_us = evidence.operation(read.index).map_or(read_end_us, ClientOp::start_us);
+
+        let was_received = self.receipt_us(node).is_some_and(|us| us < read_start_us);
+        let may_be_encoded = !self.subject.is_traceable && evidence.has_server_messages();
+        if was_received {
+            hints.extend(self.forgetting_hint(node, read));
+            steps.extend(journey.explain_forgotten(evidence, node, "the value", read_end_us));
+        } else if may_be_encoded {
+            steps.extend(self.summarize_traffic(node, read_end_us));
+        } else {
+            let delivery_steps = journey.explain_missing(evidence, node, "the value", read_end_us);
+            hints.extend(losses::failed_delivery_hint(evidence, node, &journey.carriers, &delivery_steps));
+            hints.extend(losses::not_forwarded(evidence, journey, self.acknowledging_node()));
+            steps.extend(delivery_steps);
+            steps.extend(journey.unknown_source(evidence));
+        }
+    }
+
+    /// Returns the first hint that applies to a node whose read lacks a value that the node had received.
+    fn forgetting_hint(&self, node: &str, read: &Op) -> Option<Hint> {
+        let Self { evidence, value, subject: TracedValue { journey, .. } } = *self;
+        losses::replaced(evidence, journey, value, node)
+            .or_else(|| losses::in_batch(evidence, journey, value, read))
+            .or_else(|| losses::never_returned(evidence, journey, value, read))
     }
 
     /// Summarizes the traffic to a node, for programs whose messages contain no recognizable values.
-    fn summarize_traffic(&self, node: &str, until: i64) -> Vec<ExplanationStep> {
+    fn summarize_traffic(&self, node: &str, until_us: i64) -> Vec<ExplanationStep> {
         let evidence = self.evidence;
         if evidence.is_truncated() {
             return vec![StepFact::JournalIncomplete.step()];
         }
-        let from = self.subject.acknowledgment().map_or(0, Op::time_us);
+
+        let since_us = self.subject.acknowledgment().map_or(0, Op::time_us);
         let to_node = evidence.server_messages().filter(|record| &*record.dest == node);
-        let later: Vec<_> = to_node.filter(|record| (from..=until).contains(&evidence.us(record.sent))).collect();
-        let delivered = later.iter().filter(|record| record.has_arrived()).count();
-        let ended = |fate: Fate| later.iter().filter(move |record| record.fates.iter().any(|(_, end)| *end == fate));
-        let (refused, lost) = (ended(Fate::Partitioned).count(), ended(Fate::Lost).count());
-        let failed = later.iter().filter(|record| !record.has_arrived()).map(|record| record.id);
-        let failed: Vec<_> = failed.take(MAX_FAILED).collect();
+        let messages: Vec<_> = to_node.filter(|it| (since_us..=until_us).contains(&evidence.us(it.sent))).collect();
+        let count_with_fate =
+            |wanted: Fate| messages.iter().filter(|it| it.fates.iter().any(|(_, fate)| *fate == wanted)).count();
+        let failed: Vec<_> = messages.iter().filter(|it| !it.has_arrived()).map(|it| it.id).take(MAX_FAILED).collect();
+
         let deliveries = StepFact::Deliveries {
             node: node.to_owned(),
-            since_us: from,
-            count: later.len(),
-            arrived: delivered,
-            refused,
-            lost,
+            since_us,
+            count: messages.len(),
+            arrived: messages.iter().filter(|it| it.has_arrived()).count(),
+            refused: count_with_fate(Fate::Partitioned),
+            lost: count_with_fate(Fate::Lost),
             failed: failed.clone(),
         };
         vec![StepFact::LossNotTraceable.step(), deliveries.step().with(failed)]
@@ -215,8 +288,7 @@ impl SetElement<'_, '_> {
     fn explain_unexpected(&self, anomaly: SetAnomaly, case: &SetCase) -> Explanation {
         let evidence = self.evidence;
         let name = self.name();
-        let index = case.read_index;
-        let read = evidence.history_entry(index);
+        let read = evidence.history_entry(case.read_index);
         let node = read.map_or("?", |read| evidence.node_of(read));
         let title = match anomaly {
             SetAnomaly::Duplicated => format!("value {name} appears {} in a read on {node}", times(case.times)),
@@ -225,54 +297,84 @@ impl SetElement<'_, '_> {
                 format!("a read on {node} returned {name}, which no client had tried to add")
             }
         };
+
         let mut steps = Vec::new();
-        for add in self.subject.adds.iter().take(3) {
-            let op = add.last_entry();
-            steps.push(outcome_step(evidence.node_of(op), op, &name));
+        for add in self.subject.adds.iter().take(MAX_ADDS) {
+            let outcome = add.last_entry();
+            steps.push(outcome_step(evidence.node_of(outcome), outcome, &name));
         }
-        let delivered = self.subject.journey.carriers.iter().filter(|record| &*record.dest == node);
-        let until = read.map_or(i64::MAX, Op::time_us);
-        let delivered: Vec<_> = delivered.filter(|it| it.arrivals().any(|at| evidence.us(at) <= until)).collect();
-        if anomaly == SetAnomaly::Duplicated && !delivered.is_empty() {
-            let from = delivered.iter().map(|it| MessageFrom { node: it.src.to_string(), message: it.id }).collect();
-            let step = StepFact::Received { node: node.to_owned(), from }.step();
-            steps.push(step.on(node).with(delivered.iter().map(|record| record.id)));
+        if anomaly == SetAnomaly::Duplicated {
+            steps.extend(self.receipts_step(node, read.map_or(i64::MAX, Op::time_us)));
         }
         if let Some(read) = read {
-            let sentence = format!(
-                "{node}'s read returned {} (operation {index}).",
-                excerpt(&read.value.to_json(), MAX_READ, &[Focus::item(None, Some(self.value))])
-            );
-            steps.push(ExplanationStep::new(Claim::Has, sentence).at(read.time_us()).on(node).by(read));
+            steps.push(self.result_step(node, read));
         }
         Explanation { value: Some(name), ..Explanation::new(Topic::Anomaly(anomaly.name()), title, steps) }
     }
 
+    /// Lists the messages that had brought the value to a node by this time, if there are any.
+    fn receipts_step(&self, node: &str, until_us: i64) -> Option<ExplanationStep> {
+        let to_node = self.subject.journey.carriers.iter().filter(|record| &*record.dest == node);
+        let delivered: Vec<_> = to_node.filter(|it| it.arrivals().any(|at| self.evidence.us(at) <= until_us)).collect();
+        if delivered.is_empty() {
+            return None;
+        }
+
+        let from = delivered.iter().map(|it| MessageFrom { node: it.src.to_string(), message: it.id }).collect();
+        let step = StepFact::Received { node: node.to_owned(), from }.step();
+        Some(step.on(node).with(delivered.iter().map(|record| record.id)))
+    }
+
+    /// Quotes the part of a read's result that has the value.
+    fn result_step(&self, node: &str, read: &Op) -> ExplanationStep {
+        let result = excerpt(&read.value.to_json(), MAX_READ, &[Focus::item(None, Some(self.value))]);
+        let sentence = format!("{node}'s read returned {result} (operation {}).", read.index);
+        ExplanationStep::new(Claim::Has, sentence).at(read.time_us()).on(node).by(read)
+    }
+
     /// Explains how the value reached each node, and which read was the last to miss it.
     fn explain_path(&self) -> Explanation {
-        let evidence = self.evidence;
-        let mut explanation = self.subject.explain_path(evidence, &self.name());
-        let Some(known) = self.subject.acknowledgment().map(|end| end.time) else {
-            explanation.steps.push(StepFact::NeverAcknowledged.step());
-            return explanation;
+        let conclusion = match self.subject.acknowledgment() {
+            None => StepFact::NeverAcknowledged.step(),
+            Some(acknowledgment) => match self.last_stale_read(acknowledgment) {
+                Some(read) => stale_read_step(self.evidence, read, acknowledgment),
+                None => StepFact::InEveryRead.step(),
+            },
         };
-        let reads = evidence.operations().filter_map(|op| Some((op.invocation, op.success()?)));
-        let reads = reads.filter(|(begin, end)| end.f == "read" && begin.time > known);
-        let last = reads.filter(|(_, end)| !read_includes(end, self.value)).last();
-        explanation.steps.push(match last {
-            Some((begin, end)) => {
-                let (node, us) = (evidence.node_of(end), begin.time_us());
-                let sentence = format!(
-                    "The last read without the value completed on {node} (operation {}). It started at {}, {} after \
-                     the acknowledgment.",
-                    end.index,
-                    seconds(us),
-                    duration(us - ns_to_us(known))
-                );
-                ExplanationStep::new(Claim::Lacks, sentence).at(end.time_us()).on(node).by(end)
-            }
-            None => StepFact::InEveryRead.step(),
-        });
+        let mut explanation = self.subject.explain_path(self.evidence, &self.name());
+        explanation.steps.push(conclusion);
         explanation
     }
+
+    /// Returns the last successful read that started after the acknowledgment, and yet lacks the value.
+    fn last_stale_read(&self, acknowledgment: &Op) -> Option<ClientOp<'_>> {
+        let is_stale = |completion: &Op| completion.f == "read" && !read_includes(completion, self.value);
+        let later = self.evidence.operations().filter(|op| op.invocation.time > acknowledgment.time);
+        later.filter(|op| op.success().is_some_and(is_stale)).last()
+    }
+}
+
+fn stale_read_step(evidence: &Evidence<'_>, read: ClientOp<'_>, acknowledgment: &Op) -> ExplanationStep {
+    let completion = read.last_entry();
+    let node = evidence.node_of(completion);
+    let sentence = format!(
+        "The last read without the value completed on {node} (operation {}). It started at {}, {} after the \
+         acknowledgment.",
+        completion.index,
+        seconds(read.start_us()),
+        duration(read.start_us() - acknowledgment.time_us())
+    );
+    ExplanationStep::new(Claim::Lacks, sentence).at(completion.time_us()).on(node).by(completion)
+}
+
+/// Returns a step for each of the first reads that lack the value.
+fn lacking_steps(reads: &[LastRead<'_>]) -> Vec<ExplanationStep> {
+    let mut steps = Vec::new();
+    for &LastRead { node, read } in reads.iter().take(MAX_LACKING_READS) {
+        let read_name = if read.is_final() { "final read" } else { "last read" };
+        let object = if steps.is_empty() { "the value" } else { "it either" };
+        let sentence = format!("{node}'s {read_name} does not include {object} (operation {}).", read.index);
+        steps.push(ExplanationStep::new(Claim::Lacks, sentence).at(read.time_us()).on(node).by(read));
+    }
+    steps
 }

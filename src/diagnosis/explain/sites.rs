@@ -107,7 +107,7 @@ impl Site {
     /// pass through.
     #[must_use]
     pub fn origin(&self) -> Option<&Place> {
-        self.places.first().filter(|_| matches!(self.event, SiteEvent::Sent { .. } | SiteEvent::Woken { .. }))
+        if matches!(self.event, SiteEvent::Sent { .. } | SiteEvent::Woken { .. }) { self.places.first() } else { None }
     }
 
     /// Returns whether both sites are about messages of the same type from the same place, about messages that lack an
@@ -115,12 +115,16 @@ impl Site {
     /// only the first of them.
     pub(super) fn repeats(&self, earlier: &Self) -> bool {
         let is_alike = match (&self.event, &earlier.event) {
-            (SiteEvent::Sent { message_type: own, .. }, SiteEvent::Sent { message_type: other, .. })
-            | (SiteEvent::Woken { message_type: own, .. }, SiteEvent::Woken { message_type: other, .. }) => {
-                own == other
+            (SiteEvent::Sent { message_type, .. }, SiteEvent::Sent { message_type: earlier_type, .. })
+            | (SiteEvent::Woken { message_type, .. }, SiteEvent::Woken { message_type: earlier_type, .. }) => {
+                message_type == earlier_type
             }
-            (SiteEvent::Written { reason, woken_at, .. }, SiteEvent::Written { reason: other, woken_at: at, .. }) => {
-                reason == other && (woken_at.is_none() || woken_at == at)
+            (
+                SiteEvent::Written { reason, woken_at, .. },
+                SiteEvent::Written { reason: earlier_reason, woken_at: earlier_waker, .. },
+            ) => {
+                let adds_waker = woken_at.is_some() && woken_at != earlier_waker;
+                reason == earlier_reason && !adds_waker
             }
             (SiteEvent::Switched { .. }, SiteEvent::Switched { .. }) => true,
             _ => false,
@@ -130,7 +134,25 @@ impl Site {
 
     /// Returns one line of text for each place, or the reason why there is no place.
     pub fn lines(&self) -> impl Iterator<Item = String> {
-        let first = match &self.event {
+        let mut lines = Vec::new();
+        if let Some((place, callers)) = self.places.split_first() {
+            lines.push(format!("{} {place}", self.introduction()));
+            let relation = if matches!(self.event, SiteEvent::Unreached { .. }) { "within" } else { "called from" };
+            lines.extend(callers.iter().map(|caller| format!("  {relation} {caller}")));
+        } else if matches!(self.event, SiteEvent::Written { .. }) {
+            // Only this event says why it has no place.
+            lines.push(self.introduction());
+        }
+
+        if let SiteEvent::Written { woken_at: Some(place), .. } = &self.event {
+            lines.push(format!("  in a thread that was woken at {place}"));
+        }
+        lines.into_iter()
+    }
+
+    /// Describes the event in words that the first place can follow.
+    fn introduction(&self) -> String {
+        match &self.event {
             SiteEvent::Sent { message, message_type } => {
                 format!("{} was sent at", subject(*message, message_type.as_deref()))
             }
@@ -155,14 +177,7 @@ impl Site {
                 format!("{node} wrote the {} report at", if *is_first { "first" } else { "second" })
             }
             SiteEvent::Failed { node } => format!("The error on {node} occurred at"),
-        };
-        let outer = if matches!(self.event, SiteEvent::Unreached { .. }) { "  within" } else { "  called from" };
-        let first = self.places.first().map_or_else(|| first.clone(), |place| format!("{first} {place}"));
-        let callers = self.places.iter().skip(1).map(move |place| format!("{outer} {place}"));
-        let waker = if let SiteEvent::Written { woken_at, .. } = &self.event { woken_at.as_ref() } else { None };
-        let waker = waker.map(|place| format!("  in a thread that was woken at {place}"));
-        let has_text = !self.places.is_empty() || matches!(self.event, SiteEvent::Written { .. });
-        has_text.then_some(first).into_iter().chain(callers).chain(waker)
+        }
     }
 }
 

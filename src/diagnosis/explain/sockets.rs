@@ -14,52 +14,73 @@ const MAX_FAULTS: usize = 4;
 /// Inserts the peers of the first acknowledged operation, and the faults between the first and the last step.
 pub(super) fn add_context(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationStep>) {
     if evidence.has_unknown_paths() && steps.iter().any(|step| step.time_us.is_some()) {
-        steps.extend(peers(evidence, steps));
+        steps.extend(peers_step(evidence, steps));
         add_faults(evidence, steps);
     }
 }
 
-/// Inserts the partitions and outages between the first and the last step, unless the steps have them already.
+/// Inserts the partitions and outages between the first and the last step, unless the steps have them already. Those
+/// beyond [`MAX_FAULTS`] are counted in a last step.
 pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationStep>) {
-    let times = steps.iter().filter_map(|step| step.time_us);
-    let (Some(from), Some(to)) = (times.clone().min(), times.max()) else { return };
-    let faults = evidence.faults();
-    let partitions = faults.partitions.iter().filter(|it| it.from_us <= to && it.to_us.is_none_or(|end| end >= from));
-    let partitions = partitions
-        .filter(|cut| !cut.is_empty())
-        .map(|cut| StepFact::Partition { cut: cut.clone() }.step().at(cut.from_us));
-    let outages = evidence.setting.nodes.iter().flat_map(|node| faults.outages_of(node, from, to));
-    let is_new = |new: &ExplanationStep| {
-        !steps.iter().any(|old| (&old.claim, old.time_us, &old.node) == (&new.claim, new.time_us, &new.node))
-    };
-    let mut added: Vec<_> =
-        partitions.chain(outages.map(|it| ExplanationStep::outage(evidence, it))).filter(is_new).collect();
+    let times_us = steps.iter().filter_map(|step| step.time_us);
+    let (Some(from_us), Some(to_us)) = (times_us.clone().min(), times_us.max()) else { return };
+    let mut new_faults = faults_between(evidence, from_us, to_us);
+    new_faults.retain(|fault| !steps.iter().any(|step| is_same_event(step, fault)));
+
+    // An earlier call may have counted these same faults as omitted.
+    let outdated_count = StepFact::OmittedFaults { count: new_faults.len() };
+    steps.retain(|step| step.fact() != Some(&outdated_count));
+
     // If there are too many faults, keep the kills, because only they erase a node's state.
-    let is_kill = |step: &ExplanationStep| {
-        let at = step.node.as_deref().zip(step.time_us).filter(|_| step.claim == Claim::Outage);
-        at.is_some_and(|(node, us)| faults.kill_of(node, us, us).is_some())
-    };
-    added.sort_by_key(|step| (!is_kill(step), step.order()));
-    // An earlier call may have counted the same faults as omitted.
-    let outdated = Claim::Remark { fact: Box::new(StepFact::OmittedFaults { count: added.len() }) };
-    steps.retain(|step| step.claim != outdated);
-    let omitted = added.len().saturating_sub(MAX_FAULTS);
-    added.truncate(MAX_FAULTS);
-    steps.extend(added);
+    new_faults.sort_by_key(|step| (!is_kill(evidence, step), step.order()));
+    let omitted = new_faults.len().saturating_sub(MAX_FAULTS);
+    steps.extend(new_faults.into_iter().take(MAX_FAULTS));
     sort_by_time(steps);
     if omitted > 0 {
         steps.push(StepFact::OmittedFaults { count: omitted }.step());
     }
 }
 
+/// Returns a step for each partition and each outage that overlaps an interval.
+fn faults_between(evidence: &Evidence<'_>, from_us: i64, to_us: i64) -> Vec<ExplanationStep> {
+    let faults = evidence.faults();
+    let mut steps = Vec::new();
+    for cut in &faults.partitions {
+        let overlaps = cut.from_us <= to_us && cut.to_us.is_none_or(|end_us| end_us >= from_us);
+        if overlaps && !cut.is_empty() {
+            steps.push(StepFact::Partition { cut: cut.clone() }.step().at(cut.from_us));
+        }
+    }
+    for node in &evidence.setting.nodes {
+        steps.extend(faults.outages_of(node, from_us, to_us).map(|outage| ExplanationStep::outage(evidence, outage)));
+    }
+    steps
+}
+
+fn is_same_event(step: &ExplanationStep, other: &ExplanationStep) -> bool {
+    step.claim == other.claim && step.time_us == other.time_us && step.node == other.node
+}
+
+fn is_kill(evidence: &Evidence<'_>, step: &ExplanationStep) -> bool {
+    let ExplanationStep { claim: Claim::Outage, node: Some(node), time_us: Some(us), .. } = step else { return false };
+    evidence.faults().kill_of(node, *us, *us).is_some()
+}
+
 /// Returns a step that lists the nodes to which a node sent data during the first acknowledged operation.
-fn peers(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<ExplanationStep> {
-    let first = steps.iter().find(|step| step.claim == Claim::Operation { kind: "ok" })?;
-    let (node, op) = (first.node.clone().filter(|node| evidence.is_node(node))?, first.op?);
-    let (during, transfers) = (evidence.operation(op)?.span_us(), evidence.journal.transfers().iter());
-    let sent = transfers.filter(|it| {
-        *it.src == *node && *it.dest != *node && evidence.is_node(&it.dest) && during.contains(&evidence.us(it.sent))
-    });
-    let peers: Vec<_> = sent.map(|it| it.dest.to_string()).collect::<BTreeSet<_>>().into_iter().collect();
-    (!peers.is_empty()).then(|| StepFact::SocketPeers { node, op, peers }.step().at(*during.end()))
+fn peers_step(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<ExplanationStep> {
+    let acknowledgment = steps.iter().find(|step| step.claim == Claim::Operation { kind: "ok" })?;
+    let node = acknowledgment.node.as_deref().filter(|node| evidence.is_node(node))?;
+    let op = acknowledgment.op?;
+    let span_us = evidence.operation(op)?.span_us();
+
+    let sent =
+        evidence.journal.transfers().iter().filter(|it| &*it.src == node && span_us.contains(&evidence.us(it.sent)));
+    let peers: BTreeSet<&str> =
+        sent.map(|it| &*it.dest).filter(|dest| *dest != node && evidence.is_node(dest)).collect();
+    if peers.is_empty() {
+        return None;
+    }
+
+    let peers = peers.into_iter().map(str::to_owned).collect();
+    Some(StepFact::SocketPeers { node: node.to_owned(), op, peers }.step().at(*span_us.end()))
 }

@@ -19,6 +19,12 @@ pub struct Suspicion {
     pub stuck_at_us: i64,
 }
 
+/// A node that a step casts suspicion on, and when its threads would be stuck.
+struct SuspectNode<'a> {
+    node: &'a str,
+    stuck_at_us: i64,
+}
+
 impl Explanation {
     /// Returns the nodes that this explanation shows as hanging, as leaving a request unanswered, or as sending a
     /// message that was dropped. Nodes that were killed or paused in the meantime are left out.
@@ -26,41 +32,71 @@ impl Explanation {
     pub fn suspicions(&self, evidence: &Evidence<'_>) -> Vec<Suspicion> {
         let mut suspicions: Vec<Suspicion> = Vec::new();
         for step in &self.steps {
-            let Some((node, stuck_at_us)) = self.suspect(evidence, step) else { continue };
-            if suspicions.len() == MAX_NODES || !evidence.is_node(node) || suspicions.iter().any(|it| it.node == node) {
-                continue;
+            let Some(suspect) = self.suspect(evidence, step) else { continue };
+            let is_new = suspicions.iter().all(|known| known.node != suspect.node);
+            if is_new && evidence.is_node(suspect.node) {
+                suspicions.extend(self.date_suspicion(evidence, step, &suspect));
             }
-            let first_unanswered = evidence.client_backlog(node).arrivals.into_iter().min();
-            let mut own = evidence.server_messages().filter(|record| &*record.src == node);
-            let first_dropped = own.find(|record| record.is_dropped()).map(|it| it.sent);
-            let symptoms = first_unanswered.into_iter().chain(first_dropped).map(|time| evidence.us(time));
-            // The trouble with an operation starts at its invocation.
-            let since = if self.topic == Topic::NoSuccess { &self.steps[0] } else { step }.time_us;
-            let Some(healthy_until_us) = symptoms.chain(since).min() else { continue };
-            let since = since.unwrap_or(healthy_until_us);
-            if !evidence.faults().has_outage(node, since, stuck_at_us) {
-                suspicions.push(Suspicion { node: node.to_owned(), healthy_until_us, stuck_at_us });
+            if suspicions.len() == MAX_NODES {
+                break;
             }
         }
         suspicions
     }
 
+    /// Finds the time of a suspect's first symptom. Returns `None` if there is none, or if an outage explains the step.
+    fn date_suspicion(
+        &self,
+        evidence: &Evidence<'_>,
+        step: &ExplanationStep,
+        suspect: &SuspectNode<'_>,
+    ) -> Option<Suspicion> {
+        let SuspectNode { node, stuck_at_us } = *suspect;
+        // The trouble with an operation starts at its invocation, which is the first step.
+        let trouble_us = if self.topic == Topic::NoSuccess { self.steps[0].time_us } else { step.time_us };
+        let first_unanswered_us = evidence.client_backlog(node).arrivals.first().map(|arrival| evidence.us(*arrival));
+        let first_dropped_us =
+            evidence.server_messages().find(|it| &*it.src == node && it.is_dropped()).map(|it| evidence.us(it.sent));
+        let healthy_until_us = [trouble_us, first_unanswered_us, first_dropped_us].into_iter().flatten().min()?;
+
+        if evidence.faults().has_outage(node, trouble_us.unwrap_or(healthy_until_us), stuck_at_us) {
+            return None;
+        }
+        Some(Suspicion { node: node.to_owned(), healthy_until_us, stuck_at_us })
+    }
+
     /// Returns the node that a step casts suspicion on, and when that node's threads would be stuck.
-    fn suspect<'a>(&self, evidence: &Evidence<'_>, step: &'a ExplanationStep) -> Option<(&'a str, i64)> {
-        let timeout = self.steps.iter().find(|it| matches!(it.claim, Claim::Operation { kind: "fail" | "info" }));
-        let timeout_us = timeout.and_then(|it| it.time_us).filter(|_| self.topic == Topic::NoSuccess);
+    fn suspect<'a>(&self, evidence: &Evidence<'_>, step: &'a ExplanationStep) -> Option<SuspectNode<'a>> {
+        let timeout_us = self.timeout_us();
         if let Some(StepFact::NeverAnswered { node, .. }) = step.fact() {
-            return Some((node, timeout_us.unwrap_or_else(|| evidence.end_us())));
+            return Some(SuspectNode { node, stuck_at_us: timeout_us.unwrap_or_else(|| evidence.end_us()) });
         }
-        if let (Claim::Sent { to, .. }, Some(timeout_us)) = (&step.claim, timeout_us)
-            && evidence.is_client(to)
-            && step.time_us > Some(timeout_us)
+
+        // A node that replied too late may have been stuck when the client gave up.
+        let node = step.node.as_deref()?;
+        let is_reply = matches!(&step.claim, Claim::Sent { to, .. } if evidence.is_client(to));
+        if is_reply
+            && let Some(timeout_us) = timeout_us
+            && step.time_us.is_some_and(|sent_us| sent_us > timeout_us)
         {
-            return Some((step.node.as_deref()?, timeout_us));
+            return Some(SuspectNode { node, stuck_at_us: timeout_us });
         }
-        let is_dropped = matches!(step.claim, Claim::Sent { fate: Some(Fate::Lost | Fate::Partitioned), .. });
-        let is_suspect =
-            matches!(self.topic, Topic::Stopped | Topic::Waiting | Topic::Silent) || is_dropped && self.value.is_some();
-        Some((step.node.as_deref().filter(|_| is_suspect)?, evidence.end_us()))
+
+        let is_about_hang = matches!(self.topic, Topic::Stopped | Topic::Waiting | Topic::Silent);
+        let is_dropped_value = self.value.is_some()
+            && matches!(step.claim, Claim::Sent { fate: Some(Fate::Lost | Fate::Partitioned), .. });
+        if is_about_hang || is_dropped_value {
+            Some(SuspectNode { node, stuck_at_us: evidence.end_us() })
+        } else {
+            None
+        }
+    }
+
+    /// Returns the time at which the operation failed or timed out, if the explanation is about such an operation.
+    fn timeout_us(&self) -> Option<i64> {
+        if self.topic != Topic::NoSuccess {
+            return None;
+        }
+        self.steps.iter().find(|step| matches!(step.claim, Claim::Operation { kind: "fail" | "info" }))?.time_us
     }
 }

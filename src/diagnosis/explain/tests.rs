@@ -110,13 +110,17 @@ impl Run {
     }
 
     fn with_evidence<T>(mut self, read: impl FnOnce(&Evidence<'_>) -> T) -> T {
-        let all = self.network.take_journal(Time::ZERO);
-        let (records, unheard, ends) = (
-            all.records().to_vec(),
-            all.ignored_messages().to_vec(),
-            TruncationTimes { clients: self.truncated_at, servers: self.truncated_at },
+        let live = self.network.take_journal(Time::ZERO);
+        let truncation = TruncationTimes { clients: self.truncated_at, servers: self.truncated_at };
+        let journal = Journal::stored(
+            Time::ZERO,
+            live.records().to_vec(),
+            live.ignored_messages().to_vec(),
+            live.mutes().into(),
+            live.threads().into(),
+            truncation,
         );
-        let journal = Journal::stored(Time::ZERO, records, unheard, all.mutes().into(), all.threads().into(), ends);
+
         let history: History = self.history.parse().expect("a history");
         let nodes = NODES.map(str::to_owned).to_vec();
         let setting = RunInfo {

@@ -64,16 +64,16 @@ impl Explanation {
     /// Returns the steps, with those unusual events among them that no step reports.
     fn steps_with_events(&self) -> Vec<ExplanationStep> {
         let mut steps = self.steps.clone();
-        let example_steps = usize::from(self.introduces_example());
+        // No event may come between the title and the example that it introduces.
+        let first_free = usize::from(self.introduces_example());
         for event in &self.events {
-            if event.message.is_some_and(|id| self.steps.iter().any(|step| step.messages.contains(&id))) {
+            let is_reported = event.message.is_some_and(|id| self.steps.iter().any(|step| step.messages.contains(&id)));
+            if is_reported {
                 continue;
             }
-            let is_later = |step: &ExplanationStep| {
-                let starts_with_event = step.claim == Claim::NotSent && step.time_us == Some(event.time_us);
-                starts_with_event || step.time_us > Some(event.time_us)
-            };
-            let position = (example_steps..steps.len()).find(|it| is_later(&steps[*it])).unwrap_or(steps.len());
+
+            let next_step = (first_free..steps.len()).find(|index| follows_event(&steps[*index], event.time_us));
+            let position = next_step.unwrap_or(steps.len());
             steps.insert(position, ExplanationStep::remark(event.sentence.clone()).at(event.time_us));
             if let Some(place) = &event.place {
                 steps.insert(position + 1, ExplanationStep::remark(format!("at {}", place.abbreviated())));
@@ -105,60 +105,19 @@ impl Explanation {
     /// the source code and the unusual events do not count.
     #[must_use]
     pub fn lines(&self, max_lines: usize) -> Vec<ReportLine> {
-        let shortened = |line: String| both_ends(&line, MAX_CHARS);
-        let mut now = i64::MIN;
-        let mut line = |step: &ExplanationStep| {
-            // A claim such as "no node sent the value" holds from some time onward. If that time precedes the previous
-            // step, showing it would only confuse the reader. Other steps always need their time, because their
-            // sentences omit it.
-            let is_interval = step.claim == Claim::NotSent
-                || matches!(step.fact(), Some(StepFact::OtherMessages { .. } | StepFact::JournalIncomplete));
-            let time_us = step.time_us.filter(|us| !is_interval || *us >= now);
-            now = time_us.unwrap_or(now);
-            let at = time_us.map_or_else(String::new, seconds);
-            shortened(format!("{at:>WIDTH$}  {}", step.sentence))
-        };
-        let hint = |hint: &Hint, scope: &str| {
-            ReportLine::Step(shortened(format!("{:>WIDTH$}  {}{scope}: {}", "hint:", hint.pattern(), hint.sentence())))
-        };
-        let title = ReportLine::Title(shortened(format!("{}: {}", self.topic.label(), self.title)));
-        let (leading_sites, trailing_sites) =
-            self.sites.split_at(if self.introduces_example() { 0 } else { self.sites.len() });
-        let mut entries: Vec<(ReportLine, &[Site])> = vec![(title, leading_sites)];
-        entries.extend(self.hints.iter().map(|it| (hint(it, ""), &[][..])));
-        entries.extend(self.hint_of_full_test.iter().map(|it| (hint(it, " (in the full test)"), &[][..])));
+        // No site may come between the title and the example that it introduces.
+        let (leading_sites, trailing_sites): (&[Site], &[Site]) =
+            if self.introduces_example() { (&[], &self.sites) } else { (&self.sites, &[]) };
         let steps = self.steps_with_events();
-        let max_lines = max_lines.saturating_add(steps.len() - self.steps.len());
-        let steps = steps.iter().filter(|step| !self.is_in_hint(step));
-        entries.extend(steps.map(|step| (ReportLine::Step(line(step)), &step.sites[..])));
-        if entries.len() > max_lines {
-            // The conclusion is at the end, so omit the middle.
-            let omitted = max_lines - max_lines / 2 - 1..entries.len() - max_lines / 2;
-            let gap = ReportLine::Step(format!("{:>WIDTH$}  … {} more steps", "", omitted.len()));
-            entries.splice(omitted, [(gap, &[][..])]);
-        }
-        let (mut lines, mut shown) = (Vec::new(), Vec::<&Site>::new());
-        for (line, sites) in entries {
-            lines.push(line);
-            for site in sites {
-                if !shown.iter().any(|earlier| site.repeats(earlier)) {
-                    lines.extend(site.lines().map(|text| ReportLine::Step(format!("{:INDENT$}{text}", ""))));
-                    shown.push(site);
-                }
-            }
-        }
-        for text in trailing_sites.iter().flat_map(Site::lines) {
-            lines.push(ReportLine::Step(format!("{:INDENT$}{text}", "")));
-        }
-        let missing = |reason: &String| ReportLine::Step(format!("{:INDENT$}No source lines: {reason}.", ""));
-        lines.extend(self.missing_sites.iter().map(missing));
-        lines.extend(self.listing.iter().map(|line| ReportLine::Step(format!("{:INDENT$}{line}", ""))));
-        if let Some(command) = &self.command {
-            lines.extend([
-                ReportLine::Step(format!("{:INDENT$}To reproduce:", "")),
-                ReportLine::Command(command.clone()),
-            ]);
-        }
+        let event_lines = steps.len() - self.steps.len();
+
+        let mut entries = self.title_and_hints(leading_sites);
+        entries.extend(step_entries(steps.iter().filter(|step| !self.is_in_hint(step))));
+        omit_middle(&mut entries, max_lines.saturating_add(event_lines));
+
+        let mut lines = expand_sites(entries);
+        lines.extend(self.closing_lines(trailing_sites));
+
         // Sentences quote types, keys and values from the nodes, which may contain control characters.
         for line in &mut lines {
             if let ReportLine::Title(text) | ReportLine::Step(text) | ReportLine::Command(text) = line {
@@ -167,6 +126,101 @@ impl Explanation {
         }
         lines
     }
+
+    fn title_and_hints<'a>(&self, title_sites: &'a [Site]) -> Vec<LineWithSites<'a>> {
+        let title = both_ends(&format!("{}: {}", self.topic.label(), self.title), MAX_CHARS);
+        let mut entries = vec![LineWithSites { line: ReportLine::Title(title), sites: title_sites }];
+        entries.extend(self.hints.iter().map(|hint| hint_entry(hint, "")));
+        entries.extend(self.hint_of_full_test.iter().map(|hint| hint_entry(hint, " (in the full test)")));
+        entries
+    }
+
+    /// Returns the lines after the steps: the `sites`, the reason for missing ones, the listing and the command.
+    fn closing_lines(&self, sites: &[Site]) -> Vec<ReportLine> {
+        let mut lines: Vec<_> = sites.iter().flat_map(Site::lines).map(|text| indented(&text)).collect();
+        lines.extend(self.missing_sites.iter().map(|reason| indented(&format!("No source lines: {reason}."))));
+        lines.extend(self.listing.iter().map(|row| indented(row)));
+        if let Some(command) = &self.command {
+            lines.push(indented("To reproduce:"));
+            lines.push(ReportLine::Command(command.clone()));
+        }
+        lines
+    }
+}
+
+/// Returns whether a step belongs after an event. The claim that nothing was sent from the event's time on does too.
+fn follows_event(step: &ExplanationStep, event_us: i64) -> bool {
+    let Some(step_us) = step.time_us else { return false };
+    if step.claim == Claim::NotSent { step_us >= event_us } else { step_us > event_us }
+}
+
+/// A line that counts toward the limit of an explanation, and the sites that are printed below it.
+struct LineWithSites<'a> {
+    line: ReportLine,
+    sites: &'a [Site],
+}
+
+fn indented(text: &str) -> ReportLine {
+    ReportLine::Step(format!("{:INDENT$}{text}", ""))
+}
+
+/// Returns a line with a label in the time column, shortened to [`MAX_CHARS`].
+fn labeled(label: &str, text: &str) -> ReportLine {
+    ReportLine::Step(both_ends(&format!("{label:>WIDTH$}  {text}"), MAX_CHARS))
+}
+
+fn hint_entry<'a>(hint: &Hint, scope: &str) -> LineWithSites<'a> {
+    LineWithSites { line: labeled("hint:", &format!("{}{scope}: {}", hint.pattern(), hint.sentence())), sites: &[] }
+}
+
+/// Labels each step with its time.
+fn step_entries<'a>(steps: impl Iterator<Item = &'a ExplanationStep>) -> Vec<LineWithSites<'a>> {
+    let mut entries = Vec::new();
+    let mut last_shown_us = i64::MIN;
+    for step in steps {
+        // A claim such as "no node sent the value" holds from some time onward. If that time precedes the previous
+        // step, showing it would only confuse the reader. Other steps always need their time, because their
+        // sentences omit it.
+        let is_interval = step.claim == Claim::NotSent
+            || matches!(step.fact(), Some(StepFact::OtherMessages { .. } | StepFact::JournalIncomplete));
+        let shown_us = step.time_us.filter(|us| !is_interval || *us >= last_shown_us);
+        if let Some(us) = shown_us {
+            last_shown_us = us;
+        }
+
+        let time = shown_us.map(seconds).unwrap_or_default();
+        entries.push(LineWithSites { line: labeled(&time, &step.sentence), sites: &step.sites });
+    }
+    entries
+}
+
+/// Shortens the entries to `max_lines` by replacing the middle with a count. The end stays, as it has the conclusion.
+fn omit_middle(entries: &mut Vec<LineWithSites<'_>>, max_lines: usize) {
+    if entries.len() <= max_lines {
+        return;
+    }
+    let tail_lines = max_lines / 2;
+    // The count takes one line.
+    let head_lines = max_lines - tail_lines - 1;
+    let omitted = head_lines..entries.len() - tail_lines;
+    let line = indented(&format!("… {} more steps", omitted.len()));
+    entries.splice(omitted, [LineWithSites { line, sites: &[] }]);
+}
+
+/// Returns each line, followed by those of its sites that do not repeat an earlier one.
+fn expand_sites(entries: Vec<LineWithSites<'_>>) -> Vec<ReportLine> {
+    let mut lines = Vec::new();
+    let mut shown: Vec<&Site> = Vec::new();
+    for LineWithSites { line, sites } in entries {
+        lines.push(line);
+        for site in sites {
+            if !shown.iter().any(|earlier| site.repeats(earlier)) {
+                lines.extend(site.lines().map(|text| indented(&text)));
+                shown.push(site);
+            }
+        }
+    }
+    lines
 }
 
 #[cfg(test)]

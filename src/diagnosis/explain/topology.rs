@@ -1,33 +1,39 @@
 //! Points out a broadcast node that has had no `topology` since its restart.
 
-use gossip_gloomers_simulator::network::MessageRecord;
-
 use crate::evidence::Evidence;
 use crate::explain::{Claim, Explanation, ExplanationStep, Hint, StepFact};
 
-/// Adds the hint if such a node acts in the explanation. The hint replaces the other accounts of the node's silence.
+/// Adds a hint if a node acts in the explanation that has had no `topology` since its restart. The hint replaces the
+/// other accounts of the node's silence.
 pub(super) fn add_hint(evidence: &Evidence<'_>, explanation: &mut Explanation) {
+    let has_peers = evidence.setting.nodes.len() > 1;
+    let is_all_traffic_known = evidence.journal.is_complete() && !evidence.has_socket_data();
+    if !has_peers || !is_all_traffic_known {
+        return;
+    }
+
     let mut actions =
         explanation.steps.iter().filter(|step| !matches!(step.claim, Claim::Lacks | Claim::NotSent | Claim::Outage));
-    if let Some(hint) = actions.find_map(|step| missing_at(evidence, step)).filter(|_| evidence.setting.nodes.len() > 1)
-    {
-        explanation.steps.retain(|step| !matches!(step.fact(), Some(StepFact::LossNotTraceable)));
-        explanation.hints.retain(|other| !matches!(other, Hint::NoCommunication { .. }));
-        explanation.hints.insert(0, hint);
-    }
+    let Some(hint) = actions.find_map(|step| hint_for_step(evidence, step)) else { return };
+    explanation.steps.retain(|step| !matches!(step.fact(), Some(StepFact::LossNotTraceable)));
+    explanation.hints.retain(|other| !matches!(other, Hint::NoCommunication { .. }));
+    explanation.hints.insert(0, hint);
 }
 
-fn missing_at(evidence: &Evidence<'_>, step: &ExplanationStep) -> Option<Hint> {
-    let (node, at) = (step.node.as_deref()?, step.time_us?);
-    let kill = evidence.faults().kills_overlapping(node, 0, at).last()?;
-    let restarted_us = kill.to_us.filter(|restarted| *restarted <= at)?;
-    let is_topology = |it: &&MessageRecord| *it.dest == *node && it.header.kind_or_empty() == "topology";
-    let is_request = |it: &MessageRecord| {
-        *it.src == *node && evidence.is_node(&it.dest) && !it.header.is_reply() && evidence.us(it.sent) >= restarted_us
-    };
-    let journal = evidence.journal;
-    let is_complete = journal.is_complete() && journal.transfers().is_empty();
-    let is_missing = is_complete && journal.records().iter().filter(is_topology).count() == 1;
-    (is_missing && !journal.records().iter().any(is_request))
-        .then(|| Hint::NoTopology { node: node.to_owned(), restarted_us })
+/// Returns a hint if the step's node had been restarted, got no second `topology`, and never contacted a node again.
+fn hint_for_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Option<Hint> {
+    let node = step.node.as_deref()?;
+    let step_us = step.time_us?;
+    let last_kill = evidence.faults().kills_overlapping(node, 0, step_us).last()?;
+    let restarted_us = last_kill.to_us.filter(|us| *us <= step_us)?;
+    let topologies = evidence.sent_to(node).filter(|it| it.header.kind_or_empty() == "topology").count();
+    if topologies != 1 {
+        return None;
+    }
+
+    let mut sent_since_restart = evidence.sent_by(node).filter(|it| evidence.us(it.sent) >= restarted_us);
+    if sent_since_restart.any(|it| evidence.is_node(&it.dest) && !it.header.is_reply()) {
+        return None;
+    }
+    Some(Hint::NoTopology { node: node.to_owned(), restarted_us })
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use gossip_gloomers_checker::check::txn::{CycleEdge, REALTIME, RW, ReadAnomaly, TxnCase, TxnReport};
+use gossip_gloomers_checker::check::txn::{Anomaly, CycleEdge, REALTIME, RW, ReadAnomaly, TxnCase, TxnReport};
 use gossip_gloomers_checker::check::{CheckReport as _, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind, txn_steps};
@@ -11,8 +11,9 @@ use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
 use crate::evidence::bodies::TracedItem;
-use crate::evidence::{Evidence, OpTime as _};
+use crate::evidence::{ClientOp, Evidence, OpTime as _};
 use crate::excerpt::{Focus, excerpt};
+use crate::explain::calls::{CallProblem, KvCall};
 use crate::explain::journey::{FirstReceipt, TracedValue};
 use crate::explain::operations::{txn_writes, written_items};
 use crate::explain::remarks::describe_cycle;
@@ -31,47 +32,80 @@ const MAX_WRITERS: usize = 4;
 /// The advice for a node that reads 0 from a register. The built-in clients never write 0.
 const RETURN_NULL: &str = "Return null, not 0, for a key that has no value (in Go, test `ok` in `value, ok := m[key]`)";
 
-/// Explains the reported cases, starting with those that decide Maelstrom's verdict. Every anomaly's first case comes
-/// before any anomaly's second case, and cases with fewer transactions come first.
+/// One case of an anomaly, with the checker's description of it.
+struct ReportedTxnCase<'r> {
+    anomaly: Anomaly,
+    case: &'r TxnCase,
+    lines: Vec<String>,
+}
+
+/// Explains the first of the reported cases, starting with those that decide Maelstrom's verdict.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAnomalies {
-    let mut cases: Vec<_> = report.reported_cases().collect();
-    cases.retain(|(_, case, _)| {
-        !matches!(case, TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Component(_))
-    });
-    // List an incompatible order before cycles of the same size, because those cycles may depend on one of the two
-    // conflicting orders.
-    cases.sort_by_key(|(_, case, _)| (transactions(case), matches!(case, TxnCase::Cycle(_))));
-    let mut counts: HashMap<&str, usize> = HashMap::new();
-    let mut place = |name| *counts.entry(name).and_modify(|count| *count += 1).or_default();
-    let mut cases: Vec<_> = cases.into_iter().map(|case| (place(case.0.name()), case)).collect();
-    cases.sort_by_key(|(place, (anomaly, ..))| (!report.is_decisive(*anomaly), *place));
-    let decisive = match cases.iter().filter(|(_, (anomaly, ..))| report.is_decisive(*anomaly)).count() {
+    let cases = ordered_cases(report);
+    let decisive = match cases.iter().filter(|it| report.is_decisive(it.anomaly)).count() {
         // The extended checks may report Maelstrom's anomaly under another name.
         0 if report.verdict() != Verdict::True => cases.len(),
         count => count,
     };
+
     let calls = calls::reconstruct(evidence);
-    let findings = calls::find_problems(evidence, &calls);
-    let traced = TracedWrites::of(evidence, cases.iter().flat_map(|(_, (_, case, _))| traced_writes(case)));
-    let all = ExplainedAnomalies::explain_first(cases, |(_, (anomaly, case, lines))| {
-        let mut explanation = explain(evidence, anomaly.name(), anomaly.description(), case, &lines);
-        let received = |(reader, key, value): &(&Op, Value, Value)| given(evidence, &traced, reader, key, value);
-        explanation.steps.extend(reads(case).iter().find_map(received));
-        let named: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
-        let overwritten = calls::problems_during(evidence, &calls, &findings, &named);
-        explanation.hints = commits::hints(evidence, &calls, &named);
-        explanation.hints.extend(partial_transaction_hint(evidence, &traced, case));
-        if explanation.hints.is_empty() {
-            explanation.steps.extend(overwritten.first().map(|finding| finding.step.clone()));
-            explanation.hints = calls::hints(&overwritten);
-        }
+    let problems = calls::find_problems(evidence, &calls);
+    let traced = TracedWrites::new(evidence, cases.iter().flat_map(|it| writes_to_trace(it.case)).collect());
+    let explained = ExplainedAnomalies::explain_first(cases, |reported| {
+        let mut explanation = reported.explain(evidence);
+        add_causes(evidence, &mut explanation, reported.case, &traced, &calls, &problems);
         Some(explanation)
     });
-    ExplainedAnomalies { decisive: decisive.min(all.decisive), ..all }
+    ExplainedAnomalies { decisive: decisive.min(explained.decisive), ..explained }
 }
 
-/// Returns the number of transactions involved in a case.
-const fn transactions(case: &TxnCase) -> usize {
+/// Returns the cases that can be explained, starting with the decisive ones. Every anomaly's first case comes before
+/// any anomaly's second case, and cases with fewer transactions come first.
+fn ordered_cases(report: &TxnReport) -> Vec<ReportedTxnCase<'_>> {
+    let mut cases: Vec<_> =
+        report.reported_cases().map(|(anomaly, case, lines)| ReportedTxnCase { anomaly, case, lines }).collect();
+    cases.retain(|it| !matches!(it.case, TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Component(_)));
+    // List an incompatible order before cycles of the same size, because those cycles may depend on one of the two
+    // conflicting orders.
+    cases.sort_by_key(|it| (transaction_count(it.case), matches!(it.case, TxnCase::Cycle(_))));
+
+    let mut counts_by_anomaly: HashMap<&str, usize> = HashMap::new();
+    let mut numbered = Vec::new();
+    for case in cases {
+        let count = counts_by_anomaly.entry(case.anomaly.name()).or_default();
+        *count += 1;
+        numbered.push((*count, case));
+    }
+    numbered.sort_by_key(|(number, case)| (!report.is_decisive(case.anomaly), *number));
+    numbered.into_iter().map(|(_, case)| case).collect()
+}
+
+/// Adds the steps and the hints that the messages between servers give about a case.
+fn add_causes(
+    evidence: &Evidence<'_>,
+    explanation: &mut Explanation,
+    case: &TxnCase,
+    traced: &TracedWrites<'_>,
+    calls: &[KvCall<'_>],
+    all_problems: &[CallProblem],
+) {
+    let Explanation { steps, hints, .. } = explanation;
+    steps.extend(wrong_reads(case).iter().find_map(|read| receipt_step(evidence, traced, read)));
+
+    let transactions: Vec<_> = steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
+    hints.extend(commits::hints(evidence, calls, &transactions));
+    hints.extend(partial_transaction_hint(evidence, traced, case));
+
+    // Without a hint about whole transactions, fall back on the problems of single service calls.
+    if hints.is_empty() {
+        let problems = calls::problems_during(evidence, calls, all_problems, &transactions);
+        steps.extend(problems.first().map(|problem| problem.step.clone()));
+        hints.extend(calls::hints(&problems));
+    }
+}
+
+/// Returns the number of transactions involved in a case, or `usize::MAX` if the case does not list them.
+const fn transaction_count(case: &TxnCase) -> usize {
     match case {
         TxnCase::Cycle(cycle) => cycle.transactions.len(),
         TxnCase::Read { fault: ReadAnomaly::Dirty { .. }, .. }
@@ -88,122 +122,224 @@ const fn transactions(case: &TxnCase) -> usize {
 /// Returns the keys and values that the quotations of a case's transactions must keep.
 fn focus(case: &TxnCase) -> Vec<Focus> {
     match case {
-        TxnCase::Cycle(cycle) => {
-            let reasons = cycle.edges.iter().filter_map(|edge| edge.evidence.as_ref());
-            reasons
-                .flat_map(|it| [&it.value, &it.next].map(|value| Focus::item(Some(&it.key), value.as_ref())))
-                .collect()
-        }
-        TxnCase::Read { op, mop_index, fault } => {
-            let value = match fault {
-                ReadAnomaly::Dirty { element, .. } => element.as_ref(),
-                ReadAnomaly::Duplicates(counts) => counts.first().map(|(element, _)| element),
-                ReadAnomaly::Future(value)
-                | ReadAnomaly::Invented { value, .. }
-                | ReadAnomaly::Missed { value, .. }
-                | ReadAnomaly::Premature { value, .. } => Some(value),
-                ReadAnomaly::Internal { .. } | ReadAnomaly::AfterNil => None,
-            };
-            txn_steps(&op.value).nth(*mop_index).map(|step| Focus::item(Some(step.key), value)).into_iter().collect()
-        }
-        TxnCase::IncompatibleOrder { key, values } => {
-            elements_at_fork(values).map(|element| Focus::item(Some(key), Some(&element))).collect()
-        }
+        TxnCase::Cycle(cycle) => cycle.edges.iter().flat_map(edge_focus).collect(),
+        TxnCase::Read { op, mop_index, fault } => match txn_steps(&op.value).nth(*mop_index) {
+            Some(read) => vec![Focus::item(Some(read.key), offending_value(fault))],
+            None => Vec::new(),
+        },
+        TxnCase::IncompatibleOrder { key, values } => match elements_at_fork(values) {
+            Some(elements) => elements.iter().map(|element| Focus::item(Some(key), Some(element))).collect(),
+            None => Vec::new(),
+        },
         TxnCase::DirtyUpdate { key, .. } | TxnCase::LostUpdate { key, .. } | TxnCase::CyclicVersions { key, .. } => {
             vec![Focus::item(Some(key), None)]
         }
-        TxnCase::MismatchedReply { requested, .. } => {
-            requested.to_json().parse().map(Focus::Difference).into_iter().collect()
-        }
+        TxnCase::MismatchedReply { requested, .. } => match requested.to_json().parse() {
+            Ok(request) => vec![Focus::Difference(request)],
+            Err(_) => Vec::new(),
+        },
         TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Component(_) => Vec::new(),
     }
 }
 
-fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op, focus: &[Focus]) -> ExplanationStep {
+/// Returns the two versions that create a data dependency.
+fn edge_focus(edge: &CycleEdge) -> Vec<Focus> {
+    let Some(proof) = &edge.evidence else { return Vec::new() };
+    vec![Focus::item(Some(&proof.key), proof.value.as_ref()), Focus::item(Some(&proof.key), proof.next.as_ref())]
+}
+
+/// Returns the value that makes a read anomalous, if a single one does.
+fn offending_value(fault: &ReadAnomaly) -> Option<&Value> {
+    match fault {
+        ReadAnomaly::Dirty { element, .. } => element.as_ref(),
+        ReadAnomaly::Duplicates(counts) => counts.first().map(|(element, _)| element),
+        ReadAnomaly::Future(value)
+        | ReadAnomaly::Invented { value, .. }
+        | ReadAnomaly::Missed { value, .. }
+        | ReadAnomaly::Premature { value, .. } => Some(value),
+        ReadAnomaly::Internal { .. } | ReadAnomaly::AfterNil => None,
+    }
+}
+
+/// Quotes a transaction under its number, such as 1 for `T1`.
+fn transaction_step(evidence: &Evidence<'_>, number: usize, op: &Op, focus: &[Focus]) -> ExplanationStep {
     let steps = excerpt(&op.value.to_json(), MAX_CHARS, focus);
     let verb = match op.kind {
         OpKind::Ok => "completed",
         OpKind::Fail => "aborted",
         OpKind::Info | OpKind::Invoke => "got no definite reply",
     };
-    ExplanationStep::from_op(evidence, op, |node| format!("{name} {verb} on {node}: {steps}"))
+    ExplanationStep::from_op(evidence, op, |node| format!("T{number} {verb} on {node}: {steps}"))
 }
 
-/// Describes one edge of a cycle. Each end is a transaction and its label number, such as 1 for `T1`.
-fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> StepFact {
-    let ops = ends.map(|(_, op)| op);
-    let [before, after] = ends.map(|(number, op)| Transaction { number, op: op.index });
-    if edge.label == REALTIME {
-        let [ended_us, began_us] = [ops[0], &edge.target_invocation].map(Op::time_us);
-        return StepFact::RealTimeOrder { before, after, ended_us, began_us };
+/// An edge of a cycle, with the transactions at its ends and their labels.
+struct LabeledEdge<'r> {
+    edge: &'r CycleEdge,
+    source: &'r Op,
+    target: &'r Op,
+    before: Transaction,
+    after: Transaction,
+}
+
+impl<'r> LabeledEdge<'r> {
+    /// Pairs each edge with its transaction and the next one in the cycle. The labels count from 1.
+    fn all_in(transactions: &'r [Op], edges: &'r [CycleEdge]) -> Vec<Self> {
+        let label = |index: usize| Transaction { number: index + 1, op: transactions[index].index };
+        let mut labeled = Vec::new();
+        for (index, edge) in edges.iter().enumerate() {
+            let next = (index + 1) % transactions.len();
+            labeled.push(Self {
+                edge,
+                source: &transactions[index],
+                target: &transactions[next],
+                before: label(index),
+                after: label(next),
+            });
+        }
+        labeled
     }
-    let reason = edge.evidence.as_ref();
-    StepFact::Dependency {
-        before,
-        after,
-        kind: edge.kind(),
-        key: reason.map(|it| it.key.to_json()),
-        value: reason.and_then(|it| it.value.as_ref()).map(Value::to_json),
-        next: reason.and_then(|it| it.next.as_ref()).map(Value::to_json),
-        micro_ops: reason.map_or([None; 2], |it| [it.source_step, it.target_step]),
-        words: edge.describe([&before.to_string(), &after.to_string()], ops),
+
+    /// Returns the reason why the source must precede the target.
+    fn fact(&self) -> StepFact {
+        let Self { edge, source, target, before, after } = *self;
+        if edge.label == REALTIME {
+            return StepFact::RealTimeOrder {
+                before,
+                after,
+                ended_us: source.time_us(),
+                began_us: edge.target_invocation.time_us(),
+            };
+        }
+
+        let proof = edge.evidence.as_ref();
+        StepFact::Dependency {
+            before,
+            after,
+            kind: edge.kind(),
+            key: proof.map(|it| it.key.to_json()),
+            value: proof.and_then(|it| it.value.as_ref()).map(Value::to_json),
+            next: proof.and_then(|it| it.next.as_ref()).map(Value::to_json),
+            micro_ops: proof.map_or([None; 2], |it| [it.source_step, it.target_step]),
+            words: edge.describe([&before.to_string(), &after.to_string()], [source, target]),
+        }
+    }
+
+    /// Returns the append that creates the edge, if it was acknowledged and all later reads of its key lack it.
+    fn lost_append(&self, evidence: &Evidence<'_>) -> Option<KeyedWrite> {
+        let is_missed_append = evidence.workload_data() == Data::Lists && self.edge.label == RW;
+        if !is_missed_append || self.target.kind != OpKind::Ok {
+            return None;
+        }
+        let proof = self.edge.evidence.as_ref()?;
+        let element = proof.next.as_ref()?;
+
+        let later_reads: Vec<_> = evidence
+            .operations()
+            .filter(|op| op.invocation.index > self.target.index)
+            .filter_map(ClientOp::success)
+            .flat_map(|completion| txn_steps(&completion.value))
+            .filter(|step| step.is_read() && *step.key == proof.key)
+            .collect();
+        let mut elements_read = later_reads.iter().filter_map(|read| read.value.items()).flatten();
+        if later_reads.is_empty() || elements_read.any(|it| *it == *element) {
+            return None;
+        }
+        Some(KeyedWrite { key: proof.key.clone(), value: element.clone() })
+    }
+
+    fn lost_append_title(&self, evidence: &Evidence<'_>) -> Option<String> {
+        let KeyedWrite { key, value } = self.lost_append(evidence)?;
+        Some(format!(
+            "T{} had appended {} to key {} by {}, but no later read includes it",
+            self.after.number,
+            value.to_json(),
+            key.to_json(),
+            seconds(self.target.time_us())
+        ))
     }
 }
 
-fn explain(
-    evidence: &Evidence<'_>,
-    anomaly: &'static str,
-    meaning: String,
-    case: &TxnCase,
-    lines: &[String],
-) -> Explanation {
-    let (mut steps, focus) = (Vec::new(), &focus(case));
-    let title = if let TxnCase::Cycle(cycle) = case {
-        let count = cycle.transactions.len();
-        let names: Vec<String> = (1..=count).map(|number| format!("T{number}")).collect();
-        steps.extend(names.iter().zip(&cycle.transactions).map(|(name, op)| transaction(evidence, name, op, focus)));
-        for (index, shown) in cycle.edges.iter().enumerate() {
-            let next = (index + 1) % count;
-            steps.push(edge([index, next].map(|place| (place + 1, &cycle.transactions[place])), shown).step());
+impl ReportedTxnCase<'_> {
+    fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
+        if let TxnCase::Cycle(cycle) = self.case {
+            self.explain_cycle(evidence, &cycle.transactions, &cycle.edges)
+        } else {
+            self.explain_without_cycle(evidence)
         }
-        let lost = names.iter().cycle().skip(1).zip(cycle.transactions.iter().cycle().skip(1)).zip(&cycle.edges);
-        let lost = lost.into_iter().find_map(|((name, writer), edge)| lost_append(evidence, name, writer, edge));
-        match lost {
-            Some(lost) => {
-                steps.insert(count, StepFact::Cycle { length: count }.step());
-                lost
-            }
-            None => format!("{}: {meaning}", describe_cycle(count)),
+    }
+
+    /// Quotes the transactions of a cycle, and then describes its edges.
+    fn explain_cycle(&self, evidence: &Evidence<'_>, transactions: &[Op], edges: &[CycleEdge]) -> Explanation {
+        let focus = focus(self.case);
+        let edges = LabeledEdge::all_in(transactions, edges);
+        let length = transactions.len();
+        let mut steps: Vec<_> =
+            (1..).zip(transactions).map(|(number, op)| transaction_step(evidence, number, op, &focus)).collect();
+
+        // If a lost append takes the title, a step names the cycle instead.
+        let lost_append_title = edges.iter().find_map(|edge| edge.lost_append_title(evidence));
+        if lost_append_title.is_some() {
+            steps.push(StepFact::Cycle { length }.step());
         }
-    } else {
-        let transactions = match case {
-            TxnCase::IncompatibleOrder { key, values } => {
-                steps.extend(fork(values));
-                let readers = values.iter().filter_map(|list| reader(evidence, key, list));
-                readers.chain(elements_at_fork(values).filter_map(|element| writer(evidence, key, &element))).collect()
-            }
-            TxnCase::CyclicVersions { key, values } => {
-                values.iter().take(MAX_WRITERS).filter_map(|value| writer(evidence, key, value)).collect()
-            }
-            TxnCase::Read { op, fault: ReadAnomaly::Dirty { writer, .. }, .. }
-            | TxnCase::DirtyUpdate { aborted: op, writer, .. } => vec![writer, op],
-            TxnCase::Read { op, .. } | TxnCase::MismatchedReply { op, .. } => vec![op],
-            TxnCase::LostUpdate { txns, .. } => txns.iter().collect(),
-            TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Cycle(_) | TxnCase::Component(_) => Vec::new(),
-        };
-        let mut seen = HashSet::new();
-        let named: Vec<&Op> = transactions.into_iter().filter(|op: &&Op| seen.insert(op.index)).collect();
+        steps.extend(edges.iter().map(|edge| edge.fact().step()));
+
+        let title =
+            lost_append_title.unwrap_or_else(|| format!("{}: {}", describe_cycle(length), self.anomaly.description()));
+        Explanation { focus, ..Explanation::new(Topic::Anomaly(self.anomaly.name()), title, steps) }
+    }
+
+    /// Gives the checker's description, and then quotes the transactions involved.
+    fn explain_without_cycle(&self, evidence: &Evidence<'_>) -> Explanation {
+        let focus = focus(self.case);
+        let transactions = involved_transactions(evidence, self.case);
+        let mut steps = self.checker_steps(&transactions, &focus);
+        if let TxnCase::IncompatibleOrder { values, .. } = self.case
+            && let Some(elements) = elements_at_fork(values)
+        {
+            steps.push(StepFact::Fork { elements: elements.map(|element| element.to_json()) }.step());
+        }
+        steps.extend((1..).zip(transactions).map(|(number, op)| transaction_step(evidence, number, op, &focus)));
+
+        let meaning = self.anomaly.description();
+        let title =
+            if reads_default_value(evidence, self.case) { format!("{meaning}. {RETURN_NULL}") } else { meaning };
+        Explanation { focus, ..Explanation::new(Topic::Anomaly(self.anomaly.name()), title, steps) }
+    }
+
+    /// Returns a step for each line of the checker's description. Only the first carries the quoted transactions.
+    fn checker_steps(&self, involved: &[&Op], focus: &[Focus]) -> Vec<ExplanationStep> {
         let quote = |op: &&Op| QuotedOp { op: op.index, value: excerpt(&op.value.to_json(), MAX_CHARS, focus) };
-        // Only the first line carries the quoted transactions.
-        let mut quoted: Vec<_> = named.iter().map(quote).collect();
-        let line =
-            |line: &String| StepFact::CheckerLine { transactions: std::mem::take(&mut quoted), words: line.clone() };
-        steps.splice(..0, lines.iter().map(line).map(StepFact::step));
-        let named = named.into_iter().enumerate();
-        steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op, focus)));
-        if reads_default_value(evidence, case) { format!("{meaning}. {RETURN_NULL}") } else { meaning }
+        let mut steps = Vec::new();
+        for (index, line) in self.lines.iter().enumerate() {
+            let transactions = if index == 0 { involved.iter().map(quote).collect() } else { Vec::new() };
+            steps.push(StepFact::CheckerLine { transactions, words: line.clone() }.step());
+        }
+        steps
+    }
+}
+
+/// Returns the distinct transactions that show a case other than a cycle.
+fn involved_transactions<'a>(evidence: &Evidence<'a>, case: &'a TxnCase) -> Vec<&'a Op> {
+    let mut transactions: Vec<&Op> = match case {
+        TxnCase::IncompatibleOrder { key, values } => {
+            let readers = values.iter().filter_map(|list| reader(evidence, key, list));
+            let diverging = elements_at_fork(values).into_iter().flatten();
+            let writers = diverging.filter_map(|element| writer(evidence, key, &element));
+            readers.chain(writers).collect()
+        }
+        TxnCase::CyclicVersions { key, values } => {
+            values.iter().take(MAX_WRITERS).filter_map(|value| writer(evidence, key, value)).collect()
+        }
+        TxnCase::Read { op, fault: ReadAnomaly::Dirty { writer, .. }, .. }
+        | TxnCase::DirtyUpdate { aborted: op, writer, .. } => vec![writer, op],
+        TxnCase::Read { op, .. } | TxnCase::MismatchedReply { op, .. } => vec![op],
+        TxnCase::LostUpdate { txns, .. } => txns.iter().collect(),
+        TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Cycle(_) | TxnCase::Component(_) => Vec::new(),
     };
-    Explanation { focus: focus.clone(), ..Explanation::new(Topic::Anomaly(anomaly), title, steps) }
+
+    let mut seen = HashSet::new();
+    transactions.retain(|op| seen.insert(op.index));
+    transactions
 }
 
 /// Returns whether a node told a built-in client that a register holds 0, which no transaction wrote.
@@ -213,89 +349,115 @@ fn reads_default_value(evidence: &Evidence<'_>, case: &TxnCase) -> bool {
         && evidence.setting.guarantees().speaks_maelstrom
 }
 
-/// Returns the transaction, key and value for each of a case's reads that missed a value or saw a forbidden one.
-fn reads(case: &TxnCase) -> Vec<(&Op, Value, Value)> {
-    if let TxnCase::Cycle(cycle) = case {
-        let missed = cycle.transactions.iter().zip(&cycle.edges).filter(|(_, edge)| edge.label == RW);
-        let missed = missed.filter_map(|(reader, edge)| Some((reader, edge.evidence.as_ref()?)));
-        missed.filter_map(|(reader, it)| Some((reader, it.key.clone(), it.next.clone()?))).collect()
-    } else if let TxnCase::Read { op, mop_index, fault: ReadAnomaly::Dirty { element, .. } } = case {
-        txn_steps(&op.value)
-            .nth(*mop_index)
-            .map(|step| (op, step.key.clone(), element.as_ref().unwrap_or(step.value).clone()))
-            .into_iter()
-            .collect()
-    } else {
-        Vec::new()
+/// A value that a transaction wrote or appended to a key.
+#[derive(Clone, PartialEq)]
+struct KeyedWrite {
+    key: Value,
+    value: Value,
+}
+
+/// A transaction that missed a write, or saw a forbidden one.
+struct WrongTxnRead<'r> {
+    reader: &'r Op,
+    write: KeyedWrite,
+}
+
+/// Returns the reads that missed a write in a cycle, or else the case's dirty read.
+fn wrong_reads(case: &TxnCase) -> Vec<WrongTxnRead<'_>> {
+    let TxnCase::Cycle(cycle) = case else { return Vec::from_iter(dirty_read(case)) };
+    let mut reads = Vec::new();
+    for (reader, edge) in cycle.transactions.iter().zip(&cycle.edges) {
+        if edge.label == RW
+            && let Some(proof) = &edge.evidence
+            && let Some(missed) = &proof.next
+        {
+            reads.push(WrongTxnRead { reader, write: KeyedWrite { key: proof.key.clone(), value: missed.clone() } });
+        }
     }
+    reads
 }
 
-/// For a read that saw a write of a committed transaction too early, returns the reader, the key, the value that was
-/// read, and the last value that the same transaction wrote to the key.
-fn intermediate_read(case: &TxnCase) -> Option<(&Op, Value, Value, Value)> {
+fn dirty_read(case: &TxnCase) -> Option<WrongTxnRead<'_>> {
+    let TxnCase::Read { op, mop_index, fault: ReadAnomaly::Dirty { element, .. } } = case else { return None };
+    let read = txn_steps(&op.value).nth(*mop_index)?;
+    let value = element.as_ref().unwrap_or(read.value).clone();
+    Some(WrongTxnRead { reader: op, write: KeyedWrite { key: read.key.clone(), value } })
+}
+
+/// A read that saw a write of a committed transaction too early.
+struct IntermediateTxnRead<'r> {
+    reader: &'r Op,
+    seen: KeyedWrite,
+    /// The last write of the same transaction to the same key.
+    last: KeyedWrite,
+}
+
+fn intermediate_read(case: &TxnCase) -> Option<IntermediateTxnRead<'_>> {
     let TxnCase::Read { fault: ReadAnomaly::Dirty { writer, .. }, .. } = case else { return None };
-    let (reader, key, seen) = reads(case).pop().filter(|_| writer.kind == OpKind::Ok)?;
-    let last = txn_writes(writer).filter(|(at, _)| **at == key).last()?.1.clone();
-    Some((reader, key, seen, last))
+    if writer.kind != OpKind::Ok {
+        return None;
+    }
+    let WrongTxnRead { reader, write: seen } = dirty_read(case)?;
+    let (key, value) = txn_writes(writer).filter(|(key, _)| **key == seen.key).last()?;
+    Some(IntermediateTxnRead { reader, seen, last: KeyedWrite { key: key.clone(), value: value.clone() } })
 }
 
-/// Returns the key and value of each write whose path between the nodes helps to explain a case.
-fn traced_writes(case: &TxnCase) -> impl Iterator<Item = (Value, Value)> {
-    let last = intermediate_read(case).map(|(_, key, _, last)| (key, last));
-    reads(case).into_iter().map(|(_, key, value)| (key, value)).chain(last)
+/// Returns the writes whose paths between the nodes help to explain a case.
+fn writes_to_trace(case: &TxnCase) -> Vec<KeyedWrite> {
+    let mut writes: Vec<_> = wrong_reads(case).into_iter().map(|read| read.write).collect();
+    writes.extend(intermediate_read(case).map(|read| read.last));
+    writes
 }
 
-/// Returns a hint if another node sent one of a transaction's intermediate writes to the reader's node.
+/// Returns a hint if another node sent one of a transaction's intermediate writes to the reader's node, no later than
+/// the transaction's last write.
 fn partial_transaction_hint(evidence: &Evidence<'_>, traced: &TracedWrites<'_>, case: &TxnCase) -> Option<Hint> {
-    let (reader, key, seen, last) = intermediate_read(case)?;
+    let IntermediateTxnRead { reader, seen, last } = intermediate_read(case)?;
     let node = evidence.node_of(reader);
-    let given = |value| {
-        traced.get(&key, value)?.journey.first_receipt(node).filter(|receipt| evidence.is_node(&receipt.message.src))
-    };
-    let FirstReceipt { time: early, message: first } = given(&seen)?;
-    let FirstReceipt { time: late, message: next } = given(&last)?;
-    let (first, next) = (first.id, next.id);
-    let [seen, key, last] = [&seen, &key, &last].map(Value::to_json);
-    let is_partial = seen != last && (early, first) <= (late, next);
-    let node = node.to_owned();
-    is_partial.then_some(Hint::PartOfTransaction { node, key, seen, seen_message: first, last, last_message: next })
+    let seen_receipt = traced.receipt_from_peer(evidence, &seen, node)?;
+    let last_receipt = traced.receipt_from_peer(evidence, &last, node)?;
+    let is_in_order = (seen_receipt.time, seen_receipt.message.id) <= (last_receipt.time, last_receipt.message.id);
+    if !is_in_order || seen.value.to_json() == last.value.to_json() {
+        return None;
+    }
+
+    Some(Hint::PartOfTransaction {
+        node: node.to_owned(),
+        key: seen.key.to_json(),
+        seen: seen.value.to_json(),
+        seen_message: seen_receipt.message.id,
+        last: last.value.to_json(),
+        last_message: last_receipt.message.id,
+    })
 }
 
 /// Returns a step that says when the reader's node received the value that the reader missed or should not have seen.
-fn given(
+fn receipt_step(
     evidence: &Evidence<'_>,
     traced: &TracedWrites<'_>,
-    reader: &Op,
-    key: &Value,
-    value: &Value,
+    read: &WrongTxnRead<'_>,
 ) -> Option<ExplanationStep> {
+    let WrongTxnRead { reader, write } = read;
     let node = evidence.node_of(reader);
-    let FirstReceipt { time: at, message: record } =
-        traced.get(key, value)?.journey.first_receipt(node).filter(|receipt| evidence.is_node(&receipt.message.src))?;
-    let (us, MessageRecord { id, src, .. }) = (evidence.us(at), record);
+    let receipt = traced.receipt_from_peer(evidence, write, node)?;
+    let receipt_us = evidence.us(receipt.time);
+
+    let MessageRecord { id, src, .. } = receipt.message;
+    let kind = receipt.message.kind()?;
+    let order = if receipt_us <= reader.time_us() { "before" } else { "after" };
     let sentence = format!(
-        "{node} first received {} for key {} from {src} (`{}`, message {id}), {} it replied to operation {}.",
-        value.to_json(),
-        key.to_json(),
-        record.kind()?,
-        if us <= reader.time_us() { "before" } else { "after" },
+        "{node} first received {} for key {} from {src} (`{kind}`, message {id}), {order} it replied to operation {}.",
+        write.value.to_json(),
+        write.key.to_json(),
         reader.index
     );
-    Some(ExplanationStep::new(Claim::Had, sentence).at(us).on(node).with([*id]))
+    Some(ExplanationStep::new(Claim::Had, sentence).at(receipt_us).on(node).with([*id]))
 }
 
 /// Returns the element of each list at the first index where the two differ.
-fn elements_at_fork([one, other]: &[Value; 2]) -> impl Iterator<Item = Value> {
-    let elements = |list: &Value| list.items().into_iter().flatten().map(std::borrow::Cow::into_owned).collect();
-    let (one, other): (Vec<Value>, Vec<Value>) = (elements(one), elements(other));
-    let place = one.iter().zip(&other).position(|(a, b)| a != b);
-    place.map(|place| [one[place].clone(), other[place].clone()]).into_iter().flatten()
-}
-
-/// Returns a step that shows where two lists diverge.
-fn fork(lists: &[Value; 2]) -> Option<ExplanationStep> {
-    let mut parted = elements_at_fork(lists).map(|element| element.to_json());
-    Some(StepFact::Fork { elements: [parted.next()?, parted.next()?] }.step())
+fn elements_at_fork([left_list, right_list]: &[Value; 2]) -> Option<[Value; 2]> {
+    let (left, right) = left_list.items()?.zip(right_list.items()?).find(|(left, right)| left != right)?;
+    Some([left.into_owned(), right.into_owned()])
 }
 
 /// Returns the first transaction that read `value` from `key`.
@@ -310,56 +472,49 @@ fn writer<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a
     evidence.successes().find(|op| txn_writes(op).any(|write| write == (key, value)))
 }
 
-/// Returns a title if the edge is due to an acknowledged append that no later read contains.
-fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -> Option<String> {
-    let is_list = evidence.workload_data() == Data::Lists;
-    let reason = edge.evidence.as_ref().filter(|_| is_list && edge.label == RW && op.kind == OpKind::Ok)?;
-    let (key, element) = (&reason.key, reason.next.as_ref()?);
-    let later = evidence.operations().filter(|it| it.invocation.index > op.index).filter_map(|it| it.completion);
-    let later = later.filter(|end| end.kind == OpKind::Ok).flat_map(|end| txn_steps(&end.value));
-    let reads = later.filter(|step| step.is_read() && step.key == key);
-    let has = |list: &Value| list.items().is_some_and(|mut items| items.any(|other| *other == *element));
-    let mut lists = reads.map(|read| has(read.value)).peekable();
-    lists.peek()?;
-    let (element, key) = (element.to_json(), key.to_json());
-    let at = seconds(op.time_us());
-    let title = format!("{name} had appended {element} to key {key} by {at}, but no later read includes it");
-    lists.all(|has| !has).then_some(title)
+/// The paths of some writes through the cluster.
+struct TracedWrites<'a> {
+    paths: Vec<(KeyedWrite, TracedValue<'a>)>,
 }
-
-/// The paths of some writes through the cluster, each with its key and value.
-struct TracedWrites<'a>(Vec<((Value, Value), TracedValue<'a>)>);
 
 impl<'a> TracedWrites<'a> {
     /// Traces all writes in a single pass over the journal, so that further explanations add little time.
-    fn of(evidence: &Evidence<'a>, wanted: impl IntoIterator<Item = (Value, Value)>) -> Self {
-        let wanted: Vec<_> = wanted.into_iter().collect();
-        if wanted.is_empty() {
-            return Self(Vec::new());
+    fn new(evidence: &Evidence<'a>, writes: Vec<KeyedWrite>) -> Self {
+        if writes.is_empty() {
+            return Self { paths: Vec::new() };
         }
-        let mut adds = vec![Vec::new(); wanted.len()];
-        for pair in evidence.operations() {
-            let own: Vec<_> = txn_writes(pair.invocation).collect();
-            for ((key, value), adds) in wanted.iter().zip(&mut adds) {
-                if own.contains(&(key, value)) {
-                    adds.push(pair);
+
+        let mut writers_by_write = vec![Vec::new(); writes.len()];
+        for operation in evidence.operations() {
+            let requested: Vec<_> = txn_writes(operation.invocation).collect();
+            for (KeyedWrite { key, value }, writers) in writes.iter().zip(&mut writers_by_write) {
+                if requested.contains(&(key, value)) {
+                    writers.push(operation);
                 }
             }
         }
-        let keyed: Vec<_> = wanted.iter().map(|(key, value)| TracedItem::keyed(key, value)).collect();
-        Self(wanted.into_iter().zip(TracedValue::trace_all(evidence, written_items, &keyed, &adds)).collect())
+
+        let items: Vec<_> = writes.iter().map(|write| TracedItem::keyed(&write.key, &write.value)).collect();
+        let paths = TracedValue::trace_all(evidence, written_items, &items, &writers_by_write);
+        Self { paths: writes.into_iter().zip(paths).collect() }
     }
 
-    /// Returns the path of a wanted write, or `None` if no transaction requested that write.
-    fn get(&self, key: &Value, value: &Value) -> Option<&TracedValue<'a>> {
-        let (_, traced) = self.0.iter().find(|((at, written), _)| (at, written) == (key, value))?;
-        Some(traced).filter(|traced| !traced.adds.is_empty())
+    /// Returns the path of a traced write, or `None` if no transaction requested that write.
+    fn get(&self, wanted: &KeyedWrite) -> Option<&TracedValue<'a>> {
+        let (_, path) = self.paths.iter().find(|(write, _)| write == wanted)?;
+        if path.adds.is_empty() { None } else { Some(path) }
+    }
+
+    /// Returns a node's first receipt of a write, provided that it came from another node.
+    fn receipt_from_peer(&self, evidence: &Evidence<'_>, write: &KeyedWrite, node: &str) -> Option<FirstReceipt<'a>> {
+        self.get(write)?.journey.first_receipt(node).filter(|receipt| evidence.is_node(&receipt.message.src))
     }
 }
 
 /// Traces a value that a transaction wrote. Returns `None` if no transaction wrote it.
 pub(super) fn explain_value(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Option<Explanation> {
-    let traced = TracedWrites::of(evidence, [(key.clone(), value.clone())]);
-    let path = traced.get(key, value)?.explain_path(evidence, &value.to_json());
+    let write = KeyedWrite { key: key.clone(), value: value.clone() };
+    let traced = TracedWrites::new(evidence, vec![write.clone()]);
+    let path = traced.get(&write)?.explain_path(evidence, &value.to_json());
     Some(Explanation { key: Some(key.to_json()), ..path })
 }

@@ -6,6 +6,7 @@ use gossip_gloomers_checker::check::CheckError;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_checker::json;
 use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::evidence::{ClientOp, Evidence};
@@ -25,60 +26,111 @@ const MAX_BODY: usize = 160;
 
 /// Explains why the checker rejected the history. Returns `None` if the nodes are not to blame.
 pub(super) fn undecided(evidence: &Evidence<'_>, error: &CheckError) -> Option<Explanation> {
-    let (pairs, focus) = if let CheckError::Impossible { ops, key, value, .. } = error {
-        let [key, value] = [key, value].map(|text| json::value(text.as_ref()?).ok());
-        let pairs = ops.iter().filter_map(|index| evidence.operation(*index)).collect();
-        (pairs, vec![Focus::item(key.as_ref(), value.as_ref())])
+    if !error.is_contradiction() {
+        return None;
+    }
+
+    let (operations, focus) = if let CheckError::Impossible { ops, key, value, .. } = error {
+        let key = key.as_ref().and_then(|text| json::value(text).ok());
+        let value = value.as_ref().and_then(|text| json::value(text).ok());
+        let cited = ops.iter().filter_map(|index| evidence.operation(*index)).collect();
+        (cited, vec![Focus::item(key.as_ref(), value.as_ref())])
     } else {
         (samples(evidence), Vec::new())
     };
-    let steps = quote_operations(evidence, pairs, &focus);
-    error
-        .is_contradiction()
-        .then(|| Explanation { focus, ..Explanation::new(Topic::Impossible, error.to_string(), steps) })
+    let steps = quote_operations(evidence, operations, &focus);
+    Some(Explanation { focus, ..Explanation::new(Topic::Impossible, error.to_string(), steps) })
 }
 
 /// Explains a check that did not pass for the reason `why`.
 #[must_use]
 pub fn failed_check(evidence: &Evidence<'_>, why: String) -> Explanation {
-    let steps = start_of_stall(evidence).unwrap_or_else(|| quote_operations(evidence, samples(evidence), &[]));
+    let steps = match FinalStall::find(evidence) {
+        Some(stall) => stall.steps(evidence),
+        None => quote_operations(evidence, samples(evidence), &[]),
+    };
     Explanation::new(Topic::FailedCheck, why, steps)
 }
 
-/// Shows how a stall began that lasts to the end of the history: the last operation that was served, the first one that
-/// was not, and what the nodes last sent and logged before it ended. The stall is that of the whole cluster, or else
-/// the longest one of a node or of one operation on a node.
-fn start_of_stall(evidence: &Evidence<'_>) -> Option<Vec<ExplanationStep>> {
-    let mut all: Vec<_> = evidence.operations().filter(|it| it.name() != "crash").collect();
-    all.sort_by_key(|it| it.invocation.index);
-    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for operation in &all {
-        for f in [None, Some(operation.name())] {
-            groups.entry((evidence.node_of(operation.invocation), f)).or_default().push(*operation);
-        }
-    }
-    // A follower may never have served anything.
-    let of_nodes =
-        groups.values().filter_map(|group| stall(group)).max_by_key(|(last, rest)| (last.is_some(), rest.len()));
-    let (last_served, unserved) = stall(&all).or(of_nodes)?;
-    let is_on_same_node =
-        |it: &&ClientOp<'_>| last_served.is_some_and(|last| evidence.node_of(last) == evidence.node_of(it.invocation));
-    let first = *unserved.iter().find(is_on_same_node).unwrap_or(&unserved[0]);
-    let (node, until) = (evidence.node_of(first.invocation), first.end_us());
+/// A series of operations that were not served, which lasts to the end of the history.
+struct FinalStall<'a> {
+    /// The completion of the operation before the series.
+    last_served: Option<&'a Op>,
+    /// At least [`MIN_STALLED`] operations.
+    unserved: Vec<ClientOp<'a>>,
+}
 
-    let mut steps = Vec::from_iter(last_served.map(|end| {
-        ExplanationStep::from_op(evidence, end, |node| format!("A {} was served{}", end.f, on_node(evidence, node)))
-    }));
-    let message = evidence.server_messages().take_while(|it| evidence.us(it.sent) <= until).last();
-    steps.extend(message.map(|last| message_step(evidence, last, "")));
-    let stderr = evidence.stderr_of(node).filter(|stderr| stderr.left == 0);
-    let lines = stderr.flat_map(|stderr| stderr.times.iter().map(|at| evidence.us(*at)).zip(stderr.text.lines()));
-    steps.extend(lines.take_while(|(at, _)| *at <= until).last().map(|(at, line)| {
-        ExplanationStep::remark(format!("{node} logged: {}", truncate_chars(line, MAX_BODY))).at(at).on(node)
-    }));
-    steps.extend(quote_operations(evidence, vec![first], &[]));
-    sort_by_time(&mut steps);
-    Some(steps)
+impl<'a> FinalStall<'a> {
+    /// Finds the stall of the whole cluster, or else the longest one of a node or of one function on a node.
+    fn find(evidence: &Evidence<'a>) -> Option<Self> {
+        let mut operations: Vec<_> = evidence.operations().filter(is_for_node).collect();
+        operations.sort_by_key(|it| it.invocation.index);
+        if let Some(stall) = Self::at_end_of(&operations) {
+            return Some(stall);
+        }
+
+        // The group without a function has all operations of its node.
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for operation in operations {
+            let node = evidence.node_of(operation.invocation);
+            groups.entry((node, None)).or_default().push(operation);
+            groups.entry((node, Some(operation.name()))).or_default().push(operation);
+        }
+        // Prefer a node that once served operations, because a healthy follower may never serve any.
+        let stalls = groups.values().filter_map(|group| Self::at_end_of(group));
+        stalls.max_by_key(|stall| (stall.last_served.is_some(), stall.unserved.len()))
+    }
+
+    fn at_end_of(operations: &[ClientOp<'a>]) -> Option<Self> {
+        let length = operations.iter().rev().take_while(|it| !it.completion.is_some_and(is_served)).count();
+        if length < MIN_STALLED {
+            return None;
+        }
+        let (earlier, unserved) = operations.split_at(operations.len() - length);
+        Some(Self { last_served: earlier.last().and_then(|it| it.completion), unserved: unserved.to_vec() })
+    }
+
+    /// Returns the first unserved operation on the node that served last, or else on any node.
+    fn example(&self, evidence: &Evidence<'_>) -> ClientOp<'a> {
+        let last_node = self.last_served.map(|completion| evidence.node_of(completion));
+        let on_last_node = self.unserved.iter().find(|it| Some(evidence.node_of(it.invocation)) == last_node);
+        *on_last_node.unwrap_or(&self.unserved[0])
+    }
+
+    /// Shows how the stall began: the last operation that was served, one that was not, and the last message and log
+    /// line before the latter ended.
+    fn steps(&self, evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
+        let mut steps = Vec::new();
+        if let Some(served) = self.last_served {
+            steps.push(ExplanationStep::from_op(evidence, served, |node| {
+                format!("A {} was served{}", served.f, on_node(evidence, node))
+            }));
+        }
+
+        let example = self.example(evidence);
+        let node = evidence.node_of(example.invocation);
+        if let Some(message) = last_server_message(evidence, example.end_us()) {
+            steps.push(message_step(evidence, message, ""));
+        }
+        if let Some((time, line)) = last_log_line(evidence, node, example.end_us()) {
+            let sentence = format!("{node} logged: {}", truncate_chars(line, MAX_BODY));
+            steps.push(ExplanationStep::remark(sentence).at(evidence.us(time)).on(node));
+        }
+        steps.extend(quote_operations(evidence, vec![example], &[]));
+        sort_by_time(&mut steps);
+        steps
+    }
+}
+
+fn last_server_message<'a>(evidence: &Evidence<'a>, until_us: i64) -> Option<&'a MessageRecord> {
+    evidence.server_messages().take_while(|it| evidence.us(it.sent) <= until_us).last()
+}
+
+/// Returns the last line that a node had logged by a time, provided that the journal has its whole stderr.
+fn last_log_line<'a>(evidence: &Evidence<'a>, node: &str, until_us: i64) -> Option<(Time, &'a str)> {
+    let complete_logs = evidence.stderr_of(node).filter(|stderr| stderr.left == 0);
+    let lines = complete_logs.flat_map(|stderr| stderr.times.iter().copied().zip(stderr.text.lines()));
+    lines.take_while(|(time, _)| evidence.us(*time) <= until_us).last()
 }
 
 /// Returns whether a node executed the operation with this completion.
@@ -86,48 +138,52 @@ pub(super) fn is_served(end: &Op) -> bool {
     end.kind == OpKind::Ok || error_of(end).is_some_and(|error| is_ordinary(&error))
 }
 
-/// Returns the completion of the last operation that was served, and the later operations if they are a stall.
-fn stall<'a, 'b>(operations: &'b [ClientOp<'a>]) -> Option<(Option<&'a Op>, &'b [ClientOp<'a>])> {
-    let last = operations.iter().rposition(|it| it.completion.is_some_and(is_served));
-    let rest = &operations[last.map_or(0, |last| last + 1)..];
-    (rest.len() >= MIN_STALLED).then(|| (last.and_then(|last| operations[last].completion), rest))
+/// Returns false for the kafka workload's `crash`, which only replaces a client and always completes as info.
+fn is_for_node(operation: &ClientOp<'_>) -> bool {
+    operation.name() != "crash"
 }
 
 /// Returns the first operations that did not succeed, or the last operations if all succeeded.
 fn samples<'a>(evidence: &Evidence<'a>) -> Vec<ClientOp<'a>> {
     let unsuccessful = evidence.operations().filter(|it| !it.has_succeeded());
-    // The kafka workload's `crash` only replaces a client, and always completes as info.
-    let mut pairs: Vec<_> = unsuccessful.filter(|it| it.name() != "crash").take(MAX_OPERATIONS).collect();
-    if pairs.is_empty() {
-        pairs.extend(evidence.successes().rev().take(MAX_OPERATIONS).filter_map(|end| evidence.operation(end.index)));
+    let mut operations: Vec<_> = unsuccessful.filter(is_for_node).take(MAX_OPERATIONS).collect();
+    if operations.is_empty() {
+        operations
+            .extend(evidence.successes().rev().take(MAX_OPERATIONS).filter_map(|end| evidence.operation(end.index)));
     }
-    pairs
+    operations
 }
 
 /// Returns the requests, the replies and the outcome of each operation, in the order of their invocations.
 pub(super) fn quote_operations(
     evidence: &Evidence<'_>,
-    mut pairs: Vec<ClientOp<'_>>,
+    mut operations: Vec<ClientOp<'_>>,
     focus: &[Focus],
 ) -> Vec<ExplanationStep> {
-    pairs.sort_by_key(|it| it.invocation.index);
-    let message = |record: &MessageRecord| {
-        let MessageRecord { id, src, dest, .. } = record;
-        let sentence = format!("{src} sent {} to {dest} (message {id}).", body_excerpt(record, MAX_BODY, focus));
-        ExplanationStep::sent(evidence, record, sentence).on(src)
-    };
-    let steps = |operation: ClientOp<'_>| {
+    operations.sort_by_key(|it| it.invocation.index);
+    let mut steps = Vec::new();
+    for operation in operations {
         let exchange = evidence.exchange(operation);
         let mut messages = [exchange.requests, exchange.replies].concat();
         messages.sort_by_key(|record| record.id);
-        let outcome = operation.completion.map_or_else(
-            || "was still open when the test ended".to_owned(),
-            |end| format!("completed as {}", outcome_in_words(end.kind, error_of(end).as_deref())),
-        );
-        let outcome = ExplanationStep::from_op(evidence, operation.last_entry(), |node| {
-            format!("The {}{} {outcome}", operation.name(), on_node(evidence, node))
-        });
-        messages.into_iter().map(message).chain([outcome])
+        steps.extend(messages.into_iter().map(|record| quote_message(evidence, record, focus)));
+        steps.push(state_outcome(evidence, operation));
+    }
+    steps
+}
+
+fn quote_message(evidence: &Evidence<'_>, record: &MessageRecord, focus: &[Focus]) -> ExplanationStep {
+    let MessageRecord { id, src, dest, .. } = record;
+    let sentence = format!("{src} sent {} to {dest} (message {id}).", body_excerpt(record, MAX_BODY, focus));
+    ExplanationStep::sent(evidence, record, sentence).on(src)
+}
+
+fn state_outcome(evidence: &Evidence<'_>, operation: ClientOp<'_>) -> ExplanationStep {
+    let outcome = match operation.completion {
+        Some(end) => format!("completed as {}", outcome_in_words(end.kind, error_of(end).as_deref())),
+        None => "was still open when the test ended".to_owned(),
     };
-    pairs.into_iter().flat_map(steps).collect()
+    ExplanationStep::from_op(evidence, operation.last_entry(), |node| {
+        format!("The {}{} {outcome}", operation.name(), on_node(evidence, node))
+    })
 }

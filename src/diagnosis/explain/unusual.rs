@@ -85,10 +85,10 @@ pub(crate) fn unusual_events<'a>(
         }
     }
     let search = EventSearch { evidence, finding, cited, is_small_plan: !ranked.is_empty() };
-    let mut events = search.of_messages(if search.is_small_plan { ranked } else { &search.cited });
+    let mut events = search.message_events(if search.is_small_plan { ranked } else { &search.cited });
 
     // The node's own complaint comes second, so that a series of messages cannot displace it.
-    let mut logged = search.of_logs().into_iter();
+    let mut logged = search.log_events().into_iter();
     if let Some(first) = logged.next() {
         events.insert(events.len().min(1), first);
     }
@@ -106,7 +106,7 @@ struct EventSearch<'a, 'run> {
 
 impl<'run> EventSearch<'_, 'run> {
     /// Returns the first event of each oddity and type of message.
-    fn of_messages(&self, candidates: &[&'run MessageRecord]) -> Vec<UnusualEvent> {
+    fn message_events(&self, candidates: &[&'run MessageRecord]) -> Vec<UnusualEvent> {
         let mut events = Vec::new();
         let mut seen = HashSet::new();
         for &record in candidates.iter().take(MAX_CANDIDATES) {
@@ -128,6 +128,7 @@ impl<'run> EventSearch<'_, 'run> {
         events
     }
 
+    /// Returns the first way in which a message is unusual, in the order of the variants of [`Oddity`].
     fn oddity(&self, record: &MessageRecord) -> Option<Oddity> {
         let has_effect = |effect: StepEffect| self.evidence.step_effects(record.id).any(|it| it == effect);
         if record.fates.iter().all(|(_, fate)| *fate == Fate::Ignored) {
@@ -173,7 +174,11 @@ impl<'run> EventSearch<'_, 'run> {
     /// Returns whether a message is a request that needed a reply and got none.
     fn is_unanswered(&self, request: &MessageRecord) -> bool {
         let Self { evidence, finding, .. } = self;
-        let is_request = request.is_request();
+        // An incomplete journal may lack the reply, and a node that is out of the test cannot send one.
+        if !request.is_request() || !evidence.journal.is_complete() || evidence.has_crashed_or_is_muted(&request.dest) {
+            return false;
+        }
+
         let is_about_waiting = finding.topic.is_unsuccessful() || finding.topic == Topic::Waiting;
         let is_awaited = if evidence.is_client(&request.src) {
             // An early end leaves the last requests open, and a finding about a timeout already shows its example.
@@ -183,14 +188,7 @@ impl<'run> EventSearch<'_, 'run> {
             // Gossip may have an ID without expecting a reply.
             is_about_waiting && self.is_cited(request)
         };
-        let may_lack_reply = !evidence.journal.is_complete();
-        if !is_request || !is_awaited || may_lack_reply {
-            return false;
-        }
-
-        let is_reply = |it: &MessageRecord| it.answers(request);
-        let later = self.evidence.messages_since(request);
-        !evidence.has_crashed_or_is_muted(&request.dest) && !later.iter().any(is_reply)
+        is_awaited && !evidence.messages_since(request).iter().any(|it| it.answers(request))
     }
 
     /// Returns the first message that a node sent after a reply had reached it.
@@ -232,7 +230,7 @@ impl<'run> EventSearch<'_, 'run> {
     }
 
     /// Returns the warnings and exceptions in the nodes' logs, unless the finding already quotes a log.
-    fn of_logs(&self) -> Vec<UnusualEvent> {
+    fn log_events(&self) -> Vec<UnusualEvent> {
         let journal = self.evidence.journal;
         // Servers with sockets log an exception whenever a peer is unreachable.
         if self.finding.quoted_stderr().is_some() || !journal.transfers().is_empty() {
@@ -241,15 +239,15 @@ impl<'run> EventSearch<'_, 'run> {
         let mut warnings: Vec<_> = noteworthy(journal).collect();
         if self.is_small_plan {
             // Faults make a correct node warn too, but the few faults of a plan are part of the failure.
-            let mut all = Warnings::default();
-            all.add_stderr(journal);
-            all.kept.retain(|it| warnings.iter().all(|known| known.text != it.text));
-            warnings.extend(all.kept);
+            let mut logged = Warnings::default();
+            logged.add_stderr(journal);
+            logged.kept.retain(|it| warnings.iter().all(|known| known.text != it.text));
+            warnings.extend(logged.kept);
         }
-        warnings.iter().filter_map(|warning| self.of_warning(warning)).collect()
+        warnings.iter().filter_map(|warning| self.warning_event(warning)).collect()
     }
 
-    fn of_warning(&self, Warning { text, first, .. }: &Warning) -> Option<UnusualEvent> {
+    fn warning_event(&self, Warning { text, first, .. }: &Warning) -> Option<UnusualEvent> {
         let first = first.as_ref()?;
         let journal = self.evidence.journal;
 
