@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
 use object::elf::{self, FileHeader64, Ident, NoteHeader64, ProgramHeader64};
@@ -18,36 +19,47 @@ const CHUNK: usize = 64 << 10;
 /// The size of the largest mapping whose contents are written. Sanitizers reserve terabytes that they hardly use.
 const MAX_MAPPING_BYTES: u64 = 4 << 30;
 
-/// The offsets of the thread ID and of the registers in `struct elf_prstatus`, and the size of what follows them.
-const STATUS_ID: usize = 32;
-const STATUS_REGISTERS: usize = 112;
-const STATUS_TAIL: usize = 8;
-/// The offsets of the process ID and of the program's name in `struct elf_prpsinfo`, and the size of the structure.
-const INFO_ID: usize = 24;
-const INFO_NAME: usize = 40;
-const INFO_SIZE: usize = 136;
-/// The maximum length of the program's name in that structure.
-const MAX_NAME: usize = 15;
+/// The sizes of `Elf64_Ehdr` and `Elf64_Phdr`.
+const FILE_HEADER_SIZE: usize = size_of::<FileHeader64<LittleEndian>>();
+const SEGMENT_HEADER_SIZE: usize = size_of::<ProgramHeader64<LittleEndian>>();
+/// The alignment of the header, the name and the contents of an ELF note.
+const NOTE_ALIGNMENT: usize = 4;
 
+/// The offsets of `pr_pid` and `pr_reg` in the kernel's `struct elf_prstatus`.
+const PRSTATUS_PID: usize = 32;
+const PRSTATUS_REGISTERS: usize = 112;
+/// The size of `pr_fpvalid` and the padding, which follow the registers in `struct elf_prstatus`.
+const PRSTATUS_TAIL_SIZE: usize = 8;
+/// The offsets of `pr_pid` and `pr_fname` in the kernel's `struct elf_prpsinfo`, and the size of the structure.
+const PRPSINFO_PID: usize = 24;
+const PRPSINFO_NAME: usize = 40;
+const PRPSINFO_SIZE: usize = 136;
+/// The size of `elf_prpsinfo.pr_fname` without its terminating zero.
+const MAX_NAME_LENGTH: usize = 15;
+
+/// Writes a core file, which consists of the ELF header, the headers of the segments, the notes and the memory.
+/// `threads` has the ID and the registers of each thread.
 pub(crate) fn write(process: &Process, threads: &[(i32, &[u64])], file: &File) -> io::Result<()> {
-    let (notes, count) = (notes(process, threads)?, process.mappings.len() + 1);
-    let notes_at =
-        (size_of::<FileHeader64<LittleEndian>>() + count * size_of::<ProgramHeader64<LittleEndian>>()) as u64;
-    let mut segments = vec![segment(elf::PT_NOTE, 0, [notes_at, notes.len() as u64], [0, 0])];
-    let mut end = (notes_at + notes.len() as u64).next_multiple_of(PAGE);
+    let notes = notes(process, threads)?;
+    // Each mapping has a segment, and the notes have another.
+    let segment_count = process.mappings.len() + 1;
+    let notes_start = (FILE_HEADER_SIZE + segment_count * SEGMENT_HEADER_SIZE) as u64;
+    let notes_end = notes_start + notes.len() as u64;
+    let mut segments = vec![segment_header(notes_start..notes_end, Segment::Notes)];
+
+    let mut file_size = notes_end.next_multiple_of(PAGE);
     for mapping in &process.mappings {
-        let Mapping { addresses, is_readable, is_writable, is_executable, .. } = mapping;
-        let flags = u32::from(*is_readable) * elf::PF_R
-            + u32::from(*is_writable) * elf::PF_W
-            + u32::from(*is_executable) * elf::PF_X;
-        let stored = stored_size(mapping);
-        segments.push(segment(elf::PT_LOAD, flags, [end, stored], [addresses.start, addresses.end - addresses.start]));
-        copy(process, addresses.start, stored, file, end)?;
-        end += stored;
+        let size = stored_size(mapping);
+        segments.push(segment_header(file_size..file_size + size, Segment::Memory(mapping)));
+        copy(process, mapping.addresses.start, size, file, file_size)?;
+        file_size += size;
     }
-    let header = header(u16::try_from(count).map_err(|_| unexpected("the process has too many mappings"))?);
+
+    let segment_count = u16::try_from(segment_count).map_err(|_| unexpected("the process has too many mappings"))?;
+    let header = file_header(segment_count);
     file.write_all_at(&[bytes_of(&header), bytes_of_slice(&segments), &notes].concat(), 0)?;
-    file.set_len(end)
+    // Zeros were skipped, so the file may still be too short.
+    file.set_len(file_size)
 }
 
 /// Returns how many bytes of a mapping are written. Debuggers read code from the program's files.
@@ -59,12 +71,15 @@ fn stored_size(mapping: &Mapping) -> u64 {
 
 /// Copies memory to the file at `position`. Memory that cannot be read, such as the kernel's own pages, stays zero.
 fn copy(process: &Process, address: u64, size: u64, file: &File, position: u64) -> io::Result<()> {
-    let (mut buffer, zeros) = (vec![0; CHUNK], vec![0; CHUNK]);
+    let mut buffer = vec![0; CHUNK];
+    let zeros = vec![0; CHUNK];
     for offset in (0..size).step_by(CHUNK) {
-        let chunk = &mut buffer[..usize::try_from(size - offset).map_or(CHUNK, |left| left.min(CHUNK))];
+        let remaining = usize::try_from(size - offset).unwrap_or(usize::MAX);
+        let chunk = &mut buffer[..remaining.min(CHUNK)];
         chunk.fill(0);
         // The end of a mapping may lie beyond the end of its file. The bytes before that are still read.
         process.read_into(address + offset, chunk).ok();
+        // A chunk of zeros becomes a hole in the file.
         if *chunk != zeros[..chunk.len()] {
             file.write_all_at(chunk, position + offset)?;
         }
@@ -74,30 +89,62 @@ fn copy(process: &Process, address: u64, size: u64, file: &File, position: u64) 
 
 /// Returns the notes that describe the process, its threads and its mapped files.
 fn notes(process: &Process, threads: &[(i32, &[u64])]) -> io::Result<Vec<u8>> {
-    let words = |words: &[u64]| words.iter().flat_map(|word| word.to_le_bytes()).collect::<Vec<u8>>();
-    let put = |bytes: &mut [u8], at: usize, field: &[u8]| bytes[at..at + field.len()].copy_from_slice(field);
     let mut notes = Vec::new();
     for (id, registers) in threads {
-        let mut status = [vec![0; STATUS_REGISTERS], words(registers), vec![0; STATUS_TAIL]].concat();
-        put(&mut status, STATUS_ID, &id.to_le_bytes());
-        notes.extend(note(elf::NT_PRSTATUS, &status));
+        notes.extend(note(elf::NT_PRSTATUS, &thread_status(*id, registers)));
     }
 
     // The main thread is the oldest, so it has the lowest ID, and that is also the ID of the process.
-    let (mut info, name) = (vec![0; INFO_SIZE], process.executable()?.file_name().as_bytes());
-    put(&mut info, INFO_ID, &threads.iter().map(|(id, _)| *id).min().unwrap_or_default().to_le_bytes());
-    put(&mut info, INFO_NAME, &name[..name.len().min(MAX_NAME)]);
-    notes.extend(note(elf::NT_PRPSINFO, &info));
+    let pid = threads.iter().map(|(id, _)| *id).min().unwrap_or_default();
+    notes.extend(note(elf::NT_PRPSINFO, &process_info(pid, process.executable()?.file_name())));
     notes.extend(note(elf::NT_AUXV, &process.auxiliary_vector()?));
-
-    let files: Vec<_> = process.mappings.iter().filter(|mapping| mapping.is_file()).collect();
-    let mut list = words(&[files.len() as u64, PAGE]);
-    list.extend(files.iter().flat_map(|file| words(&[file.addresses.start, file.addresses.end, file.offset / PAGE])));
-    list.extend(files.iter().flat_map(|file| file.path.bytes().chain([0])));
-    notes.extend(note(elf::NT_FILE, &list));
+    notes.extend(note(elf::NT_FILE, &mapped_files(process)));
     Ok(notes)
 }
 
+/// Encodes a `struct elf_prstatus` in which only the thread's ID and registers are set.
+fn thread_status(id: i32, registers: &[u64]) -> Vec<u8> {
+    let mut status = vec![0; PRSTATUS_REGISTERS];
+    set_field(&mut status, PRSTATUS_PID, &id.to_le_bytes());
+    push_words(&mut status, registers);
+    status.extend([0; PRSTATUS_TAIL_SIZE]);
+    status
+}
+
+/// Encodes a `struct elf_prpsinfo` in which only the process ID and the program's name are set.
+fn process_info(pid: i32, name: &str) -> [u8; PRPSINFO_SIZE] {
+    let short_name = &name.as_bytes()[..name.len().min(MAX_NAME_LENGTH)];
+    let mut info = [0; PRPSINFO_SIZE];
+    set_field(&mut info, PRPSINFO_PID, &pid.to_le_bytes());
+    set_field(&mut info, PRPSINFO_NAME, short_name);
+    info
+}
+
+/// Encodes the contents of an `NT_FILE` note: the number of mappings and the page size, then the place of each mapping,
+/// and then their paths as C strings.
+fn mapped_files(process: &Process) -> Vec<u8> {
+    let files: Vec<_> = process.mappings.iter().filter(|mapping| mapping.is_file()).collect();
+    let mut contents = Vec::new();
+    push_words(&mut contents, &[files.len() as u64, PAGE]);
+    for file in &files {
+        push_words(&mut contents, &[file.addresses.start, file.addresses.end, file.offset / PAGE]);
+    }
+    for file in &files {
+        contents.extend_from_slice(file.path.as_bytes());
+        contents.push(0);
+    }
+    contents
+}
+
+fn set_field(structure: &mut [u8], offset: usize, value: &[u8]) {
+    structure[offset..offset + value.len()].copy_from_slice(value);
+}
+
+fn push_words(bytes: &mut Vec<u8>, words: &[u64]) {
+    bytes.extend(words.iter().flat_map(|word| word.to_le_bytes()));
+}
+
+/// Encodes an ELF note.
 fn note(kind: u32, contents: &[u8]) -> Vec<u8> {
     const OWNER: &[u8] = b"CORE\0";
     let size = |bytes: &[u8]| U32::new(LittleEndian, u32::try_from(bytes.len()).expect("a note has a few MiB at most"));
@@ -105,27 +152,47 @@ fn note(kind: u32, contents: &[u8]) -> Vec<u8> {
     let mut note = Vec::new();
     for part in [bytes_of(&header), OWNER, contents] {
         note.extend_from_slice(part);
-        note.resize(note.len().next_multiple_of(4), 0);
+        note.resize(note.len().next_multiple_of(NOTE_ALIGNMENT), 0);
     }
     note
 }
 
-/// Returns the header of a segment, given its start and its size in the file and in memory.
-fn segment(kind: u32, flags: u32, in_file: [u64; 2], in_memory: [u64; 2]) -> ProgramHeader64<LittleEndian> {
+/// The contents of a segment.
+#[derive(Clone, Copy)]
+enum Segment<'a> {
+    Notes,
+    Memory(&'a Mapping),
+}
+
+/// Returns the header of a segment that takes the bytes `in_file` of the core file.
+fn segment_header(in_file: Range<u64>, segment: Segment<'_>) -> ProgramHeader64<LittleEndian> {
+    let (kind, flags, in_memory, alignment) = match segment {
+        Segment::Notes => (elf::PT_NOTE, 0, 0..0, NOTE_ALIGNMENT as u64),
+        Segment::Memory(mapping) => (elf::PT_LOAD, permission_flags(mapping), mapping.addresses.clone(), PAGE),
+    };
     let word = |value| U64::new(LittleEndian, value);
     ProgramHeader64 {
         p_type: U32::new(LittleEndian, kind),
         p_flags: U32::new(LittleEndian, flags),
-        p_offset: word(in_file[0]),
-        p_vaddr: word(in_memory[0]),
+        p_offset: word(in_file.start),
+        p_vaddr: word(in_memory.start),
         p_paddr: word(0),
-        p_filesz: word(in_file[1]),
-        p_memsz: word(in_memory[1]),
-        p_align: word(if kind == elf::PT_LOAD { PAGE } else { 4 }),
+        p_filesz: word(in_file.end - in_file.start),
+        p_memsz: word(in_memory.end - in_memory.start),
+        p_align: word(alignment),
     }
 }
 
-fn header(segments: u16) -> FileHeader64<LittleEndian> {
+/// Returns `Elf64_Phdr.p_flags` for a mapping.
+fn permission_flags(mapping: &Mapping) -> u32 {
+    let read = if mapping.is_readable { elf::PF_R } else { 0 };
+    let write = if mapping.is_writable { elf::PF_W } else { 0 };
+    let execute = if mapping.is_executable { elf::PF_X } else { 0 };
+    read | write | execute
+}
+
+/// Returns the ELF header of a core file, which has no sections. The headers of the segments must follow it directly.
+fn file_header(segment_count: u16) -> FileHeader64<LittleEndian> {
     let half = |value| U16::new(LittleEndian, value);
     let size = |bytes: usize| half(u16::try_from(bytes).expect("a header has 64 bytes at most"));
     FileHeader64 {
@@ -136,18 +203,18 @@ fn header(segments: u16) -> FileHeader64<LittleEndian> {
             version: elf::EV_CURRENT,
             os_abi: elf::ELFOSABI_NONE,
             abi_version: 0,
-            padding: [0; 7],
+            padding: Default::default(),
         },
         e_type: half(elf::ET_CORE),
         e_machine: half(if cfg!(target_arch = "x86_64") { elf::EM_X86_64 } else { elf::EM_AARCH64 }),
         e_version: U32::new(LittleEndian, elf::EV_CURRENT.into()),
         e_entry: U64::new(LittleEndian, 0),
-        e_phoff: U64::new(LittleEndian, size_of::<FileHeader64<LittleEndian>>() as u64),
+        e_phoff: U64::new(LittleEndian, FILE_HEADER_SIZE as u64),
         e_shoff: U64::new(LittleEndian, 0),
         e_flags: U32::new(LittleEndian, 0),
-        e_ehsize: size(size_of::<FileHeader64<LittleEndian>>()),
-        e_phentsize: size(size_of::<ProgramHeader64<LittleEndian>>()),
-        e_phnum: half(segments),
+        e_ehsize: size(FILE_HEADER_SIZE),
+        e_phentsize: size(SEGMENT_HEADER_SIZE),
+        e_phnum: half(segment_count),
         e_shentsize: half(0),
         e_shnum: half(0),
         e_shstrndx: half(0),

@@ -14,35 +14,60 @@ use crate::registers::Registers;
 use crate::unwind_tables::Section;
 use crate::{Frame, MAX_TASKS, Missing, Stack, unwind};
 
-/// Values of a goroutine's status.
+/// `_Gsyscall` and `_Gwaiting`, which are values of `runtime.g.atomicstatus`.
 const IN_SYSTEM_CALL: i32 = 3;
 const WAITING: i32 = 4;
-/// The bit that the garbage collector adds to the status while it scans the stack.
+/// `_Gscan`, the bit that the garbage collector adds to the status while it scans the stack.
 const BEING_SCANNED: i32 = 0x1000;
+
+/// The offsets of `array` and `len` in `runtime.slice`.
+const SLICE_ARRAY: u64 = 0;
+const SLICE_LENGTH: u64 = 8;
+/// The size of an element of `runtime.allgs`, which points to a `runtime.g`.
+const POINTER_SIZE: u64 = 8;
+
+/// The offsets in `runtime.g` at which a goroutine's registers are saved.
+#[derive(Debug, Clone, Copy)]
+struct SavedRegisters {
+    program_counter: u64,
+    stack_pointer: u64,
+}
 
 /// The offsets of the fields of `runtime.g` that are read.
 #[derive(Debug, Clone)]
 struct Layout {
     status: u64,
     /// The saved program counter and stack pointer of a waiting goroutine.
-    waiting: [u64; 2],
+    waiting: SavedRegisters,
     /// The saved program counter and stack pointer of a goroutine in a system call.
-    in_system_call: [u64; 2],
+    in_system_call: SavedRegisters,
     /// The folder of the standard library's sources. It is empty if the program was built with `-trimpath`.
     standard_library: String,
 }
 
 impl Layout {
+    /// Reads the layout from the program's debug information. Returns `None` if any part of it is missing.
     fn read(program: &Loaded) -> Option<Self> {
-        let fields = fields(&program.image.debug_info()?.dwarf, &["runtime.g", "runtime.gobuf"]).ok()?;
-        let field = |name: &str| fields.get(name).copied();
-        let saved = field("runtime.g.sched")?;
-        let main = program.image.frames(program.symbol("runtime.main")?.wrapping_sub(program.bias));
+        let offsets = field_offsets(&program.image.debug_info()?.dwarf, &["runtime.g", "runtime.gobuf"]).ok()?;
+        let offset = |field: &str| offsets.get(field).copied();
+        let gobuf = offset("runtime.g.sched")?;
+
+        // The source file of a known function shows where the standard library is.
+        let main_address = program.symbol("runtime.main")?.wrapping_sub(program.bias);
+        let main_frames = program.image.frames(main_address);
+        let standard_library = main_frames.last()?.file.strip_suffix("runtime/proc.go")?;
+
         Some(Self {
-            status: field("runtime.g.atomicstatus")?,
-            waiting: [saved + field("runtime.gobuf.pc")?, saved + field("runtime.gobuf.sp")?],
-            in_system_call: [field("runtime.g.syscallpc")?, field("runtime.g.syscallsp")?],
-            standard_library: main.last()?.file.strip_suffix("runtime/proc.go")?.trim_start_matches("./").to_owned(),
+            status: offset("runtime.g.atomicstatus")?,
+            waiting: SavedRegisters {
+                program_counter: gobuf + offset("runtime.gobuf.pc")?,
+                stack_pointer: gobuf + offset("runtime.gobuf.sp")?,
+            },
+            in_system_call: SavedRegisters {
+                program_counter: offset("runtime.g.syscallpc")?,
+                stack_pointer: offset("runtime.g.syscallsp")?,
+            },
+            standard_library: standard_library.trim_start_matches("./").to_owned(),
         })
     }
 
@@ -50,9 +75,10 @@ impl Layout {
     fn is_own(&self, Frame { file, function, .. }: &Frame) -> bool {
         let file = file.trim_start_matches("./");
         let is_standard = if self.standard_library.is_empty() {
-            // With `-trimpath`, a file's path starts with its package. Only other packages have a dot in the first
-            // part.
-            !function.starts_with("main.") && file.split('/').next().is_some_and(|first| !first.contains('.'))
+            // With `-trimpath`, a file's path starts with its package. Outside the standard library, a package is
+            // either `main` or starts with a domain name.
+            let starts_with_domain = file.split('/').next().is_some_and(|folder| folder.contains('.'));
+            !function.starts_with("main.") && !starts_with_domain
         } else {
             file.starts_with(&self.standard_library)
         };
@@ -65,30 +91,45 @@ impl Layout {
 }
 
 /// Returns the offsets of the fields of the named structures, with keys such as `runtime.g.sched`.
-fn fields(dwarf: &gimli::Dwarf<Section>, structures: &[&str]) -> gimli::Result<HashMap<String, u64>> {
-    let mut fields = HashMap::new();
+fn field_offsets(dwarf: &gimli::Dwarf<Section>, structures: &[&str]) -> gimli::Result<HashMap<String, u64>> {
+    let mut offsets = HashMap::new();
     let mut headers = dwarf.units();
     while let Some(header) = headers.next()? {
         let unit = dwarf.unit(header)?;
         let mut entries = unit.entries();
-        let mut structure = None;
+        // In depth-first order, the members of a structure directly follow the structure.
+        let mut current_structure = None;
         while let Some((_, entry)) = entries.next_dfs()? {
-            let name = || -> Option<String> {
-                let name = dwarf.attr_string(&unit, entry.attr_value(gimli::DW_AT_name).ok()??).ok()?;
-                Some(name.to_string_lossy().ok()?.into_owned())
-            };
-            if entry.tag() != gimli::DW_TAG_member {
-                let is_structure = entry.tag() == gimli::DW_TAG_structure_type;
-                structure = is_structure.then(name).flatten().filter(|name| structures.contains(&name.as_str()));
-            } else if let Some(structure) = &structure
-                && let Some(offset) = entry.attr_value(gimli::DW_AT_data_member_location)?
-                && let (Some(name), Some(offset)) = (name(), offset.udata_value())
-            {
-                fields.insert(format!("{structure}.{name}"), offset);
+            match entry.tag() {
+                gimli::DW_TAG_structure_type => {
+                    let name = entry_name(dwarf, &unit, entry);
+                    current_structure = name.filter(|name| structures.contains(&name.as_str()));
+                }
+                gimli::DW_TAG_member => {
+                    if let Some(structure) = &current_structure
+                        && let Some(location) = entry.attr_value(gimli::DW_AT_data_member_location)?
+                        && let Some(offset) = location.udata_value()
+                        && let Some(field) = entry_name(dwarf, &unit, entry)
+                    {
+                        offsets.insert(format!("{structure}.{field}"), offset);
+                    }
+                }
+                _ => current_structure = None,
             }
         }
     }
-    Ok(fields)
+    Ok(offsets)
+}
+
+/// Returns the name of a DWARF entry, or `None` if it has no readable name.
+fn entry_name(
+    dwarf: &gimli::Dwarf<Section>,
+    unit: &gimli::Unit<Section>,
+    entry: &gimli::DebuggingInformationEntry<'_, '_, Section>,
+) -> Option<String> {
+    let attribute = entry.attr_value(gimli::DW_AT_name).ok()??;
+    let name = dwarf.attr_string(unit, attribute).ok()?;
+    Some(name.to_string_lossy().ok()?.into_owned())
 }
 
 /// The runtime of a Go process.
@@ -104,10 +145,13 @@ impl Go {
         if !program.image.has_section(".go.buildinfo") {
             return Ok(None);
         }
-        let layout = program.image.runtime_layout.get_or_init(|| Box::new(Layout::read(program)));
-        let layout = layout.downcast_ref::<Option<Layout>>().expect("an image has one runtime").clone();
-        let (layout, goroutines) = layout.zip(program.symbol("runtime.allgs")).ok_or(Missing::GoDebugInfo)?;
-        Ok(Some(Self { layout, goroutines }))
+
+        let cached = program.image.runtime_layout.get_or_init(|| Box::new(Layout::read(program)));
+        let layout: &Option<Layout> = cached.downcast_ref().expect("an image has one runtime");
+        Ok(Some(Self {
+            layout: layout.clone().ok_or(Missing::GoDebugInfo)?,
+            goroutines: program.symbol("runtime.allgs").ok_or(Missing::GoDebugInfo)?,
+        }))
     }
 
     pub(crate) fn is_own(&self, frame: &Frame) -> bool {
@@ -122,16 +166,20 @@ impl Go {
 
     /// Returns the stack of every goroutine that waits or is blocked in a system call.
     pub(crate) fn waiting(&self, process: &Process, images: &mut Images) -> io::Result<Vec<Stack>> {
-        let (start, count) = (process.word(self.goroutines, 0)?, process.word(self.goroutines, 8)?);
+        let array = process.word(self.goroutines, SLICE_ARRAY)?;
+        let count = process.word(self.goroutines, SLICE_LENGTH)?;
+
         let mut stacks = Vec::new();
         for index in (0..count).take(MAX_TASKS) {
-            let goroutine = process.word(start, 8 * index)?;
-            let [pc, sp] = match process.int(goroutine, self.layout.status)? & !BEING_SCANNED {
+            let goroutine = process.word(array, index * POINTER_SIZE)?;
+            let saved = match process.int(goroutine, self.layout.status)? & !BEING_SCANNED {
                 WAITING => self.layout.waiting,
                 IN_SYSTEM_CALL => self.layout.in_system_call,
                 _ => continue,
             };
-            let registers = Registers::of_caller(process.word(goroutine, pc)?, process.word(goroutine, sp)?);
+            let return_address = process.word(goroutine, saved.program_counter)?;
+            let stack_pointer = process.word(goroutine, saved.stack_pointer)?;
+            let registers = Registers::of_caller(return_address, stack_pointer);
             stacks.push(self.stack(process, images, &registers));
         }
         Ok(stacks)
@@ -156,7 +204,8 @@ mod tests {
             ("", "sync/mutex.go", "sync.(*Mutex).Lock", false),
         ] {
             let standard_library = standard_library.to_owned();
-            let layout = Layout { status: 0, waiting: [0; 2], in_system_call: [0; 2], standard_library };
+            let saved = SavedRegisters { program_counter: 0, stack_pointer: 0 };
+            let layout = Layout { status: 0, waiting: saved, in_system_call: saved, standard_library };
             assert_eq!(
                 layout.is_own(&Frame { file: file.into(), line: 1, function: function.into() }),
                 expected,

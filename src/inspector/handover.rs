@@ -25,12 +25,17 @@ const FUNCTIONS: [(&str, &str, Handover); 4] = [
 
 /// Returns the handover that a thread with these frames is making, and the frames that `is_own` accepts.
 pub(crate) fn recognize(mut frames: Vec<Frame>, is_own: impl Fn(&Frame) -> bool) -> Option<(Handover, Stack)> {
-    let listed = |frame: &Frame| {
-        FUNCTIONS.iter().find(|(file, function, _)| frame.file.contains(file) && frame.function.contains(function))
-    };
-    let (.., handover) = frames.iter().take_while(|frame| !is_own(frame)).find_map(listed)?;
+    let handover = frames.iter().take_while(|frame| !is_own(frame)).find_map(handover_by)?;
     frames.retain(is_own);
-    Some((*handover, frames))
+    Some((handover, frames))
+}
+
+/// Looks up a frame's function in [`FUNCTIONS`].
+fn handover_by(frame: &Frame) -> Option<Handover> {
+    FUNCTIONS
+        .iter()
+        .find(|(file, function, _)| frame.file.contains(file) && frame.function.contains(function))
+        .map(|(.., handover)| *handover)
 }
 
 #[cfg(test)]

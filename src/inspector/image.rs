@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use flate2::read::ZlibDecoder;
 use gimli::{NativeEndian, SectionId};
-use object::read::elf::ElfFile64;
+use object::read::elf::{ElfFile64, ElfSection64};
 use object::{CompressionFormat, Object as _, ObjectSection as _, ObjectSegment as _, ObjectSymbol as _};
 
 use crate::process::{Mapping, Process};
@@ -16,6 +16,23 @@ use crate::unwind_tables::{Section, UnwindTables};
 use crate::{Frame, Stack, unexpected};
 
 type Elf<'a> = ElfFile64<'a, object::NativeEndian>;
+type ElfSection<'data, 'file> = ElfSection64<'data, 'file, object::NativeEndian>;
+
+/// Finds a DWARF section. Go before 1.19 renames the sections that it compresses, as in `.zdebug_info`.
+fn find_section<'data, 'file>(elf: &'file Elf<'data>, id: SectionId) -> Option<ElfSection<'data, 'file>> {
+    elf.section_by_name(id.name()).or_else(|| elf.section_by_name(&id.name().replacen('.', ".z", 1)))
+}
+
+/// Returns the contents of a section that is either uncompressed or compressed with zlib.
+fn uncompressed(section: &ElfSection<'_, '_>) -> Option<Rc<[u8]>> {
+    let stored = section.compressed_data().ok()?;
+    if stored.format == CompressionFormat::None {
+        return Some(stored.data.into());
+    }
+    let mut bytes = Vec::new();
+    ZlibDecoder::new(stored.data).read_to_end(&mut bytes).ok()?;
+    Some(bytes.into())
+}
 
 /// The debug information of an image.
 pub(crate) struct DebugInfo {
@@ -47,11 +64,14 @@ impl std::fmt::Debug for Image {
 impl Image {
     fn read(path: &str) -> io::Result<Self> {
         let bytes = std::fs::read(path)?;
-        let first = Elf::parse(&bytes).map_err(unexpected)?.segments().next().map(|it| (it.address(), it.file_range()));
-        let (address, (offset, _)) = first.ok_or_else(|| unexpected("the file has no segments"))?;
+        let elf = Elf::parse(&bytes).map_err(unexpected)?;
+        let first_segment = elf.segments().next().ok_or_else(|| unexpected("the file has no segments"))?;
+        let (file_offset, _) = first_segment.file_range();
+        let base = first_segment.address().wrapping_sub(file_offset);
+
         Ok(Self {
             bytes,
-            base: address.wrapping_sub(offset),
+            base,
             symbols: RefCell::default(),
             unwind_tables: OnceCell::new(),
             debug_info: OnceCell::new(),
@@ -70,81 +90,94 @@ impl Image {
         self.elf().section_by_name(name).is_some()
     }
 
-    /// Returns the address and the uncompressed contents of a section. A missing or unreadable section is empty.
-    fn section(&self, id: SectionId) -> (u64, Section) {
-        let elf = self.elf();
-        // Go before 1.19 renames the sections that it compresses.
-        let section = elf.section_by_name(id.name()).or_else(|| elf.section_by_name(&id.name().replacen('.', ".z", 1)));
-        let contents = section.as_ref().and_then(|section| {
-            let stored = section.compressed_data().ok()?;
-            if stored.format == CompressionFormat::None {
-                return Some(stored.data.into());
-            }
-            let mut bytes = Vec::new();
-            ZlibDecoder::new(stored.data).read_to_end(&mut bytes).ok().map(|_| bytes.into())
-        });
-        (section.map_or(0, |section| section.address()), Section::new(contents.unwrap_or_default(), NativeEndian))
+    /// Returns the uncompressed contents of a section. A missing or unreadable section is empty.
+    fn section(&self, id: SectionId) -> Section {
+        let contents = find_section(&self.elf(), id).and_then(|section| uncompressed(&section));
+        Section::new(contents.unwrap_or_default(), NativeEndian)
     }
 
     pub(crate) fn unwind_tables(&self) -> &UnwindTables {
-        self.unwind_tables
-            .get_or_init(|| UnwindTables::new(self.section(SectionId::EhFrame), self.section(SectionId::DebugFrame).1))
+        self.unwind_tables.get_or_init(|| {
+            let eh_frame_address = find_section(&self.elf(), SectionId::EhFrame).map_or(0, |section| section.address());
+            UnwindTables::new(self.section(SectionId::EhFrame), eh_frame_address, self.section(SectionId::DebugFrame))
+        })
     }
 
     pub(crate) fn debug_info(&self) -> Option<&DebugInfo> {
-        let load = || {
-            let sections = gimli::DwarfSections::load(|id| Ok::<_, gimli::Error>(self.section(id).1)).ok()?;
-            let dwarf = sections.borrow(Clone::clone);
-            dwarf.units().next().ok()??;
-            Some(DebugInfo { dwarf, lines: addr2line::Context::from_dwarf(sections.borrow(Clone::clone)).ok()? })
-        };
-        self.debug_info.get_or_init(load).as_ref()
+        self.debug_info.get_or_init(|| self.parse_debug_info()).as_ref()
+    }
+
+    /// Returns `None` if the debug information is unreadable or has no compilation unit.
+    fn parse_debug_info(&self) -> Option<DebugInfo> {
+        let sections = gimli::DwarfSections::load(|id| gimli::Result::Ok(self.section(id))).ok()?;
+        let dwarf = sections.borrow(Clone::clone);
+        let has_units = matches!(dwarf.units().next(), Ok(Some(_)));
+        if !has_units {
+            return None;
+        }
+        let lines = addr2line::Context::from_dwarf(sections.borrow(Clone::clone)).ok()?;
+        Some(DebugInfo { dwarf, lines })
     }
 
     /// Returns whether any source file in the debug information is the program's own. A Rust program that was built
     /// without debug information may still have that of the standard library.
     pub(crate) fn has_own_code(&self, is_own: fn(&str) -> bool) -> bool {
         *self.has_own_code.get_or_init(|| {
-            let locations = self.debug_info().and_then(|info| info.lines.find_location_range(0, u64::MAX).ok());
-            locations.into_iter().flatten().any(|(_, _, location)| location.file.is_some_and(is_own))
+            let Some(info) = self.debug_info() else { return false };
+            let Ok(mut rows) = info.lines.find_location_range(0, u64::MAX) else { return false };
+            rows.any(|(_, _, location)| location.file.is_some_and(is_own))
         })
     }
 
     /// Completes the path of a source file that is relative to the compiler's working directory. The path is unchanged
     /// unless exactly one such directory in the debug information has the file and is accepted by `is_own`.
     pub(crate) fn full_path(&self, path: &str, is_own: fn(&str) -> bool) -> Rc<str> {
-        let find = || {
-            let DebugInfo { dwarf, .. } = self.debug_info().filter(|_| !path.starts_with('/'))?;
-            let (mut headers, mut found) = (dwarf.units(), BTreeSet::new());
-            while let Some(header) = headers.next().ok()? {
-                let Some(folder) = dwarf.unit(header).ok()?.comp_dir else { continue };
-                found.insert(format!("{}/{path}", String::from_utf8_lossy(&folder)));
-            }
-            found.retain(|full| is_own(full) && std::path::Path::new(full).is_file());
-            found.pop_first().filter(|_| found.is_empty())
-        };
-        let mut known = self.full_paths.borrow_mut();
-        Rc::clone(known.entry(path.to_owned()).or_insert_with(|| find().as_deref().unwrap_or(path).into()))
+        let mut cache = self.full_paths.borrow_mut();
+        let full_path = cache
+            .entry(path.to_owned())
+            .or_insert_with(|| self.find_source_file(path, is_own).as_deref().unwrap_or(path).into());
+        Rc::clone(full_path)
+    }
+
+    /// Looks for a relative path in the directory of each compilation unit. Returns the full path if exactly one such
+    /// file exists and is accepted by `is_own`.
+    fn find_source_file(&self, path: &str, is_own: fn(&str) -> bool) -> Option<String> {
+        if path.starts_with('/') {
+            return None;
+        }
+
+        let dwarf = &self.debug_info()?.dwarf;
+        let mut candidates = BTreeSet::new();
+        let mut headers = dwarf.units();
+        while let Some(header) = headers.next().ok()? {
+            let Some(folder) = dwarf.unit(header).ok()?.comp_dir else { continue };
+            candidates.insert(format!("{}/{path}", String::from_utf8_lossy(&folder)));
+        }
+
+        candidates.retain(|candidate| is_own(candidate) && std::path::Path::new(candidate).is_file());
+        if candidates.len() == 1 { candidates.pop_first() } else { None }
     }
 
     /// Returns the calls at a linked address, innermost first. There are several if functions were inlined.
     pub(crate) fn frames(&self, address: u64) -> Rc<[Frame]> {
-        let find = || {
-            let mut frames = Vec::new();
-            let found = self.debug_info().and_then(|info| info.lines.find_frames(address).skip_all_loads().ok());
-            if let Some(mut found) = found {
-                while let Ok(Some(frame)) = found.next() {
-                    let Some(addr2line::Location { file: Some(file), line: Some(line @ 1..), .. }) = frame.location
-                    else {
-                        continue;
-                    };
-                    let function = frame.function.as_ref().and_then(|name| name.demangle().ok()).unwrap_or_default();
-                    frames.push(Frame { file: file.into(), line, function: function.into() });
-                }
+        let mut cache = self.frames.borrow_mut();
+        Rc::clone(cache.entry(address).or_insert_with(|| self.find_frames(address).into()))
+    }
+
+    /// Looks up the calls at a linked address in the debug information. Leaves out calls without a source line.
+    fn find_frames(&self, address: u64) -> Vec<Frame> {
+        let Some(info) = self.debug_info() else { return Vec::new() };
+        let Ok(mut calls) = info.lines.find_frames(address).skip_all_loads() else { return Vec::new() };
+
+        let mut frames = Vec::new();
+        while let Ok(Some(call)) = calls.next() {
+            // In DWARF, line 0 means that the code belongs to no line.
+            if let Some(addr2line::Location { file: Some(file), line: Some(line @ 1..), .. }) = call.location {
+                let function = call.function.as_ref().and_then(|name| name.demangle().ok()).unwrap_or_default();
+                frames.push(Frame { file: file.into(), line, function: function.into() });
             }
-            frames.into()
-        };
-        Rc::clone(self.frames.borrow_mut().entry(address).or_insert_with(find))
+        }
+        frames
     }
 }
 
@@ -160,22 +193,27 @@ impl Loaded {
     /// Returns the address in the process of each row of the line table, with those of its frames that `is_own`
     /// accepts. Rows without such frames are left out.
     pub(crate) fn lines(&self, is_own: impl Fn(&Frame) -> bool) -> Vec<(u64, Stack)> {
-        let text = self.image.elf().section_by_name(".text").map(|text| (text.address(), text.size()));
-        let (Some(info), Some((start, size))) = (self.image.debug_info(), text) else { return Vec::new() };
-        let rows: Vec<_> = info.lines.find_location_range(start, start + size).into_iter().flatten().collect();
-        // Looking up frames is slow, so skip the libraries before and after the program's own code. The rows in between
-        // are all needed, because a line may consist of nothing but an inlined call to a library.
-        let may_be_own = |(.., row): &(u64, u64, addr2line::Location<'_>)| {
-            row.file.is_some_and(|file| is_own(&Frame { file: file.into(), line: 1, function: "main.".into() }))
-        };
-        let Some((first, last)) = rows.iter().position(may_be_own).zip(rows.iter().rposition(may_be_own)) else {
+        let elf = self.image.elf();
+        let Some(text) = elf.section_by_name(".text") else { return Vec::new() };
+        let Some(info) = self.image.debug_info() else { return Vec::new() };
+        let Ok(rows) = info.lines.find_location_range(text.address(), text.address() + text.size()) else {
             return Vec::new();
         };
-        let line = |(address, ..): &(u64, u64, _)| {
+        let rows: Vec<_> = rows.map(|(address, _, location)| (address, location.file)).collect();
+
+        // Looking up frames is slow, so skip the libraries before and after the program's own code. The rows in between
+        // are all needed, because a line may consist of nothing but an inlined call to a library.
+        let Some(first) = rows.iter().position(|(_, file)| may_be_own(*file, &is_own)) else { return Vec::new() };
+        let last = rows.iter().rposition(|(_, file)| may_be_own(*file, &is_own)).unwrap_or(first);
+
+        let mut lines = Vec::new();
+        for (address, _) in &rows[first..=last] {
             let frames: Stack = self.image.frames(*address).iter().filter(|frame| is_own(frame)).cloned().collect();
-            (!frames.is_empty()).then(|| (address.wrapping_add(self.bias), frames))
-        };
-        rows[first..=last].iter().filter_map(line).collect()
+            if !frames.is_empty() {
+                lines.push((address.wrapping_add(self.bias), frames));
+            }
+        }
+        lines
     }
 
     /// Returns the address of a symbol in the process.
@@ -188,35 +226,45 @@ impl Loaded {
         self.find_symbol(name, |symbol| symbol.contains(name))
     }
 
+    /// Returns the address in the process of the first defined symbol that matches. Caches the result under `name`.
     fn find_symbol(&self, name: &'static str, is_match: impl Fn(&str) -> bool) -> Option<u64> {
-        let find = || {
+        let mut cache = self.image.symbols.borrow_mut();
+        let linked_address = cache.entry(name).or_insert_with(|| {
             let elf = self.image.elf();
             let mut symbols = elf.dynamic_symbols().chain(elf.symbols());
-            symbols
-                .find(|symbol| symbol.is_definition() && symbol.name().is_ok_and(&is_match))
-                .map(|symbol| symbol.address())
-        };
-        let linked = *self.image.symbols.borrow_mut().entry(name).or_insert_with(find);
-        linked.map(|address| address.wrapping_add(self.bias))
+            let symbol = symbols.find(|symbol| symbol.is_definition() && symbol.name().is_ok_and(&is_match))?;
+            Some(symbol.address())
+        });
+        linked_address.map(|address| address.wrapping_add(self.bias))
     }
+}
+
+/// Returns whether `is_own` may accept a frame in a source file, when the frame's function is not yet known.
+fn may_be_own(file: Option<&str>, is_own: impl Fn(&Frame) -> bool) -> bool {
+    // No language rejects a function in Go's package `main` for its name, so only the file decides.
+    file.is_some_and(|file| is_own(&Frame { file: file.into(), line: 1, function: "main.".into() }))
 }
 
 /// The images that have been read, by their path. The files must not change during a run.
 #[derive(Debug, Default)]
-pub(crate) struct Images(HashMap<String, Rc<Image>>);
+pub(crate) struct Images {
+    by_path: HashMap<String, Rc<Image>>,
+}
 
 impl Images {
-    /// Returns the image that a mapping belongs to.
+    /// Returns the image that a mapping belongs to. Reads the file if it is not yet cached.
     pub(crate) fn load(&mut self, process: &Process, mapping: &Mapping) -> io::Result<Loaded> {
+        // An image has several mappings. The mapping of the start of its file shows where it was loaded.
         let is_start = |other: &&Mapping| {
             other.path == mapping.path && other.offset == 0 && other.addresses.start <= mapping.addresses.start
         };
         let start = process.mappings.iter().rfind(is_start).filter(|start| start.is_file());
         let start = start.ok_or_else(|| unexpected("the code is not part of a file"))?;
-        if !self.0.contains_key(&start.path) {
-            self.0.insert(start.path.clone(), Rc::new(Image::read(&process.file(&start.path))?));
+
+        if !self.by_path.contains_key(&start.path) {
+            self.by_path.insert(start.path.clone(), Rc::new(Image::read(&process.file(&start.path))?));
         }
-        let image = Rc::clone(&self.0[&start.path]);
+        let image = Rc::clone(&self.by_path[&start.path]);
         Ok(Loaded { bias: start.addresses.start.wrapping_sub(image.base), image })
     }
 }

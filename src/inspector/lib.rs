@@ -122,7 +122,8 @@ impl Inspector {
     ///
     /// Fails if the stacks of the process cannot be read.
     pub fn stack(&mut self, pid: i32, registers: &[u64]) -> Result<Stack, Missing> {
-        let (process, registers) = (Process::open(pid)?, Registers::from_ptrace(registers));
+        let process = Process::open(pid)?;
+        let registers = Registers::from_ptrace(registers);
         Ok(match self.runtime(&process)? {
             Runtime::Go(go) => go.stack(&process, &mut self.images, &registers),
             Runtime::Python(python) => python.stack(&process, registers.stack_pointer())?,
@@ -145,7 +146,8 @@ impl Inspector {
     ///
     /// Fails if the stacks of the process cannot be read.
     pub fn handover(&mut self, pid: i32, registers: &[u64]) -> Result<Option<(Handover, Stack)>, Missing> {
-        let (process, registers) = (Process::open(pid)?, Registers::from_ptrace(registers));
+        let process = Process::open(pid)?;
+        let registers = Registers::from_ptrace(registers);
         Ok(match self.runtime(&process)? {
             Runtime::Go(_) => None,
             Runtime::Python(python) => {
@@ -165,18 +167,24 @@ impl Inspector {
     /// Fails if the stacks of the process cannot be read.
     pub fn waiting_tasks(&mut self, pid: i32, threads: &[Vec<u64>]) -> Result<Vec<(TaskKind, Stack)>, Missing> {
         let process = Process::open(pid)?;
-        let of_kind = |kind, stacks: Vec<Stack>| stacks.into_iter().map(move |stack| (kind, stack));
-        Ok(match self.runtime(&process)? {
-            Runtime::Go(go) => of_kind(TaskKind::Goroutine, go.waiting(&process, &mut self.images)?).collect(),
-            Runtime::Python(python) => of_kind(TaskKind::Thread, python.threads(&process)?)
-                .chain(of_kind(TaskKind::Coroutine, python.coroutines(&process)?))
-                .collect(),
-            Runtime::Native => {
-                let stack =
-                    |thread: &Vec<u64>| native::stack(&process, &mut self.images, &Registers::from_ptrace(thread));
-                of_kind(TaskKind::Thread, threads.iter().map(stack).collect()).collect()
+        let mut tasks = Vec::new();
+        match self.runtime(&process)? {
+            Runtime::Go(go) => {
+                let goroutines = go.waiting(&process, &mut self.images)?;
+                tasks.extend(goroutines.into_iter().map(|stack| (TaskKind::Goroutine, stack)));
             }
-        })
+            Runtime::Python(python) => {
+                tasks.extend(python.threads(&process)?.into_iter().map(|stack| (TaskKind::Thread, stack)));
+                tasks.extend(python.coroutines(&process)?.into_iter().map(|stack| (TaskKind::Coroutine, stack)));
+            }
+            Runtime::Native => {
+                for registers in threads {
+                    let stack = native::stack(&process, &mut self.images, &Registers::from_ptrace(registers));
+                    tasks.push((TaskKind::Thread, stack));
+                }
+            }
+        }
+        Ok(tasks)
     }
 
     /// Returns the language of a process.
@@ -200,6 +208,7 @@ impl Inspector {
     /// Fails if the program has no debug information.
     pub fn own_lines(&mut self, pid: i32) -> Result<Vec<(u64, Stack)>, Missing> {
         let process = Process::open(pid)?;
+        // `runtime` does not recognize an interpreter that has yet to load `libpython`.
         if python::version(process.executable()?).is_some() {
             return Ok(Vec::new());
         }
@@ -211,6 +220,7 @@ impl Inspector {
         })
     }
 
+    /// Detects the language runtime of a process. Fails if its stacks cannot be read.
     fn runtime(&mut self, process: &Process) -> Result<Runtime, Missing> {
         if let Some(python) = Python::detect(process, &mut self.images)? {
             return Ok(Runtime::Python(python));
@@ -219,23 +229,32 @@ impl Inspector {
         if let Some(go) = Go::detect(&program)? {
             return Ok(Runtime::Go(go));
         }
+
         // An interpreter may have debug information, but its lines are not the user's.
-        let interpreter = process.mappings.iter().find_map(|mapping| unsupported_runtime(mapping.file_name()));
-        // Node.js is often linked statically, and `node` is also a common name for a program under test.
-        if let Some(name) = interpreter.or_else(|| program.symbol("napi_create_object").map(|_| "Node.js")) {
+        if let Some(name) = process.mappings.iter().find_map(|mapping| unsupported_runtime(mapping.file_name())) {
             return Err(Missing::Runtime(name.to_owned()));
         }
-        program.image.has_own_code(native::is_own).then_some(Runtime::Native).ok_or(Missing::DebugInfo)
+        // Node.js is often linked statically, and `node` is also a common name for a program under test.
+        if program.symbol("napi_create_object").is_some() {
+            return Err(Missing::Runtime("Node.js".to_owned()));
+        }
+
+        if program.image.has_own_code(native::is_own) { Ok(Runtime::Native) } else { Err(Missing::DebugInfo) }
     }
 }
 
 /// Returns the unsupported runtime that a mapped file belongs to. Only a version may follow the name of an executable,
 /// because the name of a user's program may start with the same letters.
 fn unsupported_runtime(file_name: &str) -> Option<&'static str> {
-    UNSUPPORTED_RUNTIMES.iter().find_map(|(start, name)| {
-        let next = file_name.strip_prefix(start)?.chars().next();
-        (start.starts_with("lib") || next.is_none_or(|letter| letter.is_ascii_digit())).then_some(*name)
-    })
+    for (prefix, runtime) in UNSUPPORTED_RUNTIMES {
+        let Some(suffix) = file_name.strip_prefix(prefix) else { continue };
+        let is_library = prefix.starts_with("lib");
+        let has_version = suffix.starts_with(|letter: char| letter.is_ascii_digit());
+        if is_library || suffix.is_empty() || has_version {
+            return Some(runtime);
+        }
+    }
+    None
 }
 
 /// Writes a stopped process to the core file `path`, and returns the path of its executable. `threads` has the ID and
@@ -251,6 +270,6 @@ pub fn write_core_file(pid: i32, threads: &[(i32, &[u64])], path: &Path) -> io::
 }
 
 /// Returns the error for data that is not laid out as expected.
-fn unexpected(what: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn unexpected(problem: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, problem)
 }

@@ -20,8 +20,8 @@ pub(crate) fn is_own(file: &str) -> bool {
 /// Returns whether a frame is in the program's own code. Our runtime is a library even if it is a local checkout.
 pub(crate) fn is_own_frame(frame: &Frame) -> bool {
     // The name alone is not enough, because a user's handler is named after the runtime's trait.
-    is_own(&frame.file)
-        && !(frame.function.contains("gossip_gloomers_runtime::") && frame.file.contains("src/runtime/"))
+    let is_in_runtime = frame.function.contains("gossip_gloomers_runtime::") && frame.file.contains("src/runtime/");
+    is_own(&frame.file) && !is_in_runtime
 }
 
 pub(crate) fn stack(process: &Process, images: &mut Images, registers: &Registers) -> Stack {

@@ -22,15 +22,26 @@ pub(crate) struct Mapping {
 }
 
 impl Mapping {
+    /// Parses a line of the form `start-end permissions offset device inode path`. The path may contain spaces.
     fn parse(line: &str) -> Option<Self> {
-        let mut fields = line.splitn(6, ' ');
-        let hex = |text| u64::from_str_radix(text, 16).ok();
+        const FIELD_COUNT: usize = 6;
+        let mut fields = line.splitn(FIELD_COUNT, ' ');
         let (start, end) = fields.next()?.split_once('-')?;
         let permissions = fields.next()?;
-        let [is_readable, is_writable, is_executable] = ['r', 'w', 'x'].map(|letter| permissions.contains(letter));
-        let offset = hex(fields.next()?)?;
-        let path = fields.nth(2).unwrap_or_default().trim_start().to_owned();
-        Some(Self { addresses: hex(start)?..hex(end)?, is_readable, is_writable, is_executable, offset, path })
+        let offset = fields.next()?;
+        let _device = fields.next();
+        let _inode = fields.next();
+        let path = fields.next().unwrap_or_default();
+
+        let hex = |text| u64::from_str_radix(text, 16).ok();
+        Some(Self {
+            addresses: hex(start)?..hex(end)?,
+            is_readable: permissions.contains('r'),
+            is_writable: permissions.contains('w'),
+            is_executable: permissions.contains('x'),
+            offset: hex(offset)?,
+            path: path.trim_start().to_owned(),
+        })
     }
 
     pub(crate) fn is_file(&self) -> bool {
@@ -90,7 +101,8 @@ impl Process {
 
     pub(crate) fn read<const N: usize>(&self, address: u64) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
-        self.read_into(address, &mut bytes).map(|()| bytes)
+        self.read_into(address, &mut bytes)?;
+        Ok(bytes)
     }
 
     /// Reads the 64-bit field at `offset` in the structure at `base`.

@@ -4,6 +4,7 @@ mod layout;
 mod lines;
 
 use std::io;
+use std::ops::Range;
 
 use crate::image::Images;
 use crate::process::{Mapping, Process};
@@ -11,13 +12,9 @@ use crate::{Frame, MAX_FRAMES, MAX_TASKS, Missing, Stack, unexpected};
 use layout::{Coroutine, Layout, Offset, Position};
 
 /// The maximum length of a name or a line table that is read, in characters or bytes.
-const MAX_LENGTH: u64 = 1 << 22;
+const MAX_LENGTH: usize = 1 << 22;
 /// The number of bytes that are searched for coroutines at once.
 const SEARCH_CHUNK: usize = 1 << 20;
-/// The size of the header that links an object into the garbage collector's lists. The object follows it.
-const GC_HEADER: u64 = 16;
-/// The low bits of a pointer in which CPython stores flags.
-const TAGS: u64 = 3;
 
 /// The interpreter in a Python process.
 pub(crate) struct Python {
@@ -43,7 +40,7 @@ pub(crate) fn is_own(Frame { file, .. }: &Frame) -> bool {
     !file.starts_with('<') && !libraries.iter().any(|library| file.contains(library))
 }
 
-fn own(frames: Vec<Frame>) -> Stack {
+fn own_frames(frames: Vec<Frame>) -> Stack {
     frames.into_iter().filter(is_own).collect()
 }
 
@@ -52,8 +49,9 @@ impl Python {
     pub(crate) fn detect(process: &Process, images: &mut Images) -> Result<Option<Self>, Missing> {
         for mapping in process.mappings.iter().filter(|mapping| mapping.offset == 0) {
             let Some(version) = version(mapping) else { continue };
-            let layout = Layout::of(version).ok_or_else(|| Missing::Runtime(format!("Python {version}")))?;
+            let layout = Layout::for_version(version).ok_or_else(|| Missing::Runtime(format!("Python {version}")))?;
             let image = images.load(process, mapping)?;
+            // An executable that links to `libpython` lacks these symbols, so the search goes on to the library.
             let symbols = ["_PyRuntime", "PyCode_Type", "PyUnicode_Type", "PyCoro_Type"].map(|name| image.symbol(name));
             if let [Some(runtime), Some(code_type), Some(string_type), Some(coroutine_type)] = symbols {
                 return Ok(Some(Self { layout, runtime, code_type, string_type, coroutine_type }));
@@ -64,7 +62,7 @@ impl Python {
 
     /// Returns the stack of the thread with this stack pointer.
     pub(crate) fn stack(&self, process: &Process, stack_pointer: u64) -> io::Result<Stack> {
-        self.frames(process, stack_pointer).map(own)
+        self.frames(process, stack_pointer).map(own_frames)
     }
 
     /// Returns all frames of the thread with this stack pointer, including those of libraries.
@@ -72,72 +70,82 @@ impl Python {
         let Some(memory) = process.mapping_at(stack_pointer) else { return Ok(Stack::new()) };
         let states = self.thread_states(process)?;
         let state = if memory.path == "[stack]" {
-            // The main thread is the oldest.
-            states.last()
+            // The main thread is the oldest, and the states are listed newest first.
+            states.last().copied()
         } else {
-            // A thread's ID is the address of its descriptor, which the C library places above the thread's stack.
-            let above = stack_pointer..memory.addresses.end;
-            let id = |state: &u64| process.word(*state, self.layout.thread_id).ok().filter(|id| above.contains(id));
-            states.iter().filter(|state| id(state).is_some()).min_by_key(|state| id(state))
+            // The C library places a thread's descriptor directly above the thread's stack.
+            self.thread_with_first_descriptor(process, &states, stack_pointer..memory.addresses.end)
         };
-        state.map_or(Ok(Stack::new()), |state| self.frames_of(process, *state))
+        match state {
+            Some(state) => self.frames_of(process, state),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Returns the state of the thread whose descriptor has the lowest address in `addresses`.
+    fn thread_with_first_descriptor(&self, process: &Process, states: &[u64], addresses: Range<u64>) -> Option<u64> {
+        let mut candidates = Vec::new();
+        for &state in states {
+            // A thread's ID is the address of its descriptor.
+            if let Ok(descriptor) = process.word(state, self.layout.thread_id)
+                && addresses.contains(&descriptor)
+            {
+                candidates.push((descriptor, state));
+            }
+        }
+        candidates.into_iter().min_by_key(|(descriptor, _)| *descriptor).map(|(_, state)| state)
     }
 
     /// Returns the stack of every thread.
     pub(crate) fn threads(&self, process: &Process) -> io::Result<Vec<Stack>> {
-        self.thread_states(process)?.into_iter().map(|state| self.frames_of(process, state).map(own)).collect()
+        self.thread_states(process)?.into_iter().map(|state| self.frames_of(process, state).map(own_frames)).collect()
     }
 
     /// Returns the frame of every suspended coroutine.
     ///
-    /// The interpreter keeps no list of coroutines, so this searches the heap for pointers to their type. A match is a
-    /// live object if its neighbors in the garbage collector's list point back to it.
+    /// The interpreter keeps no list of coroutines, so this searches the heap for pointers to their type.
     pub(crate) fn coroutines(&self, process: &Process) -> io::Result<Vec<Stack>> {
-        let is_live = |object: u64| {
-            let header = object.wrapping_sub(GC_HEADER);
-            let linked = |from, offset| process.word(from, offset).ok().map(|pointer| pointer & !TAGS);
-            linked(header, 0).and_then(|next| linked(next, 8)) == Some(header)
-                && linked(header, 8).and_then(|previous| linked(previous, 0)) == Some(header)
-        };
-        let (mut stacks, mut buffer) = (Vec::new(), vec![0; SEARCH_CHUNK]);
-        for Mapping { addresses, .. } in process.mappings.iter().filter(|it| it.is_writable && !it.is_file()) {
-            for start in addresses.clone().step_by(SEARCH_CHUNK) {
-                let length = usize::try_from(addresses.end - start).map_or(SEARCH_CHUNK, |left| left.min(SEARCH_CHUNK));
-                process.read_into(start, &mut buffer[..length])?;
-                for at in memchr::memmem::find_iter(&buffer[..length], &self.coroutine_type.to_ne_bytes()) {
-                    let object = start + at as u64 - layout::TYPE;
-                    if stacks.len() < MAX_TASKS && is_live(object) {
-                        stacks.extend(self.suspended_frame(process, object)?.filter(is_own).map(|frame| vec![frame]));
-                    }
-                }
+        let mut stacks = Vec::new();
+        for type_field in find_in_heap(process, self.coroutine_type)? {
+            if stacks.len() == MAX_TASKS {
+                break;
+            }
+            let object = type_field - layout::TYPE;
+            if is_live_object(process, object)
+                && let Some(frame) = self.suspended_frame(process, object)?
+                && is_own(&frame)
+            {
+                stacks.push(vec![frame]);
             }
         }
         Ok(stacks)
     }
 
+    /// Reads the frame of the coroutine at an address. Returns `None` unless the coroutine is suspended.
     fn suspended_frame(&self, process: &Process, coroutine: u64) -> io::Result<Option<Frame>> {
         let state_at = |address: u64| process.read(address).map(i8::from_ne_bytes);
         match self.layout.coroutine {
-            Coroutine::Separate { frame, state, suspended } => match process.word(coroutine, frame)? {
-                frame if frame != 0 && state_at(frame + state)? == suspended => self.frame(process, frame),
-                _ => Ok(None),
-            },
-            Coroutine::Embedded { frame, state } if state_at(coroutine + state)? == -1 => {
-                self.frame(process, coroutine + frame)
+            Coroutine::Separate { frame: frame_offset, state: state_offset, suspended } => {
+                let frame = process.word(coroutine, frame_offset)?;
+                let is_suspended = frame != 0 && state_at(frame + state_offset)? == suspended;
+                if is_suspended { self.frame(process, frame) } else { Ok(None) }
             }
-            Coroutine::Embedded { .. } => Ok(None),
+            Coroutine::Embedded { frame: frame_offset, state: state_offset } => {
+                let is_suspended = state_at(coroutine + state_offset)? == layout::FRAME_AWAITING;
+                if is_suspended { self.frame(process, coroutine + frame_offset) } else { Ok(None) }
+            }
         }
     }
 
     /// Returns the addresses of the thread states, newest first.
     fn thread_states(&self, process: &Process) -> io::Result<Vec<u64>> {
-        let field = |base, offset| match offset {
-            Offset::Fixed(offset) => process.word(base, offset),
-            Offset::Published(at) => process.word(base, process.word(self.runtime, at)?),
-        };
-        let interpreter = field(self.runtime, self.layout.first_interpreter)?;
-        let mut state = if interpreter == 0 { 0 } else { field(interpreter, self.layout.first_thread)? };
+        let interpreter = self.internal_field(process, self.runtime, self.layout.first_interpreter)?;
+        if interpreter == 0 {
+            return Ok(Vec::new());
+        }
+
         let mut states = Vec::new();
+        let mut state = self.internal_field(process, interpreter, self.layout.first_thread)?;
         while state != 0 && states.len() < MAX_TASKS {
             states.push(state);
             state = process.word(state, layout::NEXT_THREAD)?;
@@ -145,60 +153,132 @@ impl Python {
         Ok(states)
     }
 
+    /// Reads a 64-bit field of the structure at `base`, whose layout may depend on the build.
+    fn internal_field(&self, process: &Process, base: u64, field: Offset) -> io::Result<u64> {
+        let offset = match field {
+            Offset::Fixed(offset) => offset,
+            Offset::Published(entry) => process.word(self.runtime, entry)?,
+        };
+        process.word(base, offset)
+    }
+
+    /// Returns the frames of the thread with the `PyThreadState` at address `state`, innermost first.
     fn frames_of(&self, process: &Process, state: u64) -> io::Result<Vec<Frame>> {
-        let mut frame =
-            self.layout.innermost_frame.iter().try_fold(state, |base, offset| process.word(base, *offset))?;
-        let mut stack = Stack::new();
+        // A chain of pointers leads from the state to the innermost frame.
+        let mut address = state;
+        for offset in self.layout.innermost_frame {
+            address = process.word(address, *offset)?;
+        }
+
+        let mut frames = Vec::new();
         for _ in 0..MAX_FRAMES {
-            if frame == 0 {
+            if address == 0 {
                 break;
             }
-            stack.extend(self.frame(process, frame)?);
-            frame = process.word(frame, self.layout.caller)?;
+            if let Some(frame) = self.frame(process, address)? {
+                frames.push(frame);
+            }
+            address = process.word(address, self.layout.caller)?;
         }
-        Ok(stack)
+        Ok(frames)
     }
 
     /// Reads a frame. Returns `None` if it has not started or is internal to the interpreter.
     fn frame(&self, process: &Process, frame: u64) -> io::Result<Option<Frame>> {
-        let code = process.word(frame, self.layout.code)? & !TAGS;
+        let code = process.word(frame, self.layout.code)? & !layout::POINTER_TAGS;
         if code == 0 || process.word(code, layout::TYPE)? != self.code_type {
             return Ok(None);
         }
-        let mut file = self.string(process, process.word(code, self.layout.file_name)?)?;
-        if !file.starts_with(['/', '<']) {
-            file = process.working_directory()?.join(file).to_string_lossy().into_owned();
-        }
-        let offset = match self.layout.position {
-            Position::Index { field, unit } => u64::try_from(process.int(frame, field)?).ok().map(|index| index * unit),
-            Position::Pointer { field, instructions } => process.word(frame, field)?.checked_sub(code + instructions),
-        };
-        let Some(offset) = offset else { return Ok(None) };
-        let (table, format) = self.layout.line_table;
-        let table = contents(process, process.word(code, table)?, layout::BYTES, 1)?;
-        let line = format.line(&table, process.int(code, self.layout.first_line)?, offset);
-        let function = self.string(process, process.word(code, self.layout.file_name + 8)?)?;
+
+        let file = self.source_file(process, code)?;
+        let Some(offset) = self.instruction_offset(process, frame, code)? else { return Ok(None) };
+        let line = self.line_at(process, code, offset)?;
+        let function = self.string(process, process.word(code, self.layout.function_name)?)?;
         Ok(line.map(|line| Frame { file: file.into(), line, function: function.into() }))
     }
 
+    /// Returns the absolute path of a code object's source file, or a placeholder such as `<string>`.
+    fn source_file(&self, process: &Process, code: u64) -> io::Result<String> {
+        let name = self.string(process, process.word(code, self.layout.file_name)?)?;
+        if name.starts_with(['/', '<']) {
+            return Ok(name);
+        }
+        Ok(process.working_directory()?.join(name).to_string_lossy().into_owned())
+    }
+
+    /// Returns the byte offset of a frame's current instruction. Returns `None` if the frame has not started, in which
+    /// case its position lies before the first instruction.
+    fn instruction_offset(&self, process: &Process, frame: u64, code: u64) -> io::Result<Option<u64>> {
+        Ok(match self.layout.position {
+            Position::Index { field, unit } => u64::try_from(process.int(frame, field)?).ok().map(|index| index * unit),
+            Position::Pointer { field, instructions } => process.word(frame, field)?.checked_sub(code + instructions),
+        })
+    }
+
+    /// Returns the source line of the instruction at a byte offset in a code object, if it has one.
+    fn line_at(&self, process: &Process, code: u64, offset: u64) -> io::Result<Option<u32>> {
+        let table_object = process.word(code, self.layout.line_table)?;
+        let table = contents(process, table_object, layout::BYTES, size_of::<u8>())?;
+        let first_line = process.int(code, self.layout.first_line)?;
+        Ok(self.layout.line_table_format.line(&table, first_line, offset))
+    }
+
+    /// Reads a `str` object. It must be compact, which means that its characters directly follow its header.
     fn string(&self, process: &Process, object: u64) -> io::Result<String> {
-        let state = process.int(object, layout::STRING_STATE)?;
-        let (width, is_compact, is_ascii) =
-            ((state >> 2 & 7).unsigned_abs() as usize, state & 32 != 0, state & 64 != 0);
-        if process.word(object, layout::TYPE)? != self.string_type || !is_compact || ![1, 2, 4].contains(&width) {
+        let state = process.int(object, layout::STRING_STATE)?.cast_unsigned();
+        let width = ((state >> layout::STRING_KIND_SHIFT) & layout::STRING_KIND_MASK) as usize;
+        let is_compact = state & layout::STRING_IS_COMPACT != 0;
+        let is_string = process.word(object, layout::TYPE)? == self.string_type;
+        if !is_string || !is_compact || !layout::STRING_KINDS.contains(&width) {
             return Err(unexpected("this build of Python has an unknown memory layout"));
         }
-        let bytes = contents(process, object, self.layout.string_headers[usize::from(!is_ascii)], width)?;
-        let code_point = |unit: &[u8]| unit.iter().rev().fold(0, |code, byte| code << 8 | u32::from(*byte));
-        let character = |unit| char::from_u32(code_point(unit)).unwrap_or(char::REPLACEMENT_CHARACTER);
-        Ok(bytes.chunks(width).map(character).collect())
+
+        let is_ascii = state & layout::STRING_IS_ASCII != 0;
+        let header_size = if is_ascii { self.layout.ascii_header_size } else { self.layout.unicode_header_size };
+        let bytes = contents(process, object, header_size, width)?;
+        Ok(bytes.chunks(width).map(decode_character).collect())
     }
+}
+
+/// Decodes a little-endian code point of up to four bytes.
+fn decode_character(bytes: &[u8]) -> char {
+    let code_point = bytes.iter().rev().fold(0, |high, byte| (high << u8::BITS) | u32::from(*byte));
+    char::from_u32(code_point).unwrap_or(char::REPLACEMENT_CHARACTER)
+}
+
+/// Returns the addresses in writable anonymous memory that hold `pointer`. The memory is searched in chunks, whose
+/// boundaries never split an aligned pointer.
+fn find_in_heap(process: &Process, pointer: u64) -> io::Result<Vec<u64>> {
+    let pattern = pointer.to_ne_bytes();
+    let mut matches = Vec::new();
+    let mut buffer = vec![0; SEARCH_CHUNK];
+    for mapping in process.mappings.iter().filter(|it| it.is_writable && !it.is_file()) {
+        for start in mapping.addresses.clone().step_by(SEARCH_CHUNK) {
+            let remaining = usize::try_from(mapping.addresses.end - start).unwrap_or(usize::MAX);
+            let chunk = &mut buffer[..remaining.min(SEARCH_CHUNK)];
+            process.read_into(start, chunk)?;
+            matches.extend(memchr::memmem::find_iter(chunk, &pattern).map(|offset| start + offset as u64));
+        }
+    }
+    Ok(matches)
+}
+
+/// Returns whether an address holds a live object, whose neighbors in the garbage collector's list point back to it.
+fn is_live_object(process: &Process, object: u64) -> bool {
+    let header = object.wrapping_sub(layout::GC_HEADER_SIZE);
+    let follow = |from, link| process.word(from, link).ok().map(|pointer| pointer & !layout::POINTER_TAGS);
+    follow(header, layout::GC_NEXT).and_then(|next| follow(next, layout::GC_PREVIOUS)) == Some(header)
+        && follow(header, layout::GC_PREVIOUS).and_then(|previous| follow(previous, layout::GC_NEXT)) == Some(header)
 }
 
 /// Reads the elements of a `bytes` or `str` object. They start at `offset`, and each takes `width` bytes.
 fn contents(process: &Process, object: u64, offset: u64, width: usize) -> io::Result<Vec<u8>> {
-    let length = Some(process.word(object, layout::LENGTH)?).filter(|length| *length <= MAX_LENGTH);
-    let length = length.and_then(|length| usize::try_from(length).ok());
-    let mut bytes = vec![0; width * length.ok_or_else(|| unexpected("a name or a line table is too long"))?];
-    process.read_into(object + offset, &mut bytes).map(|()| bytes)
+    let length = usize::try_from(process.word(object, layout::LENGTH)?).unwrap_or(usize::MAX);
+    if length > MAX_LENGTH {
+        return Err(unexpected("a name or a line table is too long"));
+    }
+
+    let mut bytes = vec![0; width * length];
+    process.read_into(object + offset, &mut bytes)?;
+    Ok(bytes)
 }

@@ -3,11 +3,30 @@
 /// For each DWARF register, its index in the registers that ptrace returns.
 #[cfg(target_arch = "x86_64")]
 fn ptrace_indices() -> impl Iterator<Item = usize> {
-    [10, 12, 11, 5, 13, 14, 4, 19, 9, 8, 7, 6, 3, 2, 1, 0].into_iter()
+    // The indices of the fields of the kernel's `struct user_regs_struct`.
+    const R15: usize = 0;
+    const R14: usize = 1;
+    const R13: usize = 2;
+    const R12: usize = 3;
+    const RBP: usize = 4;
+    const RBX: usize = 5;
+    const R11: usize = 6;
+    const R10: usize = 7;
+    const R9: usize = 8;
+    const R8: usize = 9;
+    const RAX: usize = 10;
+    const RCX: usize = 11;
+    const RDX: usize = 12;
+    const RSI: usize = 13;
+    const RDI: usize = 14;
+    const RSP: usize = 19;
+
+    [RAX, RDX, RCX, RBX, RSI, RDI, RBP, RSP, R8, R9, R10, R11, R12, R13, R14, R15].into_iter()
 }
 #[cfg(not(target_arch = "x86_64"))]
 fn ptrace_indices() -> impl Iterator<Item = usize> {
-    0..32
+    // The kernel's `struct user_pt_regs` starts with x0 to x30 and the stack pointer, which is also DWARF's order.
+    0..usize::from(COUNT)
 }
 
 const IS_X86: bool = cfg!(target_arch = "x86_64");
@@ -17,7 +36,7 @@ pub(crate) const COUNT: u16 = if IS_X86 { 17 } else { 32 };
 pub(crate) const STACK_POINTER: u16 = if IS_X86 { 7 } else { 31 };
 /// The DWARF number of the return address.
 pub(crate) const RETURN_ADDRESS: u16 = if IS_X86 { 16 } else { 30 };
-/// The index of the program counter in the registers that ptrace returns.
+/// The index of the program counter in the kernel's `struct user_regs_struct` or `struct user_pt_regs`.
 const PTRACE_PROGRAM_COUNTER: usize = if IS_X86 { 16 } else { 32 };
 
 /// The known registers of a frame.
@@ -39,6 +58,7 @@ impl Registers {
 
     /// Returns the registers of a caller, of which only the return address and the stack pointer are known.
     pub(crate) fn of_caller(return_address: u64, stack_pointer: u64) -> Self {
+        // The byte before the return address is part of the call.
         let mut registers = Self { instruction: return_address.wrapping_sub(1), values: [None; COUNT as usize] };
         registers.set(STACK_POINTER, Some(stack_pointer));
         registers

@@ -12,8 +12,28 @@ use crate::process::Process;
 use crate::{Frame, Stack};
 
 const SYMBOL: &str = "GLOOMERS_SEND_SITES_V1";
+/// The dimensions of the table, as the runtime declares it.
 const ROWS: usize = 2048;
 const WORDS_PER_ROW: usize = 5;
+/// The line number of a message that the runtime itself has sent.
+const SENT_BY_RUNTIME: u64 = 0;
+
+/// A row of the table, which describes one message.
+struct Row {
+    checksum: u64,
+    /// The length of the message, or 0 if the row is unused.
+    length: u64,
+    file_name_address: u64,
+    file_name_length: u64,
+    line: u64,
+}
+
+impl Row {
+    fn parse(words: &[[u8; size_of::<u64>()]; WORDS_PER_ROW]) -> Self {
+        let [checksum, length, file_name_address, file_name_length, line] = words.map(u64::from_ne_bytes);
+        Self { checksum, length, file_name_address, file_name_length, line }
+    }
+}
 
 /// The source lines of the latest messages of a process.
 #[derive(Debug)]
@@ -23,19 +43,28 @@ pub struct SendSites {
 }
 
 impl SendSites {
-    /// Returns `None` if the program has no table, or has not filled it.
+    /// Reads the table from the process. Returns `None` if the program has no table, or has not filled it.
     pub(crate) fn read(process: &Process, program: &Loaded) -> io::Result<Option<Self>> {
         let Some(address) = program.rust_symbol(SYMBOL) else { return Ok(None) };
         let mut bytes = vec![0; ROWS * WORDS_PER_ROW * size_of::<u64>()];
         process.read_into(address, &mut bytes)?;
-        let (mut places, mut stacks) = (HashMap::new(), HashMap::new());
-        for row in bytes.as_chunks().0.as_chunks::<WORDS_PER_ROW>().0 {
-            let [checksum, length @ (1..), file, file_length, line] = row.map(u64::from_ne_bytes) else { continue };
-            let read = || Stack::from_iter(frame(process, program, (file, file_length), line));
-            let stack = stacks.entry((file, line)).or_insert_with(read);
-            places.entry((checksum, length)).or_insert_with(|| Some(stack.clone())).take_if(|known| known != stack);
+        let (words, _) = bytes.as_chunks();
+        let (rows, _) = words.as_chunks();
+
+        let mut places = HashMap::new();
+        let mut stack_cache: HashMap<_, Stack> = HashMap::new();
+        for row in rows.iter().map(Row::parse).filter(|row| row.length > 0) {
+            let stack = stack_cache
+                .entry((row.file_name_address, row.line))
+                .or_insert_with(|| frame(process, program, &row).into_iter().collect());
+            let place = places.entry((row.checksum, row.length)).or_insert_with(|| Some(stack.clone()));
+            if place.as_ref() != Some(stack) {
+                // Several places have sent the same message, so none can be named.
+                *place = None;
+            }
         }
-        Ok((!places.is_empty()).then_some(Self { places }))
+
+        if places.is_empty() { Ok(None) } else { Ok(Some(Self { places })) }
     }
 
     /// Returns the place that sent a line, which includes its newline. The stack is empty if a library sent the line.
@@ -48,11 +77,20 @@ impl SendSites {
     }
 }
 
-/// Returns the frame of a row, unless it is in a library.
-fn frame(process: &Process, program: &Loaded, (address, length): (u64, u64), line: u64) -> Option<Frame> {
-    let line = u32::try_from(line).ok().filter(|line| *line > 0)?;
-    let mut name = vec![0; u16::try_from(length).ok()?.into()];
-    process.read_into(address, &mut name).ok()?;
-    let name = String::from_utf8(name).ok().filter(|name| is_own(name))?;
-    Some(Frame { file: program.image.full_path(&name, is_own), line, function: "".into() })
+/// Returns the frame of a row, unless it is in a library or cannot be read.
+fn frame(process: &Process, program: &Loaded, row: &Row) -> Option<Frame> {
+    if row.line == SENT_BY_RUNTIME {
+        return None;
+    }
+    let line = u32::try_from(row.line).ok()?;
+
+    // The narrow type limits the allocation if the row is corrupt.
+    let name_length = u16::try_from(row.file_name_length).ok()?;
+    let mut name_bytes = vec![0; name_length.into()];
+    process.read_into(row.file_name_address, &mut name_bytes).ok()?;
+    let file_name = String::from_utf8(name_bytes).ok()?;
+    if !is_own(&file_name) {
+        return None;
+    }
+    Some(Frame { file: program.image.full_path(&file_name, is_own), line, function: "".into() })
 }

@@ -16,18 +16,19 @@ const ADDRESS_MASK: u64 = (1 << 48) - 1;
 pub(crate) fn frames(process: &Process, images: &mut Images, mut registers: Registers) -> Vec<Frame> {
     let mut frames = Vec::new();
     for _ in 0..MAX_FRAMES {
-        let mapping = process.mapping_at(registers.instruction);
-        let Some(loaded) = mapping.and_then(|mapping| images.load(process, mapping).ok()) else { break };
+        let Some(mapping) = process.mapping_at(registers.instruction) else { break };
+        let Ok(loaded) = images.load(process, mapping) else { break };
         let address = registers.instruction.wrapping_sub(loaded.bias);
-        let here = loaded.image.frames(address);
-        frames.extend_from_slice(&here);
+        let calls = loaded.image.frames(address);
+        frames.extend_from_slice(&calls);
+
         // A goroutine's stack ends in this function, whose table describes a caller that does not exist.
-        if here.last().is_some_and(|frame| frame.function.starts_with("runtime.goexit")) {
+        if calls.last().is_some_and(|frame| frame.function.starts_with("runtime.goexit")) {
             break;
         }
-        let row = loaded.image.unwind_tables().row(address);
-        let Some(next) = row.and_then(|row| caller(process, &registers, &row)) else { break };
-        registers = next;
+        let Some(rules) = loaded.image.unwind_tables().row(address) else { break };
+        let Some(caller_registers) = caller(process, &registers, &rules) else { break };
+        registers = caller_registers;
     }
     frames
 }
@@ -44,7 +45,10 @@ fn caller(process: &Process, registers: &Registers, row: &UnwindTableRow<usize>)
         RegisterRule::Register(other) => registers.get(other.0),
         _ => None,
     };
-    let mut caller = Registers::of_caller(restored(RETURN_ADDRESS)? & ADDRESS_MASK, frame_address);
+
+    let return_address = restored(RETURN_ADDRESS)? & ADDRESS_MASK;
+    // DWARF defines the frame's address as the caller's stack pointer.
+    let mut caller = Registers::of_caller(return_address, frame_address);
     for number in (0..registers::COUNT).filter(|number| ![STACK_POINTER, RETURN_ADDRESS].contains(number)) {
         caller.set(number, restored(number));
     }

@@ -17,6 +17,7 @@ struct Table<S> {
 }
 
 impl<S: UnwindSection<Section>> Table<S> {
+    /// Indexes the functions of a section. Skips malformed descriptions, and stops at the first unreadable entry.
     fn new(section: S, bases: BaseAddresses) -> Self {
         let mut functions = Vec::new();
         let mut entries = section.entries(&bases);
@@ -43,7 +44,7 @@ pub(crate) struct UnwindTables {
 }
 
 impl UnwindTables {
-    pub(crate) fn new((eh_frame_address, eh_frame): (u64, Section), debug_frame: Section) -> Self {
+    pub(crate) fn new(eh_frame: Section, eh_frame_address: u64, debug_frame: Section) -> Self {
         Self {
             eh_frame: Table::new(eh_frame.into(), BaseAddresses::default().set_eh_frame(eh_frame_address)),
             debug_frame: Table::new(debug_frame.into(), BaseAddresses::default()),

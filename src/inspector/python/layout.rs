@@ -6,12 +6,30 @@ use super::lines::LineTable;
 
 /// `PyObject.ob_type`.
 pub(super) const TYPE: u64 = 8;
-/// The length of a `bytes` or `str` object.
+/// `PyBytesObject.ob_size` and `PyASCIIObject.length`.
 pub(super) const LENGTH: u64 = 16;
 /// `PyBytesObject.ob_sval`.
 pub(super) const BYTES: u64 = 32;
 /// `PyASCIIObject.state`.
 pub(super) const STRING_STATE: u64 = 32;
+/// The bit field `PyASCIIObject.state.kind`, which is the number of bytes per character.
+pub(super) const STRING_KIND_SHIFT: u32 = 2;
+pub(super) const STRING_KIND_MASK: u32 = 0b111;
+/// The values of `PyUnicode_1BYTE_KIND`, `PyUnicode_2BYTE_KIND` and `PyUnicode_4BYTE_KIND`.
+pub(super) const STRING_KINDS: [usize; 3] = [1, 2, 4];
+/// The bits `compact` and `ascii` of `PyASCIIObject.state`.
+pub(super) const STRING_IS_COMPACT: u32 = 1 << 5;
+pub(super) const STRING_IS_ASCII: u32 = 1 << 6;
+/// The size of `PyGC_Head`, which links an object into the garbage collector's lists. The object follows it.
+pub(super) const GC_HEADER_SIZE: u64 = 16;
+/// `PyGC_Head._gc_next`.
+pub(super) const GC_NEXT: u64 = 0;
+/// `PyGC_Head._gc_prev`.
+pub(super) const GC_PREVIOUS: u64 = 8;
+/// The low bits that hold flags in the pointers of `PyGC_Head`, and in a frame's pointer to its code.
+pub(super) const POINTER_TAGS: u64 = 0b11;
+/// The `PyFrameState` of a coroutine during an `await`.
+pub(super) const FRAME_AWAITING: i8 = -1;
 /// `PyThreadState.next`.
 pub(super) const NEXT_THREAD: u64 = 8;
 
@@ -37,7 +55,7 @@ pub(super) enum Position {
 pub(super) enum Coroutine {
     /// The field `frame` points to the frame. The byte at `state` in the frame is `suspended`.
     Separate { frame: u64, state: u64, suspended: i8 },
-    /// The frame starts at `frame` in the coroutine. The byte at `state` in the coroutine is -1 during an `await`.
+    /// The frame starts at `frame` in the coroutine. The byte at `state` in the coroutine is a `PyFrameState`.
     Embedded { frame: u64, state: u64 },
 }
 
@@ -51,16 +69,22 @@ pub(super) struct Layout {
     pub(super) thread_id: u64,
     /// The offsets of the pointers that lead from a `PyThreadState` to its innermost frame.
     pub(super) innermost_frame: &'static [u64],
-    /// A frame's pointers to its caller and to its code object.
+    /// The pointers to the caller and to the code in `_PyInterpreterFrame`, or in `PyFrameObject` before Python 3.11.
     pub(super) caller: u64,
     pub(super) code: u64,
     pub(super) position: Position,
-    /// The fields of `PyCodeObject`. The function's name follows `file_name`.
+    /// `PyCodeObject.co_filename`.
     pub(super) file_name: u64,
+    /// `PyCodeObject.co_name`.
+    pub(super) function_name: u64,
+    /// `PyCodeObject.co_firstlineno`.
     pub(super) first_line: u64,
-    pub(super) line_table: (u64, LineTable),
+    /// `PyCodeObject.co_linetable`, or `co_lnotab` before Python 3.10.
+    pub(super) line_table: u64,
+    pub(super) line_table_format: LineTable,
     /// The sizes of `PyASCIIObject` and `PyCompactUnicodeObject`, which the characters of a string follow.
-    pub(super) string_headers: [u64; 2],
+    pub(super) ascii_header_size: u64,
+    pub(super) unicode_header_size: u64,
     pub(super) coroutine: Coroutine,
 }
 
@@ -73,16 +97,20 @@ const PYTHON_3_8: Layout = Layout {
     code: 32,
     position: Position::Index { field: 104, unit: 1 },
     file_name: 104,
+    function_name: 112,
     first_line: 40,
-    line_table: (120, LineTable::Increments),
-    string_headers: [48, 72],
+    line_table: 120,
+    line_table_format: LineTable::Increments,
+    ascii_header_size: 48,
+    unicode_header_size: 72,
     coroutine: Coroutine::Separate { frame: 16, state: 116, suspended: 0 },
 };
 
 const PYTHON_3_10: Layout = Layout {
     position: Position::Index { field: 96, unit: 2 },
-    line_table: (120, LineTable::Ranges),
-    coroutine: Coroutine::Separate { frame: 16, state: 108, suspended: -1 },
+    line_table: 120,
+    line_table_format: LineTable::Ranges,
+    coroutine: Coroutine::Separate { frame: 16, state: 108, suspended: FRAME_AWAITING },
     ..PYTHON_3_8
 };
 
@@ -95,9 +123,12 @@ const PYTHON_3_11: Layout = Layout {
     code: 32,
     position: Position::Pointer { field: 56, instructions: 184 },
     file_name: 112,
+    function_name: 120,
     first_line: 72,
-    line_table: (136, LineTable::Locations),
-    string_headers: [48, 72],
+    line_table: 136,
+    line_table_format: LineTable::Locations,
+    ascii_header_size: 48,
+    unicode_header_size: 72,
     coroutine: Coroutine::Embedded { frame: 80, state: 75 },
 };
 
@@ -109,7 +140,8 @@ const PYTHON_3_12: Layout = Layout {
     code: 0,
     position: Position::Pointer { field: 56, instructions: 192 },
     first_line: 68,
-    string_headers: [40, 56],
+    ascii_header_size: 40,
+    unicode_header_size: 56,
     coroutine: Coroutine::Embedded { frame: 72, state: 67 },
     ..PYTHON_3_11
 };
@@ -127,7 +159,7 @@ const PYTHON_3_14: Layout = Layout { position: Position::Pointer { field: 56, in
 
 impl Layout {
     /// Returns the layout for a version such as `3.12`. Debug and free-threaded builds, such as `3.13t`, have none.
-    pub(super) fn of(version: &str) -> Option<&'static Self> {
+    pub(super) fn for_version(version: &str) -> Option<&'static Self> {
         Some(match version {
             "3.8" | "3.9" => &PYTHON_3_8,
             "3.10" => &PYTHON_3_10,

@@ -1,5 +1,32 @@
 //! Decodes the tables with which CPython maps instructions to source lines.
 
+/// The size of `_Py_CODEUNIT`, in which a location table measures instructions.
+const CODE_UNIT_SIZE: u64 = 2;
+/// The increment with which `co_linetable` of Python 3.10 marks instructions that belong to no line.
+const NO_LINE: i8 = i8::MIN;
+
+/// The bit that marks the first byte of an entry in `co_linetable` since Python 3.11.
+const ENTRY_START: u8 = 0x80;
+/// The bits of that byte that hold the entry's `_PyCodeLocationInfoKind`.
+const KIND_SHIFT: u32 = 3;
+const KIND_MASK: u8 = 0b1111;
+/// The bits of that byte that hold the number of code units, minus one.
+const LENGTH_MASK: u8 = 0b111;
+
+/// Values of `_PyCodeLocationInfoKind`.
+const KIND_SHORT_0: u8 = 0;
+const KIND_ONE_LINE_0: u8 = 10;
+const KIND_ONE_LINE_2: u8 = 12;
+const KIND_NO_COLUMNS: u8 = 13;
+const KIND_LONG: u8 = 14;
+
+/// Each byte of a number in `co_linetable` holds this many bits. The next bit says that another byte follows.
+const VARINT_BITS: usize = 6;
+const VARINT_CONTINUES: u8 = 1 << VARINT_BITS;
+const VARINT_MASK: u8 = VARINT_CONTINUES - 1;
+/// The most bytes that are read of such a number, so that a corrupt table causes no overflow.
+const MAX_VARINT_BYTES: usize = 8;
+
 /// The format of a line table.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum LineTable {
@@ -14,46 +41,92 @@ pub(super) enum LineTable {
 impl LineTable {
     /// Returns the line of the instruction at a byte offset, or `None` if the instruction belongs to no line.
     pub(super) fn line(self, table: &[u8], first_line: i32, offset: u64) -> Option<u32> {
-        let mut pairs = table.chunks_exact(2).map(|pair| (u64::from(pair[0]), pair[1].cast_signed()));
-        let (mut end, mut line) = (0, i64::from(first_line));
-        let mut in_range = |(length, increment): (u64, Option<i64>)| {
-            (end, line) = (end + length, line + increment.unwrap_or(0));
-            (offset < end).then_some(increment.map(|_| line))
-        };
+        let first_line = i64::from(first_line);
+        let (pairs, _) = table.as_chunks();
         let line = match self {
-            Self::Increments => {
-                let mut start = 0;
-                let passed = pairs.take_while(|(length, _)| {
-                    start += length;
-                    start <= offset
-                });
-                i64::from(first_line) + passed.map(|(_, increment)| i64::from(increment)).sum::<i64>()
+            Self::Increments => line_from_increments(pairs, first_line, offset),
+            Self::Ranges => line_from_ranges(pairs.iter().copied().map(CodeRange::from_pair), first_line, offset)?,
+            Self::Locations => {
+                let entries = table.chunk_by(|_, next| next & ENTRY_START == 0);
+                line_from_ranges(entries.map(CodeRange::from_location), first_line, offset)?
             }
-            Self::Ranges => {
-                pairs.find_map(|(length, step)| in_range((length, (step != i8::MIN).then_some(step.into()))))??
-            }
-            Self::Locations => table.chunk_by(|_, next| next & 0x80 == 0).map(location).find_map(in_range)??,
         };
         u32::try_from(line).ok().filter(|line| *line > 0)
     }
 }
 
-/// Decodes an entry of a location table. Returns its length in bytes of instructions, and the increment of its line.
-fn location(entry: &[u8]) -> (u64, Option<i64>) {
-    let increment = match (entry[0] >> 3) & 15 {
-        0..=9 => Some(0),
-        kind @ 10..=12 => Some(i64::from(kind - 10)),
-        13 | 14 => {
-            // The number is stored in groups of six bits, lowest first. The seventh bit says that another group
-            // follows.
-            let count = 1 + entry[1..].iter().take_while(|group| *group & 64 != 0).count();
-            let groups = entry[1..].iter().take(count.min(8)).rev();
-            let number = groups.fold(0, |number, group| number << 6 | i64::from(group & 63));
-            Some(if number & 1 == 0 { number >> 1 } else { -(number >> 1) })
+/// Consecutive instructions on the same line.
+struct CodeRange {
+    bytes: u64,
+    /// The distance from the previous line, or `None` if the instructions belong to no line.
+    line_increment: Option<i64>,
+}
+
+impl CodeRange {
+    /// Decodes an entry in the format [`LineTable::Ranges`].
+    fn from_pair([bytes, increment]: [u8; 2]) -> Self {
+        let line_increment = match increment.cast_signed() {
+            NO_LINE => None,
+            increment => Some(increment.into()),
+        };
+        Self { bytes: bytes.into(), line_increment }
+    }
+
+    /// Decodes an entry in the format [`LineTable::Locations`].
+    fn from_location(entry: &[u8]) -> Self {
+        let (header, operands) = entry.split_first().expect("an entry is not empty");
+        let kind = (header >> KIND_SHIFT) & KIND_MASK;
+        let line_increment = match kind {
+            KIND_SHORT_0..KIND_ONE_LINE_0 => Some(0),
+            KIND_ONE_LINE_0..=KIND_ONE_LINE_2 => Some(i64::from(kind - KIND_ONE_LINE_0)),
+            KIND_NO_COLUMNS | KIND_LONG => Some(signed_varint(operands)),
+            _ => None,
+        };
+        // A range is never empty, so the stored length is one less than the real one.
+        let code_units = u64::from(header & LENGTH_MASK) + 1;
+        Self { bytes: code_units * CODE_UNIT_SIZE, line_increment }
+    }
+}
+
+/// Returns the line of the instruction at `offset`, from a table in the format [`LineTable::Increments`].
+fn line_from_increments(pairs: &[[u8; 2]], first_line: i64, offset: u64) -> i64 {
+    let mut line = first_line;
+    let mut next_line_start = 0;
+    for &[offset_increment, line_increment] in pairs {
+        next_line_start += u64::from(offset_increment);
+        if offset < next_line_start {
+            break;
         }
-        _ => None,
-    };
-    (2 * (u64::from(entry[0] & 7) + 1), increment)
+        line += i64::from(line_increment.cast_signed());
+    }
+    line
+}
+
+/// Returns the line of the range that contains `offset`, or `None` if there is no such range or it has no line.
+fn line_from_ranges(ranges: impl Iterator<Item = CodeRange>, first_line: i64, offset: u64) -> Option<i64> {
+    let mut line = first_line;
+    let mut range_end = 0;
+    for range in ranges {
+        range_end += range.bytes;
+        if offset < range_end {
+            return Some(line + range.line_increment?);
+        }
+        line += range.line_increment.unwrap_or(0);
+    }
+    None
+}
+
+/// Decodes the number at the start of `bytes`. Its low bits come first, and its lowest bit is the sign.
+fn signed_varint(bytes: &[u8]) -> i64 {
+    let mut encoded = 0;
+    for (index, byte) in bytes.iter().take(MAX_VARINT_BYTES).enumerate() {
+        encoded |= i64::from(byte & VARINT_MASK) << (index * VARINT_BITS);
+        if byte & VARINT_CONTINUES == 0 {
+            break;
+        }
+    }
+    let magnitude = encoded >> 1;
+    if encoded & 1 == 0 { magnitude } else { -magnitude }
 }
 
 #[cfg(test)]
