@@ -53,7 +53,8 @@ pub(crate) fn cpu_ms(mut commands: [Command; 2], expected_code: i32) -> [f64; 2]
 }
 
 fn mean_cpu_ms(command: &mut Command, expected_code: i32) -> f64 {
-    let (start, mut runs) = (child_ticks(), 0);
+    let start = child_ticks();
+    let mut runs = 0;
     while child_ticks() - start < MIN_TICKS {
         run(command, expected_code);
         runs += 1;

@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use crate::gossip_meta::{Ack, Label, Meta};
 
 const NODES: u64 = 25;
+const HUB: u64 = 0;
 
 /// The number of values that the cluster receives in a cycle.
 pub(crate) const VALUES_PER_CYCLE: u64 = NODES;
@@ -52,20 +53,24 @@ impl Mix {
 
     const fn node(&self) -> u64 {
         match self.role {
-            Role::Hub => 0,
+            Role::Hub => HUB,
             Role::Follower => NODES - 1,
         }
     }
 
     pub(crate) fn init(&self) -> String {
-        let (me, ids) = (self.node(), (0..NODES).map(|node| format!("n{node}")).collect::<Vec<_>>());
+        let me = self.node();
+        let ids = (0..NODES).map(|node| format!("n{node}")).collect::<Vec<_>>();
         self.message(1, "c2", &format!(r#""type":"init","node_id":"n{me}","node_ids":{ids:?},"msg_id":1"#))
     }
 
     /// Returns a gossip message that asks for an immediate reply.
     pub(crate) fn ping(&self) -> String {
-        let sender = u64::from(matches!(self.role, Role::Hub));
-        let at = self.started + sender * START_INTERVAL + 1;
+        let sender = match self.role {
+            Role::Hub => 1,
+            Role::Follower => HUB,
+        };
+        let at = self.incarnation(sender) + 1;
         let meta = Meta { age: 1, ..Meta::default() };
         self.message(
             2,
@@ -79,7 +84,8 @@ impl Mix {
     }
 
     fn broadcast_of(&self, cycle: u64, text: fn(u64) -> String) -> String {
-        let (value, id) = (text(cycle * VALUES_PER_CYCLE), 2 * cycle + 2);
+        let value = text(cycle * VALUES_PER_CYCLE);
+        let id = 2 * cycle + 2;
         self.message(cycle, "c2", &format!(r#""type":"broadcast","message":{value},"msg_id":{id}"#))
     }
 
@@ -100,34 +106,58 @@ impl Mix {
     fn gossip_of(&self, cycle: u64, text: fn(u64) -> String) -> Vec<String> {
         match self.role {
             Role::Hub => (1..=ORIGINS).map(|origin| self.gossip_from(origin, cycle, origin..=origin, text)).collect(),
-            Role::Follower => vec![self.gossip_from(0, cycle, 1..=ORIGINS, text)],
+            Role::Follower => vec![self.gossip_from(HUB, cycle, 1..=ORIGINS, text)],
         }
     }
 
+    /// Returns the message in which `sender` passes on the values that `origins` have received in a cycle.
     fn gossip_from(&self, sender: u64, cycle: u64, origins: RangeInclusive<u64>, text: fn(u64) -> String) -> String {
-        let (incarnation, age) = (self.started + sender * START_INTERVAL, (cycle + 1) * PERIOD);
-        let (at, start, is_hub) = (incarnation + age, cycle * VALUES_PER_CYCLE, sender == 0);
-        let relative = |other: u64| other.cast_signed() - incarnation.cast_signed();
-        // Each origin receives one or two values in a cycle.
-        let values = |origin| [origin, origin + ORIGINS].into_iter().filter(|value| *value < VALUES_PER_CYCLE);
-        let label = |node| {
-            let count = values(node).count() as u64;
-            Label { node, incarnation: relative(self.started + node * START_INTERVAL), first: count * cycle + 1, count }
-        };
-        let meta = Meta {
-            age,
-            ack: self.heard.map(|(at, age)| Ack { incarnation: relative(at - age), age, hold: 0, have: start }),
-            log: Some([start, VALUES_PER_CYCLE]),
-            stable: None,
-            next: is_hub.then_some([PERIOD; 2]),
-            waited: (!is_hub).then_some(PERIOD / 2),
-            labels: origins.clone().map(label).collect(),
-        };
-        let ops = origins.flat_map(values).map(|value| text(start + value)).collect::<Vec<_>>().join(",");
+        let meta = self.meta(sender, cycle, origins.clone());
+        let at = self.incarnation(sender) + meta.age;
+
+        let first_value = cycle * VALUES_PER_CYCLE;
+        let ops =
+            origins.flat_map(value_offsets).map(|offset| text(first_value + offset)).collect::<Vec<_>>().join(",");
         // A list of integers travels inside a string.
         let quote = if ops.contains('"') { "" } else { "\"" };
-        let follows = if is_hub { "" } else { r#","follows":0"# };
+        let follows = if sender == HUB { "" } else { r#","follows":0"# };
         let body = format!(r#""type":"gossip","ops":{quote}[{ops}]{quote},"at":{at},"meta":"{meta}"{follows}"#);
         self.message(cycle, &format!("n{sender}"), &body)
     }
+
+    /// Returns the header of the gossip that `sender` sends at the end of a cycle.
+    fn meta(&self, sender: u64, cycle: u64, origins: RangeInclusive<u64>) -> Meta<'static> {
+        // The header states incarnations relative to the sender's.
+        let relative = |incarnation: u64| incarnation.cast_signed() - self.incarnation(sender).cast_signed();
+        let labels = origins.map(|node| {
+            let count = value_offsets(node).count() as u64;
+            Label { node, incarnation: relative(self.incarnation(node)), first: count * cycle + 1, count }
+        });
+
+        let earlier_values = cycle * VALUES_PER_CYCLE;
+        Meta {
+            age: (cycle + 1) * PERIOD,
+            ack: self.heard.map(|(at, age)| Ack {
+                incarnation: relative(at - age),
+                age,
+                hold: 0,
+                have: earlier_values,
+            }),
+            log: Some([earlier_values, VALUES_PER_CYCLE]),
+            stable: None,
+            next: if sender == HUB { Some([PERIOD; 2]) } else { None },
+            waited: if sender == HUB { None } else { Some(PERIOD / 2) },
+            labels: labels.collect(),
+        }
+    }
+
+    /// Returns the time at which a node started.
+    fn incarnation(&self, node: u64) -> u64 {
+        self.started + node * START_INTERVAL
+    }
+}
+
+/// Returns the one or two values that an origin receives in a cycle, relative to the cycle's first value.
+fn value_offsets(origin: u64) -> impl Iterator<Item = u64> {
+    [origin, origin + ORIGINS].into_iter().filter(|offset| *offset < VALUES_PER_CYCLE)
 }

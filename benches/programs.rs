@@ -40,7 +40,10 @@ pub(crate) fn node(name: &str) -> PathBuf {
     if let Some(folder) = given_folder() {
         return folder.join(name);
     }
-    let (kind, target) = name.strip_prefix("examples/").map_or(("--bin", name), |example| ("--example", example));
+    let (kind, target) = match name.strip_prefix("examples/") {
+        Some(example) => ("--example", example),
+        None => ("--bin", name),
+    };
     let arguments = ["--package", "gossip-gloomers", "--no-default-features", "--features", "nodes", kind, target];
     build("../Cargo.toml", ".", "dist", &arguments).join(name)
 }

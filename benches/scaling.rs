@@ -61,9 +61,12 @@ impl Case {
 
     /// Returns the options that `gloomers test` and `gloomers check` share.
     fn checker_options(&self) -> Vec<&str> {
-        // Without `--strict`, a test passes if only checks that Maelstrom lacks find an anomaly.
-        let model = self.model.into_iter().flat_map(|model| ["--consistency-models", model, "--strict"]);
-        ["-w", self.workload].into_iter().chain(model).collect()
+        let mut options = vec!["-w", self.workload];
+        if let Some(model) = self.model {
+            // Without `--strict`, a test passes if only checks that Maelstrom lacks find an anomaly.
+            options.extend(["--consistency-models", model, "--strict"]);
+        }
+        options
     }
 }
 
@@ -114,6 +117,7 @@ fn stored_run(gloomers: &Path, case: &Case, seconds: u32, may_reuse: bool) -> (P
             fs::remove_dir_all(&folder).expect("the previous run can be removed");
         }
         fs::create_dir_all(&folder).expect("the target folder is writable");
+
         let mut test = command(gloomers, &folder, &["test"]);
         test.args(COMMON_OPTIONS.split(' ')).args(case.checker_options());
         test.args(["--rate", &case.rate.to_string(), "--time-limit", &seconds.to_string()]);
@@ -122,31 +126,34 @@ fn stored_run(gloomers: &Path, case: &Case, seconds: u32, may_reuse: bool) -> (P
         }
         run(&mut test, case.verdict_code());
     }
+
     // Next to a journal, `gloomers check` would also explain the anomalies. A copy of the history measures the checker.
     let bytes = fs::copy(&history, folder.join("history.edn")).expect("the test stored its history");
     (folder, bytes as f64)
 }
 
 fn main() {
-    let (gloomers, may_reuse) = (commands::gloomers(), env::args().any(|argument| argument == "--reuse"));
+    let gloomers = commands::gloomers();
+    let may_reuse = env::args().any(|argument| argument == "--reuse");
     println!("| workload and node | verdict | n | history ratio | check, ms | ratio | explain, ms | ratio |");
     println!("|---|---|--:|--:|--:|--:|--:|--:|");
+
     for case in CASES.iter().filter(|case| commands::is_selected(&case.name())) {
-        let [(short, short_bytes), (long, long_bytes)] =
-            [1, FACTOR].map(|seconds| stored_run(&gloomers, case, seconds, may_reuse));
-        let columns = |arguments: &[&str], expected_code| {
-            let commands = [&short, &long].map(|folder| command(&gloomers, folder, arguments));
-            let [short_ms, long_ms] = cpu_ms(commands, expected_code);
-            format!("{short_ms:.0} to {long_ms:.0} | {:.1}", long_ms / short_ms)
-        };
-        println!(
-            "| {} | {} | {} | {:.1} | {} | {} |",
-            case.name(),
-            if case.program.is_some() { "invalid" } else { "valid" },
-            case.rate,
-            long_bytes / short_bytes,
-            columns(&[vec!["check", "history.edn"], case.checker_options()].concat(), case.verdict_code()),
-            columns(&["explain"], 0),
-        );
+        let (short, short_bytes) = stored_run(&gloomers, case, 1, may_reuse);
+        let (long, long_bytes) = stored_run(&gloomers, case, FACTOR, may_reuse);
+        let check_arguments = [vec!["check", "history.edn"], case.checker_options()].concat();
+        let check = compare_times(&gloomers, [&short, &long], &check_arguments, case.verdict_code());
+        let explain = compare_times(&gloomers, [&short, &long], &["explain"], 0);
+
+        let verdict = if case.program.is_some() { "invalid" } else { "valid" };
+        let history_ratio = long_bytes / short_bytes;
+        println!("| {} | {verdict} | {} | {history_ratio:.1} | {check} | {explain} |", case.name(), case.rate);
     }
+}
+
+/// Times a command in the folders of the short and the long run. Returns the cells for the times and their ratio.
+fn compare_times(gloomers: &Path, folders: [&Path; 2], arguments: &[&str], expected_code: i32) -> String {
+    let commands = folders.map(|folder| command(gloomers, folder, arguments));
+    let [short_ms, long_ms] = cpu_ms(commands, expected_code);
+    format!("{short_ms:.0} to {long_ms:.0} | {:.1}", long_ms / short_ms)
 }

@@ -1,6 +1,6 @@
 //! Measures what partitions, message loss and variable latency cost in a cluster of 25 nodes.
 
-use super::measure::{Error, average, measure, median, total, worst};
+use super::measure::{Error, average_and_worst, measure, median_and_worst, total};
 use super::page::Table;
 
 const SEEDS: u64 = 100;
@@ -25,15 +25,14 @@ pub(crate) fn faults() -> Result<String, Error> {
         "lost",
         "never read",
     ]);
+
     for fault in FAULTS {
         let runs = measure(&format!("{BASE} {fault}"), SEEDS)?;
-        let latency = |of: fn(&_) -> f64| format!("{:.0} / {:.0}", median(&runs, of), worst(&runs, of));
-        let messages = |run: &super::measure::Metrics| run.messages_per_op;
         table.row(vec![
             if fault.is_empty() { "(no fault)".into() } else { format!("`{fault}`") },
-            format!("{:.2} / {:.2}", average(&runs, messages), worst(&runs, messages)),
-            latency(|run| run.median_ms),
-            latency(|run| run.maximum_ms),
+            average_and_worst(&runs, 2, |run| run.messages_per_op),
+            median_and_worst(&runs, |run| run.median_ms),
+            median_and_worst(&runs, |run| run.maximum_ms),
             format!("{:.0}", total(&runs, |run| run.lost)),
             format!("{:.0}", total(&runs, |run| run.never_read)),
         ]);

@@ -21,7 +21,9 @@ pub(crate) fn growth() -> Result<String, Error> {
         "longest message, bytes",
         "median ms",
     ]);
-    for (nodes, rate) in [5, 10, 25, 50, 100].map(|nodes| (nodes, RATE * nodes)).into_iter().chain([LARGEST_CLUSTER]) {
+
+    let clusters = [5, 10, 25, 50, 100].map(|nodes| (nodes, RATE * nodes));
+    for (nodes, rate) in clusters.into_iter().chain([LARGEST_CLUSTER]) {
         let options = format!("-w broadcast --node-count {nodes} --time-limit 20 --rate {rate} --latency 100");
         let runs = measure(&options, SEEDS)?;
         let bytes = average(&runs, |run| run.bytes_per_op);

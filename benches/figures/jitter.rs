@@ -1,6 +1,6 @@
 //! Measures challenges 3d and 3e with each jitter setting, and how many values meet `--max-staleness` under jitter.
 
-use super::measure::{Error, Metrics, average, measure, median, total, worst};
+use super::measure::{Error, Metrics, average_and_worst, measure, median_and_worst, total};
 use super::page::Table;
 use super::staleness::{MAX_STALENESS_MS, label};
 
@@ -29,19 +29,18 @@ pub(crate) fn jitter() -> Result<String, Error> {
         "median ms, median / worst",
         "maximum ms, median / worst",
     ]);
-    for ((name, arguments, limits), (jitter, delivery)) in
-        CHALLENGES.iter().flat_map(|row| settings().map(move |setting| (row, setting)))
-    {
-        let runs = measure(&format!("{BASE} --jitter {jitter} --delivery {delivery}{arguments}"), SEEDS)?;
-        let latency = |of: fn(&Metrics) -> f64| format!("{:.0} / {:.0}", median(&runs, of), worst(&runs, of));
-        let messages = |run: &Metrics| run.messages_per_op;
-        table.row(vec![
-            format!("{name}, {jitter}, {delivery}"),
-            format!("{} of {SEEDS}", runs.iter().filter(|run| is_within(run, *limits)).count()),
-            format!("{:.3} / {:.3}", average(&runs, messages), worst(&runs, messages)),
-            latency(|run| run.median_ms),
-            latency(|run| run.maximum_ms),
-        ]);
+
+    for (name, arguments, limits) in CHALLENGES {
+        for (jitter, delivery) in settings() {
+            let runs = measure(&format!("{BASE} --jitter {jitter} --delivery {delivery}{arguments}"), SEEDS)?;
+            table.row(vec![
+                format!("{name}, {jitter}, {delivery}"),
+                format!("{} of {SEEDS}", runs.iter().filter(|run| is_within(run, limits)).count()),
+                average_and_worst(&runs, 3, |run| run.messages_per_op),
+                median_and_worst(&runs, |run| run.median_ms),
+                median_and_worst(&runs, |run| run.maximum_ms),
+            ]);
+        }
     }
     Ok(table.text())
 }
@@ -60,7 +59,7 @@ pub(crate) fn punctuality() -> Result<String, Error> {
     // Skip the first limit, zero, which cannot be met.
     for limit in &MAX_STALENESS_MS[1..] {
         let mut cells = vec![label(*limit)];
-        for jitter in &JITTERS[1..] {
+        for jitter in JITTERS.into_iter().filter(|jitter| *jitter != "none") {
             for delivery in DELIVERIES {
                 let options = format!("{BASE} --jitter {jitter} --delivery {delivery} -- --max-staleness {limit}ms");
                 cells.push(share_in_time(&measure(&options, FEWER_SEEDS)?, *limit));
@@ -75,10 +74,17 @@ pub(crate) fn punctuality() -> Result<String, Error> {
 /// every listed value is late, the share is an upper bound.
 fn share_in_time(runs: &[Metrics], limit_ms: u64) -> String {
     let limit_ms = f64::from(u32::try_from(limit_ms).unwrap_or(u32::MAX));
-    let late = |run: &Metrics| run.stalest_ms.iter().filter(|latency_ms| **latency_ms > limit_ms).count();
-    let all_late = total(runs, |run| f64::from(u32::try_from(late(run)).unwrap_or(u32::MAX)));
-    let at_most = if runs.iter().any(|run| late(run) == run.stalest_ms.len()) { "at most " } else { "" };
-    format!("{at_most}{:.2} %", 100.0 * (1.0 - all_late / total(runs, |run| run.stable)))
+    let mut late_values = 0.0;
+    let mut is_upper_bound = false;
+    for run in runs {
+        let late_in_run = run.stalest_ms.iter().filter(|latency_ms| **latency_ms > limit_ms).count();
+        late_values += f64::from(u32::try_from(late_in_run).unwrap_or(u32::MAX));
+        is_upper_bound |= late_in_run == run.stalest_ms.len();
+    }
+
+    let percent = 100.0 * (1.0 - late_values / total(runs, |run| run.stable));
+    let prefix = if is_upper_bound { "at most " } else { "" };
+    format!("{prefix}{percent:.2} %")
 }
 
 fn is_within(run: &Metrics, [messages, median_ms, maximum_ms]: [f64; 3]) -> bool {

@@ -17,9 +17,9 @@ impl Area {
 
     /// Returns the area of the intersection with `other`.
     fn overlap(&self, other: &Self) -> f64 {
-        let span =
-            |a: f64, a_length: f64, b: f64, b_length: f64| ((a + a_length).min(b + b_length) - a.max(b)).max(0.0);
-        span(self.left, self.width, other.left, other.width) * span(self.top, self.height, other.top, other.height)
+        let width = (self.left + self.width).min(other.left + other.width) - self.left.max(other.left);
+        let height = (self.top + self.height).min(other.top + other.height) - self.top.max(other.top);
+        width.max(0.0) * height.max(0.0)
     }
 }
 
@@ -31,17 +31,21 @@ const DIRECTIONS: [(f64, f64); 8] =
     [(1.0, -1.0), (1.0, 0.0), (0.0, -1.0), (-1.0, 1.0), (-1.0, 0.0), (0.0, 1.0), (1.0, 1.0), (-1.0, -1.0)];
 
 /// Returns the position next to `point` at which a label overlaps `taken` the least.
-pub(crate) fn place(point: (f64, f64), (width, height): (f64, f64), taken: &[Area]) -> Area {
-    let candidates = GAPS.into_iter().flat_map(|gap| {
-        DIRECTIONS.into_iter().map(move |(x, y)| Area {
-            left: point.0 + x * (gap + width / 2.0) - width / 2.0,
-            top: point.1 + y * (gap * if x == 0.0 { 1.0 } else { 0.5 } + height / 2.0) - height / 2.0,
-            width,
-            height,
-        })
-    });
+pub(crate) fn place((x, y): (f64, f64), (width, height): (f64, f64), taken: &[Area]) -> Area {
+    let mut candidates = Vec::new();
+    for gap in GAPS {
+        for (direction_x, direction_y) in DIRECTIONS {
+            // A diagonal label already has the whole gap horizontally.
+            let vertical_gap = if direction_x == 0.0 { gap } else { gap / 2.0 };
+            let center_x = x + direction_x * (gap + width / 2.0);
+            let center_y = y + direction_y * (vertical_gap + height / 2.0);
+            candidates.push(Area { left: center_x - width / 2.0, top: center_y - height / 2.0, width, height });
+        }
+    }
+
+    // The candidates are in order of preference, and the first one wins a tie.
     let covered = |area: &Area| taken.iter().map(|other| area.overlap(other)).sum::<f64>();
-    let best = candidates.min_by(|a, b| covered(a).total_cmp(&covered(b)));
+    let best = candidates.into_iter().min_by(|a, b| covered(a).total_cmp(&covered(b)));
     best.expect("there are candidates")
 }
 

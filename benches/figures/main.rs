@@ -39,6 +39,7 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     // Cargo adds flags of its own.
     let words = arguments.iter().map(String::as_str).filter(|argument| !argument.starts_with('-'));
+
     let result = match words.collect::<Vec<_>>()[..] {
         [] => print(USAGE),
         ["all"] => update_all(),
@@ -50,6 +51,7 @@ fn main() -> ExitCode {
         ["punctuality"] => jitter::punctuality().and_then(|table| print(&table)),
         _ => Err(USAGE.into()),
     };
+
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -74,7 +76,7 @@ fn update_all() -> Result<(), Error> {
     let page = std::fs::read_to_string(PAGE).map_err(|error| format!("{PAGE}: {error}"))?;
     let machine = format!(
         "Measured on {}, on {} cores, {} {}.\n",
-        &tz::UtcDateTime::now()?.to_string()[..10],
+        &tz::UtcDateTime::now()?.to_string()[.."YYYY-MM-DD".len()],
         std::thread::available_parallelism()?,
         if cfg!(target_os = "linux") { "Linux" } else { std::env::consts::OS },
         std::env::consts::ARCH,

@@ -39,6 +39,7 @@ pub(crate) fn measure(options: &str, seeds: u64) -> Result<Vec<Metrics>, Error> 
         .collect()
 }
 
+/// Runs the test with one seed. Fails if a node was muted.
 fn measure_seed(options: &str, seed: u64) -> Result<Metrics, Error> {
     let simulation = Simulation::command(options)?.seed(seed);
     let mut traffic = Traffic::default();
@@ -46,9 +47,11 @@ fn measure_seed(options: &str, seed: u64) -> Result<Metrics, Error> {
     if !report.muted().is_empty() {
         return Err(format!("some nodes were muted: {:?}", report.muted()).into());
     }
+
     let results = report.results();
-    let set = |key| figure(results, &[Value::keyword("workload"), Value::keyword(key)]);
-    let latency = |at| figure(results, &[Value::keyword("workload"), Value::keyword("stable-latencies"), at]);
+    let workload_figure = |key| figure(results, &[Value::keyword("workload"), Value::keyword(key)]);
+    let latency =
+        |quantile| figure(results, &[Value::keyword("workload"), Value::keyword("stable-latencies"), quantile]);
     let stalest = report.workload().get("worst-stale").and_then(Value::items).into_iter().flatten();
     Ok(Metrics {
         messages_per_op: figure(results, &["net", "servers", "msgs-per-op"].map(Value::keyword))?,
@@ -57,12 +60,13 @@ fn measure_seed(options: &str, seed: u64) -> Result<Metrics, Error> {
         median_ms: latency(Value::Float(0.5))?,
         maximum_ms: latency(Value::Int(1))?,
         stalest_ms: stalest.filter_map(|value| value.get("stable-latency")?.as_float()).collect(),
-        stable: set("stable-count")?,
-        lost: set("lost-count")?,
-        never_read: set("never-read-count")?,
+        stable: workload_figure("stable-count")?,
+        lost: workload_figure("lost-count")?,
+        never_read: workload_figure("never-read-count")?,
     })
 }
 
+/// Returns the number at a path of keys in the results.
 fn figure(results: &Value, path: &[Value]) -> Result<f64, Error> {
     let found = path.iter().try_fold(results, |map, key| map.entry(key)).and_then(Value::as_float);
     found.ok_or_else(|| {
@@ -89,7 +93,9 @@ impl Watch for Traffic {
     fn on_message(&mut self, line: &str) {
         let Some(line) = line.strip_prefix(":send ") else { return };
         // IDs come before the body, and only client IDs start with `c`.
-        if line.split("\":\"c").next().is_some_and(|names| names.contains("\"body\":")) {
+        let before_first_client = line.split(r#"":"c"#).next().unwrap_or(line);
+        let is_between_servers = before_first_client.contains(r#""body":"#);
+        if is_between_servers {
             // Add the newline, which is sent but is not part of the reported line.
             let bytes = u32::try_from(line.len() + 1).unwrap_or(u32::MAX);
             self.bytes = self.bytes.saturating_add(bytes);
@@ -99,25 +105,35 @@ impl Watch for Traffic {
 }
 
 /// Returns the mean over all runs.
-pub(crate) fn average(runs: &[Metrics], of: impl Fn(&Metrics) -> f64) -> f64 {
-    total(runs, of) / f64::from(u32::try_from(runs.len()).unwrap_or(u32::MAX))
+pub(crate) fn average(runs: &[Metrics], metric: impl Fn(&Metrics) -> f64) -> f64 {
+    total(runs, metric) / f64::from(u32::try_from(runs.len()).unwrap_or(u32::MAX))
 }
 
 /// Returns the sum over all runs.
-pub(crate) fn total(runs: &[Metrics], of: impl Fn(&Metrics) -> f64) -> f64 {
-    runs.iter().map(of).sum()
+pub(crate) fn total(runs: &[Metrics], metric: impl Fn(&Metrics) -> f64) -> f64 {
+    runs.iter().map(metric).sum()
 }
 
 /// Returns the maximum over all runs.
-pub(crate) fn worst(runs: &[Metrics], of: impl Fn(&Metrics) -> f64) -> f64 {
-    runs.iter().map(of).fold(0.0, f64::max)
+pub(crate) fn worst(runs: &[Metrics], metric: impl Fn(&Metrics) -> f64) -> f64 {
+    runs.iter().map(metric).fold(0.0, f64::max)
 }
 
 /// Returns the median over all runs, or the upper median if their number is even.
-pub(crate) fn median(runs: &[Metrics], of: impl Fn(&Metrics) -> f64) -> f64 {
-    let mut all: Vec<f64> = runs.iter().map(of).collect();
-    all.sort_unstable_by(f64::total_cmp);
-    all[all.len() / 2]
+pub(crate) fn median(runs: &[Metrics], metric: impl Fn(&Metrics) -> f64) -> f64 {
+    let mut values: Vec<f64> = runs.iter().map(metric).collect();
+    values.sort_unstable_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
+/// Formats the mean and the maximum of a metric as a table cell.
+pub(crate) fn average_and_worst(runs: &[Metrics], decimals: usize, metric: fn(&Metrics) -> f64) -> String {
+    format!("{:.decimals$} / {:.decimals$}", average(runs, metric), worst(runs, metric))
+}
+
+/// Formats the median and the maximum of a metric as a table cell.
+pub(crate) fn median_and_worst(runs: &[Metrics], metric: fn(&Metrics) -> f64) -> String {
+    format!("{:.0} / {:.0}", median(runs, metric), worst(runs, metric))
 }
 
 #[cfg(test)]

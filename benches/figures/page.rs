@@ -1,7 +1,5 @@
 //! Formats Markdown tables, and replaces marked sections of a page.
 
-use std::fmt::Write as _;
-
 use super::measure::Error;
 
 /// A table with a left-aligned first column and right-aligned numeric columns.
@@ -23,33 +21,47 @@ impl Table {
 
     /// Renders the table as Markdown, with a newline after each row.
     pub(crate) fn text(&self) -> String {
-        let widths: Vec<usize> = (0..self.rows[0].len())
+        let (header, body) = self.rows.split_first().expect("a table has a header");
+        let widths: Vec<usize> = (0..header.len())
             .map(|column| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default())
             .collect();
-        let mut text = String::new();
-        for (index, row) in self.rows.iter().enumerate() {
-            for (column, (cell, &width)) in row.iter().zip(&widths).enumerate() {
-                // Writing to a String cannot fail.
-                if column == 0 { write!(text, "| {cell:<width$} ") } else { write!(text, "| {cell:>width$} ") }.ok();
-            }
-            text.push_str("|\n");
-            if index == 0 {
-                for (column, &width) in widths.iter().enumerate() {
-                    let end = if column == 0 { '-' } else { ':' };
-                    write!(text, "|{}{end}", "-".repeat(width + 1)).ok();
-                }
-                text.push_str("|\n");
-            }
+
+        let mut text = render_row(header, &widths);
+        text += &render_separator(&widths);
+        for row in body {
+            text += &render_row(row, &widths);
         }
         text
     }
 }
 
+/// Renders a row whose first cell is aligned to the left, and whose other cells are aligned to the right.
+fn render_row(cells: &[String], widths: &[usize]) -> String {
+    let mut padded = Vec::new();
+    for (column, (cell, &width)) in cells.iter().zip(widths).enumerate() {
+        padded.push(if column == 0 { format!("{cell:<width$}") } else { format!("{cell:>width$}") });
+    }
+    format!("| {} |\n", padded.join(" | "))
+}
+
+/// Renders the line below the header, in which a colon aligns a column to the right.
+fn render_separator(widths: &[usize]) -> String {
+    let mut text = String::new();
+    for (column, &width) in widths.iter().enumerate() {
+        text.push_str("|-");
+        text.push_str(&"-".repeat(width));
+        text.push(if column == 0 { '-' } else { ':' });
+    }
+    text + "|\n"
+}
+
 /// Replaces the text between `<!-- name -->` and `<!-- end of name -->`.
 pub(crate) fn replace(page: &str, name: &str, text: &str) -> Result<String, Error> {
-    let (begin, end) = (format!("<!-- {name} -->\n"), format!("<!-- end of {name} -->\n"));
-    let parts = page.split_once(&begin).and_then(|(before, rest)| Some((before, rest.split_once(&end)?.1)));
-    let (before, after) = parts.ok_or_else(|| format!("the page does not contain the lines {begin}{end}"))?;
+    let begin = format!("<!-- {name} -->\n");
+    let end = format!("<!-- end of {name} -->\n");
+    let missing_marker = || format!("the page does not contain the lines {begin}{end}");
+    let (before, rest) = page.split_once(&begin).ok_or_else(missing_marker)?;
+    let (_, after) = rest.split_once(&end).ok_or_else(missing_marker)?;
     Ok(format!("{before}{begin}\n{text}\n{end}{after}"))
 }
 

@@ -1,5 +1,6 @@
 //! Plots messages against staleness as an SVG, with published results and the challenges' limits.
 
+use std::ops::Range;
 use std::path::Path;
 
 use plotters::coord::Shift;
@@ -15,9 +16,16 @@ const FONT: &str = "sans-serif";
 const LABEL_PX: i32 = 17;
 /// An upper bound on the width of a letter, in pixels. The exact width depends on the font.
 const LETTER_PX: f64 = 7.6;
-/// The minimum range of the axes: median in ms, messages per operation.
-const FROM: (f64, f64) = (60.0, 0.2);
-const TO: (f64, f64) = (2000.0, 40.0);
+/// The minimum ranges of the axes.
+const MEDIAN_AXIS_MS: Range<f64> = 60.0..2000.0;
+const MESSAGE_AXIS: Range<f64> = 0.2..40.0;
+/// The radii of the marks, in pixels.
+const CURVE_RADIUS: i32 = 4;
+const DEFAULT_RADIUS: i32 = 7;
+const PUBLISHED_RADIUS: i32 = 6;
+/// The space beside and above a label, in pixels.
+const HORIZONTAL_PADDING: f64 = 6.0;
+const VERTICAL_PADDING: f64 = 4.0;
 
 /// Published results: median in ms, messages per operation, name.
 const PUBLISHED: [(f64, f64, &str); 3] = [
@@ -44,19 +52,17 @@ pub(crate) fn draw(points: &[Point], path: &Path) -> Result<(), Error> {
     Ok(())
 }
 
+/// Draws the axes, the limits, the marks and their labels.
 fn draw_chart(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Result<(), Error> {
-    let medians = || points.iter().map(|point| point.median_ms.max(1.0));
-    let messages = || points.iter().map(|point| point.messages_per_op.max(0.01));
-    let from = (medians().fold(FROM.0, f64::min), messages().fold(FROM.1, |low, y| low.min(y * 0.9)));
-    let to = (medians().fold(TO.0, |high, x| high.max(x * 1.35)), messages().fold(TO.1, f64::max));
+    let Axes { medians, messages } = Axes::covering(points);
     let mut chart = ChartBuilder::on(area)
         .caption("Messages against latency: broadcast, 25 nodes, 100 ms, 100 operations a second", (FONT, 19))
         .margin(16)
         .x_label_area_size(48)
         .y_label_area_size(62)
         .build_cartesian_2d(
-            (from.0..to.0).log_scale().with_key_points(round_numbers(from.0, to.0)),
-            (from.1..to.1).log_scale().with_key_points(round_numbers(from.1, to.1)),
+            medians.clone().log_scale().with_key_points(round_numbers(medians.start, medians.end)),
+            messages.clone().log_scale().with_key_points(round_numbers(messages.start, messages.end)),
         )?;
     chart
         .configure_mesh()
@@ -70,83 +76,169 @@ fn draw_chart(points: &[Point], area: &DrawingArea<SVGBackend<'_>, Shift>) -> Re
         .y_label_formatter(&|y| format!("{y}"))
         .draw()?;
 
-    for (x, y, _) in LIMITS {
-        chart.draw_series([PathElement::new(vec![(from.0, y), (x, y), (x, from.1)], LIMIT)])?;
-    }
-    let (curve, default): (Vec<&Point>, Vec<&Point>) =
-        points.iter().partition(|point| point.max_staleness_ms.is_some());
-    let at = |point: &&Point| (point.median_ms, point.messages_per_op);
-    chart.draw_series([PathElement::new(curve.iter().map(at).collect::<Vec<_>>(), OURS.stroke_width(2))])?;
-    chart.draw_series(curve.iter().map(|point| Circle::new(at(point), 4, OURS.filled())))?;
-    chart.draw_series(default.iter().map(|point| Circle::new(at(point), 7, DEFAULT.filled())))?;
-    chart.draw_series(PUBLISHED.map(|(x, y, _)| Cross::new((x, y), 6, OTHERS.stroke_width(2))))?;
+    let limit_lines = LIMITS.map(|(x, y, _)| [(medians.start, y), (x, y), (x, messages.start)]);
+    let curve: Vec<_> = points.iter().filter(|point| point.max_staleness_ms.is_some()).map(position).collect();
+    let defaults = points.iter().filter(|point| point.max_staleness_ms.is_none()).map(position);
+    chart.draw_series(limit_lines.map(|corners| PathElement::new(corners, LIMIT)))?;
+    chart.draw_series([PathElement::new(curve.clone(), OURS.stroke_width(2))])?;
+    chart.draw_series(curve.iter().map(|center| Circle::new(*center, CURVE_RADIUS, OURS.filled())))?;
+    chart.draw_series(defaults.map(|center| Circle::new(center, DEFAULT_RADIUS, DEFAULT.filled())))?;
+    chart.draw_series(PUBLISHED.map(|(x, y, _)| Cross::new((x, y), PUBLISHED_RADIUS, OTHERS.stroke_width(2))))?;
 
-    let pixel = |x: f64, y: f64| {
-        let (x, y) = chart.backend_coord(&(x, y));
+    let to_pixels = |position: Position| {
+        let (x, y) = chart.backend_coord(&position);
         (f64::from(x), f64::from(y))
     };
-    let mut written = Vec::new();
-    for (x, y, name) in LIMITS {
-        let ((right, top), size) = (pixel(x, y), extent(name));
-        let place = Area { left: right - size.0 - 6.0, top: top + 4.0, width: size.0, height: size.1 };
-        written.push((place, HPos::Right, name.to_owned(), LIMIT));
-    }
-    let names = default
-        .iter()
-        .map(|point| (at(point), "default".to_owned(), DEFAULT))
-        .chain(PUBLISHED.map(|(x, y, name)| ((x, y), name.to_owned(), OTHERS)))
-        .chain(curve.iter().map(|point| (at(point), point.max_staleness_ms.map_or(String::new(), label), OURS)));
-    let names: Vec<_> = names.collect();
-    let mut taken = lines(&curve.iter().map(|point| pixel(point.median_ms, point.messages_per_op)).collect::<Vec<_>>());
-    taken.extend(names.iter().map(|((x, y), _, _)| Area::around(pixel(*x, *y), 7.0)));
-    for (x, y, _) in LIMITS {
-        taken.extend(lines(&[pixel(from.0, y), pixel(x, y), pixel(x, from.1)]));
-    }
-    taken.extend(written.iter().map(|(area, ..)| *area));
-    for ((x, y), name, color) in names {
-        let point = pixel(x, y);
-        let place = place(point, extent(&name), &taken);
-        taken.push(place);
-        // Anchor the label at the side that faces its point, so that the gap does not depend on the font.
-        let side = match (place.left >= point.0, place.left + place.width <= point.0) {
-            (true, _) => HPos::Left,
-            (_, true) => HPos::Right,
-            _ => HPos::Center,
-        };
-        written.push((place, side, name, color));
-    }
-    for (place, side, name, color) in written {
-        let style = (FONT, LABEL_PX).into_font().color(&color).pos(Pos::new(side, VPos::Center));
-        let x = match side {
-            HPos::Left => place.left,
-            HPos::Center => place.left + place.width / 2.0,
-            HPos::Right => place.left + place.width,
-        };
-        area.draw_text(&name, &style, (round_to_pixel(x), round_to_pixel(place.top + place.height / 2.0)))?;
+    for label in arrange_labels(marks(points), &curve, &limit_lines, to_pixels) {
+        label.draw(area)?;
     }
     Ok(())
 }
 
+/// A place in the chart: the median in ms, and the messages per operation.
+type Position = (f64, f64);
+
+fn position(point: &Point) -> Position {
+    (point.median_ms, point.messages_per_op)
+}
+
+/// The ranges of the axes.
+struct Axes {
+    medians: Range<f64>,
+    messages: Range<f64>,
+}
+
+impl Axes {
+    /// Widens the minimum ranges to include all points, with a margin below them and to their right.
+    fn covering(points: &[Point]) -> Self {
+        const RIGHT_MARGIN_FACTOR: f64 = 1.35;
+        const BOTTOM_MARGIN_FACTOR: f64 = 0.9;
+
+        let mut medians = MEDIAN_AXIS_MS;
+        let mut messages = MESSAGE_AXIS;
+        for point in points {
+            // A logarithmic axis cannot reach zero.
+            let x = point.median_ms.max(1.0);
+            let y = point.messages_per_op.max(0.01);
+            medians = medians.start.min(x)..medians.end.max(x * RIGHT_MARGIN_FACTOR);
+            messages = messages.start.min(y * BOTTOM_MARGIN_FACTOR)..messages.end.max(y);
+        }
+        Self { medians, messages }
+    }
+}
+
+/// A result in the chart that needs a label.
+struct Mark {
+    position: Position,
+    name: String,
+    color: RGBColor,
+}
+
+/// Returns all marks, in the order in which their labels get to choose a place.
+fn marks(points: &[Point]) -> Vec<Mark> {
+    let mut defaults = Vec::new();
+    let mut curve = Vec::new();
+    for point in points {
+        match point.max_staleness_ms {
+            None => defaults.push(Mark { position: position(point), name: "default".to_owned(), color: DEFAULT }),
+            Some(ms) => curve.push(Mark { position: position(point), name: label(ms), color: OURS }),
+        }
+    }
+    let published = PUBLISHED.map(|(x, y, name)| Mark { position: (x, y), name: name.to_owned(), color: OTHERS });
+    defaults.into_iter().chain(published).chain(curve).collect()
+}
+
+/// A text and its place in the picture.
+struct PlacedLabel {
+    text: String,
+    color: RGBColor,
+    bounds: Area,
+    anchor: HPos,
+}
+
+impl PlacedLabel {
+    /// Places the name of a limit inside its upper right corner.
+    fn in_corner(name: &str, (right, top): (f64, f64)) -> Self {
+        let (width, height) = extent(name);
+        let bounds = Area { left: right - width - HORIZONTAL_PADDING, top: top + VERTICAL_PADDING, width, height };
+        Self { text: name.to_owned(), color: LIMIT, bounds, anchor: HPos::Right }
+    }
+
+    /// Places the name of a mark next to the mark's pixel, where it overlaps `taken` the least.
+    fn beside(mark: Mark, (x, y): (f64, f64), taken: &[Area]) -> Self {
+        let bounds = place((x, y), extent(&mark.name), taken);
+        // Anchor the label at the side that faces its point, so that the gap does not depend on the font.
+        let anchor = if bounds.left >= x {
+            HPos::Left
+        } else if bounds.left + bounds.width <= x {
+            HPos::Right
+        } else {
+            HPos::Center
+        };
+        Self { text: mark.name, color: mark.color, bounds, anchor }
+    }
+
+    fn draw(&self, area: &DrawingArea<SVGBackend<'_>, Shift>) -> Result<(), Error> {
+        let Area { left, top, width, height } = self.bounds;
+        let x = match self.anchor {
+            HPos::Left => left,
+            HPos::Center => left + width / 2.0,
+            HPos::Right => left + width,
+        };
+        let style = (FONT, LABEL_PX).into_font().color(&self.color).pos(Pos::new(self.anchor, VPos::Center));
+        area.draw_text(&self.text, &style, (round_to_pixel(x), round_to_pixel(top + height / 2.0)))?;
+        Ok(())
+    }
+}
+
+/// Labels the limits and the marks. The label of a mark avoids all lines, all marks and the earlier labels.
+fn arrange_labels(
+    marks: Vec<Mark>,
+    curve: &[Position],
+    limit_lines: &[[Position; 3]],
+    to_pixels: impl Fn(Position) -> (f64, f64),
+) -> Vec<PlacedLabel> {
+    let mut labels = Vec::from(LIMITS.map(|(x, y, name)| PlacedLabel::in_corner(name, to_pixels((x, y)))));
+
+    let curve_pixels: Vec<_> = curve.iter().copied().map(&to_pixels).collect();
+    let mut taken = cover_line(&curve_pixels);
+    taken.extend(marks.iter().map(|mark| Area::around(to_pixels(mark.position), DEFAULT_RADIUS.into())));
+    taken.extend(limit_lines.iter().flat_map(|corners| cover_line(&corners.map(&to_pixels))));
+    taken.extend(labels.iter().map(|label| label.bounds));
+
+    for mark in marks {
+        let pixel = to_pixels(mark.position);
+        let label = PlacedLabel::beside(mark, pixel, &taken);
+        taken.push(label.bounds);
+        labels.push(label);
+    }
+    labels
+}
+
+/// Returns the width and the height of a label, in pixels.
 fn extent(text: &str) -> (f64, f64) {
     let letters = u32::try_from(text.chars().count()).unwrap_or(u32::MAX);
-    (f64::from(letters) * LETTER_PX + 6.0, f64::from(LABEL_PX))
+    (f64::from(letters) * LETTER_PX + HORIZONTAL_PADDING, f64::from(LABEL_PX))
 }
 
 /// Covers a polyline with small rectangles, so that labels can avoid it.
-fn lines(corners: &[(f64, f64)]) -> Vec<Area> {
+fn cover_line(corners: &[(f64, f64)]) -> Vec<Area> {
     const STEPS: u32 = 100;
-    let steps = (0..STEPS).map(|step| f64::from(step) / f64::from(STEPS));
-    let along = |pair: &[(f64, f64)]| {
-        let [(x, y), (u, v)] = [pair[0], pair[1]];
-        steps.clone().map(move |part| Area::around((x + (u - x) * part, y + (v - y) * part), 1.0)).collect::<Vec<_>>()
-    };
-    corners.windows(2).flat_map(along).collect()
+    let mut areas = Vec::new();
+    for (&(from_x, from_y), &(to_x, to_y)) in corners.iter().zip(corners.iter().skip(1)) {
+        for step in 0..STEPS {
+            let fraction = f64::from(step) / f64::from(STEPS);
+            let center = (from_x + (to_x - from_x) * fraction, from_y + (to_y - from_y) * fraction);
+            areas.push(Area::around(center, 1.0));
+        }
+    }
+    areas
 }
 
 /// Returns the axis ticks within the bounds: 1, 2 and 5 times each power of ten.
 fn round_numbers(from: f64, to: f64) -> Vec<f64> {
-    let all = (-3..6).flat_map(|power| ["1", "2", "5"].map(|digit| format!("{digit}e{power}")));
-    all.filter_map(|text| text.parse().ok()).filter(|number| (from..=to).contains(number)).collect()
+    let ticks = (-3..6).flat_map(|power| ["1", "2", "5"].map(|digit| format!("{digit}e{power}")));
+    ticks.filter_map(|text| text.parse().ok()).filter(|number| (from..=to).contains(number)).collect()
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the pixel coordinates are small")]

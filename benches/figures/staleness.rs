@@ -1,6 +1,6 @@
 //! Measures the trade-off between messages and staleness in challenge 3d, with one point for each `--max-staleness`.
 
-use super::measure::{Error, Metrics, average, measure, worst};
+use super::measure::{Error, average, average_and_worst, measure};
 use super::page::Table;
 
 const SEEDS: u64 = 20;
@@ -35,28 +35,25 @@ pub(crate) fn staleness() -> Result<(String, Vec<Point>), Error> {
         "median ms, free",
         "maximum ms, free",
     ]);
+
     let mut points = Vec::new();
     for max_staleness_ms in MAX_STALENESS_MS.map(Some).into_iter().chain([None]) {
         let arguments = max_staleness_ms.map(|ms| format!(" -- --max-staleness {ms}ms")).unwrap_or_default();
-        let bound = max_staleness_ms.and_then(lower_bound);
-        let mut cells = vec![
-            max_staleness_ms.map_or("(default)".into(), label),
-            bound.map_or(String::new(), |bound| format!("{bound:.2}")),
-        ];
-        for delivery in ["held", "free"] {
-            let runs = measure(&format!("{BASE} --delivery {delivery}{arguments}"), SEEDS)?;
-            if delivery == "held" {
-                points.push(Point {
-                    max_staleness_ms,
-                    median_ms: average(&runs, |run| run.median_ms),
-                    messages_per_op: average(&runs, |run| run.messages_per_op),
-                });
-            }
-            cells.extend([
-                average_and_worst(&runs, 2, |run| run.messages_per_op),
-                average_and_worst(&runs, 0, |run| run.median_ms),
-                average_and_worst(&runs, 0, |run| run.maximum_ms),
-            ]);
+        let held = measure(&format!("{BASE} --delivery held{arguments}"), SEEDS)?;
+        let free = measure(&format!("{BASE} --delivery free{arguments}"), SEEDS)?;
+        points.push(Point {
+            max_staleness_ms,
+            median_ms: average(&held, |run| run.median_ms),
+            messages_per_op: average(&held, |run| run.messages_per_op),
+        });
+
+        let setting = max_staleness_ms.map_or("(default)".into(), label);
+        let bound = max_staleness_ms.and_then(lower_bound).map(|bound| format!("{bound:.2}"));
+        let mut cells = vec![setting, bound.unwrap_or_default()];
+        for runs in [&held, &free] {
+            cells.push(average_and_worst(runs, 2, |run| run.messages_per_op));
+            cells.push(average_and_worst(runs, 0, |run| run.median_ms));
+            cells.push(average_and_worst(runs, 0, |run| run.maximum_ms));
         }
         table.row(cells);
     }
@@ -66,20 +63,24 @@ pub(crate) fn staleness() -> Result<(String, Vec<Point>), Error> {
 /// Returns the minimum number of messages per operation for a two-hop protocol, as derived in `docs/gossip.md`, or
 /// `None` if the limit leaves no time for two hops.
 fn lower_bound(max_staleness_ms: u64) -> Option<f64> {
+    const MIN_PERIOD_MS: f64 = 50.0;
     let period = f64::from(u32::try_from(max_staleness_ms).ok()?) - 2.0 * LATENCY;
+    if period < MIN_PERIOD_MS {
+        return None;
+    }
+
     // The clients take turns, so the number of operations per node and period varies by at most one.
     let operations = period * OPERATIONS / NODES;
-    let silent = 0.5_f64.powf(operations.floor()) * (1.0 - operations.fract() / 2.0);
-    (period >= 50.0).then(|| (NODES - 1.0) * (2.0 - silent) / (period * OPERATIONS))
+    // Half of the operations are reads, and a node that receives only reads has nothing to send.
+    let silent_share = 0.5_f64.powf(operations.floor()) * (1.0 - operations.fract() / 2.0);
+    // In each period, every other node receives a message, and sends one unless it is silent.
+    let messages = (NODES - 1.0) * (2.0 - silent_share);
+    Some(messages / (period * OPERATIONS))
 }
 
 /// Formats a `--max-staleness` value as a label.
 pub(crate) fn label(ms: u64) -> String {
     if ms == 0 { "0".into() } else { format!("{ms} ms") }
-}
-
-fn average_and_worst(runs: &[Metrics], decimals: usize, of: fn(&Metrics) -> f64) -> String {
-    format!("{:.decimals$} / {:.decimals$}", average(runs, of), worst(runs, of))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Counts a program's instructions with callgrind.
 
 use std::fs::{self, File};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead, BufReader, Read as _, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -47,7 +47,8 @@ pub(crate) fn run(command: &mut Command, input: &str, feed: Feed) -> String {
 
 fn run_on_files(command: &mut Command, input: &str) -> String {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let (lines, output) = (folder.join("lines"), folder.join("output"));
+    let lines = folder.join("lines");
+    let output = folder.join("output");
     fs::write(&lines, input).expect("the target folder is writable");
     command.stdin(File::open(&lines).expect("the file was just written"));
     command.stdout(File::create(&output).expect("the target folder is writable"));
@@ -56,21 +57,26 @@ fn run_on_files(command: &mut Command, input: &str) -> String {
     fs::read_to_string(&output).expect("the node writes text")
 }
 
+/// Runs the command as [`Feed::AfterCas`] describes, and returns its output.
 fn run_after_cas(command: &mut Command, input: &str) -> String {
     let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program runs");
     let mut stdin = process.stdin.take().expect("stdin is piped");
     let mut stdout = BufReader::new(process.stdout.take().expect("stdout is piped"));
+
+    // The first two lines are `init` and the request that makes the node call lin-kv.
     let (start, rest) = input.split_at(input.split_inclusive('\n').take(2).map(str::len).sum());
     stdin.write_all(start.as_bytes()).expect("the node reads");
     let mut output = String::new();
     let id = loop {
-        let at = output.len();
+        let line_start = output.len();
         assert!(stdout.read_line(&mut output).expect("the node writes text") > 0, "the node must call lin-kv");
-        if let Some((_, id)) = output[at..].split_once(r#""type":"cas","msg_id":"#) {
+        if let Some((_, id)) = output[line_start..].split_once(r#""type":"cas","msg_id":"#) {
             break id.chars().take_while(char::is_ascii_digit).collect::<String>();
         }
     };
+
     let answer = format!(r#"{{"src":"lin-kv","dest":"n0","body":{{"type":"cas_ok","in_reply_to":{id}}}}}"#) + "\n";
+    // Another thread writes, because the node stops reading when its stdout is full.
     thread::scope(|scope| {
         scope.spawn(move || stdin.write_all((answer + rest).as_bytes()).expect("the node reads"));
         stdout.read_to_string(&mut output).expect("the node writes text");
@@ -80,30 +86,44 @@ fn run_after_cas(command: &mut Command, input: &str) -> String {
     output
 }
 
+/// Runs the command as [`Feed::WithSeqKv`] describes, and returns its output.
 fn run_with_seq_kv(command: &mut Command, input: &str) -> String {
     let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program runs");
     let mut stdin = process.stdin.take().expect("stdin is piped");
     let mut stdout = BufReader::new(process.stdout.take().expect("stdout is piped"));
+
     let lines: Vec<_> = input.split_inclusive('\n').collect();
+    let (init, adds) = lines.split_at(1);
     let mut output = String::new();
-    for batch in std::iter::once(&lines[..1]).chain(lines[1..].chunks(CONCURRENT_ADDS)) {
-        let (mut input, mut unanswered) = (batch.concat(), batch.len());
-        while unanswered > 0 {
-            stdin.write_all(std::mem::take(&mut input).as_bytes()).expect("the node reads");
-            // On a slow machine, the node also retransmits some reads.
-            let mut calls = 0;
-            while calls < unanswered {
-                let at = output.len();
-                assert!(stdout.read_line(&mut output).expect("the node writes text") > 0, "the node has exited");
-                match seq_kv::answer(&output[at..]) {
-                    Some(answer) => (input, calls) = (input + &answer, calls + 1),
-                    None => unanswered -= 1,
-                }
-            }
-        }
+    exchange_batch(init, &mut stdin, &mut stdout, &mut output);
+    for batch in adds.chunks(CONCURRENT_ADDS) {
+        exchange_batch(batch, &mut stdin, &mut stdout, &mut output);
     }
+
     drop(stdin);
     let status = process.wait().expect("the program exits");
     assert!(status.success(), "{command:?}: {status}");
     output
+}
+
+/// Sends requests, and plays seq-kv until the node has replied to all of them. Appends the node's lines to `output`.
+fn exchange_batch(requests: &[&str], stdin: &mut impl Write, stdout: &mut impl BufRead, output: &mut String) {
+    let mut input = requests.concat();
+    let mut open_requests = requests.len();
+    while open_requests > 0 {
+        stdin.write_all(input.as_bytes()).expect("the node reads");
+
+        // Each open request leads to a call or to a reply. On a slow machine, the node also retransmits some reads.
+        let mut answers = Vec::new();
+        while answers.len() < open_requests {
+            let line_start = output.len();
+            let length = stdout.read_line(output).expect("the node writes text");
+            assert!(length > 0, "the node has exited");
+            match seq_kv::answer(&output[line_start..]) {
+                Some(answer) => answers.push(answer),
+                None => open_requests -= 1,
+            }
+        }
+        input = answers.concat();
+    }
 }

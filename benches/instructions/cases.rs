@@ -36,6 +36,9 @@ const FIRST_ID: usize = 1_000;
 /// The number of messages measured in most cases. The long input has twice as many, and its IDs still have four digits.
 const MESSAGES: usize = 4_000;
 
+/// The time at which the peers started, in microseconds since the Unix epoch.
+const STARTED: u64 = 1_763_838_000_000_000;
+
 impl Case {
     /// Creates a case that measures `count` lines, after a warm-up of the `setup` lines and `count` similar lines.
     fn steady(
@@ -73,13 +76,14 @@ fn broadcast(number: usize, value: usize) -> String {
 
 /// Returns a gossip message with 50 new operations from `n1`.
 fn gossip(number: usize) -> String {
-    const STARTED: u64 = 1_763_838_000_000_000;
     const OPERATIONS: u64 = 50;
     let age = 1_000 * number as u64;
     let first = OPERATIONS * (number - FIRST_ID) as u64 + 1;
+    // The offset gives all values the same number of digits.
     let operations: Vec<_> = (first..first + OPERATIONS).map(|value| value + 1_000_000).collect();
     let stamp = STARTED + age;
     let list = format!("{operations:?}").replace(['[', ']', ' '], "");
+
     let labels = vec![Label { node: 1, incarnation: 0, first, count: OPERATIONS }].into();
     let meta = Meta { age, log: Some([first - 1, OPERATIONS]), labels, ..Meta::default() };
     let body = format!(r#""type":"gossip","ops":"[{list}]","at":{stamp},"meta":"{meta}","follows":0"#);
@@ -95,7 +99,7 @@ fn filled(count: usize) -> Vec<String> {
 
 /// Returns a case in which a node receives the gossip of challenge 3d.
 fn gossip_in_3d(name: &'static str, role: Role, cycles: usize) -> Case {
-    let mix = Mix { role, started: 1_763_838_000_000_000, heard: None };
+    let mix = Mix { role, started: STARTED, heard: None };
     let cycle = |number| mix.gossip((number - FIRST_ID) as u64).concat();
     let messages = (cycles * mix.gossip(0).len()) as u64;
     Case { replies: 1, messages, ..Case::steady(name, BROADCAST, &[mix.init()], cycles, cycle) }
@@ -112,10 +116,66 @@ fn counter(name: &'static str, program: &'static str) -> Case {
     Case { feed: Feed::WithSeqKv, ..Case::steady(name, program, &[init(1)], MESSAGES, add) }
 }
 
-/// Returns all cases.
-pub(crate) fn all() -> Vec<Case> {
-    let topology = r#""type":"topology","topology":{"n0":["n1","n2"],"n1":["n0"],"n2":["n0"]}"#;
-    let start = Case {
+/// Returns a case that reads from a broadcast node with this many values.
+fn read(name: &'static str, values: usize) -> Case {
+    const READS: usize = 500;
+    Case::steady(name, BROADCAST, &filled(values), READS, |number| from_client(number, r#""type":"read""#))
+}
+
+fn generate() -> Case {
+    Case::steady("generate", UNIQUE_IDS, &[init(3)], MESSAGES, |number| from_client(number, r#""type":"generate""#))
+}
+
+fn known_broadcast() -> Case {
+    const VALUES: usize = 1_000;
+    let request = |number| broadcast(number, number % VALUES);
+    Case::steady("broadcast of a known value", BROADCAST, &filled(VALUES), MESSAGES, request)
+}
+
+fn topology() -> Case {
+    let body = r#""type":"topology","topology":{"n0":["n1","n2"],"n1":["n0"],"n2":["n0"]}"#;
+    Case::steady("topology of 3 nodes", BROADCAST, &[init(1)], MESSAGES, |number| from_client(number, body))
+}
+
+/// Returns a case in which each transaction reads and writes the keys `a` and `b`, which cycle with different periods.
+fn transaction() -> Case {
+    Case::steady("txn of 4 micro-operations", TXN, &[init(1)], MESSAGES, |number| {
+        let [a, b] = [number % 10, number % 7];
+        let txn = format!(r#"[["r",{a},null],["w",{a},{number}],["r",{b},null],["w",{b},{number}]]"#);
+        from_client(number, format_args!(r#""txn":{txn},"type":"txn""#))
+    })
+}
+
+fn kafka_send() -> Case {
+    // The node's only peer is silent, so no message becomes visible. Otherwise the count would depend on timers.
+    let case = Case::steady("kafka send", KAFKA, &[init(2)], MESSAGES, |number| {
+        from_client(number, format_args!(r#""key":"{}","msg":{number},"type":"send""#, number % 10))
+    });
+    Case { feed: Feed::AfterCas, ..case }
+}
+
+fn lin_kv_write() -> Case {
+    Case::steady("lin-kv write", LIN_KV, &[init(1)], MESSAGES, |number| {
+        from_client(number, format_args!(r#""key":{},"value":{number},"type":"write""#, number % 10))
+    })
+}
+
+fn receiving_gossip() -> Case {
+    // Only `init` gets a reply.
+    Case { replies: 1, ..Case::steady("gossip of 50 new integers", BROADCAST, &[init(2)], MESSAGES, gossip) }
+}
+
+/// Returns [`receiving_gossip`] without the cost of parsing, which both inputs have here.
+fn merging_gossip() -> Case {
+    let mut case = Case { name: "of which merging", ..receiving_gossip() };
+    let measured_lines = &case.long[case.short.len()..];
+    // A node parses and drops a message whose `src` is the node's own ID.
+    case.short += &measured_lines.replace(r#""src":"n1""#, r#""src":"n0""#);
+    case
+}
+
+fn initialization() -> Case {
+    Case {
         name: "init with 25 nodes",
         program: BROADCAST,
         short: String::new(),
@@ -124,64 +184,30 @@ pub(crate) fn all() -> Vec<Case> {
         feed: Feed::Files,
         replies: 1,
         limit: None,
-    };
-    let receiving =
-        Case { replies: 1, ..Case::steady("gossip of 50 new integers", BROADCAST, &[init(2)], MESSAGES, gossip) };
-    let (setup, measured) = (FIRST_ID..FIRST_ID + MESSAGES, FIRST_ID + MESSAGES..FIRST_ID + 2 * MESSAGES);
-    let lines = |numbers: Range<usize>| numbers.map(gossip).collect::<String>();
-    let warm_up = init(2) + &lines(setup);
-    // A node parses and drops a message whose `src` is the node's own ID.
-    let dropped = lines(measured.clone()).replace(r#""src":"n1""#, r#""src":"n0""#);
-    let merging = Case {
-        name: "of which merging",
-        program: BROADCAST,
-        short: warm_up.clone() + &dropped,
-        long: warm_up + &lines(measured),
-        messages: MESSAGES as u64,
-        feed: Feed::Files,
-        replies: 1,
-        limit: Some(6_100),
-    };
-    // The node's only peer is silent, so no message becomes visible. Otherwise the count would depend on timers.
-    let send = Case::steady("kafka send", KAFKA, &[init(2)], MESSAGES, |number| {
-        from_client(number, format_args!(r#""key":"{}","msg":{number},"type":"send""#, number % 10))
-    });
+    }
+}
+
+/// Returns all cases, with their limits in instructions per message.
+pub(crate) fn all() -> Vec<Case> {
     vec![
         echo("echo", ECHO).with_limit(2_450),
         echo("echo, async", "examples/first_node").with_limit(3_150),
         counter("counter add, with callbacks", "examples/counter_with_callbacks").with_limit(10_200),
         counter("counter add, async", "examples/counter_on_seq_kv").with_limit(12_600),
-        Case::steady("generate", UNIQUE_IDS, &[init(3)], MESSAGES, |number| {
-            from_client(number, r#""type":"generate""#)
-        }),
-        Case::steady("broadcast of a known value", BROADCAST, &filled(1_000), MESSAGES, |number| {
-            broadcast(number, number % 1_000)
-        })
-        .with_limit(2_550),
+        generate(),
+        known_broadcast().with_limit(2_550),
         Case::steady("broadcast of a new value", BROADCAST, &[init(1)], MESSAGES, |number| broadcast(number, number)),
-        Case::steady("topology of 3 nodes", BROADCAST, &[init(1)], MESSAGES, |number| from_client(number, topology)),
-        Case::steady("read of 1,000 integers", BROADCAST, &filled(1_000), 500, |number| {
-            from_client(number, r#""type":"read""#)
-        }),
-        Case::steady("read of 10,000 integers", BROADCAST, &filled(10_000), 500, |number| {
-            from_client(number, r#""type":"read""#)
-        }),
-        Case::steady("txn of 4 micro-operations", TXN, &[init(1)], MESSAGES, |number| {
-            let [a, b] = [number % 10, number % 7];
-            let txn = format!(r#"[["r",{a},null],["w",{a},{number}],["r",{b},null],["w",{b},{number}]]"#);
-            from_client(number, format_args!(r#""txn":{txn},"type":"txn""#))
-        })
-        .with_limit(7_700),
-        Case { feed: Feed::AfterCas, ..send }.with_limit(4_150),
-        Case::steady("lin-kv write", LIN_KV, &[init(1)], MESSAGES, |number| {
-            from_client(number, format_args!(r#""key":{},"value":{number},"type":"write""#, number % 10))
-        })
-        .with_limit(3_550),
-        receiving,
-        merging,
+        topology(),
+        read("read of 1,000 integers", 1_000),
+        read("read of 10,000 integers", 10_000),
+        transaction().with_limit(7_700),
+        kafka_send().with_limit(4_150),
+        lin_kv_write().with_limit(3_550),
+        receiving_gossip(),
+        merging_gossip().with_limit(6_100),
         gossip_in_3d("gossip from the hub in 3d", Role::Follower, 200).with_limit(13_500),
         // The input is short, so that it ends before the hub's first timer fires.
         gossip_in_3d("gossip from a follower in 3d", Role::Hub, 20).with_limit(5_400),
-        start,
+        initialization(),
     ]
 }

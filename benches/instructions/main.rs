@@ -32,38 +32,53 @@ use cases::Case;
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 fn main() -> ExitCode {
     let (options, words): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|word| word.starts_with('-'));
-    let is_test = options.iter().any(|option| option == "--test");
-    if !is_test && !callgrind::is_installed() {
+    let mut cases = cases::all();
+    if !words.is_empty() {
+        cases.retain(|case| words.iter().any(|word| case.name.contains(word.as_str())));
+    }
+
+    if options.iter().any(|option| option == "--test") {
+        for case in &cases {
+            let output = callgrind::run(&mut Command::new(programs::node(case.program)), &case.long, case.feed);
+            check_replies(case, &output);
+            println!("{}: ok", case.name);
+        }
+        return ExitCode::SUCCESS;
+    }
+
+    if !callgrind::is_installed() {
         println!("skipped: instructions per message: needs valgrind");
         return ExitCode::SUCCESS;
     }
-    if !is_test {
-        println!("{:<28}{:>14}{:>9}{:>9}", "request", "instructions", "limit", "bytes");
-    }
-    let mut within = true;
-    for case in cases::all() {
-        if !words.is_empty() && !words.iter().any(|word| case.name.contains(word.as_str())) {
-            continue;
-        }
-        let (program, limit) =
-            (programs::node(case.program), case.limit.filter(|_| programs::given_folder().is_none()));
-        if !is_test && !program.exists() {
+    measure_cases(&cases)
+}
+
+/// Prints the cost of each case. Fails if a case exceeds its limit.
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+fn measure_cases(cases: &[Case]) -> ExitCode {
+    println!("{:<28}{:>14}{:>9}{:>9}", "request", "instructions", "limit", "bytes");
+    let mut exit_code = ExitCode::SUCCESS;
+    for case in cases {
+        let program = programs::node(case.program);
+        if !program.exists() {
             println!("skipped: {}: needs {}", case.name, program.display());
             continue;
         }
-        if is_test {
-            check_replies(&case, &callgrind::run(&mut Command::new(program), &case.long, case.feed));
-            println!("{}: ok", case.name);
-            continue;
+
+        let cost = cost(case, &program);
+        // The limits describe our own build, so they do not apply to programs from another folder.
+        let limit = if programs::given_folder().is_none() { case.limit } else { None };
+        let is_exceeded = limit.is_some_and(|limit| cost > limit);
+        if is_exceeded {
+            exit_code = ExitCode::FAILURE;
         }
-        let cost = cost(&case, &program);
-        let exceeded = limit.is_some_and(|limit| cost > limit);
-        let limit = limit.map_or_else(|| "-".to_owned(), |limit| limit.to_string());
-        let bytes = case.long.len().saturating_sub(case.short.len()) as u64 / case.messages;
-        println!("{:<28}{cost:>14}{limit:>9}{bytes:>9}{}", case.name, if exceeded { "  EXCEEDED" } else { "" });
-        within &= !exceeded;
+
+        let limit_text = limit.map_or("-".to_owned(), |limit| limit.to_string());
+        let bytes_per_message = case.long.len().saturating_sub(case.short.len()) as u64 / case.messages;
+        let warning = if is_exceeded { "  EXCEEDED" } else { "" };
+        println!("{:<28}{cost:>14}{limit_text:>9}{bytes_per_message:>9}{warning}", case.name);
     }
-    if within { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    exit_code
 }
 
 /// Returns the number of instructions per message.

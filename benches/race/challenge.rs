@@ -16,6 +16,7 @@ use crate::quantile;
 pub(crate) fn turn(contender: &Contender, role: Role) -> Duration {
     let (mix, mut node) = start(contender, role);
     let cycles: Vec<_> = (0..CYCLES).map(|cycle| (mix.broadcast(cycle), mix.gossip(cycle), mix.read(cycle))).collect();
+
     let mut samples = Vec::with_capacity(cycles.len());
     for (broadcast, gossip, read) in &cycles {
         let before = Instant::now();
@@ -26,8 +27,10 @@ pub(crate) fn turn(contender: &Contender, role: Role) -> Duration {
             thread::yield_now();
         }
         request(&mut node, read);
+        // A cycle consists of the gossip and the two requests.
         samples.push(before.elapsed() / u32::try_from(gossip.len() + 2).expect("a cycle is short"));
     }
+
     let mut values: Vec<u64> = serde_json::from_value(body(node.last_line())["messages"].take()).expect("a read_ok");
     values.sort_unstable();
     assert!(values.into_iter().eq(0..CYCLES * VALUES_PER_CYCLE), "{} must return every value once", contender.name);
@@ -42,6 +45,7 @@ pub(crate) fn start(contender: &Contender, role: Role) -> (Mix, Running) {
     // A floor ignores acknowledgments, but its messages must be as long as ours.
     let mut mix = Mix { role, started, heard: Some((started + 2_000, 1_000)) };
     let mut node = contender.start_with(&mix.init());
+
     // Our node sends nothing to its peers before the first client request.
     request(&mut node, &mix.read(0));
     if contender.is_ours() {

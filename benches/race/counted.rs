@@ -16,38 +16,72 @@ struct Tool {
     program: &'static str,
     /// The arguments that precede the report path.
     arguments: &'static [&'static str],
-    /// The text next to the total in the report.
-    label: &'static str,
+    total: Total,
 }
 
-const SYSCALLS: Tool = Tool { program: "strace", arguments: &["-f", "-c", "-U", "calls,name", "-o"], label: " total" };
-const INSTRUCTIONS: Tool =
-    Tool { program: "valgrind", arguments: &["--tool=callgrind", "--callgrind-out-file="], label: "totals: " };
-const ALLOCATIONS: Tool =
-    Tool { program: "valgrind", arguments: &["--tool=memcheck", "--log-file="], label: "total heap usage: " };
+/// The place of the total in a report, relative to a label.
+enum Total {
+    Before(&'static str),
+    After(&'static str),
+}
+
+impl Total {
+    /// Finds the total in a report. The number may have commas between its digits.
+    fn parse(&self, report: &str) -> Option<u64> {
+        let number = match self {
+            Self::Before(label) => {
+                let (before, _) = report.split_once(label)?;
+                before.split_whitespace().last()?
+            }
+            Self::After(label) => {
+                let (_, after) = report.split_once(label)?;
+                after.split_whitespace().next()?
+            }
+        };
+        number.replace(',', "").parse().ok()
+    }
+}
+
+const SYSCALLS: Tool =
+    Tool { program: "strace", arguments: &["-f", "-c", "-U", "calls,name", "-o"], total: Total::Before(" total") };
+const INSTRUCTIONS: Tool = Tool {
+    program: "valgrind",
+    arguments: &["--tool=callgrind", "--callgrind-out-file="],
+    total: Total::After("totals: "),
+};
+const ALLOCATIONS: Tool = Tool {
+    program: "valgrind",
+    arguments: &["--tool=memcheck", "--log-file="],
+    total: Total::After("total heap usage: "),
+};
 
 impl Tool {
     /// Runs `work` against the contender under this tool and returns the count, or `None` if the tool is not installed.
     fn count(&self, contender: &Contender, work: impl FnOnce(&mut Running)) -> Option<u64> {
-        Command::new(self.program).arg("--version").output().ok().filter(|output| output.status.success())?;
-        let report = Path::new(env!("CARGO_TARGET_TMPDIR")).join("report");
-        let (last, arguments) = self.arguments.split_last()?;
-        let mut command = Command::new(self.program);
-        command.args(arguments);
-        if last.ends_with('=') {
-            command.arg(format!("{last}{}", report.display()));
-        } else {
-            command.arg(last).arg(&report);
+        let version = Command::new(self.program).arg("--version").output().ok()?;
+        if !version.status.success() {
+            return None;
         }
-        let mut node = contender.start_under(command);
+
+        let report = Path::new(env!("CARGO_TARGET_TMPDIR")).join("report");
+        let mut node = contender.start_under(self.command(&report));
         wait_for_start_up();
         work(&mut node);
         node.end();
-        let report = fs::read_to_string(&report).expect("the tool writes a report");
-        let (before, after) = report.split_once(self.label)?;
-        let sum =
-            if self.label.ends_with(' ') { after.split_whitespace().next() } else { before.split_whitespace().last() };
-        sum?.replace(',', "").parse().ok()
+        self.total.parse(&fs::read_to_string(&report).expect("the tool writes a report"))
+    }
+
+    /// Returns the command that makes the tool write to `report`. The caller appends the program.
+    fn command(&self, report: &Path) -> Command {
+        let (report_option, other_arguments) = self.arguments.split_last().expect("an option names the report");
+        let mut command = Command::new(self.program);
+        command.args(other_arguments);
+        if report_option.ends_with('=') {
+            command.arg(format!("{report_option}{}", report.display()));
+        } else {
+            command.arg(report_option).arg(report);
+        }
+        command
     }
 
     /// Returns the count per message when messages are sent in a batch.
@@ -60,7 +94,8 @@ impl Tool {
 
     #[expect(clippy::cast_precision_loss, reason = "the ratio is only displayed")]
     fn per_message(&self, contender: &Contender, messages: u64, work: impl FnOnce(&mut Running)) -> Option<f64> {
-        let (baseline, with_messages) = (self.count(contender, |_| ())?, self.count(contender, work)?);
+        let baseline = self.count(contender, |_| ())?;
+        let with_messages = self.count(contender, work)?;
         Some(with_messages.saturating_sub(baseline) as f64 / messages as f64)
     }
 }
@@ -78,7 +113,14 @@ pub(crate) fn allocations(contender: &Contender) -> Option<f64> {
 /// Returns the numbers of instructions and of allocations per add of a counter.
 pub(crate) fn per_add(contender: &Contender) -> [Option<f64>; 2] {
     [INSTRUCTIONS, ALLOCATIONS].map(|tool| {
-        let count = |turns| tool.count(contender, |node| (0..turns).for_each(|_| _ = counter::turn(node)));
+        let count = |turns| {
+            tool.count(contender, |node| {
+                for _ in 0..turns {
+                    counter::turn(node);
+                }
+            })
+        };
+        // The difference between two turns and one leaves out the start of the node.
         let second_turn = u32::try_from(count(2)?.saturating_sub(count(1)?)).expect("a turn is short");
         Some(f64::from(second_turn) / f64::from(counter::ADDS))
     })

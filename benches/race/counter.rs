@@ -22,8 +22,10 @@ pub(crate) fn contenders() -> [Contender; 3] {
 pub(crate) fn turn(node: &mut Running) -> f64 {
     let add = |number| from_client(number, r#""delta":3,"type":"add""#);
     let adds: String = MESSAGE_IDS.take(CONCURRENT_ADDS).map(add).collect();
+
     let before = Instant::now();
     for _ in 0..ADDS as usize / CONCURRENT_ADDS {
+        // The adds advance together. The answers to their calls are the next input, until no add makes a call.
         let mut input = adds.clone();
         while !input.is_empty() {
             node.send(std::mem::take(&mut input).as_bytes());

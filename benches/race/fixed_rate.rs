@@ -48,6 +48,15 @@ struct Times {
     answered: Duration,
 }
 
+/// The raw results of a turn. Times count from its start.
+struct Exchange {
+    /// The time at which each request was sent.
+    sent: Vec<Duration>,
+    /// The time at which each line of `replies` arrived.
+    answered: Vec<Duration>,
+    replies: Vec<u8>,
+}
+
 impl Row {
     fn new(contender: Contender, request: fn(u64) -> String, reply_type: &'static str) -> Self {
         let node = contender.start();
@@ -62,35 +71,51 @@ impl Row {
     }
 
     /// Sends requests for the length of a [`TURN`], and checks that each gets one reply.
-    #[expect(clippy::disallowed_methods, reason = "benches measure time")]
     fn turn(&mut self, interval: Duration) {
-        let (name, first) = (self.contender.name, MESSAGE_IDS.start + self.times.len() as u64);
         let schedule: Vec<_> = (0..u32::MAX).map(|number| interval * number).take_while(|due| *due < TURN).collect();
-        let requests: Vec<_> = (first..).take(schedule.len()).map(self.request).collect();
-        let (mut sent, mut answered) = (Vec::with_capacity(requests.len()), Vec::with_capacity(requests.len()));
+        let first_id = MESSAGE_IDS.start + self.times.len() as u64;
+        let ids = first_id..first_id + schedule.len() as u64;
+        let requests: Vec<_> = ids.clone().map(self.request).collect();
+        let exchange = self.send_on_schedule(&requests, &schedule);
+
+        // Multithreaded nodes may reply in any order, so the replies are sorted by the IDs of their requests.
+        let lines = exchange.replies.split_inclusive(|byte| *byte == b'\n');
+        let mut arrivals: Vec<_> = lines.map(|line| self.check(line)).zip(exchange.answered).collect();
+        arrivals.sort_unstable();
+        let answered_ids = arrivals.iter().map(|(id, _)| *id);
+        assert!(answered_ids.eq(ids), "{} must reply to every request exactly once", self.contender.name);
+
+        for (index, (_, answered)) in arrivals.into_iter().enumerate() {
+            self.times.push(Times { due: schedule[index], sent: exchange.sent[index], answered });
+        }
+    }
+
+    /// Sends each request as soon as it is due, and polls without sleeping until there are as many replies.
+    #[expect(clippy::disallowed_methods, reason = "benches measure time")]
+    fn send_on_schedule(&mut self, requests: &[String], schedule: &[Duration]) -> Exchange {
+        let name = self.contender.name;
+        let mut sent = Vec::with_capacity(requests.len());
+        let mut answered = Vec::with_capacity(requests.len());
         // Filling the buffer takes its page faults before the clock starts.
         let mut replies = requests.concat().repeat(2).into_bytes();
         replies.clear();
+
         let start = Instant::now();
         while answered.len() < requests.len() {
-            let (now, next) = (start.elapsed(), sent.len());
+            let now = start.elapsed();
+            let next = sent.len();
             assert!(now < PATIENCE, "{name} must reply to every request");
-            if schedule.get(next).is_some_and(|due| *due <= now) && self.node.try_send(requests[next].as_bytes()) {
+            let is_due = schedule.get(next).is_some_and(|due| *due <= now);
+            if is_due && self.node.try_send(requests[next].as_bytes()) {
                 sent.push(now);
             }
+
             let lines = memchr_iter(b'\n', self.node.try_receive(&mut replies)).count();
             answered.resize(answered.len() + lines, start.elapsed());
             // The node may be waiting for this core.
             thread::yield_now();
         }
-        // Multithreaded nodes may reply in any order.
-        let lines = replies.split_inclusive(|byte| *byte == b'\n');
-        let mut answered: Vec<_> = lines.map(|line| self.check(line)).zip(answered).collect();
-        answered.sort_unstable();
-        let ids = answered.iter().map(|(id, _)| *id);
-        assert!(ids.eq((first..).take(requests.len())), "{name} must reply to every request exactly once");
-        let times = schedule.into_iter().zip(sent).zip(answered);
-        self.times.extend(times.map(|((due, sent), (_, answered))| Times { due, sent, answered }));
+        Exchange { sent, answered, replies }
     }
 
     /// Asserts that a line is a successful reply, and returns the ID of its request.
@@ -122,10 +147,12 @@ fn take_turns(rows: &mut [Row], interval: Duration, rounds: usize) {
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 pub(crate) fn compare_latency(rounds: usize) {
     let mut rows = Vec::from(NAMES.map(Contender::named).map(Row::echo));
+    // Our echo node is the first row, and our other nodes follow it.
     rows.insert(1, Row::echo(Contender::example("ours, async", "first_node")));
     let broadcast = |number| from_client(number, format_args!(r#""type":"broadcast","message":{number}"#));
     rows.insert(2, Row::new(Contender::ours("broadcast").called("ours, broadcast"), broadcast, "broadcast_ok"));
     take_turns(&mut rows, INTERVAL, rounds);
+
     println!("\n| a request every {INTERVAL:?} | p50 µs | p90 µs | p99 µs | p99.9 µs | longest µs |");
     println!("|---|--:|--:|--:|--:|--:|");
     for row in rows {
@@ -133,21 +160,25 @@ pub(crate) fn compare_latency(rounds: usize) {
     }
 }
 
+/// Starts the nodes that reply after [`DELAY`].
+fn start_timer_nodes() -> Vec<Row> {
+    let mut contenders = vec![Contender::example("ours", "timer")];
+    if cfg!(target_os = "linux") {
+        contenders.push(Contender::floor_with_delay());
+    }
+    contenders.push(Contender::named("tokio-timer").called("tokio"));
+    contenders.into_iter().map(Row::echo).collect()
+}
+
 /// Prints by how much the replies of nodes that wait for [`DELAY`] are late.
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 pub(crate) fn compare_timers(rounds: usize) {
-    let start = || {
-        let mut contenders = vec![Contender::example("ours", "timer"), Contender::named("tokio-timer").called("tokio")];
-        if cfg!(target_os = "linux") {
-            contenders.insert(1, Contender::floor_with_delay());
-        }
-        contenders.into_iter().map(Row::echo).collect::<Vec<_>>()
-    };
     let loads = TIMER_LOADS.map(|(load, interval)| {
-        let mut rows = start();
+        let mut rows = start_timer_nodes();
         take_turns(&mut rows, interval, rounds);
         (load, rows)
     });
+
     println!("\n| lateness of timers | node | p50 µs | p90 µs | p99 µs | p99.9 µs | longest µs |");
     println!("|---|---|--:|--:|--:|--:|--:|");
     for (load, rows) in loads {

@@ -29,6 +29,8 @@ use contender::{BATCH, Contender, MESSAGE_IDS, NAMES, Running, batch, check_one,
 use mix::Role;
 use same_core::Load;
 
+/// The index of our node in [`NAMES`].
+const OURS: usize = 0;
 const ROUNDS: usize = 30;
 const THROUGHPUT_DURATION: Duration = Duration::from_millis(100);
 const ROUND_TRIPS: usize = 2_000;
@@ -67,7 +69,8 @@ impl Racer {
     /// Measures messages per second at full speed.
     #[expect(clippy::cast_precision_loss, reason = "the message count for 100 ms is small")]
     fn measure_throughput(&mut self, batch: &[u8]) {
-        let (mut batches, mut elapsed) = (0, Duration::ZERO);
+        let mut batches = 0;
+        let mut elapsed = Duration::ZERO;
         let mut replies = Vec::with_capacity(batch.len() * 2);
         while elapsed < THROUGHPUT_DURATION {
             replies.clear();
@@ -99,6 +102,7 @@ fn main() {
     let has = |word: &str| arguments.iter().any(|argument| argument == word);
     let default = if has("--test") { 1 } else { ROUNDS };
     let rounds = arguments.iter().find_map(|argument| argument.parse().ok()).unwrap_or(default);
+
     let runs_all = !SUBJECTS.iter().any(|(name, _)| has(name));
     for (name, compare) in SUBJECTS {
         if runs_all || has(name) {
@@ -125,44 +129,58 @@ fn compare_contenders(rounds: usize) {
     }
     let contenders: Vec<_> = racers.iter().map(|racer| &racer.contender).collect();
     let mut same_core = same_core::turns(Load::Echo, &contenders, rounds);
+
     println!(
         "| node | messages/s | ours / this | ping-pong p50 / p99 µs | same core p50 µs | instructions | allocations | \
          syscalls, full speed | syscalls, round trip | start ms |"
     );
     println!("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|");
-    let our_rates = racers[0].rates.clone();
+    let our_rates = racers[OURS].rates.clone();
     for (index, racer) in racers.iter_mut().enumerate() {
-        let (contender, name) = (&racer.contender, racer.contender.name);
-        // The turns of one round see a similar load, so their ratio is steadier than the ratio of the medians.
-        let mut ratios: Vec<_> = our_rates.iter().zip(&racer.rates).map(|(ours, theirs)| ours / theirs).collect();
-        let ratio = quantile(&mut ratios, 0.5);
-        let (rate, start) = (quantile(&mut racer.rates, 0.5), quantile(&mut racer.starts, 0.5));
-        let (p50, p99) = (quantile(&mut racer.round_trips, 0.5), quantile(&mut racer.round_trips, 0.99));
-        println!(
-            "| {name} | {rate:.0} | {ratio:.2} | {:.1} / {:.1} | {} | {} | {} | {} | {} | {:.1} |",
-            micros(p50),
-            micros(p99),
-            or_dash(same_core.as_mut().map(|turns| micros(quantile(&mut turns[index], 0.5))), 2),
-            or_dash(counted::instructions(contender), 0),
-            or_dash(counted::allocations(contender), 1),
-            or_dash(counted::syscalls(contender), 3),
-            or_dash(counted::syscalls_per_round_trip(contender), 1),
-            start.as_secs_f64() * 1000.0,
-        );
+        let same_core_us = same_core.as_mut().map(|turns| micros(quantile(&mut turns[index], 0.5)));
+        println!("{}", contender_row(racer, &our_rates, same_core_us));
     }
-    let ours = &racers[0].contender;
-    let size = fs::metadata(&ours.program).expect("the binary exists").len() / 1000;
+
+    let ours = &racers[OURS].contender;
+    let size_kb = fs::metadata(&ours.program).expect("the binary exists").len() / 1000;
     println!(
-        "\nours: {size} KB binary, {} KiB of memory after {LONG_RUN_MESSAGES} messages",
+        "\nours: {size_kb} KB binary, {} KiB of memory after {LONG_RUN_MESSAGES} messages",
         peak_memory(ours, &batch)
     );
+}
+
+/// Counts a contender's instructions, allocations and system calls, and formats them with its times as a table row.
+fn contender_row(racer: &mut Racer, our_rates: &[f64], same_core_us: Option<f64>) -> String {
+    let contender = &racer.contender;
+    let name = racer.contender.name;
+    // The turns of one round see a similar load, so their ratio is steadier than the ratio of the medians.
+    let mut ratios: Vec<_> = our_rates.iter().zip(&racer.rates).map(|(ours, theirs)| ours / theirs).collect();
+    let ratio = quantile(&mut ratios, 0.5);
+    let rate = quantile(&mut racer.rates, 0.5);
+    let start = quantile(&mut racer.starts, 0.5);
+    let p50 = quantile(&mut racer.round_trips, 0.5);
+    let p99 = quantile(&mut racer.round_trips, 0.99);
+
+    format!(
+        "| {name} | {rate:.0} | {ratio:.2} | {:.1} / {:.1} | {} | {} | {} | {} | {} | {:.1} |",
+        micros(p50),
+        micros(p99),
+        or_dash(same_core_us, 2),
+        or_dash(counted::instructions(contender), 0),
+        or_dash(counted::allocations(contender), 1),
+        or_dash(counted::syscalls(contender), 3),
+        or_dash(counted::syscalls_per_round_trip(contender), 1),
+        start.as_secs_f64() * 1000.0,
+    )
 }
 
 /// Prints the median times of our nodes and of the floor on one core, and their ratios. For a node with timers, the
 /// floor also waits for a timer.
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 fn compare_with_floor(rounds: usize) {
-    let (floor, with_timer) = (&Contender::named("floor"), &Contender::floor_with_timer());
+    let floor = &Contender::named("floor");
+    let with_timer = &Contender::floor_with_timer();
+    // The label, our node, the load, the floor, and the highest acceptable ratio.
     let rows = [
         ("echo", "echo", Load::Echo, floor, 1.10),
         ("unique-ids", "unique-ids", Load::Generate, floor, 1.10),
@@ -171,17 +189,22 @@ fn compare_with_floor(rounds: usize) {
         ("challenge 3d, the hub", "broadcast", Load::Challenge(Role::Hub), with_timer, 1.10),
         ("pipelined read of 10,000 values", "broadcast", Load::PipelinedReads, floor, 2.0),
     ];
+
     println!("\n| on one core | compared with | ours µs | floor µs | ratio | target |\n|---|---|--:|--:|--:|--:|");
     for (label, workload, load, floor, target) in rows {
         let Some(mut turns) = same_core::turns(load, &[&Contender::ours(workload), floor], rounds) else {
             return println!("skipped: the comparison with the floor: needs cpu-affinity");
         };
+        let [our_turns, floor_turns] = &mut turns[..] else { unreachable!("there are two contenders") };
+
         // Adjacent turns see the same load, so the median of their ratios is steadier than the ratio of the medians.
         let mut ratios: Vec<_> =
-            turns[0].iter().zip(&turns[1]).map(|(ours, floor)| ours.div_duration_f64(*floor)).collect();
-        let (name, ratio) = (floor.name, quantile(&mut ratios, 0.5));
-        let [ours, floor] = [0, 1].map(|index| micros(quantile(&mut turns[index], 0.5)));
-        println!("| {label} | {name} | {ours:.2} | {floor:.2} | {ratio:.3} | {target:.2} |");
+            our_turns.iter().zip(&*floor_turns).map(|(ours, floor)| ours.div_duration_f64(*floor)).collect();
+        let name = floor.name;
+        let ratio = quantile(&mut ratios, 0.5);
+        let ours_us = micros(quantile(our_turns, 0.5));
+        let floor_us = micros(quantile(floor_turns, 0.5));
+        println!("| {label} | {name} | {ours_us:.2} | {floor_us:.2} | {ratio:.3} | {target:.2} |");
     }
 }
 
@@ -194,15 +217,18 @@ fn compare_counters(rounds: usize) {
             racer.rates.push(counter::turn(&mut racer.node));
         }
     }
+
     println!("\n| counter on seq-kv | adds/s | instructions | allocations |\n|---|--:|--:|--:|");
     for Racer { contender, rates, .. } in &mut racers {
         let [instructions, allocations] = counted::per_add(contender);
-        let (name, rate) = (contender.name, quantile(rates, 0.5));
+        let name = contender.name;
+        let rate = quantile(rates, 0.5);
         println!("| {name} | {rate:.0} | {} | {} |", or_dash(instructions, 0), or_dash(allocations, 1));
     }
 }
 
-fn quantile<T: PartialOrd + Copy>(values: &mut [T], at: f64) -> T {
+/// Sorts the values, and returns the one below which this fraction of them lies.
+fn quantile<T: PartialOrd + Copy>(values: &mut [T], fraction: f64) -> T {
     values.sort_by(|a, b| a.partial_cmp(b).expect("durations and rates are never NaN"));
     #[expect(
         clippy::cast_precision_loss,
@@ -210,7 +236,7 @@ fn quantile<T: PartialOrd + Copy>(values: &mut [T], at: f64) -> T {
         clippy::cast_sign_loss,
         reason = "the index is small and not negative"
     )]
-    let index = (values.len() as f64 * at) as usize;
+    let index = (values.len() as f64 * fraction) as usize;
     values[index.min(values.len() - 1)]
 }
 

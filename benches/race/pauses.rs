@@ -13,7 +13,7 @@ use memchr::memmem;
 use serde_json::Value;
 
 use crate::contender::{Contender, Running, from_client, wait_for_start_up};
-use crate::mix::{Role, VALUES_PER_CYCLE};
+use crate::mix::{Mix, Role, VALUES_PER_CYCLE};
 use crate::{challenge, micros, or_dash, quantile, same_core};
 
 /// The number of writes in a step, which the node receives at once. Single writes would make a run ten times as long.
@@ -37,6 +37,26 @@ enum Input {
     Broadcasts(fn(u64) -> String),
     /// Such values for a follower in challenge 3d. A step is a gossip message from the hub and one broadcast.
     Gossip(fn(u64) -> String),
+}
+
+impl Input {
+    /// Returns the lines of a step, and the number of client requests among them. Only gossip needs `peers`.
+    fn step(self, step: u64, peers: Option<&Mix>) -> (String, u64) {
+        match self {
+            Self::Requests(fields) => (requests(step, fields), STEP),
+            Self::Broadcasts(value) => {
+                (requests(step, |number| format!(r#""type":"broadcast","message":{}"#, value(number))), STEP)
+            }
+            Self::Gossip(value) => (peers.expect("a follower has peers").writes(step, value), 1),
+        }
+    }
+}
+
+/// Returns the client requests of a step.
+fn requests(step: u64, fields: impl Fn(u64) -> String) -> String {
+    const FIRST_ID_AFTER_INIT: u64 = 2;
+    let numbers = step * STEP..(step + 1) * STEP;
+    numbers.map(|number| from_client(FIRST_ID_AFTER_INIT + number, fields(number))).collect()
 }
 
 fn consecutive(number: u64) -> String {
@@ -107,7 +127,8 @@ fn cpu_clock(process: u32) -> Option<impl Fn() -> Duration> {
 /// every key is missing and every write succeeds, and ignores messages to peers.
 fn exchange(node: &mut Running, input: &str, mut replies: u64) {
     node.send(input.as_bytes());
-    let (to_client, succeeded) = (memmem::Finder::new(r#""dest":"c2""#), memmem::Finder::new(r#"_ok","#));
+    let to_client = memmem::Finder::new(r#""dest":"c2""#);
+    let succeeded = memmem::Finder::new(r#"_ok","#);
     while replies > 0 {
         let line = node.receive();
         if to_client.find(line).is_some() {
@@ -122,8 +143,10 @@ fn exchange(node: &mut Running, input: &str, mut replies: u64) {
 /// Returns the answer to a node's line, or `None` if the line is no call to a service.
 fn answer_call(line: &[u8]) -> Option<String> {
     let call: Value = serde_json::from_slice(line).expect("a message");
-    let (service, body) = (call["dest"].as_str().filter(|dest| dest.ends_with("-kv"))?, &call["body"]);
+    let service = call["dest"].as_str().filter(|dest| dest.ends_with("-kv"))?;
+    let body = &call["body"];
     let result = match body["type"].as_str()? {
+        // Code 20 is `key-does-not-exist`.
         "read" => r#""error","code":20"#.to_owned(),
         kind => format!(r#""{kind}_ok""#),
     };
@@ -131,7 +154,7 @@ fn answer_call(line: &[u8]) -> Option<String> {
     Some(format!(r#"{{"src":"{service}","dest":"n0","body":{{"type":{result},"in_reply_to":{id}}}}}"#) + "\n")
 }
 
-/// Sends all writes to a new process.
+/// Sends all writes to a new process, and measures each step.
 fn run(contender: &Contender, input: Input) -> Run {
     let (mix, mut node) = match input {
         Input::Requests(_) | Input::Broadcasts(_) => (None, contender.start()),
@@ -140,26 +163,23 @@ fn run(contender: &Contender, input: Input) -> Run {
             (Some(mix), node)
         }
     };
-    let requests = |step: u64, fields: &dyn Fn(u64) -> String| {
-        ((step * STEP..(step + 1) * STEP).map(|number| from_client(number + 2, fields(number))).collect(), STEP)
-    };
-    let lines = |step| match input {
-        Input::Requests(fields) => requests(step, &fields),
-        Input::Broadcasts(value) => requests(step, &|n| format!(r#""type":"broadcast","message":{}"#, value(n))),
-        Input::Gossip(value) => (mix.as_ref().expect("a follower has peers").writes(step, value), 1),
-    };
     let clock = cpu_clock(node.id()).expect("the process is alive");
     wait_for_start_up();
-    let (mut run, mut before) = (Run { steps: Vec::new(), memory: Vec::new() }, clock());
+
+    let mut run = Run { steps: Vec::new(), memory: Vec::new() };
+    let mut before = clock();
     for size in SIZES {
-        for step in run.steps.len() as u64..size / STEP {
-            let (lines, replies) = lines(step);
+        let steps_done = run.steps.len() as u64;
+        for step in steps_done..size / STEP {
+            let (lines, replies) = input.step(step, mix.as_ref());
             exchange(&mut node, &lines, replies);
             let after = clock();
-            run.steps.push(after.saturating_sub(std::mem::replace(&mut before, after)));
+            run.steps.push(after.saturating_sub(before));
+            before = after;
         }
         run.memory.push(node.peak_memory());
     }
+
     // Gossip gets no reply, so only a read shows that the node has merged it.
     if let Some(mix) = mix {
         exchange(&mut node, &mix.read(0), 1);
@@ -171,38 +191,76 @@ fn run(contender: &Contender, input: Input) -> Run {
 
 /// Returns the cells of a table row.
 fn summarize(runs: &[Run]) -> String {
-    let lowest = |step| runs.iter().map(|run| run.steps[step]).min().unwrap_or_default();
-    let mut steps: Vec<Duration> = (0..runs[0].steps.len()).map(lowest).collect();
-    let longest = |steps: &[Duration]| steps.iter().max().map_or(0.0, |step| micros(*step) / 1000.0);
-    let [few, many] = SIZES.map(|size| longest(&steps[..usize::try_from(size / STEP).expect("a run is short")]));
-    let in_one_run = runs.iter().map(|run| longest(&run.steps)).fold(f64::INFINITY, f64::min);
-    let memory = |size| runs.iter().filter_map(|run| run.memory[size]).max().map(|kib: u32| f64::from(kib) / 1024.0);
-    let [small, large] = [0, 1].map(|size: usize| or_dash(memory(size), 1));
-    let median = micros(quantile(&mut steps, 0.5));
-    format!("{median:.0} | {few:.2} | {many:.2} | {in_one_run:.2} | {small} | {large}")
+    let mut steps = lowest_step_times(runs);
+    let [short_ms, long_ms] = SIZES.map(|writes| {
+        let step_count = usize::try_from(writes / STEP).expect("a run is short");
+        longest_ms(&steps[..step_count])
+    });
+    // This sorts the steps, so it must follow the slicing above.
+    let median_us = micros(quantile(&mut steps, 0.5));
+
+    let best_run_ms = runs.iter().map(|run| longest_ms(&run.steps)).fold(f64::INFINITY, f64::min);
+    let [short_mib, long_mib] = std::array::from_fn(|size_index| or_dash(peak_mib(runs, size_index), 1));
+    format!("{median_us:.0} | {short_ms:.2} | {long_ms:.2} | {best_run_ms:.2} | {short_mib} | {long_mib}")
+}
+
+/// Returns the lowest time of each step over all runs.
+fn lowest_step_times(runs: &[Run]) -> Vec<Duration> {
+    let step_count = runs[0].steps.len();
+    (0..step_count).map(|step| runs.iter().map(|run| run.steps[step]).min().unwrap_or_default()).collect()
+}
+
+fn longest_ms(steps: &[Duration]) -> f64 {
+    steps.iter().max().map_or(0.0, |step| micros(*step) / 1000.0)
+}
+
+/// Returns the most memory that any run had used at one of the [`SIZES`].
+fn peak_mib(runs: &[Run], size_index: usize) -> Option<f64> {
+    let kib = runs.iter().filter_map(|run| run.memory[size_index]).max()?;
+    Some(f64::from(kib) / 1024.0)
+}
+
+/// A row of the table, with its runs so far.
+struct Series {
+    label: &'static str,
+    contender: Contender,
+    input: Input,
+    runs: Vec<Run>,
+}
+
+/// Builds the programs of the rows that the option `--row=WORD` selects, or of all rows.
+fn selected_series() -> Vec<Series> {
+    let word = std::env::args().find_map(|option| option.strip_prefix("--row=").map(str::to_owned)).unwrap_or_default();
+    let mut selected = Vec::new();
+    for (label, program, input) in rows() {
+        if label.contains(&word) {
+            let contender = if program == "floor" { Contender::named(program) } else { Contender::ours(program) };
+            selected.push(Series { label, contender, input, runs: Vec::new() });
+        }
+    }
+    selected
 }
 
 /// Prints the pauses and the memory of each node. The option `--row=WORD` selects the rows that contain the word.
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 pub(crate) fn compare(rounds: usize) {
-    let word = std::env::args().find_map(|option| Some(option.strip_prefix("--row=")?.to_owned())).unwrap_or_default();
     if same_core::pinned(|| cpu_clock(std::process::id())).flatten().is_none() {
         return println!("skipped: the pauses: needs cpu-affinity and schedstat");
     }
-    let build = |program| if program == "floor" { Contender::named(program) } else { Contender::ours(program) };
-    let rows = rows().into_iter().filter(|(label, ..)| label.contains(&word));
-    let mut rows: Vec<_> = rows.map(|(label, program, input)| (label, build(program), input, Vec::new())).collect();
+
+    let mut rows = selected_series();
     for _ in 0..rounds.min(MAX_RUNS) {
-        for (_, contender, input, runs) in &mut rows {
+        for Series { contender, input, runs, .. } in &mut rows {
             runs.extend(same_core::pinned(|| run(contender, *input)));
         }
     }
+
     let [few, many] = SIZES;
     println!(
         "\n| steps of {STEP} writes | median µs | longest to {few}, ms | longest to {many}, ms | \
          longest in the best run, ms | MiB at {few} | MiB at {many} |\n|---|--:|--:|--:|--:|--:|--:|"
     );
-    for (label, .., runs) in rows {
+    for Series { label, runs, .. } in rows {
         println!("| {label} | {} |", summarize(&runs));
     }
 }

@@ -78,8 +78,9 @@ impl Load {
 fn time_reads(node: &mut Running) -> Duration {
     let reads: String = (0..PIPELINED_READS).map(|number| from_client(number, r#""type":"read""#)).collect();
     let (duration, bytes) = node.pipeline(reads.as_bytes(), PIPELINED_READS);
-    let list: u64 = (0..VALUES).map(|value| u64::from(value.checked_ilog10().unwrap_or(0)) + 2).sum();
-    assert!(bytes > PIPELINED_READS * list, "every read must return all values");
+    // Each value takes its digits and a comma.
+    let list_bytes: u64 = (0..VALUES).map(|value| u64::from(value.checked_ilog10().unwrap_or(0)) + 2).sum();
+    assert!(bytes > PIPELINED_READS * list_bytes, "every read must return all values");
     duration / u32::try_from(PIPELINED_READS).expect("the number is small")
 }
 
@@ -87,12 +88,15 @@ fn time_reads(node: &mut Running) -> Duration {
 /// core.
 pub(crate) fn turns(load: Load, contenders: &[&Contender], rounds: usize) -> Option<Vec<Vec<Duration>>> {
     pinned(|| {
-        let mut nodes: Vec<_> =
-            contenders.iter().map(|contender| [(); PROCESSES].map(|()| load.start(contender))).collect();
+        let mut nodes: Vec<[Running; PROCESSES]> =
+            contenders.iter().map(|contender| std::array::from_fn(|_| load.start(contender))).collect();
         wait_for_start_up();
+
         let mut turns = vec![Vec::new(); nodes.len()];
         for turn in 0..rounds * TURNS {
-            for index in (0..nodes.len()).map(|index| (index + turn) % contenders.len()) {
+            // Each turn starts with another contender.
+            for position in 0..contenders.len() {
+                let index = (position + turn) % contenders.len();
                 turns[index].push(load.turn(contenders[index], &mut nodes[index][turn % PROCESSES]));
             }
         }

@@ -34,6 +34,8 @@ pub(crate) const INIT: &str = concat!(
 pub(crate) const NAMES: [&str; 8] =
     ["ours", "sonic-rs", "serde-json", "floor", "copier", "tape", "threads", "maelstrom-node"];
 
+const READ_BUFFER_BYTES: usize = 128 << 10;
+
 /// A node to benchmark.
 pub(crate) struct Contender {
     pub(crate) name: &'static str,
@@ -105,16 +107,18 @@ impl Contender {
             assert!(replies == batch().as_bytes(), "{name} must copy its input unchanged");
             return;
         }
-        let number = |line: &[u8]| {
+
+        let mut numbers = Vec::new();
+        for line in replies.split_inclusive(|byte| *byte == b'\n') {
             let message: Value = serde_json::from_slice(line).expect("a message");
             let body = &message["body"];
             let number = body["in_reply_to"].as_u64().expect("a reply");
             assert_eq!(body["type"], "echo_ok", "{name}");
             assert_eq!(body["echo"], format!("Please {number}"), "{name}");
             assert_eq!((&message["src"], &message["dest"]), (&"n0".into(), &"c2".into()), "{name}");
-            number
-        };
-        let mut numbers: Vec<_> = replies.split_inclusive(|byte| *byte == b'\n').map(number).collect();
+            numbers.push(number);
+        }
+
         numbers.sort_unstable();
         assert!(numbers.iter().copied().eq(MESSAGE_IDS), "{name} must reply to every message exactly once");
     }
@@ -152,6 +156,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
+    /// Starts a process, and waits for its reply to `init`.
     #[expect(clippy::disallowed_methods, reason = "benches measure time")]
     fn start(command: &mut Command, init: &str) -> Self {
         let before = Instant::now();
@@ -163,7 +168,7 @@ impl Running {
             .spawn()
             .unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let input = process.stdin.take();
-        let output = BufReader::with_capacity(1 << 17, process.stdout.take().expect("stdout is piped"));
+        let output = BufReader::with_capacity(READ_BUFFER_BYTES, process.stdout.take().expect("stdout is piped"));
         let mut running = Self { process, input, output, reply: Vec::new(), start: Duration::ZERO };
         running.request(init.as_bytes());
         running.start = before.elapsed();
@@ -189,7 +194,10 @@ impl Running {
     pub(crate) fn try_send(&mut self, message: &[u8]) -> bool {
         // A pipe accepts a short message either completely or not at all.
         let written = self.input.as_mut().expect("stdin is still open").write_all(message);
-        written.inspect_err(|error| assert_eq!(error.kind(), ErrorKind::WouldBlock, "the node reads")).is_ok()
+        if let Err(error) = &written {
+            assert_eq!(error.kind(), ErrorKind::WouldBlock, "the node reads");
+        }
+        written.is_ok()
     }
 
     /// Appends the output that is in the non-blocking pipe to `replies`, and returns that output.
@@ -253,7 +261,13 @@ impl Running {
         let input = input.as_mut().expect("stdin is still open");
         let before = Instant::now();
         thread::scope(|scope| {
-            scope.spawn(|| (0..batches).for_each(|_| input.write_all(batch).expect("the node reads")));
+            // Another thread writes, because the node stops reading when its stdout is full.
+            scope.spawn(|| {
+                for _ in 0..batches {
+                    input.write_all(batch).expect("the node reads");
+                }
+            });
+
             let mut missing = BATCH * batches;
             while missing > 0 {
                 let read = output.fill_buf().expect("the node replies");

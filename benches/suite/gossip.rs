@@ -58,7 +58,10 @@ fn replica(me: usize, count: usize) -> Ours<Broadcast> {
 /// Returns the values in a gossip message. Our nodes send the list in a string, and the rival hub as an array.
 fn values(message: &Value) -> Vec<u64> {
     let ops = &message["body"]["ops"];
-    ops.as_str().map_or_else(|| serde_json::from_value(ops.clone()), serde_json::from_str).unwrap_or_default()
+    match ops.as_str() {
+        Some(list) => serde_json::from_str(list).unwrap_or_default(),
+        None => serde_json::from_value(ops.clone()).unwrap_or_default(),
+    }
 }
 
 /// A replica that merges gossip from other nodes.
@@ -113,22 +116,26 @@ fn filled<M: Merge>(messages: &[String]) -> M {
     replica
 }
 
+/// Times merging one new message. After the last message, a fresh replica starts again with the first.
 fn merge_new<M: Merge>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str, messages: &[String]) {
     let mut replica = filled::<M>(messages);
     assert_eq!(replica.value_count() as u64, TOTAL_VALUES);
     let mut next_messages = messages.iter();
     group.bench_function(contender, |bencher| {
         bencher.iter(|| {
-            let message = next_messages.next().unwrap_or_else(|| {
+            let message = if let Some(message) = next_messages.next() {
+                message
+            } else {
                 replica = M::fresh();
                 next_messages = messages[1..].iter();
                 &messages[0]
-            });
+            };
             replica.merge(black_box(message));
         });
     });
 }
 
+/// Times merging an arbitrary message that the replica has merged before.
 fn merge_known<M: Merge>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str, messages: &[String]) {
     let mut replica = filled::<M>(messages);
     group.bench_function(contender, |bencher| bencher.iter(|| replica.merge(black_box(&messages[7]))));
@@ -163,6 +170,7 @@ impl Cluster {
         }
     }
 
+    /// Delivers the pending messages between nodes, and drops those to clients.
     fn deliver(&mut self) {
         let outputs: Vec<_> = self.nodes.iter_mut().map(|node| std::mem::take(node.node.output())).collect();
         for line in outputs.iter().flat_map(|output| output.split_inclusive(|byte| *byte == b'\n')) {
@@ -288,11 +296,13 @@ pub(crate) fn bench(criterion: &mut Criterion) {
     merge_new::<Ours<Broadcast>>(&mut group, "ours", &messages);
     merge_new::<HashReplica>(&mut group, "serde_json_hash_set", &messages);
     group.finish();
+
     let mut group = criterion.benchmark_group(format!("gossip/merge/known_{VALUES_PER_GOSSIP}"));
     group.throughput(Throughput::Elements(VALUES_PER_GOSSIP));
     merge_known::<Ours<Broadcast>>(&mut group, "ours", &messages);
     merge_known::<HashReplica>(&mut group, "serde_json_hash_set", &messages);
     group.finish();
+
     round(criterion);
     read(criterion, &messages);
 }

@@ -4,6 +4,7 @@
 //! A node is built and started inside its benchmark, so that a filter which skips the benchmark also skips the build.
 
 use std::cell::LazyCell;
+use std::ops::Deref;
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput};
@@ -12,29 +13,40 @@ use crate::contender::{BATCH, Contender, MESSAGE_IDS, NAMES, batch, check_one, e
 
 pub(crate) fn bench(criterion: &mut Criterion) {
     let contenders = NAMES.map(|name| (name, LazyCell::new(move || Contender::named(name))));
+    throughput(criterion, &contenders);
+    ping_pong(criterion, &contenders);
+}
+
+/// Times whole batches. The replies are checked outside the measured time.
+fn throughput(criterion: &mut Criterion, contenders: &[(&str, impl Deref<Target = Contender>)]) {
     let batch = batch();
     let mut group = criterion.benchmark_group("pipe/throughput");
     group.throughput(Throughput::Elements(BATCH)).sample_size(10);
-    for (name, contender) in &contenders {
-        let (mut node, mut replies) = (None, Vec::new());
+
+    for (name, contender) in contenders {
+        let mut node = None;
+        let mut replies = Vec::new();
         group.bench_function(*name, |bencher| {
             let node = node.get_or_insert_with(|| contender.start());
             bencher.iter_custom(|iterations| {
-                let run = |_| {
+                let mut elapsed = Duration::ZERO;
+                for _ in 0..iterations {
                     replies.clear();
-                    let duration = node.exchange(batch.as_bytes(), 1, &mut replies);
+                    elapsed += node.exchange(batch.as_bytes(), 1, &mut replies);
                     contender.check(&replies);
-                    duration
-                };
-                (0..iterations).map(run).sum::<Duration>()
+                }
+                elapsed
             });
         });
     }
     group.finish();
+}
 
+/// Times single round trips.
+fn ping_pong(criterion: &mut Criterion, contenders: &[(&str, impl Deref<Target = Contender>)]) {
     let message = echo(MESSAGE_IDS.start);
     let mut group = criterion.benchmark_group("pipe/pingpong");
-    for (name, contender) in &contenders {
+    for (name, contender) in contenders {
         let mut node = None;
         group.bench_function(*name, |bencher| {
             let node = node.get_or_insert_with(|| contender.start());

@@ -50,7 +50,9 @@ impl Timers for Heap {
     }
 
     fn pop(&mut self, now: u64) -> Option<u32> {
-        self.next().filter(|at| *at <= now)?;
+        if self.next()? > now {
+            return None;
+        }
         self.entries.pop().map(|Reverse((.., timer))| timer)
     }
 }
@@ -74,13 +76,15 @@ impl<T: Timers> Load<T> {
 
     /// Arms a timer for 1 to 1,049 ms from now. The delay is in whole microseconds, like the timers of real nodes.
     fn arm(&mut self, timer: u32) {
+        // This is Knuth's linear congruential generator, of which the highest 20 bits are used.
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         self.timers.arm(self.now + 1_000_000 + (self.random >> 44) * 1000, timer);
     }
 
     /// Fires timers in deadline order, and returns a hash of that order.
     fn run(&mut self) -> u64 {
-        let (mut fired, mut hash) = (0, 0_u64);
+        let mut fired = 0;
+        let mut hash = 0_u64;
         while fired < TIMERS_PER_ITERATION {
             self.now = self.timers.next().expect("every timer is rearmed");
             while let Some(timer) = self.timers.pop(self.now) {
@@ -91,9 +95,7 @@ impl<T: Timers> Load<T> {
         }
         hash
     }
-}
 
-impl<T: Timers> Load<T> {
     /// Fires all timers, and returns a hash of the order in which they fired.
     fn drain(&mut self) -> u64 {
         let mut hash = 0_u64;
@@ -118,25 +120,35 @@ fn expire<T: Timers>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str) 
 
 pub(crate) fn bench(criterion: &mut Criterion) {
     assert_eq!(Load::<Wheel<u32>>::new(TIMERS_PER_ITERATION).drain(), Load::<Heap>::new(TIMERS_PER_ITERATION).drain());
+
     let mut group = criterion.benchmark_group(format!("wheel/arm/{TIMERS_PER_ITERATION}"));
     group.throughput(Throughput::Elements(TIMERS_PER_ITERATION.into()));
     arm::<Wheel<u32>>(&mut group, "ours");
     arm::<Heap>(&mut group, "binary_heap");
     group.finish();
+
     let mut group = criterion.benchmark_group(format!("wheel/expire/{TIMERS_PER_ITERATION}"));
     group.throughput(Throughput::Elements(TIMERS_PER_ITERATION.into()));
     expire::<Wheel<u32>>(&mut group, "ours");
     expire::<Heap>(&mut group, "binary_heap");
     group.finish();
+
     for waiting in [32, 1024, 32_768] {
-        let (mut wheel, mut heap) = (Load::<Wheel<u32>>::new(waiting), Load::<Heap>::new(waiting));
-        for _ in 0..10 {
-            assert_eq!(wheel.run(), heap.run());
-        }
-        let mut group = criterion.benchmark_group(format!("wheel/churn/{waiting}"));
-        group.throughput(Throughput::Elements(TIMERS_PER_ITERATION.into()));
-        group.bench_function("ours", |bencher| bencher.iter(|| wheel.run()));
-        group.bench_function("binary_heap", |bencher| bencher.iter(|| heap.run()));
-        group.finish();
+        churn(criterion, waiting);
     }
+}
+
+/// Times firing and rearming with `waiting` pending timers, after checking that both queues fire in the same order.
+fn churn(criterion: &mut Criterion, waiting: u32) {
+    let mut wheel = Load::<Wheel<u32>>::new(waiting);
+    let mut heap = Load::<Heap>::new(waiting);
+    for _ in 0..10 {
+        assert_eq!(wheel.run(), heap.run());
+    }
+
+    let mut group = criterion.benchmark_group(format!("wheel/churn/{waiting}"));
+    group.throughput(Throughput::Elements(TIMERS_PER_ITERATION.into()));
+    group.bench_function("ours", |bencher| bencher.iter(|| wheel.run()));
+    group.bench_function("binary_heap", |bencher| bencher.iter(|| heap.run()));
+    group.finish();
 }

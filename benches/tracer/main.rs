@@ -52,14 +52,18 @@ impl Case<'_> {
     /// Returns the stops of the nodes and the system calls of the main thread of `gloomers`, for each operation.
     fn stops_and_calls(&self) -> [f64; 2] {
         let traces = COUNTED_LENGTHS.map(|length| {
-            let (mut strace, file) = (Command::new("strace"), folder(length).join("calls"));
+            let mut strace = Command::new("strace");
+            let file = folder(length).join("calls");
             // With `-f`, strace would trace the nodes, and then `gloomers` could not.
             strace.args(["-e", "signal=none", "-e", "raw=!wait4", "-o"]).arg(&file).arg(self.gloomers);
             commands::run(&mut self.test(strace, length), 0);
             fs::read_to_string(file).expect("strace has written its file")
         });
-        let counts = |pattern| traces.each_ref().map(|trace| count(trace, pattern));
-        ["WIFSTOPPED", "\n"].map(|pattern| per_operation(counts(pattern), COUNTED_LENGTHS))
+
+        // strace writes one line for each call, and shows a stop in the status that `wait4` returns.
+        let stops = traces.each_ref().map(|trace| count(trace, "WIFSTOPPED"));
+        let calls = traces.each_ref().map(|trace| count(trace, "\n"));
+        [per_operation(stops, COUNTED_LENGTHS), per_operation(calls, COUNTED_LENGTHS)]
     }
 }
 

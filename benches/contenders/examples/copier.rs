@@ -5,7 +5,8 @@ use std::io;
 const BUFFER: usize = 128 << 10;
 
 fn main() -> io::Result<()> {
-    let (input, output) = (rustix::stdio::stdin(), rustix::stdio::stdout());
+    let input = rustix::stdio::stdin();
+    let output = rustix::stdio::stdout();
     let mut buffer = vec![0; BUFFER];
     loop {
         let length = rustix::io::read(input, &mut buffer)?;

@@ -40,7 +40,9 @@ fn take_string<'a>(text: &mut &'a [u8], key: &str) -> &'a [u8] {
 }
 
 impl Node {
+    /// Handles one line, and appends the reply, if any, to `self.out`.
     fn reply(&mut self, mut line: &[u8]) {
+        // Skip the `id`.
         take(&mut line, b',');
         let src = take_string(&mut line, r#""src":""#);
         let dest = take_string(&mut line, r#","dest":""#);
@@ -48,8 +50,12 @@ impl Node {
         if kind == b"gossip" {
             return self.merge(line);
         }
+
+        // The rest of the line is an optional field, followed by `,"msg_id":ID}}`.
         let colon = line.iter().rposition(|byte| *byte == b':').expect("a msg_id");
-        let (field, id) = (&line[..colon - r#","msg_id""#.len()], &line[colon + 1..line.len() - "}}".len()]);
+        let field = &line[..colon - r#","msg_id""#.len()];
+        let id = &line[colon + 1..line.len() - "}}".len()];
+
         let out = &mut self.out;
         out.extend_from_slice(br#"{"src":""#);
         out.extend_from_slice(dest);
@@ -59,6 +65,8 @@ impl Node {
         out.extend_from_slice(kind);
         out.extend_from_slice(br#"_ok","in_reply_to":"#);
         out.extend_from_slice(id);
+
+        // The first letter tells `echo`, `generate`, `read` and `broadcast` apart.
         match kind[0] {
             b'e' => out.extend_from_slice(field),
             b'g' => {
@@ -119,6 +127,8 @@ fn wait_with_timer() -> io::Result<impl FnMut() -> io::Result<()>> {
     let poll = epoll::create(CreateFlags::empty())?;
     epoll::add(&poll, rustix::stdio::stdin(), EventData::new_u64(INPUT), EventFlags::IN | EventFlags::ET)?;
     epoll::add(&poll, &timer, EventData::new_u64(TIMER), EventFlags::IN)?;
+
+    // No further edge follows a hangup, so the function then stops waiting.
     let mut is_closed = false;
     Ok(move || {
         while !is_closed {
@@ -128,7 +138,8 @@ fn wait_with_timer() -> io::Result<impl FnMut() -> io::Result<()>> {
                 is_closed = flags.contains(EventFlags::HUP);
                 break;
             }
-            rustix::io::read(&timer, &mut [0; 8])?;
+            // Reading the number of expirations clears the event.
+            rustix::io::read(&timer, &mut [0; size_of::<u64>()])?;
         }
         Ok(())
     })
@@ -146,26 +157,36 @@ fn serve_with_delay() -> io::Result<()> {
     const DELAY: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
     const NEVER: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
-    let (input, timer) =
-        (rustix::stdio::stdin(), time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::empty())?);
+    let input = rustix::stdio::stdin();
+    let timer = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::empty())?;
     let now = || time::clock_gettime(ClockId::Monotonic);
-    let (mut node, mut buffer, mut waiting, mut armed) = (Node::default(), vec![0; BUFFER], VecDeque::new(), NEVER);
+    let mut node = Node::default();
+    let mut buffer = vec![0; BUFFER];
+    let mut waiting = VecDeque::new();
+    let mut timer_deadline = NEVER;
+
     loop {
         let mut sources = [PollFd::new(&input, PollFlags::IN), PollFd::new(&timer, PollFlags::IN)];
         poll(&mut sources, None)?;
-        if !sources[0].revents().is_empty() {
+        let [input_source, _] = &sources;
+        if !input_source.revents().is_empty() {
             let length = rustix::io::read(input, &mut buffer)?;
             let Some(lines) = buffer[..length].strip_suffix(b"\n") else { return Ok(()) };
-            lines.split(|byte| *byte == b'\n').for_each(|line| node.reply(line));
+            for line in lines.split(|byte| *byte == b'\n') {
+                node.reply(line);
+            }
             waiting.push_back((now() + DELAY, std::mem::take(&mut node.out)));
         }
+
         while let Some((_, replies)) = waiting.front().filter(|(due, _)| *due <= now()) {
             node.out.extend_from_slice(replies);
             waiting.pop_front();
         }
         node.flush()?;
+
         let next = waiting.front().map_or(NEVER, |(due, _)| *due);
-        if std::mem::replace(&mut armed, next) != next {
+        if next != timer_deadline {
+            timer_deadline = next;
             time::timerfd_settime(
                 &timer,
                 TimerfdTimerFlags::ABSTIME,
@@ -188,7 +209,9 @@ fn main() -> io::Result<()> {
 
 /// Handles the input until its end, and calls `wait` before each read.
 fn serve(mut wait: impl FnMut() -> io::Result<()>) -> io::Result<()> {
-    let (mut node, mut buffer, mut end) = (Node::default(), vec![0; BUFFER], 0);
+    let mut node = Node::default();
+    let mut buffer = vec![0; BUFFER];
+    let mut end = 0;
     loop {
         wait()?;
         let length = rustix::io::read(rustix::stdio::stdin(), &mut buffer[end..])?;
@@ -196,6 +219,7 @@ fn serve(mut wait: impl FnMut() -> io::Result<()>) -> io::Result<()> {
             return Ok(());
         }
         end += length;
+
         let mut start = 0;
         while let Some(length) = memchr(b'\n', &buffer[start..end]) {
             node.reply(&buffer[start..start + length]);
@@ -205,6 +229,8 @@ fn serve(mut wait: impl FnMut() -> io::Result<()>) -> io::Result<()> {
             }
         }
         node.flush()?;
+
+        // Keep an incomplete line for the next read.
         buffer.copy_within(start..end, 0);
         end -= start;
     }

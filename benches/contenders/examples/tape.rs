@@ -15,6 +15,10 @@ use rustix::io::Errno;
 use simd_json::{Buffers, INPUT_PADDING, Node, StaticNode, Tape};
 
 const BUFFER: usize = 256 << 10;
+/// The part of the buffer that holds input. The rest leaves room for the padding that simd-json needs.
+const MAX_INPUT: usize = BUFFER / 2;
+/// A read of fewer bytes has emptied the pipe.
+const SHORT_READ: usize = BUFFER / 4;
 
 /// The request fields needed to write a reply.
 #[derive(Default)]
@@ -27,10 +31,11 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
+    /// Collects the fields from a tape, on which keys and values alternate after the node of the outer object.
     fn read(nodes: &[Node<'a>]) -> Self {
         let mut request = Self::default();
-        let mut at = 1;
-        while let (Some(Node::String(key)), Some(value)) = (nodes.get(at), nodes.get(at + 1)) {
+        let mut key_index = 1;
+        while let (Some(Node::String(key)), Some(value)) = (nodes.get(key_index), nodes.get(key_index + 1)) {
             match (*key, value) {
                 ("src", Node::String(text)) => request.src = text,
                 ("dest", Node::String(text)) => request.dest = text,
@@ -40,7 +45,8 @@ impl<'a> Request<'a> {
                 ("msg_id", Node::Static(StaticNode::U64(number))) => request.msg_id = number.cast_signed(),
                 _ => {}
             }
-            at += match value {
+            // Step over the key and the value. An array is skipped, while an object is entered.
+            key_index += match value {
                 Node::Array { count, .. } => count + 2,
                 Node::Object { .. } | Node::String(_) | Node::Static(_) => 2,
             };
@@ -66,40 +72,52 @@ impl<'a> Request<'a> {
 }
 
 fn main() -> io::Result<()> {
-    let (input, output) = (rustix::stdio::stdin(), rustix::stdio::stdout());
+    let input = rustix::stdio::stdin();
+    let output = rustix::stdio::stdout();
     fcntl_setfl(input, fcntl_getfl(input)? | OFlags::NONBLOCK)?;
-    let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(1));
+    let mut poll = Poll::new()?;
+    let mut events = Events::with_capacity(1);
     poll.registry().register(&mut SourceFd(&input.as_raw_fd()), Token(0), Interest::READABLE)?;
-    let (mut buffers, mut tape) = (Buffers::default(), Tape(Vec::new()));
-    let (mut buffer, mut pending, mut out) = (vec![0; BUFFER], 0, Vec::new());
+
+    let mut buffers = Buffers::default();
+    let mut tape = Tape(Vec::new());
+    let mut buffer = vec![0; BUFFER];
+    let mut pending = 0;
+    let mut out = Vec::new();
     loop {
         poll.poll(&mut events, None)?;
         let closed = events.iter().any(mio::event::Event::is_read_closed);
         loop {
-            let length = match rustix::io::read(input, &mut buffer[pending..BUFFER / 2]) {
+            let length = match rustix::io::read(input, &mut buffer[pending..MAX_INPUT]) {
                 Ok(0) => return Ok(()),
                 Ok(length) => length,
                 Err(Errno::AGAIN) => break,
                 Err(error) => return Err(error.into()),
             };
+
             let end = pending + length;
             let mut start = 0;
             while let Some(length) = memchr(b'\n', &buffer[start..end]) {
                 let line = &mut buffer[start..start + length + INPUT_PADDING];
+                // `reset` keeps the tape's memory, but ends its borrow of the line.
                 let mut nodes = mem::replace(&mut tape, Tape(Vec::new())).reset();
                 simd_json::fill_tape_padded(line, length, &mut buffers, &mut nodes).map_err(io::Error::other)?;
                 Request::read(&nodes.0).write_reply(&mut out)?;
                 tape = nodes.reset();
                 start += length + 1;
             }
+            // Keep an incomplete line for the next read.
             buffer.copy_within(start..end, 0);
             pending = end - start;
+
             let mut written = 0;
             while written < out.len() {
                 written += rustix::io::write(output, &out[written..])?;
             }
             out.clear();
-            if length < BUFFER / 4 && !closed {
+
+            // After a hangup, no further event comes, so the input must be read to its end.
+            if length < SHORT_READ && !closed {
                 break;
             }
         }

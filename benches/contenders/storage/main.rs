@@ -78,7 +78,8 @@ impl Store for Redb {
     fn recover(folder: &Path) -> Outcome<(u64, usize)> {
         let database = redb::Database::open(folder.join("redb"))?;
         let transaction = database.begin_read()?;
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for record in transaction.open_table(TABLE)?.iter()? {
             count += 1;
             bytes += record?.1.value().len();
@@ -109,7 +110,8 @@ impl Store for Fjall {
 
     fn recover(folder: &Path) -> Outcome<(u64, usize)> {
         let Self(_database, records) = Self::open(folder)?;
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for record in records.iter() {
             count += 1;
             bytes += record.value()?.len();
@@ -118,27 +120,32 @@ impl Store for Fjall {
     }
 }
 
+/// Returns how long `work` takes.
+#[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
+fn timed(work: impl FnOnce() -> Outcome<()>) -> Outcome<Duration> {
+    let start = Instant::now();
+    work()?;
+    Ok(start.elapsed())
+}
+
+/// Times the three tasks on a new store, and prints its row of the table.
 fn measure<S: Store>() -> Outcome<()> {
     let folder = tempfile::tempdir()?;
-    #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
-    let timed = |work: &mut dyn FnMut() -> Outcome<()>| -> Outcome<Duration> {
-        let start = Instant::now();
-        work()?;
-        Ok(start.elapsed())
-    };
     let mut store = S::open(folder.path())?;
-    let small = timed(&mut || (0..SMALL_COMMITS).try_for_each(|number| store.commit(number, 1)))?;
-    let large = timed(&mut || {
+    let small = timed(|| (0..SMALL_COMMITS).try_for_each(|number| store.commit(number, 1)))?;
+    let large = timed(|| {
         (0..LARGE_COMMITS).try_for_each(|number| store.commit(SMALL_COMMITS + number * PER_COMMIT, PER_COMMIT))
     })?;
     drop(store);
+
     let mut found = (0, 0);
-    let recovery = timed(&mut || {
+    let recovery = timed(|| {
         found = S::recover(folder.path())?;
         Ok(())
     })?;
     let expected = SMALL_COMMITS + LARGE_COMMITS * PER_COMMIT;
     assert_eq!(found, (expected, usize::try_from(expected)? * RECORD.len()));
+
     println!(
         "| {} | {:.0} | {:.0} | {:.2} |",
         S::NAME,
