@@ -35,6 +35,18 @@ struct Op {
 }
 
 impl Op {
+    fn parse(line: &str) -> Self {
+        Self {
+            index: field(line, "index").parse().expect("an index"),
+            us: field(line, "time").parse::<i64>().expect("a time") / 1_000,
+            kind: field(line, "type").trim_start_matches(':').to_owned(),
+            process: field(line, "process").parse().ok(),
+            f: field(line, "f").trim_start_matches(':').to_owned(),
+            value: field(line, "value"),
+            error: line.contains(", :error ").then(|| field(line, "error")),
+        }
+    }
+
     fn json(&self) -> Value {
         edn::json(&self.value)
     }
@@ -57,11 +69,11 @@ pub(crate) struct Oracle {
 
 /// Returns the text between `:key` and the next key on a line of EDN.
 fn field(line: &str, key: &str) -> String {
-    let start = line.find(&format!(":{key} ")).unwrap_or_else(|| panic!("no :{key} in {line}")) + key.len() + 2;
+    let (_, rest) = line.split_once(&format!(":{key} ")).unwrap_or_else(|| panic!("no :{key} in {line}"));
     let keys = ["index", "time", "type", "process", "f", "value", "error", "final?", "exception"];
-    let ends = keys.iter().filter_map(|next| line[start..].find(&format!(", :{next} ")));
-    let end = ends.min().unwrap_or(line.len() - start - 1);
-    line[start..start + end].to_owned()
+    let next_key = keys.iter().filter_map(|next| rest.find(&format!(", :{next} "))).min();
+    let closing_brace = rest.len() - 1;
+    rest[..next_key.unwrap_or(closing_brace)].to_owned()
 }
 
 /// Returns the JSON pointers to all strings and numbers in a value.
@@ -76,33 +88,31 @@ fn leaves(value: &Value, path: String) -> Vec<String> {
     }
 }
 
+/// Restores the long lists, which the journal stores as deltas against the sender's previous list.
+fn expand_lists(messages: &mut [Value]) {
+    let mut lists: HashMap<String, Vec<Value>> = HashMap::new();
+    for message in messages.iter_mut().filter(|message| message["list"].is_object()) {
+        let src = message["src"].as_str().expect("a name").to_owned();
+        let keep = usize::try_from(message["list"]["keep"].as_u64().unwrap_or(0)).expect("fits in usize");
+        let list = lists.entry(src).or_default();
+        list.truncate(keep);
+        list.extend(message["list"]["new"].as_array().expect("a list").iter().cloned());
+        message["body"]["list"] = Value::Array(list.clone());
+    }
+}
+
 impl Oracle {
+    /// Reads the messages, the history and the logs of a run.
     pub(crate) fn of(run: &Run) -> Self {
         let file = File::open(run.file("messages.jsonl.zst")).expect("messages");
         let mut text = String::new();
         StreamingDecoder::new(file).expect("a frame").read_to_string(&mut text).expect("UTF-8");
         let mut lines = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
         let header = lines.next().expect("a header line");
-        let mut lists: HashMap<String, Vec<Value>> = HashMap::new();
         let mut messages: Vec<Value> = lines.collect();
-        for message in messages.iter_mut().filter(|message| message["list"].is_object()) {
-            let src = message["src"].as_str().expect("a name").to_owned();
-            let keep = usize::try_from(message["list"]["keep"].as_u64().unwrap_or(0)).expect("fits in usize");
-            let list = lists.entry(src).or_default();
-            list.truncate(keep);
-            list.extend(message["list"]["new"].as_array().expect("a list").iter().cloned());
-            message["body"]["list"] = Value::Array(list.clone());
-        }
+        expand_lists(&mut messages);
+
         let history = fs::read_to_string(run.file("history.edn")).expect("a history");
-        let op = |line: &str| Op {
-            index: field(line, "index").parse().expect("an index"),
-            us: field(line, "time").parse::<i64>().expect("a time") / 1_000,
-            kind: field(line, "type").trim_start_matches(':').to_owned(),
-            process: field(line, "process").parse().ok(),
-            f: field(line, "f").trim_start_matches(':').to_owned(),
-            value: field(line, "value"),
-            error: line.contains(", :error ").then(|| field(line, "error")),
-        };
         let nodes: Vec<String> = serde_json::from_value(header["nodes"].clone()).expect("nodes");
         let log = |node: &String| fs::read_to_string(run.file(&format!("node-logs/{node}.log"))).unwrap_or_default();
         Self {
@@ -115,7 +125,7 @@ impl Oracle {
             concurrency: header["concurrency"].as_u64().expect("a number"),
             zero_ns: header["zero_ns"].as_i64().expect("a number"),
             messages,
-            ops: history.lines().map(op).collect(),
+            ops: history.lines().map(Op::parse).collect(),
         }
     }
 
@@ -176,17 +186,27 @@ impl Oracle {
         for hint in hints {
             assert_eq!(self.hint_holds(&hint["fact"], &context(0)), Some(true), "{hint}");
         }
-        hints.len()
-            + (0..steps.len()).filter(|step_index| self.holds(&steps[*step_index], &context(*step_index))).count()
+
+        let mut checked = hints.len();
+        for (index, step) in steps.iter().enumerate() {
+            if self.holds(step, &context(index)) {
+                checked += 1;
+            }
+        }
+        checked
     }
 
     /// Tests the oracle itself: changing any string or number in a hint must make the oracle reject it.
     pub(crate) fn assert_hints_are_checked_in_full(&self, explanation: &Value) {
+        const FORGERY: i64 = 987_654;
         let hints = explanation.list("hints").iter().enumerate();
         for path in hints.flat_map(|(index, hint)| leaves(&hint["fact"], format!("/hints/{index}/fact"))) {
             let mut forged = explanation.clone();
             let leaf = forged.pointer_mut(&path).expect("a leaf");
-            *leaf = leaf.as_i64().map_or_else(|| "987654".into(), |number| (number + 987_654).into());
+            *leaf = match leaf.as_i64() {
+                Some(number) => (number + FORGERY).into(),
+                None => FORGERY.to_string().into(),
+            };
             let is_rejected = std::panic::catch_unwind(|| self.check(&forged)).is_err();
             assert!(is_rejected, "the oracle ignores {path} of {}", explanation["hints"]);
         }
@@ -196,9 +216,6 @@ impl Oracle {
     fn holds(&self, step: &Value, context: &Context<'_>) -> bool {
         let at = step["time_us"].as_i64();
         let node = step["node"].as_str();
-        let wanted = context.wanted;
-        let carries = |message: &Value| wanted.is_none_or(|wanted| self.carries(message, wanted));
-        let messages = || step["messages"].as_array().into_iter().flatten().map(|id| self.message(id));
         match step["claim"].as_str().expect("a claim") {
             "operation" => {
                 let op = self.op(step);
@@ -208,51 +225,22 @@ impl Oracle {
             "has" | "lacks" => {
                 let op = self.op(step);
                 assert_eq!((Some(op.us), Some(self.node_of(op)), &*op.f), (at, node, "read"), "{step}");
-                let value = wanted.expect("a value").value.to_string();
+                let value = context.value().value.to_string();
                 let has_value = op.value.trim_matches(['[', ']']).split(' ').any(|element| element == value);
                 assert_eq!(has_value, step["claim"] == "has", "{step}: {}", op.value);
             }
-            "sent" => {
-                let first = messages().map(|message| self.us(&message["sent"])).min();
-                assert!(first.is_some(), "{step}");
-                for message in messages() {
-                    let ends = (message["dest"].as_str(), message["src"].as_str());
-                    assert_eq!(ends.0, step["to"].as_str(), "{step}");
-                    assert!(node.is_none() || ends.1 == node, "{step}");
-                    assert!(carries(message), "{step}: {message}");
-                    let fates = message["fates"].as_array().expect("fates");
-                    match step["fate"].as_str().expect("a fate") {
-                        "under-way" => assert!(fates.is_empty(), "{step}: {message}"),
-                        fate => {
-                            assert_eq!(fates[0][1], fate, "{step}: {message}");
-                            if fate == "refused" {
-                                self.assert_partitioned(message, self.us(&fates[0][0]));
-                            }
-                        }
-                    }
-                }
-            }
+            "sent" => self.assert_sent(step, context),
             "had" => {
-                for message in messages() {
-                    assert!(node.is_none_or(|node| message["dest"] == *node) && carries(message), "{step}: {message}");
+                for message in self.cited_messages(step) {
+                    assert!(
+                        node.is_none_or(|node| message["dest"] == *node) && self.is_relevant(message, context),
+                        "{step}: {message}"
+                    );
                     assert!(self.deliveries(message).any(|delivered| Some(delivered) == at), "{step}: {message}");
                 }
             }
-            "not-sent" => {
-                let node = node.expect("a node");
-                let later = self.between_servers().filter(|message| message["dest"] == *node);
-                for message in later.filter(|message| carries(message)) {
-                    assert!(Some(self.us(&message["sent"])) <= at, "{step}: {message}");
-                    assert!(self.deliveries(message).all(|delivered| Some(delivered) <= at), "{step}: {message}");
-                }
-            }
-            "outage" => {
-                let (node, at) = (node.expect("a node"), at.expect("a time"));
-                let named = format!("\"{node}\" :");
-                let is_outage =
-                    |op: &&Op| ["kill", "pause", "fail-stop"].contains(&&*op.f) && op.value.contains(&named);
-                assert!(self.ops.iter().filter(is_outage).any(|op| self.fault_start(op) == at), "{step}");
-            }
+            "not-sent" => self.assert_not_sent(step, context),
+            "outage" => self.assert_outage(step),
             "remark" if UNCHECKABLE.contains(&step["fact"].text("type")) => return false,
             "remark" => assert_eq!(self.remark_holds(&step["fact"], context), Some(true), "{step}"),
             other => panic!("unknown claim: {other}"),
@@ -260,19 +248,73 @@ impl Oracle {
         true
     }
 
+    /// Asserts that a step cites messages, and states their sender, receiver and fate correctly.
+    fn assert_sent(&self, step: &Value, context: &Context<'_>) {
+        let first = self.cited_messages(step).map(|message| self.us(&message["sent"])).min();
+        assert!(first.is_some(), "{step}");
+        for message in self.cited_messages(step) {
+            assert_eq!(message["dest"].as_str(), step["to"].as_str(), "{step}");
+            assert!(step["node"].as_str().is_none_or(|node| message["src"] == *node), "{step}");
+            assert!(self.is_relevant(message, context), "{step}: {message}");
+            match step["fate"].as_str().expect("a fate") {
+                "under-way" => assert!(message.list("fates").is_empty(), "{step}: {message}"),
+                fate => {
+                    let (time, first_fate) = fates(message).next().expect("a fate");
+                    assert_eq!(first_fate, fate, "{step}: {message}");
+                    if fate == "refused" {
+                        self.assert_partitioned(message, self.us(time));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Asserts that no server's message with the value was sent or delivered to the node after the step's time.
+    fn assert_not_sent(&self, step: &Value, context: &Context<'_>) {
+        let at = step["time_us"].as_i64();
+        let node = step.text("node");
+        let incoming = self.between_servers().filter(|message| message["dest"] == *node);
+        for message in incoming.filter(|message| self.is_relevant(message, context)) {
+            assert!(Some(self.us(&message["sent"])) <= at, "{step}: {message}");
+            assert!(self.deliveries(message).all(|delivered| Some(delivered) <= at), "{step}: {message}");
+        }
+    }
+
+    /// Asserts that a fault stopped the step's node at the step's time.
+    fn assert_outage(&self, step: &Value) {
+        let node = step.text("node");
+        let at = step.int("time_us");
+        let named = format!("\"{node}\" :");
+        let is_outage = |op: &&Op| ["kill", "pause", "fail-stop"].contains(&&*op.f) && op.value.contains(&named);
+        assert!(self.ops.iter().filter(is_outage).any(|op| self.fault_start(op) == at), "{step}");
+    }
+
+    fn cited_messages(&self, step: &Value) -> impl Iterator<Item = &Value> {
+        step["messages"].as_array().into_iter().flatten().map(|id| self.message(id))
+    }
+
+    /// Returns whether a message carries the value being explained. Without such a value, every message is relevant.
+    fn is_relevant(&self, message: &Value, context: &Context<'_>) -> bool {
+        context.wanted.is_none_or(|wanted| self.carries(message, wanted))
+    }
+
     /// Asserts that a partition separated the message's sender from its receiver at time `us`.
     fn assert_partitioned(&self, message: &Value, us: i64) {
-        let (src, dest) = (message["src"].as_str().expect("a name"), message["dest"].as_str().expect("a name"));
+        let src = message["src"].as_str().expect("a name");
+        let dest = message["dest"].as_str().expect("a name");
         let mut nemesis = self.ops.iter().filter(|op| op.process.is_none());
         let is_partition = |op: &Op| op.f.starts_with("start-") && op.value.starts_with("[:isolated");
         let partition = nemesis.clone().rfind(|op| is_partition(op) && self.fault_start(op) <= us);
         let partition = partition.unwrap_or_else(|| panic!("no partition before {message}"));
+
+        // The value maps each receiver to the senders that it cannot hear, as in `"n0" #{"n1" "n2"}`.
         let blocked = partition.value.split(&format!("\"{dest}\" #{{")).nth(1).and_then(|rest| rest.split('}').next());
         assert!(
             blocked.is_some_and(|blocked| blocked.contains(&format!("\"{src}\""))),
             "{message}: {}",
             partition.value
         );
+
         let healed = nemesis.find(|op| op.value == ":network-healed" && op.index > partition.index);
         assert!(healed.is_none_or(|op| op.us >= us), "{message}: the partition had already healed");
     }

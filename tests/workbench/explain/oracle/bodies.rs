@@ -20,10 +20,14 @@ pub(super) fn carries(workload: &str, message: &Value, wanted: &Wanted) -> bool 
     let is_wanted = |(key, value): &(Option<String>, &Value)| {
         has(value, &wanted.value) && (wanted.key.is_none() || *key == wanted.key)
     };
-    let own = || body.iter().filter(|(name, _)| !["type", "msg_id", "in_reply_to"].contains(&&***name));
-    let mut unknown = own().filter(|(name, _)| !defined.contains(&&***name));
-    let has_key = || wanted.key.as_ref().is_none_or(|key| own().any(|(_, member)| has_text(member, key)));
-    pairs.iter().any(is_wanted) || unknown.any(|(_, member)| has(member, &wanted.value)) && has_key()
+    if pairs.iter().any(is_wanted) {
+        return true;
+    }
+
+    // The meaning of the other fields is unknown, so the value and its key may be anywhere in them.
+    let payload = || body.iter().filter(|(name, _)| !["type", "msg_id", "in_reply_to"].contains(&name.as_str()));
+    let has_value = payload().any(|(name, member)| !defined.contains(&name.as_str()) && has(member, &wanted.value));
+    has_value && wanted.key.as_ref().is_none_or(|key| payload().any(|(_, member)| has_text(member, key)))
 }
 
 fn text(value: &Value) -> String {
@@ -64,16 +68,14 @@ fn defined<'a>(
 
 /// Returns whether a value appears anywhere in part of a body.
 fn has(part: &Value, value: &Value) -> bool {
+    let spells_value = |text: &str| value.as_i64().is_some_and(|number| text.parse() == Ok(number));
     match part {
         Value::Array(elements) => elements.iter().any(|element| has(element, value)),
-        Value::Object(members) => members
-            .iter()
-            .any(|(name, member)| has(member, value) || value.as_i64().is_some_and(|value| name.parse() == Ok(value))),
+        Value::Object(members) => members.iter().any(|(name, member)| has(member, value) || spells_value(name)),
+        Value::String(text) if part == value || spells_value(text) => true,
         // Some programs send JSON in a string.
         Value::String(text) => {
-            let inside =
-                || serde_json::from_str::<Value>(text).is_ok_and(|inner| !inner.is_string() && has(&inner, value));
-            part == value || value.as_i64().is_some_and(|value| text.parse() == Ok(value)) || inside()
+            serde_json::from_str::<Value>(text).is_ok_and(|inner| !inner.is_string() && has(&inner, value))
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => part == value,
     }

@@ -8,7 +8,8 @@ use super::facts::{Context, Fields as _};
 impl Oracle {
     pub(super) fn arrived_last(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let arrivals = || self.nodes.iter().filter_map(|node| self.first_had(node, context));
-        let (first, last) = (arrivals().min()?, arrivals().max()?);
+        let first = arrivals().min()?;
+        let last = arrivals().max()?;
         let is_last = self.first_had(fact.text("node"), context)? == last && fact["time_us"] == last;
         let is_split = fact.int("in_transit_us") + fact.int("held_us") == last - first;
         let is_hold = self.first_had(fact.text("longest_holder"), context)? + fact.int("longest_hold_us") <= last;

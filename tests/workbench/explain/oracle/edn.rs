@@ -8,15 +8,16 @@ pub(super) fn json(text: &str) -> Value {
     read(&mut rest).unwrap_or_else(|| panic!("not EDN: {text}"))
 }
 
+/// Parses the value at the start of `rest`, and advances `rest` past it.
 fn read<'a>(rest: &mut &'a str) -> Option<Value> {
     *rest = rest.trim_start_matches([' ', ',']);
     let text: &'a str = rest;
     if let Some(inner) = text.strip_prefix("#{").or_else(|| text.strip_prefix('[')) {
         let end = if text.starts_with('#') { '}' } else { ']' };
-        return Some(Value::Array(all(inner, end, rest)));
+        return Some(Value::Array(read_until(inner, end, rest)));
     }
     if let Some(inner) = text.strip_prefix('{') {
-        let parts = all(inner, '}', rest);
+        let parts = read_until(inner, '}', rest);
         let name = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let members: Map<_, _> = parts.chunks_exact(2).map(|pair| (name(&pair[0]), pair[1].clone())).collect();
         return Some(Value::Object(members));
@@ -27,17 +28,22 @@ fn read<'a>(rest: &mut &'a str) -> Option<Value> {
         *rest = &text[values.byte_offset()..];
         return Some(value);
     }
+
     let end = text.find([' ', ',', ']', '}']).unwrap_or(text.len());
     let (word, after) = text.split_at(end);
     *rest = after;
     match word {
         "" => None,
         "nil" => Some(Value::Null),
-        word => Some(word.strip_prefix(':').map_or_else(|| serde_json::from_str(word).ok(), |name| Some(name.into()))?),
+        word => match word.strip_prefix(':') {
+            Some(keyword) => Some(keyword.into()),
+            None => serde_json::from_str(word).ok(),
+        },
     }
 }
 
-fn all<'a>(inner: &'a str, end: char, rest: &mut &'a str) -> Vec<Value> {
+/// Parses the values in `inner` up to the bracket `end`, and sets `rest` to the text after that bracket.
+fn read_until<'a>(inner: &'a str, end: char, rest: &mut &'a str) -> Vec<Value> {
     *rest = inner;
     let mut values = Vec::new();
     loop {

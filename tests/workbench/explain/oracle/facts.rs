@@ -37,12 +37,15 @@ impl Fields for Value {
     }
 }
 
-/// Returns whether `text` is the value's JSON, or a prefix of that JSON followed by an ellipsis.
+/// Returns whether `text` is the value's JSON, or that JSON with parts replaced by an ellipsis.
 pub(super) fn is_excerpt(text: &str, value: &Value) -> bool {
     let whole = value.to_string();
+    if !text.contains('…') {
+        return text == whole;
+    }
     // An excerpt keeps some characters of the whole, in their order.
     let mut rest = whole.chars();
-    text == whole || text.contains('…') && text.chars().all(|kept| kept == '…' || rest.any(|other| other == kept))
+    text.chars().all(|kept| kept == '…' || rest.any(|other| other == kept))
 }
 
 /// Returns whether a value is an array that contains this element.
@@ -107,13 +110,19 @@ impl Oracle {
 
     /// Looks up a `{message, time_us}` reference, and checks that this node sent the message at that time.
     pub(super) fn sent_by(&self, node: &str, reference: &Value) -> Option<&Value> {
-        Some(self.message(&reference["message"]))
-            .filter(|it| it["src"] == *node && reference["time_us"] == self.sent_us(it))
+        let message = self.message(&reference["message"]);
+        let is_match = message["src"] == *node && reference["time_us"] == self.sent_us(message);
+        is_match.then_some(message)
     }
 
     /// Returns the invocation and completion of the operation that completes at this index.
     pub(super) fn indexed(&self, index: &Value) -> Option<(&Op, &Op)> {
         self.pairs().find(|(_, end)| *index == end.index)
+    }
+
+    /// Returns the completion of a client operation by its index.
+    pub(super) fn completion(&self, index: &Value) -> Option<&Op> {
+        self.indexed(index).map(|(_, completion)| completion)
     }
 
     /// Returns the successful operations with this name.
@@ -122,10 +131,10 @@ impl Oracle {
     }
 
     /// Returns the times at which a node was `killed` or `started`. A restart is over only at its completion.
-    pub(super) fn outages(&self, node: &str, what: &str) -> impl Iterator<Item = i64> {
-        let named = format!("\"{node}\" :{what}");
+    pub(super) fn outages(&self, node: &str, event: &str) -> impl Iterator<Item = i64> {
+        let named = format!("\"{node}\" :{event}");
         let completions = self.ops.iter().filter(move |op| op.process.is_none() && op.value.contains(&named));
-        completions.map(move |op| if what == "started" { op.us } else { self.fault_start(op) })
+        completions.map(move |op| if event == "started" { op.us } else { self.fault_start(op) })
     }
 
     /// Returns the time at which a fault was invoked, and thus took effect. In real time, its `completion` is later.
@@ -136,7 +145,7 @@ impl Oracle {
 
     /// Returns whether the history contains both the kill and the restart of an outage.
     pub(super) fn is_restart(&self, outage: &Value) -> bool {
-        let is_at = |what: &str, time: &str| self.outages(outage.text("node"), what).any(|us| outage[time] == us);
+        let is_at = |event: &str, time: &str| self.outages(outage.text("node"), event).any(|us| outage[time] == us);
         outage["stop"] == "killed" && is_at("killed", "from_us") && is_at("started", "to_us")
     }
 
@@ -144,11 +153,12 @@ impl Oracle {
     pub(super) fn reply_to(&self, request: &Value) -> Option<&Value> {
         let first = self.messages.partition_point(|message| id_of(message) <= id_of(request));
         let msg_id = request["body"].get("msg_id")?;
-        let (src, dest) = (&request["src"], &request["dest"]);
-        let is_next =
+        let src = &request["src"];
+        let dest = &request["dest"];
+        let reuses_id =
             |other: &&Value| other["src"] == *src && other["dest"] == *dest && other["body"]["msg_id"] == *msg_id;
-        let until_next = self.messages[first..].iter().take_while(|other| !is_next(other));
-        let mut replies = until_next.filter(|reply| reply["src"] == *dest && reply["dest"] == *src);
+        let until_reuse = self.messages[first..].iter().take_while(|other| !reuses_id(other));
+        let mut replies = until_reuse.filter(|reply| reply["src"] == *dest && reply["dest"] == *src);
         replies.find(|reply| reply["body"]["in_reply_to"] == *msg_id)
     }
 

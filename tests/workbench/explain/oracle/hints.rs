@@ -29,6 +29,7 @@ impl Oracle {
         }
     }
 
+    /// Checks that a restarted node got no topology, and sent no request to a server.
     fn lacks_topology(&self, fact: &Value) -> bool {
         let node = fact.text("node");
         self.outages(node, "started").filter(|us| fact["restarted_us"] == *us).any(|restarted| {
@@ -39,6 +40,7 @@ impl Oracle {
         })
     }
 
+    /// Checks that the client's last request had failed by the time the node was muted.
     fn was_late(&self, fact: &Value) -> Option<bool> {
         let node = fact.text("node");
         let muted = self.us(&self.muted.iter().find(|mute| mute["node"] == *node)?["at_ns"]);
@@ -50,13 +52,15 @@ impl Oracle {
         Some(fact["time_us"] == muted && self.pairs().any(gave_up))
     }
 
+    /// Checks that the node had the value, received the cited message, and then lacked the value.
     fn was_replaced(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (node, wanted) = (fact.text("node"), context.value());
+        let node = fact.text("node");
+        let wanted = context.value();
         let has = |op: &Op| contains(&op.json(), &wanted.value);
         let had = if let Some(id) = fact["witness"].get("message") {
             self.sent_us(Some(self.message(id)).filter(|it| it["src"] == *node && self.carries(it, wanted))?)
         } else {
-            Some(self.indexed(&fact["witness"]["op"])?.1).filter(|op| self.node_of(op) == node && has(op))?.us
+            self.completion(&fact["witness"]["op"]).filter(|op| self.node_of(op) == node && has(op))?.us
         };
         let (_, lacking) = self.indexed(&fact["op"]).filter(|(_, op)| self.node_of(op) == node && !has(op))?;
         let other = self.sent_by(fact.text("sender"), &fact["replacement"])?;
@@ -66,9 +70,10 @@ impl Oracle {
     }
 
     fn was_acknowledged_early(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (node, op) = (fact.text("node"), self.op(context.acknowledgments().next()?));
-        let mut own = self.carriers(context).filter(|message| message["src"] == *node);
-        let was_replicated = own.any(|message| self.deliveries(message).any(|at| at <= op.us));
+        let node = fact.text("node");
+        let op = self.op(context.acknowledgments().next()?);
+        let mut outgoing = self.carriers(context).filter(|message| message["src"] == *node);
+        let was_replicated = outgoing.any(|message| self.deliveries(message).any(|at| at <= op.us));
         let is_killed = self.outages(node, "killed").any(|us| fact["killed_us"] == us && us >= op.us);
         Some(!was_replicated && is_killed && self.node_of(op) == node && fact["replied_us"] == op.us)
     }
@@ -86,7 +91,8 @@ impl Oracle {
     }
 
     fn was_never_returned(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (node, wanted) = (fact.text("node"), context.value());
+        let node = fact.text("node");
+        let wanted = context.value();
         let message = self.sent_by(fact.text("sender"), &fact["delivery"]).filter(|it| self.carries(it, wanted))?;
         let has_arrived = message["dest"] == *node && self.deliveries(message).next().is_some();
         let was_read =
@@ -98,9 +104,12 @@ impl Oracle {
         self.successful("read").rfind(|op| self.node_of(op) == node).map(Op::json)
     }
 
+    /// Checks that the batch carried each listed value, and that the node's last read has those marked as read.
     fn kept_part_of_batch(&self, fact: &Value) -> Option<bool> {
-        let (node, batch) = (fact.text("node"), self.message(&fact["message"]));
-        let (read, delivered_at) = (self.last_read(node)?, self.deliveries(batch).next()?);
+        let node = fact.text("node");
+        let batch = self.message(&fact["message"]);
+        let read = self.last_read(node)?;
+        let delivered_at = self.deliveries(batch).next()?;
         let holds = |entry: &Value| {
             let wanted = Wanted { key: None, value: entry.parsed("value") };
             let mut others = self.messages.iter().filter(|it| it["dest"] == *node && it["id"] != batch["id"]);
@@ -112,6 +121,7 @@ impl Oracle {
         Some(batch["dest"] == *node && fact.list("values").iter().all(holds))
     }
 
+    /// Checks that no message brought the value in time, and that its senders gave up or tried only once.
     fn was_never_delivered(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let until = context.next_time("lacks");
         let carried = self.carriers(context).filter(|it| it["dest"] == fact["to"] && self.sent_us(it) <= until);
@@ -136,8 +146,10 @@ impl Oracle {
         self.successful("generate").filter(|op| op.json() == context.value().value).collect()
     }
 
+    /// Checks that one node returned the same ID before and after a restart.
     fn repeated_ids(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (outage, duplicates) = (&fact["outage"], self.duplicates(context));
+        let outage = &fact["outage"];
+        let duplicates = self.duplicates(context);
         let node = outage.text("node");
         let is_one_node = duplicates.len() > 1 && duplicates.iter().all(|op| self.node_of(op) == node);
         let is_between = (duplicates.first()?.us..=duplicates.last()?.us).contains(&outage.int("to_us"));
@@ -152,19 +164,25 @@ impl Oracle {
         )
     }
 
+    /// Checks that the largest number in a node's IDs rises at the stated rate.
     fn follow_a_clock(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let time =
             |op: &Op| op.value.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse::<i64>().ok()).max();
-        let (own, duplicates) = (self.ids_of(fact.text("node")), self.duplicates(context));
-        let (first, last) = (own.first()?, own.last()?);
+        let ids = self.ids_of(fact.text("node"));
+        let duplicates = self.duplicates(context);
+        let first = ids.first()?;
+        let last = ids.last()?;
         let rise = time(last)? - time(first)?;
-        let is_clock = (rise - (last.us - first.us) * fact.int("per_second") / 1_000_000).abs() <= 1 + rise / 100;
+        let expected_rise = (last.us - first.us) * fact.int("per_second") / 1_000_000;
+        // The tolerance is one tick plus one percent.
+        let is_clock = (rise - expected_rise).abs() <= 1 + rise / 100;
         Some(is_clock && (duplicates.get(1)?.us - duplicates[0].us - fact.int("apart_us")).abs() <= 1)
     }
 
     fn are_floats(&self, fact: &Value) -> bool {
         let is_float = |op: &Op| {
-            op.json().as_u64() > Some(1 << 53) && op.json().as_f64().is_some_and(|float| float.to_string() == op.value)
+            op.json().as_u64() > Some(1 << f64::MANTISSA_DIGITS)
+                && op.json().as_f64().is_some_and(|float| float.to_string() == op.value)
         };
         self.successful("generate").all(is_float) && fact["count"] == self.successful("generate").count()
     }

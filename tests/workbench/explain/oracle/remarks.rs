@@ -39,6 +39,35 @@ fn polled(op: &Op) -> Vec<(String, Value, Value)> {
     pairs.map(|(key, pair)| (key.clone(), pair[0].clone(), pair[1].clone())).collect()
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum StepAccess {
+    Read,
+    Write,
+}
+
+/// The micro-operation at one end of a dependency.
+struct CitedStep<'a> {
+    fact: &'a Value,
+    transaction: &'a Op,
+    /// The index in the transaction, or `None` if the fact cites no micro-operation.
+    position: Option<u64>,
+}
+
+impl CitedStep<'_> {
+    /// Checks that the micro-operation, if one is cited, reads or writes the version in a field of the fact.
+    fn is(&self, expected: StepAccess, version_field: &str) -> bool {
+        let Some(position) = self.position else { return true };
+        let micro_op = &self.transaction.json()[usize::try_from(position).expect("fits in usize")];
+        let [verb, key, value] = [&micro_op[0], &micro_op[1], &micro_op[2]];
+        let access = if verb == "r" { StepAccess::Read } else { StepAccess::Write };
+
+        // The version of a list is its last element.
+        let seen = value.as_array().map_or(value, |list| list.last().unwrap_or(&Value::Null));
+        let version = if self.fact[version_field].is_null() { Value::Null } else { self.fact.parsed(version_field) };
+        *key == self.fact.parsed("key") && access == expected && *seen == version
+    }
+}
+
 impl Oracle {
     /// Returns whether a remark's fact is true, or `None` if it refers to something that does not exist.
     pub(super) fn remark_holds(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
@@ -47,6 +76,7 @@ impl Oracle {
         let mute =
             || self.muted.iter().find(|it| it["node"] == step["node"] && step["time_us"] == self.us(&it["at_ns"]));
         let is_on_node = fact.get("node").zip(step.get("node")).is_none_or(|(one, other)| one == other);
+
         let holds = match fact.text("type") {
             "stderr" => fact["is_empty"] == log()?.is_empty(),
             "stderr-line" => log()?.lines().any(|written| fact["line"] == written.trim_end()),
@@ -56,38 +86,17 @@ impl Oracle {
             "invalid-output" => mute()?["reason"] == fact["reason"] && mute()?["line"] == fact["line"],
             "muted" => mute()?["reason"] == fact["reason"] && fact["time_us"] == step["time_us"],
             "muted-before-answer" => {
-                let mut own = self.messages.iter().filter(|it| it["src"] == fact["node"]);
-                let was_accepted = own.any(|it| self.sent_us(it) > fact.int("time_us") && !is_ignored(it));
+                let mut outgoing = self.messages.iter().filter(|it| it["src"] == fact["node"]);
+                let was_accepted = outgoing.any(|it| self.sent_us(it) > fact.int("time_us") && !is_ignored(it));
                 !was_accepted && fact["time_us"] == self.us(&mute()?["at_ns"])
             }
-            "unheard" => {
-                let ignored: Vec<_> =
-                    self.messages.iter().filter(|it| it["src"] == step["node"] && is_ignored(it)).collect();
-                let first = ignored.first().filter(|it| fact["time_us"] == self.sent_us(it))?;
-                fact["count"] == ignored.len()
-                    && first["body"]["type"] == fact["message_type"]
-                    && first["dest"] == fact["to"]
-            }
+            "unheard" => self.was_unheard(fact, step)?,
             "exited-before-answer" => self.exited.iter().any(|it| {
                 it["node"] == fact["node"] && it["status"] == fact["status"] && fact["time_us"] == self.us(&it["at_ns"])
             }),
-            "concurrent-requests" => {
-                let (own, end) = (self.op(&context.steps[0]), context.steps.last()?["time_us"].as_i64()?);
-                let mut others =
-                    self.pairs().filter(|(it, _)| it.index != own.index && fact["node"] == self.node_of(it));
-                others.any(|(begin, other)| begin.us <= end && other.us >= own.us)
-            }
-            "more-messages" => {
-                let listed = context.earlier().iter().rev();
-                let listed = listed.take_while(|it| it["claim"] == "sent" && it["node"] == fact["node"]).count();
-                let own = self.between_servers().filter(|it| it["src"] == fact["node"]);
-                listed + fact.count("count") <= own.filter(|it| self.sent_us(it) <= fact.int("until_us")).count()
-            }
-            "never-answered" => {
-                let request = Some(self.message(&fact["request"])).filter(|it| it["dest"] == fact["node"])?;
-                let is_listed = context.earlier().iter().any(|it| it["messages"][0] == fact["request"]);
-                is_listed && !self.messages.iter().any(|message| is_reply_to(message, request))
-            }
+            "concurrent-requests" => self.had_concurrent_request(fact, context)?,
+            "more-messages" => self.sent_more_messages(fact, context),
+            "never-answered" => self.was_never_answered(fact, context)?,
             "cut-off" => self.ops.iter().any(|op| op.f.starts_with("start-") && fact["cut"]["from_us"] == op.us),
             "disk-fault" => self.outages(fact.text("node"), "failing").any(|us| step["time_us"] == us),
             "clock-back" => {
@@ -107,15 +116,7 @@ impl Oracle {
                 let count = |kind: &str| self.ops.iter().filter(|op| op.f == "add" && op.kind == kind).count();
                 fact["count"] == count("invoke") - count("ok") - count("fail")
             }
-            "polled" => {
-                let (poll, body) = (&fact["poll"], fact.text("body"));
-                let [request, reply] = ["request", "reply"].map(|it| self.message(&poll[it]));
-                let is_whole = body.parse::<Value>().is_ok_and(|body| body == reply["body"]);
-                is_reply_to(reply, request)
-                    && request["body"]["offsets"][poll.text("log")] == poll["from"]
-                    && context.key == poll["log"].as_str()
-                    && (is_whole || is_excerpt(body, &reply["body"]))
-            }
+            "polled" => self.is_poll_quoted(fact, context),
             "not-polled" | "in-no-poll" => self.was_not_polled(fact, context),
             "real-time-order" | "dependency" => self.precedes(fact, context)?,
             "checker-line" => {
@@ -129,7 +130,7 @@ impl Oracle {
 
     /// Checks the remarks about the path of a value.
     fn journey_holds(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (step, until) = (context.step(), context.next_time("lacks"));
+        let until = context.next_time("lacks");
         let is_killed = |node: &str, from: i64| self.outages(node, "killed").any(|us| (from..=until).contains(&us));
         let was_killed = |node: &Value| Some(is_killed(node.as_str()?, self.first_had(node.as_str()?, context)?));
         Some(match fact.text("type") {
@@ -140,51 +141,111 @@ impl Oracle {
                 let listed = context.earlier().iter().filter(|step| step["claim"] == "had").count();
                 fact.count("count") + listed == self.holders_through_servers(context)
             }
-            "other-messages" => {
-                let mut later = self.carriers(context).filter(|it| it["dest"] == fact["node"]);
-                let is_delivered = later.any(|it| self.deliveries(it).any(|at| at > step.int("time_us")));
-                let mut incoming = self.between_servers().filter(|it| it["dest"] == fact["node"]);
-                let has_incoming = incoming.any(|it| self.sent_us(it) >= fact.int("since_us"));
-                has_incoming && !is_delivered && (fact["is_visible"] == true || self.carriers(context).next().is_none())
-            }
-            "unknown-source" => {
-                let message = self.sent_by(fact.text("node"), &fact["sent"])?;
-                let was_received =
-                    self.first_had(fact.text("node"), context).is_some_and(|at| at <= self.sent_us(message));
-                self.carries(message, context.value()) && step["time_us"] == self.sent_us(message) && !was_received
-            }
+            "other-messages" => self.got_only_other_messages(fact, context),
+            "unknown-source" => self.sent_before_receiving(fact, context)?,
             "not-killed" => {
                 let had = context.earlier().iter().rfind(|it| it["claim"] == "had" && it["node"] == fact["node"])?;
                 !is_killed(fact.text("node"), had.int("time_us"))
             }
             "holders-killed" => fact.list("nodes").iter().all(|node| was_killed(node) == Some(true)),
             "holders-survived" => fact.list("nodes").iter().all(|node| was_killed(node) == Some(false)),
-            "wrong-json-type" => {
-                let read = Some(self.op(context.next("lacks")?)).filter(|op| fact["node"] == self.node_of(op))?.json();
-                let is_alike = fact.text("returned").trim_matches('"') == fact.text("value").trim_matches('"');
-                is_alike && contains(&read, &fact.parsed("returned")) && !contains(&read, &fact.parsed("value"))
-            }
+            "wrong-json-type" => self.returned_wrong_type(fact, context)?,
             "deliveries" => self.were_delivered(fact, context),
-            "received" => {
-                let from = fact.list("from");
-                let is_right = |reference: &Value| {
-                    let it = self.message(&reference["message"]);
-                    let is_between = it["src"] == reference["node"] && it["dest"] == fact["node"];
-                    is_between && self.carries(it, context.value()) && self.has_arrived(it)
-                };
-                !from.is_empty()
-                    && from.iter().all(is_right)
-                    && from.iter().map(|it| &it["message"]).eq(step.list("messages"))
-            }
+            "received" => self.was_received(fact, context),
             "never-acknowledged" => context.acknowledgments().next().is_none(),
-            "in-every-read" => {
-                let known = context.acknowledgments().next_back()?.int("time_us");
-                let mut reads =
-                    self.pairs().filter(|(begin, end)| end.f == "read" && end.kind == "ok" && begin.us > known);
-                reads.all(|(_, end)| contains(&end.json(), &context.value().value))
-            }
+            "in-every-read" => self.is_in_every_read(context)?,
             other => panic!("unknown remark: {other}"),
         })
+    }
+
+    /// Checks the number of a node's ignored messages, and the details of the first one.
+    fn was_unheard(&self, fact: &Value, step: &Value) -> Option<bool> {
+        let ignored: Vec<_> = self.messages.iter().filter(|it| it["src"] == step["node"] && is_ignored(it)).collect();
+        let first = ignored.first().filter(|it| fact["time_us"] == self.sent_us(it))?;
+        Some(
+            fact["count"] == ignored.len()
+                && first["body"]["type"] == fact["message_type"]
+                && first["dest"] == fact["to"],
+        )
+    }
+
+    /// Checks that another operation on the node overlapped the one being explained.
+    fn had_concurrent_request(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let explained = self.op(&context.steps[0]);
+        let end = context.steps.last()?["time_us"].as_i64()?;
+        let mut others = self.pairs().filter(|(it, _)| it.index != explained.index && fact["node"] == self.node_of(it));
+        Some(others.any(|(begin, other)| begin.us <= end && other.us >= explained.us))
+    }
+
+    /// Checks that the node sent at least the messages that are listed, plus those that are only counted.
+    fn sent_more_messages(&self, fact: &Value, context: &Context<'_>) -> bool {
+        let listed = context.earlier().iter().rev();
+        let listed = listed.take_while(|it| it["claim"] == "sent" && it["node"] == fact["node"]).count();
+        let outgoing = self.between_servers().filter(|it| it["src"] == fact["node"]);
+        listed + fact.count("count") <= outgoing.filter(|it| self.sent_us(it) <= fact.int("until_us")).count()
+    }
+
+    /// Checks that an earlier step lists the request, and that the node never replied to it.
+    fn was_never_answered(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let request = Some(self.message(&fact["request"])).filter(|it| it["dest"] == fact["node"])?;
+        let is_listed = context.earlier().iter().any(|it| it["messages"][0] == fact["request"]);
+        Some(is_listed && !self.messages.iter().any(|message| is_reply_to(message, request)))
+    }
+
+    /// Checks a poll's log and offset, and the quotation of its reply.
+    fn is_poll_quoted(&self, fact: &Value, context: &Context<'_>) -> bool {
+        let poll = &fact["poll"];
+        let body = fact.text("body");
+        let [request, reply] = ["request", "reply"].map(|it| self.message(&poll[it]));
+        let is_whole = body.parse::<Value>().is_ok_and(|body| body == reply["body"]);
+        is_reply_to(reply, request)
+            && request["body"]["offsets"][poll.text("log")] == poll["from"]
+            && context.key == poll["log"].as_str()
+            && (is_whole || is_excerpt(body, &reply["body"]))
+    }
+
+    /// Checks that servers kept sending to the node, but that the value did not arrive after this step.
+    fn got_only_other_messages(&self, fact: &Value, context: &Context<'_>) -> bool {
+        let step = context.step();
+        let mut later = self.carriers(context).filter(|it| it["dest"] == fact["node"]);
+        let is_delivered = later.any(|it| self.deliveries(it).any(|at| at > step.int("time_us")));
+        let mut incoming = self.between_servers().filter(|it| it["dest"] == fact["node"]);
+        let has_incoming = incoming.any(|it| self.sent_us(it) >= fact.int("since_us"));
+        has_incoming && !is_delivered && (fact["is_visible"] == true || self.carriers(context).next().is_none())
+    }
+
+    /// Checks that the node sent the value before any message had brought it.
+    fn sent_before_receiving(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let step = context.step();
+        let message = self.sent_by(fact.text("node"), &fact["sent"])?;
+        let was_received = self.first_had(fact.text("node"), context).is_some_and(|at| at <= self.sent_us(message));
+        Some(self.carries(message, context.value()) && step["time_us"] == self.sent_us(message) && !was_received)
+    }
+
+    /// Checks that a read returned the value only with quotes added or removed.
+    fn returned_wrong_type(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let read = Some(self.op(context.next("lacks")?)).filter(|op| fact["node"] == self.node_of(op))?.json();
+        let is_alike = fact.text("returned").trim_matches('"') == fact.text("value").trim_matches('"');
+        Some(is_alike && contains(&read, &fact.parsed("returned")) && !contains(&read, &fact.parsed("value")))
+    }
+
+    /// Checks that each cited message brought the value to the node.
+    fn was_received(&self, fact: &Value, context: &Context<'_>) -> bool {
+        let step = context.step();
+        let from = fact.list("from");
+        let is_right = |reference: &Value| {
+            let it = self.message(&reference["message"]);
+            let is_between = it["src"] == reference["node"] && it["dest"] == fact["node"];
+            is_between && self.carries(it, context.value()) && self.has_arrived(it)
+        };
+        !from.is_empty() && from.iter().all(is_right) && from.iter().map(|it| &it["message"]).eq(step.list("messages"))
+    }
+
+    /// Checks that every read that began after the last acknowledgment returned the value.
+    fn is_in_every_read(&self, context: &Context<'_>) -> Option<bool> {
+        let known = context.acknowledgments().next_back()?.int("time_us");
+        let mut reads = self.pairs().filter(|(begin, end)| end.f == "read" && end.kind == "ok" && begin.us > known);
+        Some(reads.all(|(_, end)| contains(&end.json(), &context.value().value)))
     }
 
     fn left_unanswered(&self, fact: &Value, step: &Value) -> bool {
@@ -214,11 +275,14 @@ impl Oracle {
     }
 
     fn had_outcome(&self, node: &str, entry: &Value) -> bool {
-        let own =
+        let operations =
             || self.ops.iter().filter(|op| op.process.is_some() && self.node_of(op) == node && entry["f"] == op.f);
-        let count = |kind: &str| own().filter(|op| op.kind == kind).count();
+        let count = |kind: &str| operations().filter(|op| op.kind == kind).count();
         match entry.text("outcome") {
-            "unfinished" => entry["count"] == 2 * count("invoke") - own().count(),
+            "unfinished" => {
+                let completed = operations().filter(|op| op.kind != "invoke").count();
+                entry["count"] == count("invoke") - completed
+            }
             kind => entry["count"] == count(kind),
         }
     }
@@ -253,8 +317,9 @@ impl Oracle {
     fn were_acknowledged(&self, fact: &Value) -> bool {
         let mut by_node: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
         for add in self.successful("add") {
-            let entry = by_node.entry(self.node_of(add)).or_default();
-            *entry = (entry.0 + 1, entry.1 + add.value.parse::<i64>().expect("a number"));
+            let (adds, sum) = by_node.entry(self.node_of(add)).or_default();
+            *adds += 1;
+            *sum += add.value.parse::<i64>().expect("a number");
         }
         let shares = by_node.iter().map(|(node, (adds, sum))| json!({"node": node, "adds": adds, "sum": sum}));
         fact["shares"] == shares.collect::<Value>() && fact["sum"] == by_node.values().map(|(_, sum)| sum).sum::<i64>()
@@ -275,38 +340,40 @@ impl Oracle {
         context.steps.iter().filter(|step| step["claim"] == "operation").nth(number - 1).map(|step| self.op(step))
     }
 
+    /// Checks an edge between two transactions, which is either their order in real time or a dependency.
     fn precedes(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let end = |it: &Value| self.transaction(it.count("number"), context).filter(|op| it["op"] == op.index);
-        let (before, after) = (end(&fact["before"])?, end(&fact["after"])?);
+        let before = end(&fact["before"])?;
+        let after = end(&fact["after"])?;
         if fact["type"] == "real-time-order" {
             let (begin, _) = self.indexed(&fact["after"]["op"])?;
             let are_times_right = fact["ended_us"] == before.us && fact["began_us"] == begin.us;
             return Some(are_times_right && before.us <= begin.us && before.index < begin.index);
         }
-        // Checks that a cited micro-operation accesses the key, and reads or writes the given version.
-        let is = |end: usize, is_read: bool, version: &str| {
-            let Some(position) = fact["micro_ops"][end].as_u64() else { return true };
-            let micro_op = [before, after][end].json()[usize::try_from(position).expect("fits in usize")].clone();
-            let seen = micro_op[2].as_array().map_or(&micro_op[2], |list| list.last().unwrap_or(&Value::Null));
-            let version = if fact[version].is_null() { Value::Null } else { fact.parsed(version) };
-            micro_op[1] == fact.parsed("key") && (micro_op[0] == "r") == is_read && *seen == version
-        };
+
+        let source = CitedStep { fact, transaction: before, position: fact["micro_ops"][0].as_u64() };
+        let target = CitedStep { fact, transaction: after, position: fact["micro_ops"][1].as_u64() };
         Some(match fact.text("kind") {
             "process" => before.process == after.process && before.index < after.index,
-            "ww" => is(0, false, "value") && is(1, false, "next"),
-            "wr" => is(0, false, "value") && is(1, true, "value"),
-            "rw" => is(0, true, "value") && (fact["value"] == fact["next"] || is(1, false, "next")),
+            "ww" => source.is(StepAccess::Write, "value") && target.is(StepAccess::Write, "next"),
+            "wr" => source.is(StepAccess::Write, "value") && target.is(StepAccess::Read, "value"),
+            "rw" => {
+                source.is(StepAccess::Read, "value")
+                    && (fact["value"] == fact["next"] || target.is(StepAccess::Write, "next"))
+            }
             other => panic!("unknown dependency: {other}"),
         })
     }
 
+    /// Checks that `T1` and `T2` read lists that first differ in the fact's elements.
     fn fork_at(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         let lists = |number: usize| {
             let steps = self.transaction(number, context)?.json();
             let reads = steps.as_array()?.iter().filter(|step| step[0] == "r");
             Some(reads.filter_map(|step| step[2].as_array().cloned()).collect::<Vec<_>>())
         };
-        let (ones, others) = (lists(1)?, lists(2)?);
+        let ones = lists(1)?;
+        let others = lists(2)?;
         let is_fork = |one: &[Value], other: &[Value]| {
             let first = one.iter().zip(other).find(|(a, b)| a != b);
             first.is_some_and(|(a, b)| fact["elements"] == json!([a.to_string(), b.to_string()]))

@@ -8,6 +8,15 @@ use super::Oracle;
 use super::bodies::SERVICES;
 use super::facts::{Context, Fields as _, id_of, is_excerpt};
 
+/// Maelstrom's error code for a missing key.
+const KEY_DOES_NOT_EXIST: i64 = 20;
+
+/// A value of a key, and the node that stored it.
+struct StoredVersion<'a> {
+    writer: &'a Value,
+    value: &'a Value,
+}
+
 /// A request that a service accepted, and the time at which it was handled.
 struct Call<'a> {
     at: i64,
@@ -25,7 +34,17 @@ fn returns(reply: &Value, quoted: &Value) -> bool {
     let body = &reply["body"];
     match quoted.as_str() {
         Some(text) => body["type"] == "read_ok" && is_excerpt(text, &body["value"]),
-        None => body["type"] == "error" && body["code"] == 20,
+        None => body["type"] == "error" && body["code"] == KEY_DOES_NOT_EXIST,
+    }
+}
+
+/// Returns whether a read shows the problem that hints of type `kind` report. The `versions` are oldest first.
+fn read_shows(kind: &str, read: &Value, versions: &[StoredVersion<'_>]) -> bool {
+    let is_outdated = versions.last().is_some_and(|latest| latest.value != read);
+    match kind {
+        "stale-reads" => is_outdated && versions.iter().any(|version| version.value == read),
+        "stale-missing-keys" => is_outdated && read.is_null(),
+        _ => false,
     }
 }
 
@@ -52,39 +71,45 @@ impl Oracle {
     pub(super) fn count_in_services(&self, kind: &str) -> usize {
         let mut count = 0;
         for calls in self.calls().values() {
-            // The key's writers and their values, oldest first.
-            let mut values: Vec<(&Value, &Value)> = Vec::new();
+            let mut versions = Vec::new();
             for Call { request, reply, .. } in calls {
-                let (src, body, last) = (&request["src"], &request["body"], values.last().copied());
+                let body = &request["body"];
                 if body["type"] == "read" {
-                    let read = &reply["body"]["value"];
-                    let is_old = last.is_some_and(|(_, value)| value != read);
-                    count += usize::from(match kind {
-                        "stale-reads" => is_old && values.iter().any(|(_, value)| *value == read),
-                        "stale-missing-keys" => is_old && read.is_null(),
-                        _ => false,
-                    });
+                    count += usize::from(read_shows(kind, &reply["body"]["value"], &versions));
                     continue;
                 }
-                let (is_swap, value) = (body["type"] == "cas", stored(request));
-                if let Some((writer, previous)) = last {
-                    let is_shorter = |(new, old): (&Vec<Value>, &Vec<Value>)| new.len() <= old.len() && new != old;
-                    let has_fallen = value.as_i64() < previous.as_i64();
-                    let is_undone = has_fallen || value.as_array().zip(previous.as_array()).is_some_and(is_shorter);
-                    count += usize::from(match kind {
-                        "stale-swaps" => is_swap && body["from"] != *previous,
-                        "lost-updates" => !is_swap && (writer != src || is_undone),
-                        "falling-counter" => has_fallen,
-                        "init-races" => writer != src && previous != value && self.was_only_initialized(request),
-                        _ => false,
-                    });
+
+                if let Some(previous) = versions.last() {
+                    count += usize::from(self.write_shows(kind, request, previous));
                 }
-                if !is_swap || body["from"] != *value || values.is_empty() {
-                    values.push((src, value));
+                let value = stored(request);
+                let changes_nothing = body["type"] == "cas" && body["from"] == *value && !versions.is_empty();
+                if !changes_nothing {
+                    versions.push(StoredVersion { writer: &request["src"], value });
                 }
             }
         }
         count
+    }
+
+    /// Returns whether a write or cas that replaces `previous` shows the problem that hints of type `kind` report.
+    fn write_shows(&self, kind: &str, request: &Value, previous: &StoredVersion<'_>) -> bool {
+        let value = stored(request);
+        let is_swap = request["body"]["type"] == "cas";
+        let is_other_writer = request["src"] != *previous.writer;
+        let has_fallen = value.as_i64() < previous.value.as_i64();
+        let has_lost_elements = value
+            .as_array()
+            .zip(previous.value.as_array())
+            .is_some_and(|(new, old)| new.len() <= old.len() && new != old);
+
+        match kind {
+            "stale-swaps" => is_swap && request["body"]["from"] != *previous.value,
+            "lost-updates" => !is_swap && (is_other_writer || has_fallen || has_lost_elements),
+            "falling-counter" => has_fallen,
+            "init-races" => is_other_writer && previous.value != value && self.was_only_initialized(request),
+            _ => false,
+        }
     }
 
     /// Returns whether the sender of a message had received no client request since `init`.
@@ -96,24 +121,32 @@ impl Oracle {
         last.is_some_and(|(_, _, last)| last["body"]["type"] == "init")
     }
 
+    /// Checks that a read returned the value that the cited write had replaced.
     pub(super) fn was_stale(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
-        let (request, reply) = (self.message(&context.step()["messages"][0]), self.message(&fact["reply"]["message"]));
+        let request = self.message(&context.step()["messages"][0]);
+        let reply = self.message(&fact["reply"]["message"]);
         let is_read = request["body"]["type"] == "read" && request["body"]["key"] == fact.parsed("key");
         let is_reply =
             reply["src"] == fact["service"] && reply["dest"] == fact["node"] && returns(reply, &fact["value"]);
         let handled = self.deliveries(request).next().filter(|at| fact["reply"]["time_us"] == *at)?;
+
         let mut held = None;
-        let calls = self.calls();
-        let is_replaced = calls.get(&format!("{} {}", fact["service"], fact.text("key")))?.iter().any(|call| {
+        let mut is_replaced = false;
+        for call in self.calls().get(&format!("{} {}", fact["service"], fact.text("key")))? {
             let body = &call.request["body"];
-            let new =
-                body.get("to").or_else(|| body.get("value")).filter(|new| **new != body["from"] || held.is_none());
-            let is_match = call.request["src"] == fact["writer"] && fact["age_us"] == handled - call.at;
-            new.is_some_and(|new| held.replace(new) == reply["body"].get("value") && is_match)
-        });
+            let Some(new) = body.get("to").or_else(|| body.get("value")) else { continue };
+            let changes_nothing = *new == body["from"] && held.is_some();
+            if changes_nothing {
+                continue;
+            }
+            let is_cited_write = call.request["src"] == fact["writer"] && fact["age_us"] == handled - call.at;
+            is_replaced |= is_cited_write && held == reply["body"].get("value");
+            held = Some(new);
+        }
         Some(is_read && is_reply && is_replaced)
     }
 
+    /// Checks that both cited writes happened in order, and that the second one has the stated fault.
     pub(super) fn was_overwritten(&self, fact: &Value) -> Option<bool> {
         let written = |field: &str, node: &str, value: &str| {
             let request = self.message(&fact[field]["message"]);
@@ -122,10 +155,13 @@ impl Oracle {
             let at = self.deliveries(request).next().filter(|at| is_right && fact[field]["time_us"] == *at)?;
             Some((request, at))
         };
-        let ((write, at), (old_write, old_at)) =
-            (written("write", "node", "value")?, written("old_write", "old_writer", "old_value")?);
-        let (new, old, fault) = (stored(write), stored(old_write), &fact["fault"]);
+        let (write, at) = written("write", "node", "value")?;
+        let (old_write, old_at) = written("old_write", "old_writer", "old_value")?;
+        let new = stored(write);
+        let old = stored(old_write);
+        let fault = &fact["fault"];
         let has_fallen = new.as_i64().zip(old.as_i64()).is_some_and(|(new, old)| new < old);
+
         let is_fault = match fault.text("type") {
             "lost-update" => {
                 let reply = Some(self.message(&fault["reply"]["message"])).filter(|it| it["dest"] == fact["node"])?;
@@ -146,7 +182,7 @@ impl Oracle {
             "fall" => {
                 let restart = &fault["restart"];
                 let is_between = || restart["node"] == fact["node"] && (old_at..=at).contains(&restart.int("from_us"));
-                has_fallen && (restart.is_null() || self.is_restart(restart) && is_between())
+                has_fallen && (restart.is_null() || (self.is_restart(restart) && is_between()))
             }
             other => panic!("unknown kind of overwrite: {other}"),
         };
