@@ -12,7 +12,7 @@ use crate::explain::{
     ClientProgramInfo, DivergedRegister, Evidence, Explanation, ReportLine, RunInfo, StalledMajority, Topic,
     silent_nodes,
 };
-use crate::findings::Findings;
+use crate::findings::{CheckFailure, Findings};
 use crate::locate::{self, Locations};
 use crate::trace::{ShortTrace, Story};
 
@@ -50,7 +50,8 @@ impl<'a> FinishedTest<'a> {
         Evidence::new(&self.setting, self.outcome.recorded_history(), &self.outcome.journal)
     }
 
-    /// Returns whether a minority had been cut off by the last event of a finding.
+    /// Returns whether a minority had been cut off by the last event of a finding. For a crash, the cut must precede
+    /// all crashes of the run.
     pub(crate) fn follows_cut(&self, finding: &Explanation) -> bool {
         let Some(cut_at) = self.outcome.extended.first_cut_at else { return false };
         let journal = &self.outcome.journal;
@@ -133,9 +134,15 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     let _activity = Activity::begin("explaining the result");
     let evidence = test.evidence();
     let has_passed = judgement.assessment().is_some_and(Assessment::is_valid);
-    let mut findings = if has_passed { Findings::default() } else { explain(test, &evidence, judgement) };
-    if has_passed || test.was_stopped() {
-        return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
+    let is_invalid = judgement.verdict() == Verdict::False;
+    if has_passed {
+        return Diagnosis { has_failed: is_invalid, ..Diagnosis::default() };
+    }
+
+    let mut findings = explain(test, &evidence, judgement);
+    // A stopped test has failed only if its partial history is already invalid.
+    if test.was_stopped() {
+        return Diagnosis { has_failed: is_invalid, findings, trace: Vec::new() };
     }
 
     let trace = ShortTrace::new(&evidence, findings.trace_subject());
@@ -144,6 +151,7 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
         findings.story = Story::for_subject(&evidence, &findings.trace_subject());
     }
 
+    // A plan that needs no story is small enough for its trace to supply the unusual events.
     let is_small_plan = test.config.scenario.plan().is_some() && findings.story.is_none();
     let ranked = if is_small_plan { trace.ranked_messages() } else { Vec::new() };
     findings.add_events(&evidence, &ranked);
@@ -178,8 +186,8 @@ pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Jud
     if let Some(assessment) = judgement.assessment()
         && test.outcome.aborted_by.is_none()
     {
-        let failed = assessment.not_passed().map(|it| (it.check.name(), it.why.clone()));
-        findings.add_failed_checks(evidence, failed.collect());
+        let failed = assessment.not_passed().map(|it| CheckFailure { name: it.check.name(), reason: it.why.clone() });
+        findings.add_failed_checks(evidence, &failed.collect::<Vec<_>>());
     }
     findings
 }

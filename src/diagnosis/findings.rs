@@ -52,6 +52,20 @@ pub struct Findings {
     important: usize,
 }
 
+/// A check that did not pass.
+#[derive(Debug)]
+pub struct CheckFailure<'a> {
+    /// The name of the check. A stored run may have names that [`Check`] does not know.
+    pub name: &'a str,
+    pub reason: String,
+}
+
+impl CheckFailure<'_> {
+    fn check(&self) -> Option<Check> {
+        Check::named(self.name)
+    }
+}
+
 /// The part of the findings that a report on a test has room for.
 #[derive(Debug, Clone, Default)]
 pub struct SelectedFindings {
@@ -72,22 +86,24 @@ impl SelectedFindings {
 }
 
 impl Findings {
-    /// Explains a history and its messages. `results` are the checkers' reports, if the history was checked.
+    /// Explains a history and its messages, and decides how many explanations a short report may show. `results` are
+    /// the checkers' reports, if the history was checked.
     pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, is_strict: bool) -> Self {
         let added = AddedFindings::of(results.map_or(&[], |results| &results.added));
         let ExplainedAnomalies { explanations, omitted, decisive, strict, .. } =
             ExplainedAnomalies::explain(evidence, results.map(|results| &*results.workload), added);
-        let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
+        // The explanations are sorted: those that decide the verdict lead, and the strict findings follow.
+        let failing = if is_strict { decisive + strict } else { decisive };
 
-        let is_invalid =
+        let is_invalid_anyway =
             results.is_some_and(|it| ExplainedAnomalies::is_invalid_despite_crash(evidence, &*it.workload));
         let crashes = count_crashes(&explanations);
         let is_cut_short = crashes > 0 && !evidence.setting.has_slow_flood;
-        let important = if is_cut_short && !is_invalid {
+        let important = if is_cut_short && !is_invalid_anyway {
             // Every other finding may be a consequence, but a violated assertion or fact may be the cause.
             crashes + evidence.setting.violations.len() + evidence.setting.fact_violations.len()
-        } else if decisive > 0 {
-            decisive
+        } else if failing > 0 {
+            failing.min(explanations.len())
         } else {
             explanations.len()
         };
@@ -114,7 +130,7 @@ impl Findings {
         Self { omitted, ..paragraphs.map(Explanation::from_paragraph).collect::<Vec<_>>().into() }
     }
 
-    /// Returns the explanation that a report shows first.
+    /// Returns the explanation that a report shows first. A node's failure is preferred, as it may cause the others.
     pub fn first(&self) -> Option<&Explanation> {
         self.distinct().min_by_key(|it| !it.topic.is_node_failure())
     }
@@ -157,36 +173,40 @@ impl Findings {
         }
     }
 
-    /// Explains each failed check, given by its name and its reason, unless there already is an explanation of a
-    /// failure. Operations that did not succeed do not explain why replicas or final reads differ, and a follower's
-    /// refusal does not explain a stall. An anomaly that is only a warning explains nothing.
-    pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, checks: Vec<(&str, String)>) {
-        if let [(name, why)] = &checks[..]
-            && Check::named(name) == Some(Check::Majority)
-            && let Some(stall) = stalled_majority(evidence, why)
+    /// Makes sure that the leading explanations account for the checks that did not pass, by adding or moving some.
+    pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, failures: &[CheckFailure<'_>]) {
+        if failures.is_empty() {
+            return;
+        }
+        // If only the majority's check failed, all other findings are mere warnings.
+        if let [only] = failures
+            && only.check() == Some(Check::Majority)
+            && let Some(stall) = stalled_majority(evidence, &only.reason)
         {
-            // No other finding has failed a check.
             self.insert_as_only_important(stall);
             return;
         }
 
-        let stall = checks.iter().find(|(name, _)| *name == Check::Progress.name()).map(|(_, why)| why);
-        if let Some(stall) = stall {
-            self.lead_with_stall(evidence, stall);
+        // This comes first because `stall_behind_refusal` examines the leading explanation.
+        let failed_progress = failures.iter().find(|it| it.name == Check::Progress.name());
+        if let Some(progress) = failed_progress {
+            self.lead_with_unserved_requests(evidence);
+            self.retitle_leading_silence(evidence, &progress.reason);
         }
-
-        let known_checks: Vec<_> = checks.iter().filter_map(|(name, _)| Check::named(name)).collect();
-        let explains_failure =
-            |it: &Explanation| !is_incidental(it.topic, &known_checks) && !it.topic.is_unsuccessful();
-        if checks.is_empty() || self.explanations.iter().any(explains_failure) {
+        if self.has_definite_explanation(failures) {
             return;
         }
 
-        if let Some(stall) = stall.and_then(|why| self.stall_behind_refusal(evidence, why)) {
+        if let Some(stall) = failed_progress.and_then(|it| self.stall_behind_refusal(evidence, &it.reason)) {
             self.insert_as_only_important(stall);
         } else {
-            self.lead_with_checks(evidence, checks, &known_checks);
+            self.lead_with_checks(evidence, failures);
         }
+    }
+
+    /// Returns whether an explanation bears on the `failures`, and says more than that operations did not succeed.
+    fn has_definite_explanation(&self, failures: &[CheckFailure<'_>]) -> bool {
+        self.explanations.iter().any(|it| !is_incidental(it.topic, failures) && !it.topic.is_unsuccessful())
     }
 
     fn insert_as_only_important(&mut self, explanation: Explanation) {
@@ -209,24 +229,21 @@ impl Findings {
     }
 
     /// Puts an explanation of each failed check first, unless operations that did not succeed can explain the checks.
-    /// `checks` are their names and reasons, and `known_checks` are those whose names were recognized.
-    fn lead_with_checks(&mut self, evidence: &Evidence<'_>, checks: Vec<(&str, String)>, known_checks: &[Check]) {
-        let misses_requirement = known_checks
-            .iter()
-            .all(|it| matches!(it.row().required_by, RequiredBy::Challenge | RequiredBy::Availability));
-        let is_unexplained =
-            misses_requirement || self.explanations.iter().all(|it| is_incidental(it.topic, known_checks));
-        let disagreements: Vec<_> = checks.iter().map(|(name, why)| disagreement(evidence, name, why)).collect();
+    /// Such operations explain neither a missed requirement, nor why replicas or final reads differ.
+    fn lead_with_checks(&mut self, evidence: &Evidence<'_>, failures: &[CheckFailure<'_>]) {
+        let disagreements: Vec<_> = failures.iter().map(|it| disagreement(evidence, it.name, &it.reason)).collect();
         let only_data_differs = disagreements.iter().all(Option::is_some);
-        if !is_unexplained && !only_data_differs {
+        let has_relevant_finding = self.explanations.iter().any(|it| !is_incidental(it.topic, failures));
+        if has_relevant_finding && !only_data_differs && !are_requirements(failures) {
             return;
         }
 
-        let added = checks.into_iter().zip(disagreements).map(|((name, why), disagreement)| {
-            if Check::named(name).is_some_and(|check| check.row().subject == Subject::Cluster) {
-                Explanation::new(Topic::FailedCheck, why, Vec::new())
+        let added = failures.iter().zip(disagreements).map(|(failure, disagreement)| {
+            let reason = failure.reason.clone();
+            if failure.check().is_some_and(|check| check.row().subject == Subject::Cluster) {
+                Explanation::new(Topic::FailedCheck, reason, Vec::new())
             } else {
-                disagreement.unwrap_or_else(|| failed_check(evidence, why))
+                disagreement.unwrap_or_else(|| failed_check(evidence, reason))
             }
         });
         self.explanations.splice(..0, added);
@@ -236,27 +253,30 @@ impl Findings {
         self.important = self.explanations.partition_point(|it| !it.topic.is_unsuccessful());
     }
 
-    /// Puts the requests that stalled nodes did not serve before the anomaly that may follow from the stall. `stall` is
-    /// the reason why the progress check failed, and becomes the title of a leading explanation of silence.
-    fn lead_with_stall(&mut self, evidence: &Evidence<'_>, stall: &str) {
-        let is_silence = |it: &Explanation| shows_lasting_silence(evidence, it);
-        let is_failure = |it: &Explanation| it.topic == Topic::NoSuccess && !may_be_from_follower(evidence, it);
-        let explanations = &self.explanations;
-        if self.first().is_some_and(|first| first.topic.may_follow_stall())
-            && let Some(position) =
-                explanations.iter().position(is_silence).or_else(|| explanations.iter().position(is_failure))
-        {
-            let unserved = self.explanations.remove(position);
-            self.explanations.insert(0, unserved);
-            if position >= self.important {
-                self.important += 1;
-            }
+    /// If the first finding may follow from a stall, moves the requests that the stalled nodes did not serve before it.
+    /// Requests without a reply are preferred to those that failed.
+    fn lead_with_unserved_requests(&mut self, evidence: &Evidence<'_>) {
+        if !self.first().is_some_and(|first| first.topic.may_follow_stall()) {
+            return;
         }
 
+        let is_failure = |it: &Explanation| it.topic == Topic::NoSuccess && !may_be_from_follower(evidence, it);
+        let silence = self.explanations.iter().position(|it| shows_lasting_silence(evidence, it));
+        let Some(position) = silence.or_else(|| self.explanations.iter().position(is_failure)) else { return };
+
+        let was_important = position < self.important;
+        let unserved = self.explanations.remove(position);
+        self.explanations.insert(0, unserved);
+        if !was_important {
+            self.important += 1;
+        }
+    }
+
+    fn retitle_leading_silence(&mut self, evidence: &Evidence<'_>, title: &str) {
         if let Some(first) = self.explanations.first_mut()
-            && is_silence(first)
+            && shows_lasting_silence(evidence, first)
         {
-            stall.clone_into(&mut first.title);
+            title.clone_into(&mut first.title);
         }
     }
 
@@ -278,15 +298,9 @@ impl Findings {
 
     /// Selects the most important explanations. The caller adds the command that reproduces the failure.
     ///
-    /// The context of the first finding is the plan, the story or else the `trace`, and the titles of other findings.
-    /// Without any of the former, it is up to two more explanations of different kinds.
+    /// Beside a cause or a timeline, the other findings get only their titles. Otherwise they get whole paragraphs.
     pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> SelectedFindings {
-        let mut finding = self.main_finding().map(|it| it.without_innocent_sites().without_unrelated_messages());
-        if let Some(story) = self.main_story() {
-            finding = finding.map(|it| it.beside_story(story));
-        } else if !trace.is_empty() {
-            finding = finding.map(|it| it.beside_trace());
-        }
+        let finding = self.abridged_finding(trace);
         let timeline = self.timeline(trace, run);
 
         let topic = finding.as_ref().map(|it| it.topic);
@@ -310,6 +324,16 @@ impl Findings {
             context.extend([ReportLine::Blank, ReportLine::Title(self.advice_to_see(hidden, run))]);
         }
         SelectedFindings { finding, context, timeline }
+    }
+
+    /// Returns the main finding in the short form that stands beside the story, or else beside the `trace`.
+    fn abridged_finding(&self, trace: &[ReportLine]) -> Option<Explanation> {
+        let finding = self.main_finding()?.without_innocent_sites().without_unrelated_messages();
+        Some(match self.main_story() {
+            Some(story) => finding.beside_story(story),
+            None if trace.is_empty() => finding,
+            None => finding.beside_trace(),
+        })
     }
 
     /// Returns the findings that a short report may show beside the first one.
@@ -410,9 +434,16 @@ fn count_crashes(explanations: &[Explanation]) -> usize {
     explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Client | Topic::Flood)).count()
 }
 
+/// Returns whether each known check among the `failures` is a requirement of a challenge or of availability.
+fn are_requirements(failures: &[CheckFailure<'_>]) -> bool {
+    let mut checks = failures.iter().filter_map(CheckFailure::check);
+    checks.all(|it| matches!(it.row().required_by, RequiredBy::Challenge | RequiredBy::Availability))
+}
+
 /// Returns whether a topic says nothing about the `failed` checks. In a valid history, an anomaly is only a warning.
-fn is_incidental(topic: Topic, failed: &[Check]) -> bool {
-    let is_history_invalid = failed.iter().any(|it| matches!(it.row().subject, Subject::History | Subject::Requested));
+fn is_incidental(topic: Topic, failed: &[CheckFailure<'_>]) -> bool {
+    let mut checks = failed.iter().filter_map(CheckFailure::check);
+    let is_history_invalid = checks.any(|it| matches!(it.row().subject, Subject::History | Subject::Requested));
     let is_warning = !is_history_invalid && matches!(topic, Topic::Anomaly(_) | Topic::Vanished);
     is_warning || matches!(topic, Topic::Cost | Topic::Exception)
 }

@@ -76,13 +76,13 @@ impl Locations {
             return Self::default();
         }
         let mut sources = Sources::new(&config.executables());
-        let mut sites = failures(explanations, &mut sources);
+        let mut sites = stack_trace_sites(explanations, &mut sources);
 
         let messages = sends::named(evidence, explanations, traced);
         let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
         let suspicions: Vec<_> = inspected.iter().flat_map(|it| it.suspicions(evidence)).collect();
-        let has_questions = !messages.is_empty() || !suspicions.is_empty() || is_cut_short || has_incidents(evidence);
-        if !config.virtual_time || !has_questions {
+        let needs_replay = !messages.is_empty() || !suspicions.is_empty() || is_cut_short || has_incidents(evidence);
+        if !config.virtual_time || !needs_replay {
             return Self { sites, ..Self::default() };
         }
 
@@ -93,10 +93,11 @@ impl Locations {
 
         let recorder = recorder.borrow();
         sites.extend(sends::sites(evidence, &messages, &recorder, &mut sources));
+        // This may replace sites of sent messages, so it must follow them.
         literals::add_flood_site(&mut sites, evidence, explanations, &config.executables(), &mut sources);
         sites.extend(waits::sites(evidence, &suspicions, &recorder, &mut sources));
         sites.extend(switches::sites(evidence, inspected, &recorder, &mut sources));
-        sites.extend(computation(config, &recorder, &mut sources));
+        sites.extend(busy_thread_site(config, &recorder, &mut sources));
         sites.extend(recorder.reports.sites(&mut sources));
         sites.extend(waits::client_sites(evidence, &recorder, &mut sources));
         sites.extend(exits_without_trace(evidence, &recorder, &mut sources));
@@ -109,7 +110,7 @@ impl Locations {
         if !config.has_programs() {
             return Self::default();
         }
-        Self { sites: failures(explanations, &mut Sources::new(&config.executables())), ..Self::default() }
+        Self { sites: stack_trace_sites(explanations, &mut Sources::new(&config.executables())), ..Self::default() }
     }
 
     /// Finds the source lines for a test that could not start: where a node crashed, waits or computes.
@@ -120,7 +121,7 @@ impl Locations {
         }
         let mut sources = Sources::new(&config.executables());
         let sites = if let Some((name, output_tail)) = culprit(error) {
-            if let Some(site) = failure(name, &output_tail.stderr, &mut sources) {
+            if let Some(site) = stack_trace_site(name, &output_tail.stderr, &mut sources) {
                 vec![site]
             } else {
                 let host = config.hosts().iter().position(|host| host == name);
@@ -173,7 +174,8 @@ impl Locations {
         })
     }
 
-    /// Adds the source lines to the explanations that they belong to.
+    /// Adds the source lines to the explanations, steps and events that they belong to, and marks the replies whose
+    /// lines are not worth showing. If stacks could not be read, the first explanation gets the reason.
     pub fn annotate(&self, evidence: &Evidence<'_>, explanations: &mut [Explanation]) {
         if let Some(first) = explanations.first_mut() {
             first.missing_sites.clone_from(&self.missing);
@@ -279,11 +281,12 @@ fn recorder_for(
     let mut recorder = StackRecorder::new(sends, waits);
     recorder.reports = ReportSearch::new(evidence, MAX_INSPECTED);
 
-    // A flood is expensive to replay, but crashes, facts and thread switches are not tied to selected moments.
+    // A flood is expensive to replay, so its replay ends after the last selected moment. That is not possible with
+    // crashes, facts or thread switches, whose stacks are recorded whenever they occur.
     let may_end_early =
         evidence.journal.crashes().is_empty() && evidence.setting.fact_violations.is_empty() && config.processors == 1;
     if evidence.setting.has_slow_flood && may_end_early {
-        // A test has a journal only from its first operation on.
+        // The replay must reach the first operation, or it has no journal to compare with the original.
         let first_op_ns = evidence.history.ops().first().map_or(u64::MAX, |op| op.time.unsigned_abs());
         recorder.end_early(Time::from_nanos(evidence.journal.zero_ns().saturating_add(first_op_ns)));
     }
@@ -330,20 +333,20 @@ fn replay_failed_start(
     {
         sites.push(exited(&config.hosts()[host], stack, sources));
     }
-    sites.extend(computation(config, &recorder, sources));
+    sites.extend(busy_thread_site(config, &recorder, sources));
     sites
 }
 
 /// Returns the place of each stack trace that the explanations quote.
-fn failures(explanations: &[Explanation], sources: &mut Sources) -> Vec<Site> {
+fn stack_trace_sites(explanations: &[Explanation], sources: &mut Sources) -> Vec<Site> {
     let mut quoted: Vec<_> = explanations.iter().filter_map(Explanation::quoted_stderr).collect();
     quoted.sort();
     quoted.dedup();
-    quoted.iter().filter_map(|(node, lines)| failure(node, lines, sources)).collect()
+    quoted.iter().filter_map(|(node, lines)| stack_trace_site(node, lines, sources)).collect()
 }
 
 /// Returns the place at which a node failed, according to the stack trace in its stderr. This needs no replay.
-fn failure(node: &str, stderr: &[String], sources: &mut Sources) -> Option<Site> {
+fn stack_trace_site(node: &str, stderr: &[String], sources: &mut Sources) -> Option<Site> {
     let locations = package_location(stderr).into_iter().chain([own_location(stderr)?]);
     let places = locations.map(|(file, line)| sources.place_at(&file, line)).collect();
     Some(Site { event: SiteEvent::Failed { node: node.to_owned() }, places })
@@ -355,7 +358,7 @@ fn exited(node: &str, stack: &Stack, sources: &mut Sources) -> Site {
 }
 
 /// Returns the place of the thread that aborted the replay by computing without ever blocking.
-fn computation(config: &TestConfig, recorder: &StackRecorder, sources: &mut Sources) -> Option<Site> {
+fn busy_thread_site(config: &TestConfig, recorder: &StackRecorder, sources: &mut Sources) -> Option<Site> {
     let (node, stack) = recorder.busy()?;
     let places = sources.place_and_caller(stack);
     Some(Site { event: SiteEvent::Computing { node: config.hosts().swap_remove(node) }, places })

@@ -17,37 +17,53 @@ struct LastingFault {
     earliest_end: Option<Duration>,
 }
 
-/// Returns the plan in which each fault lasts for [`FAULT_MARGIN`] after the last operation that starts during it.
-pub(crate) fn with_margin(plan: &TestConfig) -> TestConfig {
-    let mut steps = Vec::new();
-    let mut delay = Duration::ZERO;
-    let mut active: Vec<LastingFault> = Vec::new();
-    for step in plan.scenario.steps() {
-        if let Some(fault) = step.action.fault() {
-            // This step ends or replaces the active fault of its family, so it and all later steps may have to wait.
-            let family = fault.family();
-            for ended in active.extract_if(.., |it| it.family == family) {
-                if let Some(end) = ended.earliest_end {
-                    delay = delay.max(end.saturating_sub(step.at));
-                }
-            }
-            let needs_margin = family.is_of_links() || matches!(family, Family::Kill | Family::Pause);
-            if needs_margin && step.action.begins(fault) {
-                active.push(LastingFault { family, earliest_end: None });
-            }
-        }
+/// The faults that need a margin and are active at some point of a plan. There is at most one of each family.
+#[derive(Default)]
+struct LastingFaults {
+    active: Vec<LastingFault>,
+}
 
-        let at = step.at + delay;
-        if step.action.is_operation() {
-            for fault in &mut active {
+impl LastingFaults {
+    /// Returns the earliest time for an action that ends or replaces a fault which an operation has met.
+    fn earliest_time_for(&self, action: &ScenarioAction) -> Option<Duration> {
+        let family = action.fault()?.family();
+        self.active.iter().find(|it| it.family == family)?.earliest_end
+    }
+
+    /// Advances past an action. A fault's action replaces the one of its family, and an operation prolongs all faults.
+    fn apply(&mut self, action: &ScenarioAction, at: Duration) {
+        if let Some(fault) = action.fault() {
+            let family = fault.family();
+            self.active.retain(|it| it.family != family);
+            let needs_margin = family.is_of_links() || matches!(family, Family::Kill | Family::Pause);
+            if needs_margin && action.begins(fault) {
+                self.active.push(LastingFault { family, earliest_end: None });
+            }
+        } else if action.is_operation() {
+            for fault in &mut self.active {
                 fault.earliest_end = Some(at + FAULT_MARGIN);
             }
         }
+    }
+}
+
+/// Returns the plan in which each fault lasts for [`FAULT_MARGIN`] after the last operation that starts during it.
+/// A step that would end a fault sooner is delayed, and all later steps with it.
+pub(crate) fn with_margin(plan: &TestConfig) -> TestConfig {
+    let mut steps = Vec::new();
+    let mut delay = Duration::ZERO;
+    let mut faults = LastingFaults::default();
+    for step in plan.scenario.steps() {
+        if let Some(earliest) = faults.earliest_time_for(&step.action) {
+            delay = delay.max(earliest.saturating_sub(step.at));
+        }
+        let at = step.at + delay;
+        faults.apply(&step.action, at);
         steps.push(ScenarioStep { at, until: step.until.map(|until| until + delay), ..step.clone() });
     }
 
-    // The remaining faults end with the last timed step.
-    if let Some(end) = active.iter().filter_map(|fault| fault.earliest_end).max()
+    // The remaining faults end with the last timed step, so a final wait prolongs them.
+    if let Some(end) = faults.active.iter().filter_map(|fault| fault.earliest_end).max()
         && steps.iter().filter(|step| step.action.is_timed()).all(|step| step.at < end)
     {
         steps.push(ScenarioStep::of(end, ScenarioAction::Wait, &plan.nodes));

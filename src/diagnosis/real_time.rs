@@ -64,12 +64,19 @@ fn load() -> MutexGuard<'static, Load> {
     LOAD.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Whether other tests may run beside a test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SlotSharing {
+    Shared,
+    Alone,
+}
+
 /// The right to run one test.
 #[derive(Debug)]
 pub(crate) struct MachineSlot {
     processes: usize,
     is_starting: bool,
-    is_alone: bool,
+    sharing: SlotSharing,
 }
 
 impl MachineSlot {
@@ -77,12 +84,13 @@ impl MachineSlot {
     pub(crate) fn shared(processes: usize) -> Self {
         let cores = default_threads();
         let load = CHANGED.wait_while(load(), |load| !load.admits(processes, cores));
-        Self::begin(&mut load.unwrap_or_else(PoisonError::into_inner), processes, false)
+        Self::begin(&mut load.unwrap_or_else(PoisonError::into_inner), processes, SlotSharing::Shared)
     }
 
     /// Waits until no other test runs. Returns `None` if another run has confirmed one of the `kinds` meanwhile.
     pub(crate) fn alone(processes: usize, kinds: &BTreeSet<FailureKind>) -> Option<Self> {
         let mut load = load();
+        // This keeps new tests from starting, both during the wait and until the slot is dropped.
         load.alone += 1;
         let must_wait = |load: &mut Load| load.processes > 0 && kinds.is_disjoint(&load.confirmed);
         let mut load = CHANGED.wait_while(load, must_wait).unwrap_or_else(PoisonError::into_inner);
@@ -91,13 +99,13 @@ impl MachineSlot {
             CHANGED.notify_all();
             return None;
         }
-        Some(Self::begin(&mut load, processes, true))
+        Some(Self::begin(&mut load, processes, SlotSharing::Alone))
     }
 
-    const fn begin(load: &mut Load, processes: usize, is_alone: bool) -> Self {
+    const fn begin(load: &mut Load, processes: usize, sharing: SlotSharing) -> Self {
         load.processes += processes;
         load.starting += 1;
-        Self { processes, is_starting: true, is_alone }
+        Self { processes, is_starting: true, sharing }
     }
 
     /// Lets the next test start its programs.
@@ -108,7 +116,8 @@ impl MachineSlot {
         }
     }
 
-    /// Ends the slot of a run that has these `kinds` of failure. Returns whether the load may have caused all of them.
+    /// Ends the slot of a run that has these `kinds` of failure, adapts the machine's capacity, and records the kinds
+    /// that the run confirms. Returns whether the run failed only in ways that the load may have caused.
     pub(crate) fn finish(self, outcome: &Outcome, kinds: &BTreeSet<FailureKind>) -> bool {
         let is_late = is_late(outcome);
         let mut load = load();
@@ -117,9 +126,12 @@ impl MachineSlot {
             if is_late { load.capacity * 3 / 4 } else { (load.capacity + self.processes).min(*MAX_CAPACITY) };
 
         // A kind that the load cannot have caused in this run is trusted in all later runs too.
-        let is_doubtful =
-            |kind: &FailureKind| is_late || kind.needs(Premise::IdleMachine) || kind.source() == KindSource::Start;
-        load.confirmed.extend(kinds.iter().filter(|kind| self.is_alone || !is_doubtful(kind)).cloned());
+        for kind in kinds {
+            let may_be_from_load = is_late || kind.needs(Premise::IdleMachine) || kind.source() == KindSource::Start;
+            if self.sharing == SlotSharing::Alone || !may_be_from_load {
+                load.confirmed.insert(kind.clone());
+            }
+        }
         !kinds.is_empty() && kinds.is_disjoint(&load.confirmed)
     }
 }
@@ -129,7 +141,9 @@ impl Drop for MachineSlot {
         self.on_started();
         let mut load = load();
         load.processes -= self.processes;
-        load.alone -= usize::from(self.is_alone);
+        if self.sharing == SlotSharing::Alone {
+            load.alone -= 1;
+        }
         CHANGED.notify_all();
     }
 }

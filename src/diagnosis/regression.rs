@@ -32,11 +32,12 @@ pub enum Regression {
     Unchecked,
 }
 
-/// Makes a regression test for a failure that has been `shrunk`. `original` is the test that failed, with its work. If
-/// the shrinker was allowed more than [`MAX_RUNS`] `runs`, the limits of the trials grow too.
-/// A trial counts only if it has this `kind` of failure, or by default the kind that the shrinker preserves.
+/// Makes a regression test for a failure that has been `shrunk`. `original` is the test that failed. A trial counts
+/// only if it has this `kind` of failure, or by default the kind that the shrinker preserves. `runs` is the shrinker's
+/// limit; above [`MAX_RUNS`], the limits of the trials grow with it.
 pub fn make(
-    original: (&TestConfig, u64),
+    original: &TestConfig,
+    original_work: u64,
     shrunk: &Shrunk,
     kind: Option<&FailureKind>,
     runs: usize,
@@ -49,8 +50,7 @@ pub fn make(
         Err(SearchAborted) => return Regression::Unchecked,
     };
 
-    let (original_config, original_work) = original;
-    let candidates = maker.candidates(&target, original_config, original_work);
+    let candidates = maker.candidates(&target, original, original_work);
     let effort = runs.div_ceil(MAX_RUNS).max(1) as u64;
     maker.choose(target, &candidates, effort).unwrap_or(Regression::Unchecked)
 }

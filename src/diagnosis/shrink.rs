@@ -34,6 +34,7 @@ use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge};
 use crate::workers::IsCanceled;
 use goal::ShrinkGoal;
 pub use guesses::MAX_GUESSES;
+pub use latency::LatencyThreshold;
 use reproduction::PlanSource;
 pub use reproduction::Reproduction;
 use search::{Search, SearchRules, Searched};
@@ -67,8 +68,8 @@ impl std::fmt::Debug for Settings<'_> {
 pub struct Shrunk {
     /// The smallest run that has the finding. Its test has a plan.
     pub minimal: Reproduction,
-    /// A latency with which that test passes and a slightly higher one with which it fails, in milliseconds.
-    pub latency_threshold: Option<[u64; 2]>,
+    /// The latency above which that test fails, if it passes below.
+    pub latency_threshold: Option<LatencyThreshold>,
     /// The reason why the search ended before it had finished, if it did.
     pub early_stop: Option<EarlyStop>,
     /// The number of runs.
@@ -111,6 +112,7 @@ impl ShrinkStart {
         let (goal, first) = ShrinkGoal::from_run(test, judgement, kind)?;
         let original = Reproduction::from_run(test, &first, judgement.failure(), PlanSource::Recording);
 
+        // A correct node may decline operations too, so such variants are compared with the built-in node.
         let is_declined = first.topic == Topic::Refused || (goal.is_statistical() && !original.has_unexpected_errors);
         let rules = SearchRules {
             // `Self::shrink` takes these two from its settings.
@@ -135,6 +137,7 @@ impl ShrinkStart {
         let try_variant = |variant: &TestConfig, max_work| tester.try_variant(variant, max_work);
         let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
 
+        // A run that cannot be replayed is no starting point, but it may become one on a single processor.
         let is_inexact = config.virtual_time && !is_reproducible;
         if is_inexact && !search.restart_on_one_processor(&config).ok()? {
             return None;
@@ -142,15 +145,7 @@ impl ShrinkStart {
         let operations_before = search.operations();
         let gains_before = search.gains;
 
-        let mut latency_threshold = None;
-        if config.virtual_time {
-            search.quiet = noise::quiet_tests(&config, rules.min_nodes);
-            // A search that reaches a limit still has its best run.
-            latency_threshold = search.shrink().unwrap_or(None);
-            search.profile.print_if_requested();
-        } else if !rules.is_statistical {
-            try_guesses(&mut search).ok()?;
-        }
+        let latency_threshold = run_search(&mut search, &config).ok()?;
 
         // The recorded plan repeats a run only in virtual time. Even there it may lack a statistical failure, because a
         // plan is judged more leniently if it has very few operations of a type.
@@ -160,7 +155,8 @@ impl ShrinkStart {
         }
 
         search.settle_idle_steps();
-        let is_reduced = search.operations() <= edits::SMALL || 2 * search.operations() <= operations_before;
+        let is_halved = search.operations() <= operations_before / 2;
+        let is_reduced = is_halved || search.operations() <= edits::SMALL;
         let Search { best, alternatives, trials, .. } = search;
         Some(Shrunk {
             minimal: best,
@@ -171,6 +167,23 @@ impl ShrinkStart {
             alternatives,
         })
     }
+}
+
+/// Runs all passes in virtual time, and only a few guesses in real time. Fails only if the guesses were aborted.
+fn run_search(search: &mut Search<'_>, original: &TestConfig) -> Searched<Option<LatencyThreshold>> {
+    if !original.virtual_time {
+        // A guess has too few operations to show a statistical failure.
+        if !search.rules.is_statistical {
+            try_guesses(search)?;
+        }
+        return Ok(None);
+    }
+
+    search.quiet = noise::quiet_tests(original, search.rules.min_nodes);
+    // A search that reaches a limit still has its best run.
+    let latency_threshold = search.shrink().unwrap_or(None);
+    search.profile.print_if_requested();
+    Ok(latency_threshold)
 }
 
 /// Performs the whole search in real time. The guesses run side by side, so each counts as a run.
@@ -204,6 +217,7 @@ impl VariantTester<'_> {
         let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
         (self.settings.after_run)(cost);
 
+        // A failure that cannot be replayed is of no use to the search.
         let is_inexact = config.virtual_time && !outcome.extended.is_reproducible;
         if is_inexact || !self.goal.fits(&outcome, &judgement) {
             let has_passed_all_checks = !skips_post_checks && judgement.assessment().is_some_and(Assessment::is_valid);

@@ -72,19 +72,20 @@ pub enum CoreError {
 pub fn write(
     config: &TestConfig,
     evidence: &Evidence<'_>,
-    (node, instant): (usize, Instant<'_>),
+    node: usize,
+    instant: Instant<'_>,
     prefix: &Path,
 ) -> Result<Vec<CoreFile>, CoreError> {
-    let writing = if let Instant::Sending(record) = instant { sends::moment(evidence, record) } else { None };
-    let recorder = Rc::new(RefCell::new(StackRecorder::new(writing.into_iter().collect(), BTreeSet::new())));
+    let send_moment = if let Instant::Sending(record) = instant { sends::moment(evidence, record) } else { None };
+    let recorder = Rc::new(RefCell::new(StackRecorder::new(send_moment.into_iter().collect(), BTreeSet::new())));
     replay::repeat(config, evidence, &recorder)?;
 
     let trigger = match instant {
         Instant::Before(time) => CoreTrigger::Before(time),
         Instant::Sending(record) => {
             let ordinal = sends::write_of(evidence, &recorder.borrow(), record).map(|write| write.ordinal);
-            let (moment, writes_left) = writing.zip(ordinal).ok_or(CoreError::UnknownWrite)?;
-            CoreTrigger::Write { moment, writes_left }
+            let (moment, writes_to_skip) = send_moment.zip(ordinal).ok_or(CoreError::UnknownWrite)?;
+            CoreTrigger::Write { moment, writes_to_skip }
         }
     };
 
@@ -97,7 +98,7 @@ pub fn write(
 #[derive(Debug)]
 enum CoreTrigger {
     Before(Time),
-    Write { moment: Moment, writes_left: usize },
+    Write { moment: Moment, writes_to_skip: usize },
 }
 
 /// A [`Probe`] that writes the core files when its trigger fires.
@@ -122,7 +123,7 @@ impl Dumper {
             .chunk_by(|one, other| one.pid == other.pid)
             .map(|threads| (threads, inspector.language(threads[0].pid).ok()))
             .collect();
-        // Leave out the shell of a wrapper script.
+        // Beside a program in a known language, any other process is likely the shell of a wrapper script.
         if processes.iter().any(|(_, language)| language.is_some()) {
             processes.retain(|(_, language)| language.is_some());
         }
@@ -154,10 +155,10 @@ fn dump_process(threads: &[StoppedThread], current: Option<&StoppedThread>, path
 
 impl Observer for Dumper {
     fn on_write(&mut self, stop: &Stop<'_>, _: usize) {
-        let CoreTrigger::Write { moment, writes_left } = &mut self.trigger else { return };
+        let CoreTrigger::Write { moment, writes_to_skip } = &mut self.trigger else { return };
         if moment.time == stop.now && moment.node == stop.node && self.result.is_none() {
-            match writes_left.checked_sub(1) {
-                Some(left) => *writes_left = left,
+            match writes_to_skip.checked_sub(1) {
+                Some(left) => *writes_to_skip = left,
                 None => self.result = Some(self.dump(stop.threads, Some(&stop.thread))),
             }
         }

@@ -58,8 +58,8 @@ impl ReportSearch {
         self.wanted.iter().any(|it| it.host == host && now <= it.until)
     }
 
-    /// Consumes a write. A write that ends several lines flushes a buffer that other code has filled, so those lines
-    /// get no stack.
+    /// Appends a write to its thread's unfinished line, and stores the stack if that completes a wanted report. A write
+    /// that ends several lines flushes a buffer that other code has filled, so those lines get no stack.
     pub(super) fn on_write(&mut self, stop: &Stop<'_>, bytes: &[u8], mut read_stack: impl FnMut() -> Stack) {
         let line = self.unfinished.entry((stop.node, stop.thread.id)).or_default();
         let ends_one_line = memchr::memchr_iter(b'\n', bytes).count() == 1;

@@ -22,7 +22,7 @@ struct PendingHandover {
 }
 
 impl Handovers {
-    /// Notes that a thread with this stack has woken the thread `woken`.
+    /// Notes that a thread with this stack has woken the thread `woken`, and whether unrelated writes now overlap.
     pub(super) fn add(&mut self, woken: i32, handover: Handover, stack: Stack) {
         if handover == Handover::Stdout {
             // Writes are unrelated if their outermost functions differ.
@@ -36,7 +36,8 @@ impl Handovers {
         self.pending.push(PendingHandover { woken, kind: handover, waker: stack });
     }
 
-    /// Removes and returns the handover that led to a write by the thread `writer`, if it is known.
+    /// Removes and returns the handover that led to a write by the thread `writer`, if it is known. Unless that came
+    /// through a queue, all pending handovers of stdout are removed, even if the result is `None`.
     pub(super) fn take(&mut self, writer: i32) -> Option<(Handover, Stack)> {
         let latest = self.pending.iter().rposition(|it| it.woken == writer);
         if let Some(index) = latest
@@ -49,6 +50,7 @@ impl Handovers {
         // them, and only the callers that they share are certain.
         let candidates = self.pending.extract_if(.., |it| it.kind == Handover::Stdout);
         let callers = candidates.map(|it| it.waker).reduce(|one, other| common_callers(one, &other))?;
+        // Even those prove nothing if nobody woke this thread, or if unrelated writes have shared the pool.
         if latest.is_none() || self.has_overlapped {
             return None;
         }

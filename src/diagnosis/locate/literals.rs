@@ -11,7 +11,7 @@ use crate::explain::{Evidence, Explanation, Place, Site, SiteEvent, Topic};
 /// The starts of comments and patterns, which build no message.
 const IGNORED_STARTS: [&str; 3] = ["#", "//", "case "];
 
-/// Gives the first message of a flood a site, unless one of the flood's messages has a known origin.
+/// If none of a flood's messages has a known origin, replaces their sites by the line that spells out their type.
 pub(super) fn add_flood_site(
     sites: &mut Vec<Site>,
     evidence: &Evidence<'_>,

@@ -47,14 +47,14 @@ impl<'a> FrameUsage<'a> {
         }
     }
 
-    fn count(&self, frame: &Frame) -> usize {
+    fn type_count(&self, frame: &Frame) -> usize {
         self.by_frame.get(frame).map_or(0, HashSet::len)
     }
 
     /// Returns the first `limit` of the frames through which the fewest types pass.
     fn rarest(&self, stack: &'a Stack, limit: usize) -> Vec<&'a Frame> {
-        let fewest = stack.iter().map(|frame| self.count(frame)).min();
-        stack.iter().filter(|frame| Some(self.count(frame)) == fewest).take(limit).collect()
+        let fewest = stack.iter().map(|frame| self.type_count(frame)).min();
+        stack.iter().filter(|frame| Some(self.type_count(frame)) == fewest).take(limit).collect()
     }
 
     /// Returns whether there are at least two types, counting `init_ok`.
@@ -107,11 +107,12 @@ impl<'a> Origins<'a> {
             return self.origin_by_waker(stack, &write.waker, NoOrigin::Library);
         };
         if self.writers.is_used_by_all(innermost) {
-            let reason = NoOrigin::Shared { types: self.writers.count(innermost) };
+            let reason = NoOrigin::Shared { types: self.writers.type_count(innermost) };
             return self.origin_by_waker(stack, &write.waker, reason);
         }
 
-        // With one type of message, a thread that only writes looks like a thread that handles requests.
+        // With one type of message, a thread that only writes looks like a thread that handles requests. Only the
+        // thread that answered `init` is taken to handle them.
         let waker = self.wakers.rarest(&write.waker, 1).pop();
         if waker.is_some() && self.writers.types.len() == 1 && !self.is_initializer(stack) {
             return MessageOrigin::Unknown { reason: NoOrigin::EitherThread, frames, waker };
@@ -123,8 +124,10 @@ impl<'a> Origins<'a> {
     fn origin_by_waker(&self, stack: &'a Stack, waker_stack: &'a Stack, reason: NoOrigin) -> MessageOrigin<'a> {
         let wakers = self.wakers.rarest(waker_stack, MAX_PLACES);
         let waker = wakers.first().copied();
-        // Unless another type has another waker, the waker may be a thread that passes on all input.
-        if waker.is_some_and(|frame| self.wakers.count(frame) == 1) && self.wakers.has_several_types() {
+        // A waker is the origin if it serves only this type of message. That needs a sample with several types, or else
+        // it may be a thread that passes on all input.
+        let serves_one_type = waker.is_some_and(|frame| self.wakers.type_count(frame) == 1);
+        if serves_one_type && self.wakers.has_several_types() {
             return MessageOrigin::Woken(wakers);
         }
         let frames = self.writers.rarest(stack, MAX_SHARED_PLACES);

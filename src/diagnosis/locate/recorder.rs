@@ -37,6 +37,18 @@ pub(super) struct Write {
     pub(super) waker: Stack,
 }
 
+impl Write {
+    /// Adds the stack of the thread that handed this write over to the writing thread.
+    fn attribute_to(&mut self, handover: Handover, waker: Stack) {
+        match handover {
+            Handover::Queue => self.waker = waker,
+            // A thread without frames in the program's own code writes on behalf of its waker.
+            Handover::Stdout if self.stack.as_ref().is_ok_and(Vec::is_empty) => self.stack = Ok(waker),
+            Handover::Stdout => {}
+        }
+    }
+}
+
 /// The output of a node at one moment.
 #[derive(Debug, Default)]
 struct MomentOutput {
@@ -151,6 +163,14 @@ impl StackRecorder {
         }
     }
 
+    /// Keeps the places that a process has recorded for its messages, if it runs on our runtime.
+    fn record_send_sites(&mut self, node: usize, pid: i32) {
+        if let Some(sites) = self.inspector.send_sites(pid) {
+            self.send_sites.insert(node, sites);
+            self.has_read_any = true;
+        }
+    }
+
     /// Counts a write, and returns the number of earlier writes at its moment, if that moment is selected.
     fn count_write(&mut self, moment: Moment) -> Option<usize> {
         let output = self.selected.get_mut(&moment)?;
@@ -181,27 +201,22 @@ impl StackRecorder {
 }
 
 impl Observer for StackRecorder {
-    /// Keeps a write until its output is read. Only the first writes of a selected moment are inspected.
+    /// Keeps a write until its output is read, in which it starts after the `unread` bytes.
     fn on_write(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, unread: usize) {
-        let ordinal = self.count_write(Moment { time: *now, node: *node });
-        let mut stack = None;
-        if ordinal.is_some_and(|ordinal| ordinal < MAX_WRITES) {
-            stack = self.read(|inspector| inspector.stack(thread.pid, &thread.registers));
-            if let Some(sites) = self.inspector.send_sites(thread.pid) {
-                self.send_sites.insert(*node, sites);
-                self.has_read_any = true;
+        let mut write = Write { ordinal: 0, stack: Err(NoOrigin::Uninspected), waker: Stack::new() };
+        if let Some(ordinal) = self.count_write(Moment { time: *now, node: *node }) {
+            write.ordinal = ordinal;
+            if ordinal < MAX_WRITES {
+                let stack = self.read(|inspector| inspector.stack(thread.pid, &thread.registers));
+                write.stack = stack.ok_or(NoOrigin::Uninspected);
+                self.record_send_sites(*node, thread.pid);
             }
         }
 
-        let mut waker = Stack::new();
-        match self.handovers.entry(*node).or_default().take(thread.id) {
-            // A thread without frames in the program's own code writes on behalf of the caller.
-            Some((Handover::Stdout, caller)) if stack.as_ref().is_some_and(Vec::is_empty) => stack = Some(caller),
-            Some((Handover::Queue, producer)) => waker = producer,
-            Some((Handover::Stdout, _)) | None => {}
+        // Even an uninspected write uses up its handover, which a later write must not inherit.
+        if let Some((handover, waker)) = self.handovers.entry(*node).or_default().take(thread.id) {
+            write.attribute_to(handover, waker);
         }
-
-        let write = Write { ordinal: ordinal.unwrap_or_default(), stack: stack.ok_or(NoOrigin::Uninspected), waker };
         self.writes.entry(*node).or_default().push((unread, write));
     }
 
@@ -215,9 +230,10 @@ impl Observer for StackRecorder {
         self.reports = reports;
     }
 
+    /// Records who woke a thread, if that thread may soon make a selected write.
     fn on_wake(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, woken: i32) {
         if self.wakes == MAX_WAKES || !self.is_selected_soon(*node, *now) {
-            // This wake-up may supersede an earlier one.
+            // An uninspected wake-up may supersede a recorded one, so none of the node's can be trusted.
             self.handovers.remove(node);
             return;
         }
@@ -247,6 +263,7 @@ impl Observer for StackRecorder {
 }
 
 impl Probe for StackRecorder {
+    /// Consumes the node's pending writes. At a selected moment, records the write behind each line of `bytes`.
     fn on_output(&mut self, node: usize, now: Time, bytes: &[u8]) {
         let mut writes = self.writes.remove(&node).unwrap_or_default();
         carry_wakers(&mut writes, bytes, self.unfinished.entry(node).or_default());
@@ -296,8 +313,8 @@ fn use_send_sites(writes: &mut [Option<Write>], bytes: &[u8], sites: &SendSites)
     }
 }
 
-/// Moves the waker of each write that ends no line in `bytes` to the write that ends its line. `unfinished` holds the
-/// waker in between.
+/// Moves the waker of each write that ends no line to the write that ends its line, unless that has its own. Each write
+/// comes with its offset in `bytes`. `unfinished` holds the waker in between, also from one call to the next.
 fn carry_wakers(writes: &mut [(usize, Write)], bytes: &[u8], unfinished: &mut Stack) {
     let ends: Vec<_> = writes.iter().skip(1).map(|(offset, _)| *offset).chain([bytes.len()]).collect();
     for ((start, write), end) in writes.iter_mut().zip(ends) {
@@ -309,9 +326,10 @@ fn carry_wakers(writes: &mut [(usize, Write)], bytes: &[u8], unfinished: &mut St
     }
 }
 
-/// Returns the write that ended each line in `bytes`. A write that ends several lines flushes a buffer that other code
-/// has filled, so those lines get no stack.
+/// Returns the write that ended each line in `bytes`, given the `writes` with their ascending offsets. A write that
+/// ends several lines flushes a buffer that other code has filled, so those lines get no stack.
 fn writers(writes: &[(usize, Write)], bytes: &[u8]) -> Vec<Option<Write>> {
+    // A newline belongs to the last write that starts at or before it.
     let write_of = |newline: usize| writes.partition_point(|(offset, _)| *offset <= newline).checked_sub(1);
     let ended_by: Vec<_> = memchr::memchr_iter(b'\n', bytes).map(write_of).collect();
 

@@ -91,6 +91,7 @@ pub(super) fn sites(
         return Vec::new();
     }
 
+    // The use of each frame must be known from all writes before any single one can be judged.
     let mut origins = Origins::default();
     for record in messages.iter().copied().chain(samples(evidence)) {
         if let Some(write) = write_of(evidence, recorder, record) {
@@ -135,7 +136,8 @@ fn site(event: SiteEvent, frames: &[&Frame], sources: &mut Sources) -> Site {
 /// instant.
 fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a StackRecorder, mute: &MuteRecord) -> Option<&'a Stack> {
     let lines = recorder.lines_at(Moment { time: mute.at, node: evidence.node_index(&mute.node)? });
-    let write = lines.get(sent_at_once(evidence, mute.at, &mute.node)?.len())?.as_ref()?;
+    let valid_lines = sent_at_once(evidence, mute.at, &mute.node)?.len();
+    let write = lines.get(valid_lines)?.as_ref()?;
     write.stack.as_ref().ok().filter(|stack| !stack.is_empty())
 }
 

@@ -80,28 +80,33 @@ fn continues_chain(line: &str) -> bool {
     rest.starts_with(['.', '?']) && !rest.starts_with("..")
 }
 
-/// Joins the last of the lines with the earlier lines of its statement. Returns `None` if the start is not found.
+/// Joins the last of the lines with the earlier lines of its statement. The statement starts at the nearest line that
+/// opens all of its brackets and continues neither a chain nor an assignment. Returns `None` if there is none.
 fn statement(lines: &[&str]) -> Option<String> {
     let mut joined = String::new();
     // The number of closing brackets in `joined` whose opening brackets are further up.
-    let mut depth = 0_usize;
+    let mut unopened = 0_usize;
 
     let backwards = lines.iter().rev().take(MAX_STATEMENT_LINES).map(|line| code_and_brackets(line));
     let mut backwards = backwards.filter(|(code, _)| !code.is_empty()).peekable();
     while let Some((code, brackets)) = backwards.next() {
-        let needs_no_space =
-            joined.is_empty() || joined.starts_with(['.', '?', ')', ']']) || code.ends_with(['(', '[']);
-        joined = format!("{code}{}{joined}", if needs_no_space { "" } else { " " });
+        joined = join_code(code, &joined);
         for bracket in brackets.chars().rev() {
-            depth = if matches!(bracket, ')' | ']' | '}') { depth + 1 } else { depth.saturating_sub(1) };
+            unopened = if matches!(bracket, ')' | ']' | '}') { unopened + 1 } else { unopened.saturating_sub(1) };
         }
 
         let continues_assignment = backwards.peek().is_some_and(|(above, _)| above.ends_with('='));
-        if depth == 0 && !continues_chain(code) && !continues_assignment {
+        if unopened == 0 && !continues_chain(code) && !continues_assignment {
             return Some(joined);
         }
     }
     None
+}
+
+/// Joins two consecutive pieces of code, with a space unless they meet in a chain of calls or just inside brackets.
+fn join_code(left: &str, right: &str) -> String {
+    let needs_no_space = right.is_empty() || right.starts_with(['.', '?', ')', ']']) || left.ends_with(['(', '[']);
+    if needs_no_space { format!("{left}{right}") } else { format!("{left} {right}") }
 }
 
 /// Returns a line without its `//` comment, and the brackets in that code that are outside double quotes.

@@ -55,7 +55,8 @@ pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanati
         return Err(UnreachedError::ThreadSwitches);
     }
 
-    // The hook is added only if it is needed, because any change to the environment can change the course of a run.
+    // A program without compiled lines is replayed again with the hook for Python. The first replay lacks the hook,
+    // because any change to the environment can change the course of a run.
     let mut files = lines_of(config, evidence, None)?;
     if files.is_empty() {
         let temporary = Folders::temporary();
@@ -74,6 +75,7 @@ pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanati
         let text = sources.text(file).ok_or_else(|| UnreachedError::Source(file.to_string()))?;
         branches.extend(branches::unreached(text, lines).into_iter().map(|branch| (file, branch)));
     }
+    // Functions that were never called come last.
     branches.sort_by_key(|(_, branch)| branch.is_function);
 
     let title = title(evidence, branches.len());

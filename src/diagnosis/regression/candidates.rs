@@ -56,18 +56,24 @@ pub(super) fn has_drawback(test: &TestConfig) -> bool {
     test.scenario.plan().is_none() || needs_message(test)
 }
 
+/// Returns whether the test has a required step for a single message.
 pub(super) fn needs_message(test: &TestConfig) -> bool {
     test.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Message { .. }) && !it.is_optional)
 }
 
-/// Returns the test with steps that suit a changed program.
+/// Returns the test with steps that suit a changed program: removes preemptions, which name addresses, and decides
+/// which steps may stay without effect.
 fn portable(test: &TestConfig) -> TestConfig {
     let convert = |step: &ScenarioStep| {
         let is_optional = match &step.action {
             // Without such steps, the seed chooses where threads are preempted.
             ScenarioAction::Preempt { .. } => return None,
-            // A renamed message must not turn the test into one that passes the bug. Services keep their names.
-            ScenarioAction::Message { link, .. } => step.is_optional && link.from.max(link.to) >= test.nodes.len(),
+            // A step between nodes becomes required, or renaming its message would let the bug pass. The messages of
+            // services, which are numbered after the nodes, cannot be renamed.
+            ScenarioAction::Message { link, .. } => {
+                let involves_service = link.from.max(link.to) >= test.nodes.len();
+                step.is_optional && involves_service
+            }
             // Any program is exposed to these faults, although a fixed one may have no message for a partition to drop.
             ScenarioAction::Fault(_) | ScenarioAction::Loss(_) => true,
             ScenarioAction::Aimed(_)

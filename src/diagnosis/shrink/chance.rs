@@ -59,9 +59,18 @@ pub(super) fn with_pinned_order(test: &TestConfig, messages: &[(Link, MessageCho
     }
 
     let test = steady(&hosts::with_own_clients(test));
+    let mut variants = with_one_late_message(&test, messages);
+    let slower = changed(&test, |test| test.latency.mean_ms += 1);
+    variants.extend([times::at_one_instant(&slower, 0), slower]);
+    variants
+}
+
+/// Returns variants whose operations are [`SPACING`] apart, and in which one of the `messages` is delayed: first by one
+/// such interval, and then by more if the test has enough operations to overtake it.
+fn with_one_late_message(test: &TestConfig, messages: &[(Link, MessageChoice)]) -> Vec<TestConfig> {
     // With held delivery, nothing can overtake the message that a receiver is waiting for.
     let spaced =
-        TestConfig { delivery: test.delivery.replaced_by(DeliveryMode::Free), ..times::evenly_spaced(&test, SPACING) };
+        TestConfig { delivery: test.delivery.replaced_by(DeliveryMode::Free), ..times::evenly_spaced(test, SPACING) };
     let start = operations(&spaced).next().map_or(Duration::ZERO, |step| step.at);
 
     let later_operations = test.scenario.operations().saturating_sub(1);
@@ -74,9 +83,6 @@ pub(super) fn with_pinned_order(test: &TestConfig, messages: &[(Link, MessageCho
             variants.push(changed(&spaced, |it| it.scenario.add(ScenarioStep::of(start, delay, &test.nodes))));
         }
     }
-
-    let slower = changed(&test, |test| test.latency.mean_ms += 1);
-    variants.extend([times::at_one_instant(&slower, 0), slower]);
     variants
 }
 

@@ -19,7 +19,7 @@ pub(super) fn ddmin<E>(
         let ranges = (0..parts).rev().map(|part| bound(part)..bound(part + 1)).collect();
         match remove_first(ranges)? {
             Some(remaining) => {
-                // The other parts keep their size, but a single one is split again.
+                // One part is gone. If only one remains, it is split in two.
                 length = remaining;
                 parts = (parts - 1).max(2);
             }

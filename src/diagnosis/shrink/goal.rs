@@ -17,7 +17,7 @@ pub(crate) struct ShrinkGoal {
     /// Whether the kind is only that of an undecided check, because the run has no failure.
     is_doubt: bool,
     /// Whether the explanation must be the one that a report shows first. If not, other failures may come and go.
-    is_first: bool,
+    must_lead_report: bool,
     /// Whether a node crashed in the original run. Otherwise none may crash during a variant's history.
     pub(super) has_crash: bool,
     topic: Topic,
@@ -36,25 +36,26 @@ impl ShrinkGoal {
         wanted: Option<&FailureKind>,
     ) -> Option<(Self, Explanation)> {
         let failures = failures_by_kind(&test.outcome, judgement);
-        let first = explain(test, &test.evidence(), judgement).first().cloned();
-        let failed_kind = wanted.or_else(|| reported_kind(&failures, first.as_ref(), test));
+        let leading = explain(test, &test.evidence(), judgement).first().cloned();
+        let failed_kind = wanted.or_else(|| reported_kind(&failures, leading.as_ref(), test));
         let kind = match failed_kind {
             Some(kind) => kind.clone(),
-            None => doubt(first.as_ref()?, judgement)?,
+            None => undecided_kind(leading.as_ref()?, judgement)?,
         };
+        // No smaller test can show a failure that is judged over the whole run.
         if kind.needs(Premise::WholeRun) {
             return None;
         }
 
         // A stalled majority has an explanation of its own, whatever the report starts with.
         let follows_report = wanted.is_none() && !kind.is_of(&[Check::Majority]);
-        let is_first = follows_report || is_only_finding(&kind, &failures, &test.outcome);
-        let shown = if is_first { first? } else { explain_kind(&kind, test, judgement)? };
+        let must_lead_report = follows_report || is_only_finding(&kind, &failures, &test.outcome);
+        let shown = if must_lead_report { leading? } else { explain_kind(&kind, test, judgement)? };
 
         let goal = Self {
             kind,
             is_doubt: failed_kind.is_none(),
-            is_first,
+            must_lead_report,
             has_crash: judgement.assessment().is_none(),
             topic: shown.topic,
             error: error(&shown).cloned(),
@@ -70,13 +71,14 @@ impl ShrinkGoal {
             let mut checks = assessment.checks.iter().chain(&assessment.strict_findings);
             return checks.any(|it| self.kind.is_of(&[it.check]) && it.verdict() != Verdict::True);
         }
+        // A crash that cuts the history short disqualifies a variant, unless the original run crashed too.
         let has_whole_history = judgement.assessment().is_some() || outcome.has_late_crash();
         (self.has_crash || has_whole_history) && self.kind.find(outcome, judgement).is_some()
     }
 
     /// Returns the explanation of the goal's kind in a run that [fits](Self::fits).
     pub(crate) fn explain(&self, test: &FinishedTest<'_>, judgement: &Judgement) -> Option<Explanation> {
-        if self.is_first {
+        if self.must_lead_report {
             explain(test, &test.evidence(), judgement).first().cloned()
         } else {
             explain_kind(&self.kind, test, judgement)
@@ -151,7 +153,7 @@ fn explain_kind(kind: &FailureKind, test: &FinishedTest<'_>, judgement: &Judgeme
 
 /// Returns the undecided check of a run whose report starts with `first`, if that is a finding about the nodes. A test
 /// can also be undecided because it is too short, too large, or too disturbed by its faults.
-fn doubt(first: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
+fn undecided_kind(first: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
     let check = judgement.assessment()?.not_passed().find(|it| it.check != Check::Plan)?.check;
     let is_vague = matches!(first.topic, Topic::FailedCheck | Topic::Cost | Topic::Exception)
         || first.topic.is_unsuccessful()

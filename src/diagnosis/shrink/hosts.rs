@@ -8,7 +8,7 @@ use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 
 use super::edits::{Class, map_actions, operations};
 
-/// The cluster sizes up to which every size is tried, and from which every single node is tried for an edit.
+/// The cluster sizes up to which every size is tried, and up to which every single node is tried for an edit.
 const SMALL_CLUSTER: usize = 5;
 
 /// Returns variants with fewer nodes, but at least `min`, smallest first. `cited` are nodes that may matter although
@@ -138,27 +138,28 @@ fn with_spared_host(test: &TestConfig, fault: &ScenarioAction, spared: usize) ->
     }))
 }
 
-/// Returns the test in which `choose` assigns the operations to clients, and which has no more clients than it needs.
-/// `choose` receives an operation's client, and returns a number that identifies the new client. Client
-/// programs count as clients of the first node, and keep their faults if they have a turn.
-fn reassigned(test: &TestConfig, mut choose: impl FnMut(usize) -> usize) -> TestConfig {
-    let mut clients_by_node = vec![Vec::new(); test.nodes.len()];
-    let mut new_programs = BTreeMap::new();
+/// Returns the test with one client for each group of a node's operations. `group_of` maps the old client of each
+/// operation to its group. The new clients are numbered in the order of their first operations.
+fn reassigned(test: &TestConfig, mut group_of: impl FnMut(usize) -> usize) -> TestConfig {
+    let mut groups_by_node = vec![Vec::new(); test.nodes.len()];
+    let mut new_client_of_program = BTreeMap::new();
     let assigned = map_actions(test, &test.nodes, |action| {
         let mut action = action.clone();
         if let ScenarioAction::Invoke { node, client, .. } = &mut action {
-            let chosen = choose(client.unwrap_or_default());
-            *client = Some(position_or_push(&mut clients_by_node[*node], chosen));
+            let group = group_of(client.unwrap_or_default());
+            *client = Some(position_or_push(&mut groups_by_node[*node], group));
         } else if let ScenarioAction::Turn { client, .. } = &mut action {
-            let new_client = position_or_push(&mut clients_by_node[0], choose(*client));
-            new_programs.entry(*client).or_insert(new_client);
+            // Client programs belong to no node, so they all share the first list.
+            let new_client = position_or_push(&mut groups_by_node[0], group_of(*client));
+            // A program's faults follow its first turn.
+            new_client_of_program.entry(*client).or_insert(new_client);
             *client = new_client;
         }
         Some(action)
     });
 
-    let mut variant = with_faults_moved(&assigned, &new_programs);
-    let clients_per_node = clients_by_node.iter().map(Vec::len).max().unwrap_or_default();
+    let mut variant = with_faults_moved(&assigned, &new_client_of_program);
+    let clients_per_node = groups_by_node.iter().map(Vec::len).max().unwrap_or_default();
     variant.concurrency = concurrency_for(test, clients_per_node.max(1));
     // With one client for each node, the steps need not name their clients.
     if variant.concurrency == test.nodes.len() { with_any_client(&variant) } else { variant }

@@ -1,6 +1,7 @@
 //! Finds the latency above which a minimal test fails, which reveals a timeout that is shorter than a round trip.
 
 use gossip_gloomers_simulator::network::Shape;
+use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::edits::{Class, changed};
 use super::search::{Search, Searched};
@@ -11,13 +12,19 @@ const PRECISION: u64 = 16;
 /// The lowest threshold to report, in milliseconds. No timeout is shorter than the round trip at this latency.
 const MIN_THRESHOLD_MS: u64 = 4;
 
+/// A latency with which a test passes, and a slightly higher one with which it fails.
+#[derive(Debug, Clone, Copy)]
+pub struct LatencyThreshold {
+    pub passing_ms: u64,
+    pub failing_ms: u64,
+}
+
 impl Search<'_> {
-    /// Lowers the latency of the best test as far as possible. Returns a latency with which it passes and a slightly
-    /// higher one with which it fails, in milliseconds.
+    /// Lowers the latency of the best test as far as possible. Returns the threshold below which it passes.
     ///
     /// Between several operations, a latency may only decide whether they overlap. The threshold is therefore sought
-    /// only if the plan has no choices, and if it has a single operation or one whose outcome is unknown.
-    pub(super) fn latency_threshold(&mut self) -> Searched<Option<[u64; 2]>> {
+    /// only if the plan has no faults, and if it has a single operation or one whose outcome is unknown.
+    pub(super) fn latency_threshold(&mut self) -> Searched<Option<LatencyThreshold>> {
         let plan = self.best.config.clone();
         let may_be_timeout = Class::Operation.count(&plan) == 1 || self.best.has_indeterminate;
         if !may_be_timeout || plan.has_faults() || plan.latency.shape != Shape::Constant {
@@ -30,11 +37,17 @@ impl Search<'_> {
             return Ok(None);
         }
 
+        let threshold = self.bisect_latency(&plan)?;
+        Ok(threshold.filter(|it| it.passing_ms >= MIN_THRESHOLD_MS))
+    }
+
+    /// Narrows down the threshold of a failing plan that passes without latency. Each failing variant becomes the best.
+    fn bisect_latency(&mut self, plan: &TestConfig) -> Searched<Option<LatencyThreshold>> {
         let mut passing_ms = 0;
         let mut failing_ms = plan.latency.mean_ms;
         while failing_ms - passing_ms > 1 + failing_ms / PRECISION {
             let middle_ms = passing_ms.midpoint(failing_ms);
-            let variant = changed(&plan, |test| test.latency.mean_ms = middle_ms);
+            let variant = changed(plan, |test| test.latency.mean_ms = middle_ms);
             if self.attempt([variant.clone()])? {
                 failing_ms = middle_ms;
             } else if self.trials.has_passed(&variant) {
@@ -44,9 +57,6 @@ impl Search<'_> {
                 return Ok(None);
             }
         }
-        if passing_ms < MIN_THRESHOLD_MS {
-            return Ok(None);
-        }
-        Ok(Some([passing_ms, failing_ms]))
+        Ok(Some(LatencyThreshold { passing_ms, failing_ms }))
     }
 }

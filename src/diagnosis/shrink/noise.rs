@@ -40,6 +40,7 @@ const SWEEPS: [(Class, usize); 4] =
 /// reacts to the elections, which the faults of a plan do not. A bug may need repeated or reordered messages, or
 /// the original cluster, so some of the tests keep those.
 pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig> {
+    // A new seed gives new faults only if they come from the nemesis, and not from a scenario.
     if test.nemesis.is_empty() || !test.scenario.is_empty() {
         return Vec::new();
     }
@@ -64,11 +65,9 @@ pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig
         small.concurrency = test.concurrency.div_ceil(test.nodes.len()) * count;
     }
 
-    let mut tests = vec![
-        TestConfig { duplication: 0.0, late: 0.0, ..small.clone() },
-        TestConfig { latency: test.latency, ..small },
-        quiet,
-    ];
+    let small_and_orderly = TestConfig { duplication: 0.0, late: 0.0, ..small.clone() };
+    let small_with_reordering = TestConfig { latency: test.latency, ..small };
+    let mut tests = vec![small_and_orderly, small_with_reordering, quiet];
     tests.dedup();
     tests
 }
@@ -79,7 +78,8 @@ impl Search<'_> {
         self.operations() > SMALL && Class::Fault.count(&self.best.plan) > 0 && !self.rules.is_flood
     }
 
-    /// Looks for the failure in quiet tests, sweeps the plans, and keeps the smallest. Raises the limits for that.
+    /// Looks for the failure in quiet tests, sweeps the plans, and keeps the smallest. From here on, the search has
+    /// higher limits, one seed for each variant, and the finest split.
     pub(super) fn reduce_noise(&mut self) -> Searched {
         self.trials.extend(QUIET_TESTS + SWEEP_RUNS, EXTRA_WORK);
         self.seeds = 1;
@@ -118,7 +118,8 @@ impl Search<'_> {
         result
     }
 
-    /// Makes the next quiet test that has the finding the best one. The tests that have been run before are skipped.
+    /// Makes the next quiet test that has the finding the best one, and keeps it as an alternative for the regression
+    /// test. Returns whether there was one. The tests that have been run before are skipped.
     fn restart_in_quiet_test(&mut self) -> Searched<bool> {
         let forms = self.quiet.clone();
         let with_seed =
@@ -145,6 +146,7 @@ impl Search<'_> {
         while end > 0 {
             let removed = end.saturating_sub(size)..end;
             self.attempt([retain(&self.best.plan, class, |index| !removed.contains(&index))])?;
+            // A variant that failed early has lost more steps than the removed ones.
             end = removed.start.min(class.count(&self.best.plan));
         }
         Ok(())

@@ -139,7 +139,8 @@ fn drop_fault_free_period(search: &mut Search<'_>) -> Searched<bool> {
     search.attempt(variants)
 }
 
-/// Keeps only the operations that the explanation of the finding mentions, or those on the same keys.
+/// Tries to keep only the operations that the finding cites: as they are, and then at one instant without faults. Falls
+/// back on the test up to their completion: first only on their keys, and then on all keys.
 fn keep_cited_operations(search: &mut Search<'_>) -> Searched<bool> {
     let best = &search.best;
     let Some(prefix_length) = cited_prefix_length(best) else { return Ok(false) };
@@ -176,8 +177,8 @@ fn prefix_on_cited_keys(run: &Reproduction, length: usize) -> TestConfig {
     retain(&prefix(&run.listed, length), Class::Operation, is_related)
 }
 
-/// Keeps the first few operations of the type that started a flood. The messages of a single operation may count as
-/// tokens, and such a run takes long to pass.
+/// Keeps the first few operations of the type that started a flood. With a single operation, its messages may be taken
+/// for a token that the nodes pass around, and such a run takes long to pass.
 fn keep_start_of_flood(search: &mut Search<'_>) -> Searched<bool> {
     let Reproduction { plan, operations, .. } = &search.best;
     let Some(cited) = operations.iter().position(|facts| facts.is_cited) else { return Ok(false) };
@@ -187,7 +188,7 @@ fn keep_start_of_flood(search: &mut Search<'_>) -> Searched<bool> {
     search.attempt([shortest])
 }
 
-/// Keeps only the operation that started a flood, and makes the edits that usually follow within the same run.
+/// Keeps only the operation that started a flood. To save runs, also removes faults, zeros and idle time.
 fn isolate_flood(search: &mut Search<'_>) -> Searched<bool> {
     let Reproduction { plan, operations, .. } = &search.best;
     let only_cited = retain(&without_faults(plan), Class::Operation, |index| operations[index].is_cited);
@@ -273,7 +274,8 @@ fn remove_latency(search: &mut Search<'_>) -> Searched<bool> {
     search.attempt([changed(&search.best.plan, |test| test.latency = Latency { shape: Shape::Constant, mean_ms: 0 })])
 }
 
-/// A bug may need a node to fill a batch or a log, which takes fewer operations if one node receives them all.
+/// Sends all operations to one node, and then removes those that have become needless. A bug may need a node to fill a
+/// batch or a log, which takes fewer operations if one node receives them all.
 fn send_to_one_node(search: &mut Search<'_>) -> Searched<bool> {
     let has_gained = search.attempt(hosts::with_one_recipient(&search.best.plan))?;
     if has_gained {

@@ -308,14 +308,15 @@ fn sending(outcome: &Outcome, topic: Topic, id: u64) -> Option<CitedEvent<'_>> {
 
 /// Returns the indices of the steps of `test` that are faults and had no effect in the run.
 fn idle_steps(run: FinishedRun<'_>, test: &TestConfig) -> Vec<usize> {
-    let mut missed: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut idle_by_time: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for step in &run.outcome.recording.idle_steps {
-        missed.entry(step.at).or_default().push(step);
+        idle_by_time.entry(step.at).or_default().push(step);
     }
 
     let is_idle = |step: &ScenarioStep| {
+        // A recorded plan marks its timed steps as optional if they had no effect.
         let was_recorded_as_idle = step.is_optional && step.action.is_timed();
-        was_recorded_as_idle || missed.get(&step.at).is_some_and(|steps| steps.contains(&step))
+        was_recorded_as_idle || idle_by_time.get(&step.at).is_some_and(|steps| steps.contains(&step))
     };
     let steps = test.scenario.steps().iter().enumerate();
     steps.filter(|(_, step)| step.action.is_fault() && is_idle(step)).map(|(index, _)| index).collect()

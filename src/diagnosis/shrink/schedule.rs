@@ -1,10 +1,13 @@
 //! The course of a search: its preconditions, the rounds over the list of passes, and the finish.
 
+use std::ops::ControlFlow;
+
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::chance::with_one_processor;
 use super::edits::{Class, SMALL, TINY, changed, prefix, retain, without_faults};
 use super::idle::{with_optional_steps, without_idle_steps};
+use super::latency::LatencyThreshold;
 use super::passes::{FINISH, NEEDED_FAULTS, ROUND, ShrinkPass};
 use super::search::{Search, Searched};
 use crate::limits::EarlyStop;
@@ -33,7 +36,8 @@ impl Search<'_> {
     }
 
     /// Runs the passes until none of them gains anything. Returns the latency threshold, if the result has one.
-    pub(super) fn shrink(&mut self) -> Searched<Option<[u64; 2]>> {
+    pub(super) fn shrink(&mut self) -> Searched<Option<LatencyThreshold>> {
+        // Even a correct node has too few successes if only its worst moments remain.
         let may_remove_operations =
             if self.rules.is_statistical { self.counted("late operations", Self::keep_late_operations)? } else { true };
         if may_remove_operations {
@@ -45,6 +49,7 @@ impl Search<'_> {
         self.run_passes(FINISH)?;
         // The report says that the plan needs all of its faults, so this comes after the other edits.
         while self.run_passes(NEEDED_FAULTS)? {}
+        // A flood only becomes more expensive with less latency.
         if self.rules.is_flood { Ok(None) } else { self.counted("latency threshold", Self::latency_threshold) }
     }
 
@@ -69,42 +74,60 @@ impl Search<'_> {
         Ok(self.gains > before)
     }
 
-    /// Repeats the round of passes until it gains nothing even with the finest split. At most once, a plan that resists
-    /// shrinking is examined for its dependence on chance.
+    /// Repeats the round of passes until it gains nothing even with the finest split.
     fn run_rounds(&mut self) -> Searched {
         self.max_parts = COARSE_PARTS;
-        let mut is_chance_tested = false;
+        let mut next = self.run_rounds_until_chance_is_examined()?;
+        while next.is_continue() {
+            let has_gained = self.run_passes(ROUND)?;
+            next = self.prepare_next_round(has_gained);
+        }
+        self.seeds = 1;
+        Ok(())
+    }
+
+    /// Runs rounds until the plan resists shrinking, and then examines whether chance is the reason, which a search
+    /// does only once. Returns whether further rounds are needed.
+    fn run_rounds_until_chance_is_examined(&mut self) -> Searched<ControlFlow<()>> {
         loop {
             let round = self.run_passes(ROUND);
-            // An expensive test can use up the work in its first round. Reducing its noise comes with more work.
-            let is_exhausted = self.trials.early_stop == Some(EarlyStop::Work);
-            if is_exhausted && !is_chance_tested && self.may_be_noisy() {
-                is_chance_tested = true;
+            // Running out of work does not end the search of a noisy plan, because `reduce_noise` raises the limits.
+            if self.trials.early_stop == Some(EarlyStop::Work) && self.may_be_noisy() {
                 self.reduce_noise()?;
-                continue;
+                return Ok(ControlFlow::Continue(()));
             }
+            let has_gained = round?;
 
-            let is_stuck = !round?;
-            let expected_operations = if is_stuck { TINY } else { SMALL };
-            if self.operations() > expected_operations && !is_chance_tested {
-                is_chance_tested = true;
-                if self.adapt_to_chance()? {
-                    continue;
-                }
+            if self.resists_shrinking(has_gained) {
+                let has_adapted = self.adapt_to_chance()?;
+                return Ok(if has_adapted { ControlFlow::Continue(()) } else { self.prepare_next_round(has_gained) });
             }
-            if self.operations() <= TINY {
-                self.seeds = 1;
-            }
-
-            // A fine split costs many runs, so it waits until the plan is small or the coarse split gains nothing.
-            let needs_fine_split = is_stuck || self.operations() <= SMALL;
-            if self.max_parts == COARSE_PARTS && needs_fine_split {
-                self.max_parts = usize::MAX;
-            } else if is_stuck {
-                self.seeds = 1;
-                return Ok(());
+            if self.prepare_next_round(has_gained).is_break() {
+                return Ok(ControlFlow::Break(()));
             }
         }
+    }
+
+    /// Returns whether the plan is larger than expected: small after any round, and tiny once a round gains nothing.
+    const fn resists_shrinking(&self, has_gained: bool) -> bool {
+        self.operations() > if has_gained { SMALL } else { TINY }
+    }
+
+    /// Chooses the number of seeds and the split for the next round. Breaks if even the finest split gained nothing.
+    const fn prepare_next_round(&mut self, has_gained: bool) -> ControlFlow<()> {
+        let was_coarse = self.max_parts == COARSE_PARTS;
+        if !has_gained && !was_coarse {
+            return ControlFlow::Break(());
+        }
+
+        if self.operations() <= TINY {
+            self.seeds = 1;
+        }
+        // A fine split costs many runs, so it waits until the plan is small or the coarse split gains nothing.
+        if !has_gained || self.operations() <= SMALL {
+            self.max_parts = usize::MAX;
+        }
+        ControlFlow::Continue(())
     }
 
     /// Returns whether the plan depends on its seed. If so, variants get several seeds, or the plan's noise is reduced.
@@ -137,9 +160,11 @@ impl Search<'_> {
         let whole = without_faults(&self.best.plan);
         let late = retain(&whole, Class::Operation, |index| index >= half);
         if self.rules.has_reference {
+            // The comparison with the built-in node rules out correct refusals, so any of these will do.
             let start = prefix(&late, DECLINED_SAMPLE);
             self.restart_from([start, late, whole])
         } else if self.best.has_unexpected_errors {
+            // No correct node returns such errors in normal operation.
             self.restart_from([late])
         } else {
             Ok(false)

@@ -88,11 +88,13 @@ pub(super) fn with_time_for_gossip(test: &TestConfig) -> TestConfig {
 
 /// Returns variants with rounded times, roundest first.
 pub(super) fn with_round_times(test: &TestConfig) -> [TestConfig; 3] {
-    let rounded = |at: Duration, unit: Duration| {
-        let rest = u64::try_from((at + unit / 2).as_nanos() % unit.as_nanos()).expect("the unit is below a second");
-        (at + unit / 2).saturating_sub(Duration::from_nanos(rest))
-    };
-    UNITS.map(|unit| moved(test, |step| rounded(step.at, unit)))
+    UNITS.map(|unit| moved(test, |step| nearest_multiple(step.at, unit)))
+}
+
+fn nearest_multiple(time: Duration, unit: Duration) -> Duration {
+    let raised = time + unit / 2;
+    let excess_ns = u64::try_from(raised.as_nanos() % unit.as_nanos()).expect("the unit is below a second");
+    raised.saturating_sub(Duration::from_nanos(excess_ns))
 }
 
 /// Returns the test in which each operation starts at the same instant as an earlier one that it overlapped. Without

@@ -128,7 +128,7 @@ fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<
     let _activity = activity.then("replaying the test");
     // The next test moves the link `latest`, which would break the printed command.
     let core_path = follow_link(folder).join(format!("{}-{}", file_name(node), stop.name));
-    let files = cores::write(&config, &evidence, (host_index, stop.instant), &core_path)?;
+    let files = cores::write(&config, &evidence, host_index, stop.instant, &core_path)?;
     Ok((format!("The replay stopped {}. To inspect {node} at that instant, run:", stop.description), files))
 }
 

@@ -310,7 +310,7 @@ fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Fi
 
     let results = stored_run::results(folder);
     let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(&results));
-    findings.add_failed_checks(evidence, stored_run::failed_checks(&results));
+    findings.add_failed_checks(evidence, &stored_run::failed_checks(&results));
     findings
 }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use gossip_gloomers_diagnosis::explain::RunInfo;
 use gossip_gloomers_diagnosis::explain::file::FILE_NAME;
+use gossip_gloomers_diagnosis::findings::CheckFailure;
 use gossip_gloomers_simulator::judge::Check;
 use gossip_gloomers_simulator::network::Journal;
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -93,7 +94,7 @@ pub(super) fn results(folder: &Path) -> Json {
 
 /// Returns the name and the reason of each check that did not pass, according to a run's [`results`]. Findings that
 /// may be mere warnings are left out if the results name the check that decided the verdict.
-pub(super) fn failed_checks(results: &Json) -> Vec<(&str, String)> {
+pub(super) fn failed_checks(results: &Json) -> Vec<CheckFailure<'_>> {
     let mut failed = Vec::new();
     for (name, result) in results.as_object().into_iter().flatten() {
         let has_failed = result.get("valid").is_some_and(|valid| valid != true);
@@ -103,7 +104,7 @@ pub(super) fn failed_checks(results: &Json) -> Vec<(&str, String)> {
                 Some(error) => error.to_owned(),
                 None => format!("the {name} check did not pass"),
             };
-            failed.push((name.as_str(), reason));
+            failed.push(CheckFailure { name, reason });
         }
     }
 
@@ -111,13 +112,13 @@ pub(super) fn failed_checks(results: &Json) -> Vec<(&str, String)> {
         if let Some(name) = finding["check"].as_str()
             && let Some(reason) = finding["why"].as_str()
         {
-            failed.push((name, reason.to_owned()));
+            failed.push(CheckFailure { name, reason: reason.to_owned() });
         }
     }
 
     // The strict findings include warnings, which must not take the place of a check that decided the verdict.
     if let Some(decisive) = deciding_check(results).and_then(Check::named) {
-        failed.retain(|(name, _)| !may_be_warning(name, decisive));
+        failed.retain(|failure| !may_be_warning(failure.name, decisive));
     }
     failed
 }

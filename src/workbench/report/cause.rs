@@ -8,7 +8,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::words::counted;
 use gossip_gloomers_diagnosis::explain::{Explanation, ExplanationStep, ReportLine, Topic};
 use gossip_gloomers_diagnosis::limits::EarlyStop;
-use gossip_gloomers_diagnosis::shrink::{Reproduction, Shrunk};
+use gossip_gloomers_diagnosis::shrink::{LatencyThreshold, Reproduction, Shrunk};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::TestCommand;
 use gossip_gloomers_simulator::nemesis::{ActiveFaults, Fault, FaultTransition};
@@ -222,7 +222,7 @@ fn listed_steps(minimal: &Reproduction, fault_count: usize) -> Vec<ExplanationSt
 /// Says which latency the failure needs, and why the plan may not be the smallest.
 fn search_remarks(shrunk: &Shrunk) -> Vec<String> {
     let mut remarks = Vec::new();
-    if let Some([passing_ms, failing_ms]) = shrunk.latency_threshold {
+    if let Some(LatencyThreshold { passing_ms, failing_ms }) = shrunk.latency_threshold {
         let round_trip_ms = 2 * failing_ms;
         remarks.push(format!(
             "This test passes with a latency of {passing_ms} ms and fails with {failing_ms} ms (a round trip of \

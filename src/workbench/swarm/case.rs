@@ -263,7 +263,7 @@ pub(super) fn shrink_kind(
     let (config, replay) = &candidates[candidate_index];
     // Making the regression test runs the nodes again, so the panic hook must name the chosen test.
     COMMAND_ON_PANIC.set(replay.command(config));
-    let regression = regression::make((config, original_work), &shrunk, Some(kind), MAX_RUNS, is_canceled);
+    let regression = regression::make(config, original_work, &shrunk, Some(kind), MAX_RUNS, is_canceled);
     Some(ShrunkKind { candidate_index, shrunk, regression })
 }
 
@@ -360,7 +360,7 @@ pub(super) fn shrink_in_real_time(
     for (candidate_index, start) in usable_starts.take(MAX_REAL_TIME_SEARCHES) {
         if let Some(shrunk) = start.shrink(settings) {
             let regression =
-                regression::make((&shrunk.minimal.config, REAL_TIME_WORK), &shrunk, Some(kind), MAX_RUNS, is_canceled);
+                regression::make(&shrunk.minimal.config, REAL_TIME_WORK, &shrunk, Some(kind), MAX_RUNS, is_canceled);
             return Some(ShrunkKind { candidate_index, shrunk, regression });
         }
     }

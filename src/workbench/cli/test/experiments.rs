@@ -74,7 +74,7 @@ pub(super) fn find_cause(
 
     let _activity = Activity::begin("trying the plan with other seeds");
     let regression =
-        regression::make((test.config, test.outcome.work), &shrunk, None, options.experiments, &interrupts::is_raised);
+        regression::make(test.config, test.outcome.work, &shrunk, None, options.experiments, &interrupts::is_raised);
     Some(FoundCause { shrunk, regression, doubled_runs: limits.doubled_runs(), minimal })
 }
 
