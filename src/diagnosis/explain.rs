@@ -89,8 +89,6 @@ pub(crate) use unusual::{EventOrigin, unusual_events};
 
 use gossip_gloomers_checker::check::echo::EchoReport;
 use gossip_gloomers_checker::check::{CheckError, CheckReport, Paragraph, Verdict};
-#[cfg(test)]
-use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_checker::words::whole_list;
 use gossip_gloomers_simulator::judge::{AddedFindings, Disturbance};
@@ -296,7 +294,7 @@ impl ExplanationStep {
 
     /// Creates a step about an operation in the history.
     fn operation(op: &Op, node: &str, sentence: String) -> Self {
-        Self::new(Claim::Operation { kind: op.kind.name() }, sentence).at(op.time_us()).on(node).by(op)
+        Self::new(Claim::Operation { kind: op.kind.name() }, sentence).at(op.time_us()).on(node).with_op(op)
     }
 
     /// Creates a step about an operation. `describe` builds the sentence from the node's name, and the operation's
@@ -309,7 +307,7 @@ impl ExplanationStep {
     /// Creates a step about a message and its fate. The step's time is the message's send time.
     fn sent(evidence: &Evidence<'_>, record: &MessageRecord, sentence: String) -> Self {
         let claim = Claim::Sent { to: record.dest.to_string(), fate: record.fates.first().map(|(_, fate)| *fate) };
-        Self::new(claim, sentence).at(evidence.us(record.sent)).with([record.id])
+        Self::new(claim, sentence).at(evidence.us(record.sent)).with_messages([record.id])
     }
 
     /// Creates a step about a kill or a pause. If the kill was a power failure, the step says what it undid.
@@ -360,17 +358,17 @@ impl ExplanationStep {
         self
     }
 
-    fn by(mut self, op: &Op) -> Self {
+    fn with_op(mut self, op: &Op) -> Self {
         self.op = Some(op.index);
         self
     }
 
     /// Returns a key that sorts steps by time. Steps without a time come last.
-    fn order(&self) -> i64 {
+    fn time_order(&self) -> i64 {
         self.time_us.unwrap_or(i64::MAX)
     }
 
-    fn with(mut self, messages: impl IntoIterator<Item = u64>) -> Self {
+    fn with_messages(mut self, messages: impl IntoIterator<Item = u64>) -> Self {
         self.messages.extend(messages);
         self
     }
@@ -464,10 +462,13 @@ impl ExplainedAnomalies {
 
     /// Returns whether a node has crashed, and the report has an anomaly that the crash cannot have caused.
     pub(crate) fn is_invalid_despite_crash(evidence: &Evidence<'_>, report: &dyn CheckReport) -> bool {
-        let follows_history = evidence.setting.history_end_us.is_some();
-        !evidence.journal.crashes().is_empty()
-            && (follows_history || evidence.workload_data().is_checkable_after_crash())
-            && (report.verdict() == Verdict::False || report.extended_verdict() == Some(Verdict::False))
+        let has_crashes = !evidence.journal.crashes().is_empty();
+        let crash_follows_history = evidence.setting.history_end_us.is_some();
+        let is_report_reliable = crash_follows_history || evidence.workload_data().is_checkable_after_crash();
+        if !has_crashes || !is_report_reliable {
+            return false;
+        }
+        report.verdict() == Verdict::False || report.extended_verdict() == Some(Verdict::False)
     }
 
     /// Explains the checker's anomalies using the messages, or else using the history alone.

@@ -176,7 +176,7 @@ impl CallProblem {
     }
 
     fn new(kind: FindingKind, culprit: &KvCall<'_>, victim: &KvCall<'_>, fact: StepFact, messages: &[u64]) -> Self {
-        let step = fact.step().at(culprit.at_us).on(culprit.node).with(messages.iter().copied());
+        let step = fact.step().at(culprit.at_us).on(culprit.node).with_messages(messages.iter().copied());
         Self { kind, key: culprit.key.clone(), step, culprit: CallSpan::new(culprit), victim: CallSpan::new(victim) }
     }
 }
@@ -425,6 +425,7 @@ impl KeyOverwrite<'_> {
             reply: read.handled(read.reply),
         };
         let mut problem = self.problem(FindingKind::LostUpdate, fault, Some(read.reply));
+        // The faulty update began with the read.
         problem.culprit.first_us = read.at_us;
         Some(problem)
     }

@@ -13,13 +13,11 @@ use crate::explain::calls::{self, KvCall};
 use crate::explain::operations::written_items;
 
 /// Returns the first hint that matches the service calls of these transactions.
-pub(super) fn hints(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txns: &[ClientOp<'_>]) -> Vec<Hint> {
-    let hint = txns
-        .iter()
+pub(super) fn hint(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txns: &[ClientOp<'_>]) -> Option<Hint> {
+    txns.iter()
         .find_map(|txn| misreported_write(evidence, calls, *txn))
         .or_else(|| txns.iter().find_map(|txn| retried(evidence, calls, *txn)))
-        .or_else(|| interleaved(evidence, calls, txns));
-    Vec::from_iter(hint)
+        .or_else(|| interleaved(evidence, calls, txns))
 }
 
 /// Returns a hint if a failed transaction stored one of its writes, or a successful one did not.
@@ -50,6 +48,7 @@ fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> 
     let writes = written_items(txn.invocation);
     let last_write = writes.last()?;
 
+    // An attempt is recognized by the last write. The first attempt must have failed, and a later one succeeded.
     let mut attempts = calls::during(evidence, calls, txn).into_iter().filter(|call| call.tries_to_store(last_write));
     let failed = attempts.next().filter(|call| call.stored().is_none())?;
     let succeeded = attempts.find(|call| call.stored().is_some())?;

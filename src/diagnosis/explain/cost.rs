@@ -46,6 +46,7 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     let journeys: Vec<_> = traced.iter().map(|it| &it.journey).collect();
 
     let mut steps = Vec::new();
+    // The delay is broken down only for the value in the title, which may have been skipped.
     if values.first() == Some(slowest)
         && let Some(journey) = journeys.first()
     {

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 use crate::evidence::{ClientOp, Evidence, OpTime as _, RecordExt as _};
 use crate::explain::calls::{CallKind, CallProblem, KvCall, ServiceReadReply};
-use crate::explain::requests::message_step;
+use crate::explain::requests::message_step_with_suffix;
 use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, StepFact, Topic, calls,
     outcome_step,
@@ -22,8 +22,8 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &CounterReport)
     let mut seen = HashSet::new();
     let reads = report.wrong.iter().filter(|read| seen.insert(read.value.as_int()));
     let calls = calls::reconstruct(evidence);
-    let findings = calls::find_problems(evidence, &calls);
-    ExplainedAnomalies::explain_first(reads, |read| Some(explain(evidence, &calls, &findings, read)))
+    let problems = calls::find_problems(evidence, &calls);
+    ExplainedAnomalies::explain_first(reads, |read| Some(explain(evidence, &calls, &problems, read)))
 }
 
 /// Lists every add with this delta.
@@ -60,6 +60,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], run_problems: &[CallPr
     let problems = problems_behind(evidence, calls, run_problems, read, total);
 
     let mut steps = summarize_adds(evidence, total);
+    // If no service call accounts for a low read, a dropped message may.
     if problems.is_empty() && value < total {
         steps.extend(first_dropped(evidence));
     }
@@ -68,13 +69,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], run_problems: &[CallPr
     steps.extend(omitted.map(ExplanationStep::remark));
     steps.extend(final_read_steps(evidence));
 
-    let mut hints = Vec::new();
-    if problems.iter().any(CallProblem::is_stale) {
-        hints.extend(no_op_cas(evidence, node, read).or_else(|| no_op_write(evidence, calls, read)));
-    }
-    hints.extend(applied_twice(evidence, calls, value, total));
-    hints.extend(calls::hints(&problems));
-
+    let hints = wrong_sum_hints(evidence, calls, &problems, read, total);
     let title = format!("{node}'s final read returned {value}, but the acknowledged adds total {total}");
     let mut explanation = Explanation { hints, ..Explanation::new(Topic::WrongSum, title, steps) };
     // The loss of a positive add makes the read too low, and the loss of a negative one makes it too high.
@@ -83,6 +78,27 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], run_problems: &[CallPr
         super::hosts::mention_kill_without_disk(evidence, &mut explanation);
     }
     explanation
+}
+
+/// Returns the hints for a final read that differs from the acknowledged `total`, most specific first.
+fn wrong_sum_hints(
+    evidence: &Evidence<'_>,
+    calls: &[KvCall<'_>],
+    problems: &[CallProblem],
+    read: &Op,
+    total: i64,
+) -> Vec<Hint> {
+    let node = evidence.node_of(read);
+    let value = read.value.as_int().unwrap_or_default();
+
+    let mut hints = Vec::new();
+    if problems.iter().any(CallProblem::is_stale) {
+        // The node may have tried to force a fresh read with a request that changes nothing.
+        hints.extend(no_op_cas(evidence, node, read).or_else(|| no_op_write(evidence, calls, read)));
+    }
+    hints.extend(applied_twice(evidence, calls, value, total));
+    hints.extend(calls::hints(problems));
+    hints
 }
 
 /// Returns a step with each node's share of the acknowledged `total`, and one for any adds with an unknown outcome.
@@ -182,7 +198,7 @@ fn first_dropped(evidence: &Evidence<'_>) -> Option<ExplanationStep> {
         0 => String::new(),
         later => format!(". {} of this type did not arrive either", counted(later, "later message")),
     };
-    Some(message_step(evidence, first, &suffix))
+    Some(message_step_with_suffix(evidence, first, &suffix))
 }
 
 /// Returns a hint if the node's last seq-kv request was a no-op cas, which may see stale state (protocol §8.3).
@@ -206,6 +222,7 @@ fn no_op_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: &Op) -> Opti
         .rev()
         .filter(|call| call.at_us <= read.time_us() && call.service == "seq-kv" && call.stored().is_some());
     let last = stores_newest_first.find(|call| call.node == node)?;
+    // The search continues backward from `last`, so it finds the version that `last` replaced.
     let previous = stores_newest_first.find(|call| call.key == last.key)?;
 
     if !matches!(last.action, CallKind::Write(_)) || last.stored() != previous.stored() {
@@ -232,6 +249,7 @@ fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read_value: i64,
         return None;
     }
 
+    // Doubling a positive add makes the read too high, and doubling a negative one makes it too low.
     let error_sign = read_value.cmp(&total);
     let may_forward = evidence.has_messages_between_nodes();
     let DoubledAdd { add, first, second } = acknowledged_adds(evidence)

@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::network::{CrashRecord, Journal, MessageRecord};
 
 use crate::evidence::{Evidence, RecordExt as _};
 use crate::excerpt::body_excerpt;
-use crate::explain::requests::message_step;
+use crate::explain::requests::message_step_with_suffix;
 use crate::explain::{Claim, Explanation, ExplanationStep, ObservedSymptom, StepFact, Topic};
 use crate::words::{duration, node_list, seconds};
 
@@ -72,7 +72,8 @@ impl<'a> CrashGroup<'a> {
 
         let waited = duration(crash_us - evidence.us(request.sent));
         let suffix = format!(". {} crashed {waited} after sending it, with no reply yet", crash.node);
-        let mut steps = vec![message_step(evidence, request, &suffix)];
+        let mut steps = vec![message_step_with_suffix(evidence, request, &suffix)];
+        // Beside an unanswered request, an old input is too unlikely a trigger to show.
         if has_recent_input {
             steps.extend(inputs);
         }
@@ -116,22 +117,17 @@ fn unanswered_request<'a>(
         .sent_by(&crash.node)
         .filter(|it| evidence.is_between_servers(it) && it.sent <= crash.at && it.is_request());
 
+    // If a request was retried, only the last attempt counts.
+    let mut newest_first: Vec<_> = requests.rev().take(MAX_REQUESTS).collect();
     let mut seen = HashSet::new();
-    let mut oldest = None;
-    for request in requests.rev().take(MAX_REQUESTS) {
-        // If a request was retried, only the last attempt counts.
-        if !seen.insert((&request.dest, request.content())) {
-            continue;
-        }
+    newest_first.retain(|&request| seen.insert((&request.dest, request.content())));
 
+    newest_first.into_iter().rfind(|request| {
         let reply = evidence.reply_to(request);
         let is_lost = request.is_dropped() || reply.is_some_and(MessageRecord::is_dropped);
         let is_pending = reply.is_none_or(|it| it.arrivals().all(|at| at > crash.at));
-        if is_lost || (is_pending && !has_recent_input) {
-            oldest = Some(request);
-        }
-    }
-    oldest
+        is_lost || (is_pending && !has_recent_input)
+    })
 }
 
 /// Returns an excerpt from a node's stderr as a heading and one step per line.
@@ -223,7 +219,7 @@ pub(super) fn last_input_steps(evidence: &Evidence<'_>, node: &str, end: Time, o
     for (position, input) in inputs.iter().enumerate().skip(earlier_count).take(MAX_RECEIVED) {
         let opening = if steps.is_empty() { opening } else { "At the same instant, it received" };
         let sentence = format!("{opening} {}.", input.describe(&inputs[..position]));
-        steps.push(ExplanationStep::new(Claim::Had, sentence).at(time_us).on(node).with([input.message.id]));
+        steps.push(ExplanationStep::new(Claim::Had, sentence).at(time_us).on(node).with_messages([input.message.id]));
     }
     steps
 }

@@ -11,7 +11,7 @@ use crate::evidence::bodies::TracedItem;
 use crate::evidence::run_info::DivergedRegister;
 use crate::evidence::{ClientOp, Evidence, OpTime as _};
 use crate::excerpt::Focus;
-use crate::explain::journey::{Journey, TracedValue};
+use crate::explain::journey::{Journey, TracedValue, ValueToTrace};
 use crate::explain::operations::{txn_writes, written_items};
 use crate::explain::unexplained::quote_operations;
 use crate::explain::{Claim, Explanation, ExplanationStep, Topic};
@@ -99,8 +99,8 @@ impl<'a> UnreplicatedWrite<'a> {
 
     fn trace(evidence: &Evidence<'a>, key: Value, value: Value, lacking_node: &'a str) -> Option<Self> {
         let txn = evidence.operations().find(|txn| txn_writes(txn.invocation).any(|it| it == (&key, &value)))?;
-        let item = TracedItem::keyed(&key, &value);
-        let traced = TracedValue::trace_all(evidence, written_items, &[item], &[vec![txn]]).pop()?;
+        let wanted = ValueToTrace { item: TracedItem::keyed(&key, &value), adds: vec![txn] };
+        let traced = TracedValue::trace_all(evidence, written_items, &[wanted]).pop()?;
         Some(Self { invocation: txn.invocation, key, value, lacking_node, journey: traced.journey })
     }
 

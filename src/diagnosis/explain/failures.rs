@@ -41,20 +41,7 @@ impl FailedOperations {
     pub(super) fn explain(evidence: &Evidence<'_>) -> Self {
         let stats = stats::check(evidence.history);
         let must_all_succeed = evidence.setting.is_total;
-        let mut groups = group_failures(evidence, &stats);
-
-        // An error that a correct node may return says little if operations of the same name also got another one.
-        if !must_all_succeed {
-            let names_with_unusual_error: HashSet<_> =
-                groups.iter().filter(|it| !is_ordinary(&it.error)).map(|it| &it.first.f).collect();
-            groups.retain(|it| !is_ordinary(&it.error) || !names_with_unusual_error.contains(&it.first.f));
-        }
-
-        // The groups that fail a check come first, so that the limit never drops them in favor of others.
-        groups.sort_by_key(|it| {
-            (it.malformed_reply.is_none(), !it.is_decisive, is_ordinary(&it.error), Reverse(it.count))
-        });
-        groups.truncate(MAX_EXPLAINED);
+        let groups = most_telling(evidence, group_failures(evidence, &stats));
 
         let mut failed = Self::default();
         for group in groups {
@@ -71,12 +58,28 @@ impl FailedOperations {
         }
 
         if evidence.setting.settled_at_ns.is_some() {
-            // The rest of the test might have had the missing successes.
+            // The test was cut short, and its rest might have had the missing successes.
             failed.decisive.retain(|it| it.topic == Topic::MalformedReply);
             failed.refused.clear();
         }
         failed
     }
+}
+
+/// Returns up to [`MAX_EXPLAINED`] groups that are worth explaining, most important first.
+fn most_telling<'a>(evidence: &Evidence<'_>, mut groups: Vec<FailureGroup<'a>>) -> Vec<FailureGroup<'a>> {
+    let must_all_succeed = evidence.setting.is_total;
+    // An error that a correct node may return says little if operations of the same name also got another one.
+    if !must_all_succeed {
+        let names_with_unusual_error: HashSet<_> =
+            groups.iter().filter(|it| !is_ordinary(&it.error)).map(|it| &it.first.f).collect();
+        groups.retain(|it| !is_ordinary(&it.error) || !names_with_unusual_error.contains(&it.first.f));
+    }
+
+    // The groups that fail a check come first, so that the limit never drops them in favor of others.
+    groups.sort_by_key(|it| (it.malformed_reply.is_none(), !it.is_decisive, is_ordinary(&it.error), Reverse(it.count)));
+    groups.truncate(MAX_EXPLAINED);
+    groups
 }
 
 /// Groups the failures that are decisive or unexpected, in the order of their first occurrence.
@@ -95,10 +98,10 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
             continue;
         }
 
-        let position = *positions.entry((&*end.f, error.clone())).or_insert(groups.len());
-        if position == groups.len() {
+        let position = *positions.entry((&*end.f, error.clone())).or_insert_with(|| {
             groups.push(FailureGroup { first: end, error, count: 0, is_decisive, malformed_reply: None });
-        }
+            groups.len() - 1
+        });
         let group = &mut groups[position];
         group.count += 1;
 

@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::evidence::Evidence;
 use crate::excerpt::excerpt;
-use crate::explain::requests::{error_text, message_step};
+use crate::explain::requests::{error_text, message_step, message_step_with_suffix};
 use crate::explain::{Explanation, ExplanationStep, Topic};
 
 /// The number of copies from which one message is named. Otherwise the flood is described by its message type.
@@ -96,7 +96,7 @@ fn example_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Vec<Ex
     for message in later.iter().filter(|it| it.src == first.src && it.dest == first.dest).take(EXAMPLE_COUNT) {
         let error = evidence.reply_to(message).filter(|it| it.header.kind_or_empty() == "error");
         let refusal = error.map(|error| format!(", and refused with {}", error_text(error)));
-        steps.push(message_step(evidence, message, &refusal.unwrap_or_default()));
+        steps.push(message_step_with_suffix(evidence, message, &refusal.unwrap_or_default()));
     }
     steps
 }
@@ -108,6 +108,7 @@ fn loop_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Option<Ve
     let first = messages.iter().find(|it| it.has_arrived() && senders.contains(&it.dest))?;
     let copies = messages.iter().filter(|it| it.header.fingerprint == first.header.fingerprint);
 
+    // Each message must follow the arrival of the one before. Within one instant, the IDs give the order.
     let delivered_at = first.arrivals().next()?;
     let received = copies
         .clone()
@@ -117,9 +118,9 @@ fn loop_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Option<Ve
     let again = on_first_link.find(|it| it.sent >= received_at && it.id > received.id)?;
 
     Some(vec![
-        message_step(evidence, first, ""),
-        message_step(evidence, received, &format!(", so {} got the same message back", first.src)),
-        message_step(evidence, again, ""),
+        message_step(evidence, first),
+        message_step_with_suffix(evidence, received, &format!(", so {} got the same message back", first.src)),
+        message_step(evidence, again),
     ])
 }
 
@@ -127,8 +128,10 @@ fn loop_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Option<Ve
 fn first_shown(times: &[i64]) -> usize {
     let middle = times.len() / 2;
     // The first half of a flood takes about as long as the second, so much older messages are normal traffic.
-    let onset = times[middle] - 2 * (times[times.len() - 1] - times[middle]);
-    middle.min(times.partition_point(|time| *time < onset) + MAX_SKIPPED)
+    let half_duration = times[times.len() - 1] - times[middle];
+    let earliest_onset = times[middle] - 2 * half_duration;
+    let normal_count = times.partition_point(|time| *time < earliest_onset);
+    middle.min(normal_count + MAX_SKIPPED)
 }
 
 /// Returns the most common key and the messages that have it. Ties go to the key that occurs first.

@@ -129,10 +129,25 @@ impl Explanation {
     #[must_use]
     pub fn split(&self, fits: impl Fn(&Self) -> bool) -> SplitExplanation {
         let mut details = self.without_repetitions();
+        let mut gist = self.extract_gist(&mut details);
+        gist.shorten_until(fits);
+
+        // The details keep the sites and events for which the gist has no room. It drops events from the end.
+        details.sites.retain(|site| !gist.sites.contains(site));
+        for step in &mut details.steps {
+            step.sites.retain(|site| !gist.sites.contains(site));
+        }
+        details.events = self.events[gist.events.len()..].to_vec();
+        SplitExplanation { details, gist }
+    }
+
+    /// Builds the unshortened gist. The events, the leading hints and the main step are moved out of `details`.
+    fn extract_gist(&self, details: &mut Self) -> Self {
         let mut gist = Self::new(self.topic, self.title.clone(), Vec::new());
         gist.sites = self.main_sites();
         gist.events = std::mem::take(&mut details.events);
         gist.hint_of_full_test = details.hint_of_full_test.take();
+
         if !details.hints.is_empty() {
             gist.hints.push(details.hints.remove(0));
         }
@@ -144,16 +159,7 @@ impl Explanation {
         {
             gist.steps.push(ExplanationStep::remark(format!("The error on {node} was: {error}")));
         }
-
-        gist.shorten_until(fits);
-
-        // The details keep the sites and events for which the gist has no room.
-        details.sites.retain(|site| !gist.sites.contains(site));
-        for step in &mut details.steps {
-            step.sites.retain(|site| !gist.sites.contains(site));
-        }
-        details.events = self.events[gist.events.len()..].to_vec();
-        SplitExplanation { details, gist }
+        gist
     }
 
     /// Abbreviates the places of a gist and then drops its least useful parts, until it `fits` or cannot shrink.

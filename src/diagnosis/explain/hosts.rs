@@ -36,7 +36,7 @@ pub(super) fn fault_steps(
         }
     }
 
-    steps.sort_by_key(ExplanationStep::order);
+    steps.sort_by_key(ExplanationStep::time_order);
     steps
 }
 
@@ -93,8 +93,11 @@ fn closest_kill<'e>(evidence: &'e Evidence<'_>, explanation: &Explanation) -> Op
             // The journey of a value names every node that had it. An earlier kill erased no copy of the value, but
             // its writer may have forgotten where to send it.
             is_named(&kill.node) && (follows_write || writer == Some(&kill.node))
+        } else if *topic == Topic::NotLinearizable {
+            // A write replaces the whole value of a register, so only a later kill can erase it.
+            follows_write
         } else {
-            follows_write || *topic != Topic::NotLinearizable
+            true
         }
     };
 

@@ -28,13 +28,14 @@ const TICK_TOLERANCE_NS: i128 = 1_000_000;
 /// Explains each duplicate ID.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> ExplainedAnomalies {
     let calls = calls::reconstruct(evidence);
-    let findings = calls::find_problems(evidence, &calls);
-    let floats = as_floats(evidence);
+    let problems = calls::find_problems(evidence, &calls);
+    let float_hint = as_floats(evidence);
     ExplainedAnomalies::explain_first(&report.duplicated, |(id, _)| {
-        let mut explanation = explain(evidence, &calls, &findings, id);
-        // Rounding can make sequences equal. Any other hint accounts for the duplicate by itself.
+        let mut explanation = explain(evidence, &calls, &problems, id);
+        // Rounding to floats can also give all nodes the same IDs, so its hint precedes that one. Any other hint
+        // accounts for the duplicate by itself.
         if matches!(explanation.hints[..], [] | [Hint::SameIdsOnEachNode { .. }]) {
-            explanation.hints.splice(..0, floats.clone());
+            explanation.hints.splice(..0, float_hint.clone());
         }
         Some(explanation)
     })

@@ -29,7 +29,7 @@ impl FirstReceipt<'_> {
         let MessageRecord { id, src, dest, .. } = self.message;
         let sender = if evidence.is_client(src) { "a client" } else { src };
         let sentence = format!("{dest} received {phrase} from {sender} (message {id}).");
-        ExplanationStep::new(Claim::Had, sentence).at(evidence.us(self.time)).on(dest).with([*id])
+        ExplanationStep::new(Claim::Had, sentence).at(evidence.us(self.time)).on(dest).with_messages([*id])
     }
 }
 
@@ -44,6 +44,12 @@ pub(super) struct Journey<'a> {
     pub(super) unexplained: Vec<&'a MessageRecord>,
 }
 
+/// A value to trace, and the client operations that add it.
+pub(super) struct ValueToTrace<'a> {
+    pub(super) item: TracedItem,
+    pub(super) adds: Vec<ClientOp<'a>>,
+}
+
 /// A value's journey, together with the client operations that added the value.
 #[derive(Debug)]
 pub(super) struct TracedValue<'a> {
@@ -55,24 +61,24 @@ pub(super) struct TracedValue<'a> {
 }
 
 impl<'a> TracedValue<'a> {
-    /// Traces the `wanted` values. `adds` lists the operations that add each value, and `items` extracts the values
-    /// that an operation sends.
+    /// Traces the `wanted` values, in their order. `items_of` extracts the values that an operation sends.
     pub(super) fn trace_all(
         evidence: &Evidence<'a>,
-        items: impl Fn(&Op) -> Vec<TracedItem>,
-        wanted: &[TracedItem],
-        adds: &[Vec<ClientOp<'a>>],
+        items_of: impl Fn(&Op) -> Vec<TracedItem>,
+        wanted: &[ValueToTrace<'a>],
     ) -> Vec<Self> {
-        let paths = evidence.value_paths(items);
+        let paths = evidence.value_paths(items_of);
+        let items: Vec<_> = wanted.iter().map(|value| value.item.clone()).collect();
+
         let mut traced = Vec::new();
-        for (value_adds, mut carriers) in adds.iter().zip(evidence.carriers(paths, wanted)) {
+        for (ValueToTrace { adds, .. }, mut carriers) in wanted.iter().zip(evidence.carriers(paths, &items)) {
             // A match in a message sent before the first add is a coincidence.
-            let first_add_us = value_adds.iter().map(|add| add.start_us()).min().unwrap_or_default();
+            let first_add_us = adds.iter().map(|add| add.start_us()).min().unwrap_or_default();
             carriers.retain(|record| evidence.us(record.sent) >= first_add_us);
 
-            let requests: Vec<_> = value_adds.iter().flat_map(|add| evidence.exchange(*add).requests).collect();
+            let requests: Vec<_> = adds.iter().flat_map(|add| evidence.exchange(*add).requests).collect();
             let journey = Journey::follow(&requests, carriers);
-            traced.push(Self { adds: value_adds.clone(), journey, is_traceable: !paths.is_empty() });
+            traced.push(Self { adds: adds.clone(), journey, is_traceable: !paths.is_empty() });
         }
         traced
     }
@@ -105,7 +111,7 @@ impl<'a> TracedValue<'a> {
             steps.push(step);
         }
 
-        steps.sort_by_key(ExplanationStep::order);
+        steps.sort_by_key(ExplanationStep::time_order);
         let title = format!("how value {name} spread");
         Explanation { value: Some(name.to_owned()), ..Explanation::new(Topic::Journey, title, steps) }
     }
@@ -159,7 +165,7 @@ impl<'a> Journey<'a> {
         let first = self.unexplained.first()?;
         let sent = evidence.when(first);
         let step = StepFact::UnknownSource { node: first.src.to_string(), sent }.step();
-        Some(step.at(sent.time_us).on(&first.src).with([first.id]))
+        Some(step.at(sent.time_us).on(&first.src).with_messages([first.id]))
     }
 
     /// Lists each hop in arrival order. Simultaneous deliveries from one sender share a step.
@@ -197,7 +203,7 @@ impl<'a> Journey<'a> {
             transit = duration(arrived_us - sent_us)
         );
 
-        let step = ExplanationStep::new(Claim::Had, sentence).at(arrived_us).with(ids);
+        let step = ExplanationStep::new(Claim::Had, sentence).at(arrived_us).with_messages(ids);
         if receipts.len() == 1 { step.on(&message.dest) } else { step }
     }
 }

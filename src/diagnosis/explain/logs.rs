@@ -21,7 +21,7 @@ use crate::evidence::bodies::TracedItem;
 use crate::evidence::{ClientOp, Evidence};
 use crate::excerpt::Focus;
 use crate::explain::calls::{self, CallProblem, KvCall};
-use crate::explain::journey::{Journey, TracedValue};
+use crate::explain::journey::{Journey, TracedValue, ValueToTrace};
 use crate::explain::requests::local_reply;
 use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, Topic};
 use crate::words::unquoted;
@@ -96,20 +96,19 @@ fn findings_of(report: &KafkaReport, anomaly: LogAnomaly) -> Vec<LogFinding<'_>>
 
 /// Traces the missed messages of the findings that will be explained, in a single pass over the journal.
 fn attach_journeys<'a>(index: &LogIndex<'a>, findings: &mut [LogFinding<'a>]) {
-    let mut items = Vec::new();
-    let mut sends = Vec::new();
+    let mut wanted = Vec::new();
     let mut traced_findings = Vec::new();
     for finding in findings.iter_mut().take(MAX_EXPLAINED) {
         let Some(message) = finding.missed_message() else { continue };
-        items.push(TracedItem::keyed(finding.key, message));
-        sends.push(index.sends(finding.key, message));
+        let item = TracedItem::keyed(finding.key, message);
+        wanted.push(ValueToTrace { item, adds: index.sends(finding.key, message) });
         traced_findings.push(finding);
     }
-    if items.is_empty() {
+    if wanted.is_empty() {
         return;
     }
 
-    let traces = TracedValue::trace_all(index.evidence, sent_items, &items, &sends);
+    let traces = TracedValue::trace_all(index.evidence, sent_items, &wanted);
     for (finding, trace) in traced_findings.into_iter().zip(traces) {
         if trace.is_traceable {
             finding.journey = Some(trace.journey);
@@ -223,7 +222,8 @@ pub(super) fn explain_value(evidence: &Evidence<'_>, key: &Value, message: &Valu
         return None;
     }
 
-    let traced = TracedValue::trace_all(evidence, sent_items, &[TracedItem::keyed(key, message)], &[sends]).pop()?;
+    let wanted = ValueToTrace { item: TracedItem::keyed(key, message), adds: sends };
+    let traced = TracedValue::trace_all(evidence, sent_items, &[wanted]).pop()?;
     let mut explanation = traced.explain_path(evidence, &unquoted(message));
     explanation.key = Some(unquoted(key));
     explanation.steps.extend(LogNarrator { index: &index, key, journey: None }.poll_steps(message, None));
@@ -250,6 +250,7 @@ fn two_owners_hint(evidence: &Evidence<'_>, sends: &[ClientOp<'_>]) -> Option<Hi
         return None;
     }
 
+    // Each test for a local reply searches the journal, so only the first sends are examined.
     let acknowledged = evidence.operations_named("send").filter(|send| send.has_succeeded());
     let forwarded = acknowledged.take(MAX_EXPLAINED).find(|send| local_reply(evidence, *send).is_none())?;
     Some(Hint::TwoOwners {

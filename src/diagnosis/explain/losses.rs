@@ -109,6 +109,7 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
 
 /// Returns a hint if the node that acknowledged a value was killed before any copy that it sent had arrived.
 pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) -> Option<Hint> {
+    // The hint rests on the absence of copies, so every copy must be visible.
     if !subject.is_traceable || evidence.is_truncated() {
         return None;
     }
@@ -129,16 +130,12 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) ->
 /// although no copy was dropped. `origin`, the node that acknowledged the value, is examined first, because other nodes
 /// may not be meant to forward it.
 pub(super) fn not_forwarded(evidence: &Evidence<'_>, journey: &Journey<'_>, origin: Option<&str>) -> Option<Hint> {
+    // A copy that was not recorded or did not arrive may have been the attempt to forward the value.
     if evidence.is_truncated() || journey.carriers.iter().any(|record| !record.has_arrived()) {
         return None;
     }
 
-    let batch = evidence
-        .server_messages()
-        .filter(|it| journey.first_receipt(&it.src).is_some_and(|receipt| receipt.time < it.sent))
-        .filter(|it| journey.first_receipt(&it.dest).is_none() && evidence.is_node(&it.dest))
-        .filter(|it| it.has_arrived() && type_holds_values(evidence, it))
-        .min_by_key(|it| origin != Some(&*it.src))?;
+    let batch = batch_without_value(evidence, journey, origin)?;
     let MessageRecord { src, dest, .. } = batch;
 
     // A message of another type may have carried the value in a form that we cannot recognize.
@@ -157,6 +154,21 @@ pub(super) fn not_forwarded(evidence: &Evidence<'_>, journey: &Journey<'_>, orig
         message_type: batch.kind()?,
         batch: evidence.when(batch),
     })
+}
+
+/// Finds the first delivered batch from a server that had the value to a node that never got it. A batch from `origin`
+/// is preferred.
+fn batch_without_value<'a>(
+    evidence: &Evidence<'a>,
+    journey: &Journey<'_>,
+    origin: Option<&str>,
+) -> Option<&'a MessageRecord> {
+    evidence
+        .server_messages()
+        .filter(|it| journey.first_receipt(&it.src).is_some_and(|receipt| receipt.time < it.sent))
+        .filter(|it| journey.first_receipt(&it.dest).is_none() && evidence.is_node(&it.dest))
+        .filter(|it| it.has_arrived() && type_holds_values(evidence, it))
+        .min_by_key(|it| origin != Some(&*it.src))
 }
 
 /// Returns a hint if a node received the value in a small batch and kept only part of the batch.
@@ -234,24 +246,17 @@ pub(super) fn failed_delivery_hint(
     steps: &[ExplanationStep],
 ) -> Option<Hint> {
     let not_sent_step = steps.iter().find(|step| step.claim == Claim::NotSent)?;
-    let attempts: Vec<_> = carriers.iter().filter(|record| &*record.dest == node).collect();
+    let attempts: Vec<_> = carriers.iter().copied().filter(|record| &*record.dest == node).collect();
     let last_us = evidence.us(attempts.last()?.sent);
 
-    let mut last_by_sender = HashMap::new();
-    let mut retry_intervals_us = Vec::new();
-    for attempt in &attempts {
-        if let Some(previous) = last_by_sender.insert(&attempt.src, attempt.sent) {
-            retry_intervals_us.push(evidence.us(attempt.sent) - evidence.us(previous));
-        }
-    }
-
+    let last_by_sender: HashMap<_, _> = attempts.iter().map(|attempt| (&attempt.src, attempt.sent)).collect();
     let is_any_in_flight = attempts.iter().any(|record| record.fates.is_empty());
     let could_retry = |sender: &str, since| evidence.is_node(sender) && stuck::is_healthy(evidence, sender, since);
     if is_any_in_flight || !last_by_sender.iter().all(|(sender, sent)| could_retry(sender, *sent)) {
         return None;
     }
 
-    let Some(longest_interval_us) = retry_intervals_us.into_iter().max() else {
+    let Some(longest_interval_us) = longest_retry_interval_us(evidence, &attempts) else {
         return Some(Hint::NoRetry { to: node.to_owned(), count: attempts.len() });
     };
     let may_be_backing_off = last_us + MAX_BACKOFF_FACTOR * longest_interval_us >= evidence.end_us();
@@ -262,4 +267,16 @@ pub(super) fn failed_delivery_hint(
     // If a partition dropped the last attempt, the step has the time at which it healed.
     let healed_us = not_sent_step.time_us.filter(|us| *us > last_us);
     Some(Hint::GaveUp { to: node.to_owned(), count: attempts.len(), last_us, healed_us })
+}
+
+/// Returns the longest time between two successive attempts of one sender, or `None` if no sender retried.
+fn longest_retry_interval_us(evidence: &Evidence<'_>, attempts: &[&MessageRecord]) -> Option<i64> {
+    let mut last_by_sender = HashMap::new();
+    let mut retry_intervals_us = Vec::new();
+    for attempt in attempts {
+        if let Some(previous) = last_by_sender.insert(&attempt.src, attempt.sent) {
+            retry_intervals_us.push(evidence.us(attempt.sent) - evidence.us(previous));
+        }
+    }
+    retry_intervals_us.into_iter().max()
 }

@@ -17,6 +17,7 @@ pub(crate) fn stalled_majority(evidence: &Evidence<'_>, why: &str) -> Option<Exp
     for operation in evidence.operations().filter(|it| stall.operations.contains(&it.invocation.index)) {
         let node = evidence.node_of(operation.invocation);
         let is_cut_off = stall.minority.iter().any(|name| name == node);
+        // If the majority managed to write, it is the reads that stalled.
         let is_of_stalled_type =
             if stall.has_written { !is_update(operation.invocation) } else { is_update(operation.invocation) };
         if !is_cut_off && is_of_stalled_type && !operation.completion.is_some_and(is_served) {

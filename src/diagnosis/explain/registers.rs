@@ -209,7 +209,7 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
             };
             steps.push(op_step(self.evidence, operation, suffix));
             if let Some(message) = self.network_fault(operation) {
-                steps.push(message_step(self.evidence, message, ""));
+                steps.push(message_step(self.evidence, message));
             }
         }
         steps
@@ -278,6 +278,7 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
             return false;
         }
 
+        // The culprit's node took part if it sent the writer anything during the operation.
         let span_us = operation.start_us()..=operation.last_entry().time_us();
         let mut to_writer =
             evidence.server_messages().filter(|it| &*it.src == self.culprit_node && &*it.dest == writer);
@@ -322,6 +323,7 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
         let read = key_calls.find(|call| call.value.as_ref() == Some(&from))?;
         let write = key_calls.find(|call| call.stored() == Some(&to))?;
         let is_unconditional = matches!(write.action, CallKind::Write(_));
+        // Any cas on this key, successful or not, shows that the program does use the service's cas.
         let is_key_ever_swapped =
             calls.iter().any(|it| it.key == read.key && !matches!(it.action, CallKind::Read | CallKind::Write(_)));
         if !is_unconditional || is_key_ever_swapped {

@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::network::Fate;
 use crate::evidence::bodies::TracedItem;
 use crate::evidence::{ClientOp, Evidence, LastRead, OpTime as _};
 use crate::excerpt::{Focus, excerpt};
-use crate::explain::journey::TracedValue;
+use crate::explain::journey::{TracedValue, ValueToTrace};
 use crate::explain::operations::{added_items, read_includes};
 use crate::explain::{
     Claim, ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, MessageFrom, StepFact, Topic, losses,
@@ -90,15 +90,13 @@ fn move_hinted_first(explanations: &mut [Explanation]) {
 
 /// Traces each of the values through the cluster.
 pub(super) fn trace_elements<'e>(evidence: &'e Evidence<'_>, values: &[Value]) -> Vec<TracedValue<'e>> {
-    let wanted: Vec<_> = values.iter().map(TracedItem::unkeyed).collect();
-    let adds_of = |value: &Value| {
-        evidence
-            .operations()
-            .filter(|it| it.invocation.value == *value && !added_items(it.invocation).is_empty())
-            .collect()
-    };
-    let adds: Vec<Vec<_>> = values.iter().map(adds_of).collect();
-    TracedValue::trace_all(evidence, added_items, &wanted, &adds)
+    let mut wanted = Vec::new();
+    for value in values {
+        let is_add = |op: &ClientOp<'_>| op.invocation.value == *value && !added_items(op.invocation).is_empty();
+        let adds = evidence.operations().filter(is_add).collect();
+        wanted.push(ValueToTrace { item: TracedItem::unkeyed(value), adds });
+    }
+    TracedValue::trace_all(evidence, added_items, &wanted)
 }
 
 /// Explains a value's anomaly, if it has one, and its path from the first request to the reads. Returns an empty list
@@ -145,6 +143,7 @@ impl SetElement<'_, '_> {
         }
     }
 
+    /// Returns whether a read omits the value, although it completed after an add had been invoked.
     fn lacks(&self, read: &Op) -> bool {
         let is_later = self.subject.adds.iter().any(|it| it.invocation.time < read.time);
         is_later && !read_includes(read, self.value)
@@ -281,7 +280,7 @@ impl SetElement<'_, '_> {
             lost: count_with_fate(Fate::Lost),
             failed: failed.clone(),
         };
-        vec![StepFact::LossNotTraceable.step(), deliveries.step().with(failed)]
+        vec![StepFact::LossNotTraceable.step(), deliveries.step().with_messages(failed)]
     }
 
     /// Explains a value that a read should not contain, or should contain only once.
@@ -322,14 +321,14 @@ impl SetElement<'_, '_> {
 
         let from = delivered.iter().map(|it| MessageFrom { node: it.src.to_string(), message: it.id }).collect();
         let step = StepFact::Received { node: node.to_owned(), from }.step();
-        Some(step.on(node).with(delivered.iter().map(|record| record.id)))
+        Some(step.on(node).with_messages(delivered.iter().map(|record| record.id)))
     }
 
     /// Quotes the part of a read's result that has the value.
     fn result_step(&self, node: &str, read: &Op) -> ExplanationStep {
         let result = excerpt(&read.value.to_json(), MAX_READ, &[Focus::item(None, Some(self.value))]);
         let sentence = format!("{node}'s read returned {result} (operation {}).", read.index);
-        ExplanationStep::new(Claim::Has, sentence).at(read.time_us()).on(node).by(read)
+        ExplanationStep::new(Claim::Has, sentence).at(read.time_us()).on(node).with_op(read)
     }
 
     /// Explains how the value reached each node, and which read was the last to miss it.
@@ -364,7 +363,7 @@ fn stale_read_step(evidence: &Evidence<'_>, read: ClientOp<'_>, acknowledgment: 
         seconds(read.start_us()),
         duration(read.start_us() - acknowledgment.time_us())
     );
-    ExplanationStep::new(Claim::Lacks, sentence).at(completion.time_us()).on(node).by(completion)
+    ExplanationStep::new(Claim::Lacks, sentence).at(completion.time_us()).on(node).with_op(completion)
 }
 
 /// Returns a step for each of the first reads that lack the value.
@@ -374,7 +373,7 @@ fn lacking_steps(reads: &[LastRead<'_>]) -> Vec<ExplanationStep> {
         let read_name = if read.is_final() { "final read" } else { "last read" };
         let object = if steps.is_empty() { "the value" } else { "it either" };
         let sentence = format!("{node}'s {read_name} does not include {object} (operation {}).", read.index);
-        steps.push(ExplanationStep::new(Claim::Lacks, sentence).at(read.time_us()).on(node).by(read));
+        steps.push(ExplanationStep::new(Claim::Lacks, sentence).at(read.time_us()).on(node).with_op(read));
     }
     steps
 }

@@ -32,7 +32,7 @@ pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSte
     steps.retain(|step| step.fact() != Some(&outdated_count));
 
     // If there are too many faults, keep the kills, because only they erase a node's state.
-    new_faults.sort_by_key(|step| (!is_kill(evidence, step), step.order()));
+    new_faults.sort_by_key(|step| (!is_kill(evidence, step), step.time_order()));
     let omitted = new_faults.len().saturating_sub(MAX_FAULTS);
     steps.extend(new_faults.into_iter().take(MAX_FAULTS));
     sort_by_time(steps);

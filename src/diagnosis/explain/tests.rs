@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{Conditions, Delivery, Journal, Latency, Network, Shape, TruncationTimes};

@@ -50,7 +50,7 @@ impl Explanation {
     /// Adds a step for each row of a story that the explanation does not cite.
     pub fn add_story(&mut self, story: &Story) {
         for row in story.rows.iter().filter(|row| !row.is_cited) {
-            self.steps.push(ExplanationStep::remark(row.text.clone()).at(row.time_us).with(row.message));
+            self.steps.push(ExplanationStep::remark(row.text.clone()).at(row.time_us).with_messages(row.message));
         }
         super::sort_by_time(&mut self.steps);
     }

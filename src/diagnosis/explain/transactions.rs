@@ -14,7 +14,7 @@ use crate::evidence::bodies::TracedItem;
 use crate::evidence::{ClientOp, Evidence, OpTime as _};
 use crate::excerpt::{Focus, excerpt};
 use crate::explain::calls::{CallProblem, KvCall};
-use crate::explain::journey::{FirstReceipt, TracedValue};
+use crate::explain::journey::{FirstReceipt, TracedValue, ValueToTrace};
 use crate::explain::operations::{txn_writes, written_items};
 use crate::explain::remarks::describe_cycle;
 use crate::explain::{
@@ -69,6 +69,7 @@ fn ordered_cases(report: &TxnReport) -> Vec<ReportedTxnCase<'_>> {
     // conflicting orders.
     cases.sort_by_key(|it| (transaction_count(it.case), matches!(it.case, TxnCase::Cycle(_))));
 
+    // Number the cases of each anomaly. The second sort is stable, so equal numbers keep the order from above.
     let mut counts_by_anomaly: HashMap<&str, usize> = HashMap::new();
     let mut numbered = Vec::new();
     for case in cases {
@@ -93,7 +94,7 @@ fn add_causes(
     steps.extend(wrong_reads(case).iter().find_map(|read| receipt_step(evidence, traced, read)));
 
     let transactions: Vec<_> = steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
-    hints.extend(commits::hints(evidence, calls, &transactions));
+    hints.extend(commits::hint(evidence, calls, &transactions));
     hints.extend(partial_transaction_hint(evidence, traced, case));
 
     // Without a hint about whole transactions, fall back on the problems of single service calls.
@@ -451,7 +452,7 @@ fn receipt_step(
         write.key.to_json(),
         reader.index
     );
-    Some(ExplanationStep::new(Claim::Had, sentence).at(receipt_us).on(node).with([*id]))
+    Some(ExplanationStep::new(Claim::Had, sentence).at(receipt_us).on(node).with_messages([*id]))
 }
 
 /// Returns the element of each list at the first index where the two differ.
@@ -484,18 +485,18 @@ impl<'a> TracedWrites<'a> {
             return Self { paths: Vec::new() };
         }
 
-        let mut writers_by_write = vec![Vec::new(); writes.len()];
+        let items = writes.iter().map(|write| TracedItem::keyed(&write.key, &write.value));
+        let mut wanted: Vec<_> = items.map(|item| ValueToTrace { item, adds: Vec::new() }).collect();
         for operation in evidence.operations() {
             let requested: Vec<_> = txn_writes(operation.invocation).collect();
-            for (KeyedWrite { key, value }, writers) in writes.iter().zip(&mut writers_by_write) {
+            for (KeyedWrite { key, value }, to_trace) in writes.iter().zip(&mut wanted) {
                 if requested.contains(&(key, value)) {
-                    writers.push(operation);
+                    to_trace.adds.push(operation);
                 }
             }
         }
 
-        let items: Vec<_> = writes.iter().map(|write| TracedItem::keyed(&write.key, &write.value)).collect();
-        let paths = TracedValue::trace_all(evidence, written_items, &items, &writers_by_write);
+        let paths = TracedValue::trace_all(evidence, written_items, &wanted);
         Self { paths: writes.into_iter().zip(paths).collect() }
     }
 

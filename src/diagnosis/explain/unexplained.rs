@@ -110,7 +110,7 @@ impl<'a> FinalStall<'a> {
         let example = self.example(evidence);
         let node = evidence.node_of(example.invocation);
         if let Some(message) = last_server_message(evidence, example.end_us()) {
-            steps.push(message_step(evidence, message, ""));
+            steps.push(message_step(evidence, message));
         }
         if let Some((time, line)) = last_log_line(evidence, node, example.end_us()) {
             let sentence = format!("{node} logged: {}", truncate_chars(line, MAX_BODY));

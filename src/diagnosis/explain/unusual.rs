@@ -202,6 +202,7 @@ impl<'run> EventSearch<'_, 'run> {
         soon.find(|it| it.src == reply.dest && it.sent >= arrival)
     }
 
+    /// Words the oddity of a message. `request` is the request that it answers, or else the message itself.
     fn describe(&self, oddity: Oddity, record: &MessageRecord, request: &MessageRecord) -> String {
         let MessageRecord { src, dest, .. } = record;
         match oddity {

@@ -150,7 +150,7 @@ impl<'a> Journey<'a> {
         let message = self.carriers_to(node).rfind(|it| it.arrivals().any(|at| evidence.us(at) > restarted_us))?;
         let arrived_us = evidence.us(message.arrivals().last()?);
         let sentence = format!("{node} received the value again (message {}).", message.id);
-        Some(ExplanationStep::new(Claim::Had, sentence).at(arrived_us).on(node).with([message.id]))
+        Some(ExplanationStep::new(Claim::Had, sentence).at(arrived_us).on(node).with_messages([message.id]))
     }
 
     /// Says how often the value was sent in vain to a node after its restart.

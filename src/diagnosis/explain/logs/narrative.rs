@@ -146,15 +146,8 @@ impl LogNarrator<'_> {
         let mut steps: Vec<_> = skipped.iter().take(MAX_LISTED).flat_map(|message| self.send_steps(message)).collect();
         let Some(last_op) = ops.last() else { return steps };
 
-        if let Some(journey) = self.journey
-            && let Some(message) = skipped.first()
-        {
-            let node = evidence.node_of(last_op);
-            let until_us = last_op.time_us();
-            let had_message = journey.first_receipt(node).is_some_and(|receipt| evidence.us(receipt.time) <= until_us);
-            if !had_message {
-                steps.extend(journey.explain_missing(evidence, node, &value_phrase(message), until_us));
-            }
+        if let Some(message) = skipped.first() {
+            steps.extend(self.missing_receipt_steps(message, last_op));
         }
 
         for op in ops {
@@ -167,6 +160,19 @@ impl LogNarrator<'_> {
                 .push(ExplanationStep::from_op(evidence, op, |node| format!("Process {process} on {node} {activity}")));
         }
         steps
+    }
+
+    /// Shows why a traced message had not reached an operation's node by its completion. Returns no steps if it had.
+    fn missing_receipt_steps(&self, message: &Value, completion: &Op) -> Vec<ExplanationStep> {
+        let Some(journey) = self.journey else { return Vec::new() };
+        let evidence = self.index.evidence;
+        let node = evidence.node_of(completion);
+        let until_us = completion.time_us();
+
+        if journey.first_receipt(node).is_some_and(|receipt| evidence.us(receipt.time) <= until_us) {
+            return Vec::new();
+        }
+        journey.explain_missing(evidence, node, &value_phrase(message), until_us)
     }
 
     /// Quotes the reply to a poll around a message that it returned.

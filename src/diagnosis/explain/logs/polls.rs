@@ -37,12 +37,17 @@ impl Poll<'_> {
         let focus = Focus::Item { key: Some(log.clone()), value: nearest.map(i64::to_string) };
         let fact =
             StepFact::Polled { poll: self.exchange.clone(), body: body_excerpt(self.reply, MAX_REPLY, &[focus]) };
-        fact.step().at(evidence.us(self.reply.sent)).on(node).with([*request, *reply])
+        fact.step().at(evidence.us(self.reply.sent)).on(node).with_messages([*request, *reply])
     }
 }
 
 /// Returns the poll that most clearly should have returned the entry at `offset`, whose send completed at `sent_ns`:
-/// ideally the last one that both started after the send and got as far as the offset, or else one that did either.
+/// the last successful poll that asked for the offset and, in order of preference,
+///
+/// 1. started after the send and went beyond the offset,
+/// 2. started after the send and returned the offset,
+/// 3. went beyond the offset, or
+/// 4. started after the send.
 pub(super) fn missing<'p, 'a>(polls: &'p [Poll<'a>], offset: i64, sent_ns: i64) -> Option<&'p Poll<'a>> {
     let candidates = || polls.iter().filter(|poll| poll.exchange.from <= offset && poll.end.kind == OpKind::Ok);
     let follows_send = |poll: &&Poll<'_>| poll.invoked_ns >= sent_ns;
