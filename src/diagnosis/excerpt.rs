@@ -221,7 +221,7 @@ impl LongContainer<'_> {
         let focused_chars = max_chars / (self.focused.len() + 1);
         let mut spare_chars = max_chars.saturating_sub("[…,…]".chars().count());
 
-        // Take as many parts as fit in their short form.
+        // Take as many parts as fit in their short form. The focus, the type and at least one part always stay.
         let mut shown = Vec::new();
         for index in by_rank {
             let is_focused = self.is_focused(index);
@@ -235,13 +235,17 @@ impl LongContainer<'_> {
             shown.push(ShownPart { index, text });
         }
 
-        // Let them grow into the remaining space, in the same order.
-        for part in &mut shown {
+        self.expand(&mut shown, spare_chars);
+        shown
+    }
+
+    /// Gives the spare space to the shown parts. Each takes what it can use, and leaves the rest to the next.
+    fn expand(&self, shown: &mut [ShownPart], mut spare_chars: usize) {
+        for part in shown {
             let room = spare_chars + part.text.chars().count();
             part.text = self.format_part(part.index, room);
             spare_chars = room.saturating_sub(part.text.chars().count());
         }
-        shown
     }
 
     /// Formats an element, or a member with its name, in about `max_chars` characters.

@@ -43,7 +43,10 @@ pub struct Filter {
 impl Filter {
     /// Creates a filter. `to_us` includes all times that a row prints as that time.
     pub fn new(hosts: Vec<String>, from_us: Option<i64>, to_us: Option<i64>) -> Self {
-        let to_us = to_us.map_or(i64::MAX, |us| (us - us % TICK_US).saturating_add(TICK_US - 1));
+        let to_us = to_us.map_or(i64::MAX, |us| {
+            let tick_start = us - us % TICK_US;
+            tick_start.saturating_add(TICK_US - 1)
+        });
         Self { hosts, times_us: from_us.unwrap_or(i64::MIN)..=to_us }
     }
 

@@ -134,9 +134,19 @@ impl PathStats {
         self.starts_low() && has_no_gaps && lags_behind(last, largest_anywhere)
     }
 
+    /// Counts a scalar of any type, and notes whether the protocol defines it as a value.
+    fn add_scalar(&mut self, role: Option<Role>, is_client_value: bool) {
+        self.seen += 1;
+        self.is_defined = role == Some(Role::Values);
+        if !is_client_value {
+            self.unknown += 1;
+        }
+    }
+
     /// Records a number from a message. `newest` is the largest value that clients had sent by then, and `was_received`
     /// returns whether the sender had received the number.
     fn add_number(&mut self, message_index: usize, number: u64, newest: u64, was_received: impl FnOnce() -> bool) {
+        // A number cannot visibly lag while the clients' values are still small.
         if newest >= MIN_JUDGED_VALUE {
             self.judged += 1;
             if !lags_behind(number, newest) {
@@ -144,6 +154,7 @@ impl PathStats {
             }
         }
 
+        // A second number in the same message shows that the path holds a list.
         if let Some((previous_index, previous_number)) = self.latest
             && previous_index == message_index
         {
@@ -247,7 +258,8 @@ impl RunningMaximum {
     }
 }
 
-/// Gathers the statistics of every path in the messages, which must be in send order.
+/// Gathers the statistics of every path in the messages, which must be in send order. Along the way,
+/// `client_values` learns which numbers each node receives, so that a number that it passes on is not held against it.
 fn path_statistics<'a>(
     roles: &Roles,
     records: impl Iterator<Item = &'a MessageRecord>,
@@ -265,11 +277,8 @@ fn path_statistics<'a>(
                 Some(stats) => stats,
                 None => paths.entry(scalar.path.to_owned()).or_default(),
             };
-            stats.seen += 1;
-            stats.is_defined = scalar.role == Some(Role::Values);
-            if !candidate_items(scalar, keying).any(|item| client_values.was_sent(&item, record.sent)) {
-                stats.unknown += 1;
-            }
+            let is_client_value = candidate_items(scalar, keying).any(|it| client_values.was_sent(&it, record.sent));
+            stats.add_scalar(scalar.role, is_client_value);
 
             let Ok(number) = scalar.text.parse() else {
                 stats.non_numbers += 1;

@@ -119,7 +119,8 @@ fn take_requests(evidence: &Evidence<'_>, queue: &mut VecDeque<usize>, operation
 }
 
 impl<'a> Evidence<'a> {
-    /// Returns the messages of an operation, from its first request to its completion.
+    /// Returns the messages of an operation, from its first request to its completion. The exchange is empty if the
+    /// journal has no request of the operation.
     pub(crate) fn exchange(&self, operation: ClientOp<'_>) -> Exchange<'a> {
         let ClientMessages { by_thread, requests } = self.client_messages.get_or_init(|| ClientMessages::new(self));
         let mut exchange = Exchange::default();

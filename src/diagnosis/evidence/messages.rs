@@ -131,6 +131,7 @@ impl<'a> Evidence<'a> {
         let mut last_handled = None;
         for record in self.journal.records() {
             if self.is_client(&record.dest) {
+                // A reply closes its request, whichever node sends it.
                 open_requests.remove(&(&record.dest, &record.header.in_reply_to));
                 if &*record.src == node {
                     last_handled = Some(record.sent);

@@ -65,21 +65,16 @@ pub(super) fn visit_scalars(roles: &Roles, keying: Keying, record: &MessageRecor
     let role_of = |name: &str| roles.get(involves_service, message_type, name);
     let mut walk = Walk { keying, keys_in_scope: Vec::new(), visit };
     let key_indices = walk.push_sibling_keys(fields.iter().map(|(name, value)| (value, role_of(name))));
-    let shared_key_count = walk.keys_in_scope.len();
-
     for ((name, value), key_index) in fields.iter().zip(key_indices) {
         let path = format!("{message_type}.{name}");
-        let role = role_of(name);
-        if keying == Keying::Keyed {
-            walk.keys_in_scope.push(name.clone());
-        }
-        // The journal stores a long list outside the body, and leaves an empty array in its place.
-        if value.as_array().is_some_and(Vec::is_empty) {
-            walk.visit_long_list(&path, record, role);
-        } else {
-            walk.visit_value(&path, value, role, key_index);
-        }
-        walk.keys_in_scope.truncate(shared_key_count);
+        walk.with_field_name(name, |walk| {
+            // The journal stores a long list outside the body, and leaves an empty array in its place.
+            if value.as_array().is_some_and(Vec::is_empty) {
+                walk.visit_long_list(&path, record, role_of(name));
+            } else {
+                walk.visit_value(&path, value, role_of(name), key_index);
+            }
+        });
     }
 }
 
@@ -92,6 +87,16 @@ struct Walk<'v> {
 }
 
 impl Walk<'_> {
+    /// Runs `visit_field` with the name of a field in scope, because it may be the key of the values in that field.
+    fn with_field_name(&mut self, name: &str, visit_field: impl FnOnce(&mut Self)) {
+        let outer_key_count = self.keys_in_scope.len();
+        if self.keying == Keying::Keyed {
+            self.keys_in_scope.push(name.to_owned());
+        }
+        visit_field(self);
+        self.keys_in_scope.truncate(outer_key_count);
+    }
+
     /// Brings a value into scope as a key, if it can be one, and returns its index in `keys_in_scope`.
     fn push_key(&mut self, candidate: &Json, role: Option<Role>) -> Option<usize> {
         if self.keying == Keying::Unkeyed || role.is_some_and(|role| role != Role::Key) {
@@ -183,6 +188,7 @@ impl Walk<'_> {
 
             let segment = if is_number(name) { "*" } else { name };
             self.visit_value(&format!("{path}.{segment}"), member, member_role, key_index);
+            // The name goes out of scope, while the sibling keys stay for the next member.
             self.keys_in_scope.truncate(shared_key_count);
         }
     }

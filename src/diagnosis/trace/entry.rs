@@ -30,15 +30,9 @@ impl<'a> WritePath<'a> {
 
         let mut copies = evidence.carriers(evidence.value_paths(written), std::slice::from_ref(&item)).swap_remove(0);
         copies.retain(|copy| (invoked..=end).contains(&copy.sent));
-        copies.sort_by_key(|copy| {
-            let may_belong_to_later_write = copy.sent > acknowledged;
-            let arrival = arrival_by(copy, end);
-            (may_belong_to_later_write, arrival.is_none(), arrival)
-        });
-        // Keep only the best copy for each receiver.
-        let mut receivers = BTreeSet::new();
-        copies.retain(|copy| receivers.insert(&copy.dest));
+        keep_best_copies(&mut copies, acknowledged, end);
 
+        // The context is listed in the opposite order of the copies.
         let overtaken = copies.iter().rev().filter_map(|copy| last_overtaken(evidence, copy, end));
         let answers = copies.iter().rev().filter_map(|copy| last_answer(evidence, copy, acknowledged, end));
         let context = overtaken.chain(answers).collect();
@@ -49,6 +43,18 @@ impl<'a> WritePath<'a> {
     pub(super) fn note(&self) -> String {
         format!("mentions value {} of key {}", self.item.value, self.item.key.as_deref().unwrap_or_default())
     }
+}
+
+/// Sorts the copies of a write, best first, and keeps one for each receiver. The copies that were sent by the time of
+/// the acknowledgment come first. Within each group, the earliest arrival wins, and undelivered copies come last.
+fn keep_best_copies(copies: &mut Vec<&MessageRecord>, acknowledged: Time, end: Time) {
+    copies.sort_by_key(|copy| {
+        let may_belong_to_later_write = copy.sent > acknowledged;
+        let arrival = arrival_by(copy, end);
+        (may_belong_to_later_write, arrival.is_none(), arrival)
+    });
+    let mut receivers = BTreeSet::new();
+    copies.retain(|copy| receivers.insert(&copy.dest));
 }
 
 /// Returns the first arrival of a message, unless it is later than `end`.
@@ -95,7 +101,7 @@ fn cited_write<'a>(
             cited_by_completion.entry(completion.index).or_insert(operation);
         }
     }
-    // The last operation is the one that shows the anomaly.
+    // The last operation is the one that shows the anomaly, so the write must be an earlier one.
     cited_by_completion.pop_last();
 
     let is_in_focus = |item: &TracedItem| focus_key.is_none() || item.key.as_deref() == focus_key;

@@ -139,3 +139,8 @@ pub(super) fn is_ignored(record: &MessageRecord) -> bool {
 pub(super) fn messages_in<'a>(events: &[Event<'a>]) -> impl Iterator<Item = (usize, &'a MessageRecord)> + Clone {
     events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)))
 }
+
+/// Returns the messages and the transfers among the events, each with the index of its event.
+pub(super) fn records_in<'a>(events: &[Event<'a>]) -> impl Iterator<Item = (usize, &'a MessageRecord)> {
+    events.iter().enumerate().filter_map(|(index, event)| Some((index, event.record()?)))
+}

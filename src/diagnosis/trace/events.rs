@@ -69,6 +69,7 @@ fn wire_events<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent
 }
 
 /// Sets `is_setup` for the log lines that precede both the end of the setup and the first step of the test.
+/// The events must be in order, and the setup messages among them must already be flagged.
 fn flag_setup_logs(evidence: &Evidence<'_>, events: &mut [Event<'_>]) {
     let history_start = evidence.time(0);
     let last_setup_message = events.iter().rfind(|event| event.is_setup);
@@ -167,24 +168,29 @@ impl<'a> HistoryPlacer<'_, 'a> {
         self.push(op, EventKind::Operation { client, node: self.evidence.node_of(op), index: op.index, parts });
     }
 
-    /// Adds the entry of a client program at this position in the history. A completion is placed after the records
-    /// that were sent to the client in the same instant.
+    /// Adds the entry of a client program at this position in the history.
     fn place_program_entry(&mut self, client: &'a String, position: usize) {
-        let Self { evidence, wire, slot, .. } = *self;
-        let ops = evidence.history.ops();
-        let op = &ops[position];
-        if op.kind != OpKind::Invoke {
-            let mut rest_of_instant = ops[position + 1..].iter().take_while(|later| later.time == op.time);
-            let invokes_again = rest_of_instant.any(|later| evidence.client_of(later) == Some(client));
-            let mut received =
-                wire.indices_at(evidence.time_of(op), |it| *it.dest == **client).filter(|index| *index >= slot);
-            // If the client invokes again at once, any record but the first may belong to its next operation.
-            let preceding = if invokes_again { received.next() } else { received.next_back() };
-            if let Some(index) = preceding {
-                self.advance_to(index + 1);
-            }
+        let op = &self.evidence.history.ops()[position];
+        if op.kind != OpKind::Invoke
+            && let Some(slot) = self.completion_slot(client, position)
+        {
+            self.advance_to(slot);
         }
         self.push_operation(client, op, describe_operation(client, op));
+    }
+
+    /// Returns the slot for the completion at this position in the history: after the records that were sent to the
+    /// client in the same instant. Returns `None` if no such record lies ahead.
+    fn completion_slot(&self, client: &String, position: usize) -> Option<usize> {
+        let (completion, later_entries) = self.evidence.history.ops()[position..].split_first()?;
+        let mut rest_of_instant = later_entries.iter().take_while(|later| later.time == completion.time);
+        let invokes_again = rest_of_instant.any(|later| self.evidence.client_of(later) == Some(client));
+
+        let to_client = self.wire.indices_at(self.evidence.time_of(completion), |it| *it.dest == **client);
+        let mut ahead = to_client.filter(|index| *index >= self.slot);
+        // If the client invokes again at once, any record but the first may belong to its next operation.
+        let preceding_record = if invokes_again { ahead.next()? } else { ahead.next_back()? };
+        Some(preceding_record + 1)
     }
 
     /// Advances past the request or the reply that shows the entry `op` of a built-in client. Adds an event only for a
@@ -256,14 +262,11 @@ fn log_events<'a>(wire: &Wire<'a>, host: &'a str, stderr: &'a Stderr) -> Vec<Slo
     let mut events = Vec::new();
     for simultaneous in TimedLine::all_in(stderr).chunk_by(|line, next| line.at == next.at) {
         let at = simultaneous[0].at;
-        let send_slots: Vec<_> =
-            wire.indices_at(at, |it| &*it.src == host).filter(|index| !wire.entries[*index].is_transfer).collect();
-        let fallback_slot = match wire.indices_at(at, involves_host).next_back() {
-            Some(last) => last + 1,
-            None => wire.instant(at).start,
-        };
+        let send_slots = wire.sends_at(at, host);
+        let fallback_slot = wire.slot_after_all(at, involves_host);
 
         for line in simultaneous.iter().filter(|line| !echoes.is_echo(line.text)) {
+            // The number of sends before the line is also the index of the next send.
             let earlier_sends = stderr.printed_before.get(line.index);
             let next_send_slot = earlier_sends.and_then(|count| send_slots.get(*count as usize)).copied();
             let kind = EventKind::Log { host, line: line.text, is_call_stack: is_call_stack[line.index] };

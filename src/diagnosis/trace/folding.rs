@@ -58,6 +58,7 @@ pub(super) fn fold(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -
     for mut group in group_alike(events, roles, folding) {
         let first = group[0];
         let role = roles[first];
+        // Final operations and transfers need no minimum of repeats. A pinned event is alone in its group.
         let always_folds = role != FoldRole::Other || events[first].is_transfer();
         if always_folds || group.len() >= MIN_REPEATS {
             // The row of the final replies is that of the last one, so that it follows the causes of all.
@@ -106,6 +107,7 @@ fn likeness<'a>(event: &Event<'a>, role: FoldRole, folding: Folding, transfer_ru
     let content = match event.kind {
         EventKind::Transfer(record) => format!("{transfer_run} {}", record.member("port").unwrap_or_default()),
         EventKind::Message(record) => without_ids(record),
+        // Lines that differ only in their numbers, such as timestamps, are alike.
         EventKind::Log { line, .. } => line.replace(|letter: char| letter.is_ascii_digit(), ""),
         EventKind::LateArrival { .. } | EventKind::Operation { .. } | EventKind::Incident { .. } => return None,
     };

@@ -83,7 +83,8 @@ fn min_silence(gaps: &[Duration]) -> Duration {
     MIN_SILENCE.max(median * MIN_GAPS)
 }
 
-/// Returns the requests that one of the `nodes` never answered, from the latest series that no success interrupts.
+/// Finds the last overdue request to any of the `nodes`. Returns it, preceded by the other overdue requests to that
+/// node since its previous success. A request is overdue if it has no reply and is [`MIN_WAIT`] old at the `end`.
 pub(super) fn unanswered_requests(
     evidence: &Evidence<'_>,
     events: &[Event<'_>],
@@ -100,19 +101,11 @@ pub(super) fn unanswered_requests(
     let is_overdue = |request: &DeliveredRequest<'_>| request.reply.is_none() && end.since(request.sent) >= MIN_WAIT;
     let Some(last_overdue) = requests.iter().rposition(is_overdue) else { return Vec::new() };
     let silent_node = requests[last_overdue].node;
+    requests.truncate(last_overdue + 1);
+    requests.retain(|it| it.node == silent_node);
 
-    let mut series = Vec::new();
-    for request in requests[..=last_overdue].iter().rev().filter(|it| it.node == silent_node) {
-        let has_succeeded = request.reply.is_some_and(|reply| reply.header.kind_or_empty() != "error");
-        if has_succeeded {
-            break;
-        }
-        if is_overdue(request) {
-            series.push(request.position);
-        }
-    }
-    series.reverse();
-    series
+    let after_last_success = requests.iter().rposition(DeliveredRequest::has_succeeded).map_or(0, |index| index + 1);
+    requests[after_last_success..].iter().filter(|it| is_overdue(it)).map(|it| it.position).collect()
 }
 
 /// A client's request that reached its node.
@@ -121,6 +114,12 @@ struct DeliveredRequest<'a> {
     node: &'a str,
     sent: Time,
     reply: Option<&'a MessageRecord>,
+}
+
+impl DeliveredRequest<'_> {
+    fn has_succeeded(&self) -> bool {
+        self.reply.is_some_and(|reply| reply.header.kind_or_empty() != "error")
+    }
 }
 
 /// Pairs each delivered request with its reply, even if the reply was ignored because its node was muted.

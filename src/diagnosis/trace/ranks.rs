@@ -6,7 +6,7 @@ use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
-use super::event::{Event, EventKind, messages_in};
+use super::event::{Event, EventKind, messages_in, records_in};
 use super::folding::FoldRole;
 use super::marks::{Citation, TraceSubject};
 use crate::evidence::{Evidence, OpTime as _, RecordExt as _};
@@ -69,41 +69,29 @@ impl Ranking {
         let mut ranking = Self::initial(evidence, events, &cited_invocations);
         ranking.raise_aftermaths(evidence, events);
         ranking.raise_calls(evidence, events, &cited_invocations);
-        ranking.raise_effects(events);
+        ranking.raise_drops(events);
+        ranking.raise_reactions(events);
         if subject.is_flood {
             ranking.raise_flood(evidence, events, &subject.citations);
         }
         ranking
     }
 
-    /// Ranks each event by its kind, and by its distance. Operations and incidents are measured from the nearest marked
-    /// event, and all else from the preceding step of the test.
+    /// Ranks each event by its kind and its distance. The marked events and the starts of the cited operations are
+    /// required, whatever their kind.
     fn initial(evidence: &Evidence<'_>, events: &[Event<'_>], cited_invocations: &HashSet<u64>) -> Self {
-        let marks_us: Vec<_> = events.iter().filter(|it| it.is_marked).map(|it| evidence.us(it.at)).collect();
-        let distance_to_mark = |us| marks_us.iter().map(|mark_us| mark_us.abs_diff(us)).min().unwrap_or_default();
         let invocations = invocations_of_events(evidence, events);
         let cited_starts = first_events_of(cited_invocations, &invocations);
 
-        let mut ranking = Self { ranks: Vec::new(), roles: Vec::new() };
-        let mut last_step = None;
-        for (index, (event, invocation)) in events.iter().zip(invocations).enumerate() {
-            let own_reason = own_reason(evidence, event);
-            let is_step =
-                matches!(own_reason, Reason::Incident | Reason::Operation) && !invocation.is_some_and(is_final);
-            if is_step {
-                last_step = Some(event.at);
+        let mut ranks = ranks_by_kind(evidence, events, &invocations);
+        let mut roles = Vec::with_capacity(events.len());
+        for (index, event) in events.iter().enumerate() {
+            if event.is_marked || cited_starts.contains(&index) {
+                ranks[index].reason = Reason::Required;
             }
-
-            let distance = match invocation {
-                Some(invocation) => distance_to_mark(invocation.time_us()),
-                None if own_reason == Reason::Incident => distance_to_mark(evidence.us(event.at)),
-                None => last_step.map_or(u64::MAX, |step| event.at.as_nanos() - step.as_nanos()),
-            };
-            let reason = if event.is_marked || cited_starts.contains(&index) { Reason::Required } else { own_reason };
-            ranking.ranks.push(Rank { reason, distance });
-            ranking.roles.push(fold_role(evidence, event, invocation, reason));
+            roles.push(fold_role(evidence, event, invocations[index], ranks[index].reason));
         }
-        ranking
+        Self { ranks, roles }
     }
 
     /// Gives an event at least this rank.
@@ -121,6 +109,7 @@ impl Ranking {
     /// may look like hundreds of others, and still be the acknowledgment that makes the node forget the request.
     fn raise_aftermaths(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>]) {
         for (request_index, request) in messages_in(events).filter(|(_, record)| evidence.is_client(&record.src)) {
+            // Only the unmarked requests of the final phase are not pinned. They share rows, and get no aftermath.
             if self.roles[request_index] != FoldRole::Pinned {
                 continue;
             }
@@ -138,25 +127,27 @@ impl Ranking {
         }
     }
 
-    /// Raises the first dropped messages of different links and types, and what a node sends next after a late arrival.
-    fn raise_effects(&mut self, events: &[Event<'_>]) {
-        let records = || events.iter().enumerate().filter_map(|(index, event)| Some((index, event.record()?)));
-        let dropped = records().filter(|(_, record)| has_dropped_copy(record));
+    /// Raises the first dropped messages of different links and types.
+    fn raise_drops(&mut self, events: &[Event<'_>]) {
+        let dropped = records_in(events).filter(|(_, record)| has_dropped_copy(record));
         for (order, index) in first_of_each_kind(dropped).into_iter().enumerate() {
             self.raise(index, Reason::NearCited, order);
         }
+    }
 
-        for (position, event) in events.iter().enumerate().filter(|(_, event)| event.is_marked) {
-            if let EventKind::LateArrival { record, .. } = event.kind
-                && let Some((index, _)) = records().find(|(index, it)| *index > position && it.src == record.dest)
-            {
+    /// Raises and pins what a node sends next after a marked late arrival.
+    fn raise_reactions(&mut self, events: &[Event<'_>]) {
+        for (arrival_index, event) in events.iter().enumerate().filter(|(_, event)| event.is_marked) {
+            let EventKind::LateArrival { record: arrived, .. } = event.kind else { continue };
+            let reaction = records_in(events).find(|(index, it)| *index > arrival_index && it.src == arrived.dest);
+            if let Some((index, _)) = reaction {
                 self.raise_and_pin(index, Reason::NearCited, 0);
             }
         }
     }
 
-    /// Raises the calls to services that nodes make for operations. Those of the earliest cited operations come before
-    /// the other operations, because they show how two requests interleave.
+    /// Raises the messages to and from services that are sent during an operation. Among the first [`MAX_CALLS`], those
+    /// during a cited operation outrank the other operations, because they show how two requests interleave.
     fn raise_calls(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], cited_invocations: &HashSet<u64>) {
         let operations: Vec<_> = evidence.operations().filter(|it| !is_final(it.invocation)).collect();
         let calls = messages_in(events).filter(|(_, message)| message.involves_service());
@@ -173,7 +164,8 @@ impl Ranking {
         }
     }
 
-    /// Raises the first messages between servers, starting with the first one of the flood's type.
+    /// Raises the first messages between servers, starting with the first one of the flood's type. That is the type of
+    /// the first cited message. If none is cited, no message is skipped.
     fn raise_flood(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], citations: &[Citation]) {
         let messages = messages_in(events).filter(|(_, record)| evidence.is_between_servers(record));
         let first_cited = messages.clone().find(|(_, record)| citations.contains(&Citation::Message(record.id)));
@@ -183,6 +175,33 @@ impl Ranking {
             self.raise_and_pin(index, Reason::NearCited, 0);
         }
     }
+}
+
+/// Gives each event its [`own_reason`] and a distance. `invocations` has an entry for each event.
+///
+/// Operations and incidents are measured from the nearest marked event, in microseconds. All else is measured from the
+/// preceding step of the test, in nanoseconds. A step is an incident, or an operation before the final phase.
+fn ranks_by_kind(evidence: &Evidence<'_>, events: &[Event<'_>], invocations: &[Option<&Op>]) -> Vec<Rank> {
+    let marks_us: Vec<_> = events.iter().filter(|it| it.is_marked).map(|it| evidence.us(it.at)).collect();
+    let distance_to_mark = |us| marks_us.iter().map(|mark_us| mark_us.abs_diff(us)).min().unwrap_or_default();
+
+    let mut ranks = Vec::with_capacity(events.len());
+    let mut last_step = None;
+    for (event, invocation) in events.iter().zip(invocations) {
+        let reason = own_reason(evidence, event);
+        let is_step = matches!(reason, Reason::Incident | Reason::Operation) && !invocation.is_some_and(is_final);
+        if is_step {
+            last_step = Some(event.at);
+        }
+
+        let distance = match invocation {
+            Some(invocation) => distance_to_mark(invocation.time_us()),
+            None if reason == Reason::Incident => distance_to_mark(evidence.us(event.at)),
+            None => last_step.map_or(u64::MAX, |step| event.at.as_nanos() - step.as_nanos()),
+        };
+        ranks.push(Rank { reason, distance });
+    }
+    ranks
 }
 
 /// Returns whether an operation belongs to the final phase. Kafka's final polls have another mark than final reads.

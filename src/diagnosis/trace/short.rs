@@ -55,10 +55,7 @@ impl<'a> ShortTrace<'a> {
         let mut events = events::collect(evidence);
         let unmarked = mark(evidence, &mut events, &subject.citations);
         events.retain(|event| event.is_marked || !event.is_setup);
-        let is_call_stack = |event: &mut Event<'_>| {
-            !event.is_marked && matches!(event.kind, EventKind::Log { is_call_stack: true, .. })
-        };
-        let call_stack_lines = events.extract_if(.., is_call_stack).count();
+        let call_stack_lines = remove_call_stacks(&mut events);
 
         let Ranking { ranks, roles } = Ranking::new(evidence, &events, &subject);
         let mut rows = fold_to_fit(&events, &roles);
@@ -112,6 +109,13 @@ impl<'a> ShortTrace<'a> {
         }
         omitted
     }
+}
+
+/// Removes the unmarked log lines that are part of a call stack, and returns their number.
+fn remove_call_stacks(events: &mut Vec<Event<'_>>) -> usize {
+    let original_count = events.len();
+    events.retain(|event| event.is_marked || !matches!(event.kind, EventKind::Log { is_call_stack: true, .. }));
+    original_count - events.len()
 }
 
 /// Returns the rows of the lightest folding that fits into [`MAX_LINES`], or else those of the strongest.

@@ -211,6 +211,7 @@ fn select(
         return None;
     }
 
+    // The faults before the first row lie outside the story, so they do not count as omitted.
     let first_shown = positions.first()?;
     let omitted_faults = faults.iter().filter(|fault| *fault > first_shown && !positions.contains(fault)).count();
     Some(StorySelection { positions, omitted_faults })
@@ -237,17 +238,19 @@ struct StoryRanking<'a> {
 }
 
 impl StoryRanking<'_> {
-    /// Returns the time between an event and the nearest landmark. It counts more before the first landmark, and if no
-    /// named node took part.
+    /// Returns the time between an event and the nearest landmark, with penalties for events of lesser interest.
     fn distance(&self, position: usize) -> Duration {
         let event = &self.events[position];
-        let distances = self.landmarks.iter().map(|at| at.since(event.at).max(event.at.since(*at)));
-        let mut distance = distances.min().unwrap_or_default();
-        if self.landmarks.iter().all(|at| event.at < *at) {
-            distance *= PENALTY;
-        }
-        distance += MIN_DISTANCE;
-        if self.nodes.iter().any(|node| event.concerns(node)) { distance } else { distance * PENALTY }
+        let gaps = self.landmarks.iter().map(|at| at.since(event.at).max(event.at.since(*at)));
+        let nearest_gap = gaps.min().unwrap_or_default();
+
+        let precedes_all_landmarks = self.landmarks.iter().all(|at| event.at < *at);
+        let early_penalty = if precedes_all_landmarks { PENALTY } else { 1 };
+        let concerns_named_node = self.nodes.iter().any(|node| event.concerns(node));
+        let unrelated_penalty = if concerns_named_node { 1 } else { PENALTY };
+
+        // Without the added distance, an unrelated event right at a landmark would escape its penalty.
+        (nearest_gap * early_penalty + MIN_DISTANCE) * unrelated_penalty
     }
 
     /// Returns the positions of the unmarked incidents, nearest first. However, the changes of the network that still

@@ -34,7 +34,7 @@ impl<'a> Wire<'a> {
         let mut entries: Vec<_> = messages.map(|record| WireEntry { record, is_transfer: false }).collect();
         entries.extend(journal.transfers().iter().map(|record| WireEntry { record, is_transfer: true }));
         entries.sort_by_key(|&WireEntry { record, is_transfer }| {
-            // A transfer borrows the ID of the reply, and wins the tie.
+            // A transfer sorts as if it had the ID of that reply. For equal IDs, transfers precede messages.
             let id = match first_reply_ids.get(&record.sent.as_nanos()) {
                 Some(&reply_id) if is_transfer => reply_id,
                 _ => record.id,
@@ -62,6 +62,19 @@ impl<'a> Wire<'a> {
         test: impl Fn(&MessageRecord) -> bool,
     ) -> impl DoubleEndedIterator<Item = usize> {
         self.instant(at).filter(move |index| test(self.entries[*index].record))
+    }
+
+    /// Returns the indices of the messages that a host sent at an instant. Transfers do not count.
+    pub(super) fn sends_at(&self, at: Time, host: &str) -> Vec<usize> {
+        self.indices_at(at, |it| &*it.src == host).filter(|index| !self.entries[*index].is_transfer).collect()
+    }
+
+    /// Returns the first slot of an instant that follows all of its records that pass a test.
+    pub(super) fn slot_after_all(&self, at: Time, test: impl Fn(&MessageRecord) -> bool) -> usize {
+        match self.indices_at(at, test).next_back() {
+            Some(last) => last + 1,
+            None => self.instant(at).start,
+        }
     }
 
     /// Returns the slot that directly follows a message, if that message was sent at this instant.
