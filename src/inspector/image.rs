@@ -158,6 +158,14 @@ impl Image {
         if candidates.len() == 1 { candidates.pop_first() } else { None }
     }
 
+    /// Returns the linked address and the source file of each row of the line table that describes `.text`.
+    fn line_rows(&self) -> Option<Vec<(u64, Option<&str>)>> {
+        let elf = self.elf();
+        let text = elf.section_by_name(".text")?;
+        let rows = self.debug_info()?.lines.find_location_range(text.address(), text.address() + text.size()).ok()?;
+        Some(rows.map(|(address, _, location)| (address, location.file)).collect())
+    }
+
     /// Returns the calls at a linked address, innermost first. There are several if functions were inlined.
     pub(crate) fn frames(&self, address: u64) -> Rc<[Frame]> {
         let mut cache = self.frames.borrow_mut();
@@ -193,13 +201,7 @@ impl Loaded {
     /// Returns the address in the process of each row of the line table, with those of its frames that `is_own`
     /// accepts. Rows without such frames are left out.
     pub(crate) fn lines(&self, is_own: impl Fn(&Frame) -> bool) -> Vec<(u64, Stack)> {
-        let elf = self.image.elf();
-        let Some(text) = elf.section_by_name(".text") else { return Vec::new() };
-        let Some(info) = self.image.debug_info() else { return Vec::new() };
-        let Ok(rows) = info.lines.find_location_range(text.address(), text.address() + text.size()) else {
-            return Vec::new();
-        };
-        let rows: Vec<_> = rows.map(|(address, _, location)| (address, location.file)).collect();
+        let Some(rows) = self.image.line_rows() else { return Vec::new() };
 
         // Looking up frames is slow, so skip the libraries before and after the program's own code. The rows in between
         // are all needed, because a line may consist of nothing but an inlined call to a library.
@@ -241,7 +243,7 @@ impl Loaded {
 
 /// Returns whether `is_own` may accept a frame in a source file, when the frame's function is not yet known.
 fn may_be_own(file: Option<&str>, is_own: impl Fn(&Frame) -> bool) -> bool {
-    // No language rejects a function in Go's package `main` for its name, so only the file decides.
+    // Both the Go and the native filter accept the function name `main.`, so only the file decides.
     file.is_some_and(|file| is_own(&Frame { file: file.into(), line: 1, function: "main.".into() }))
 }
 

@@ -12,7 +12,8 @@ use crate::{Frame, MAX_FRAMES};
 /// The bits of a return address that are not a pointer authentication code.
 const ADDRESS_MASK: u64 = (1 << 48) - 1;
 
-/// Returns the frames of a stack that have a source line, innermost first.
+/// Returns the frames of a stack that have a source line, innermost first. The walk ends early at code that is in no
+/// readable file, or whose caller the unwind tables cannot find.
 pub(crate) fn frames(process: &Process, images: &mut Images, mut registers: Registers) -> Vec<Frame> {
     let mut frames = Vec::new();
     for _ in 0..MAX_FRAMES {
