@@ -85,6 +85,7 @@ impl Mix {
 
     fn broadcast_of(&self, cycle: u64, text: fn(u64) -> String) -> String {
         let value = text(cycle * VALUES_PER_CYCLE);
+        // After `init`, which has ID 1, each cycle uses an even ID for its broadcast and an odd ID for its read.
         let id = 2 * cycle + 2;
         self.message(cycle, "c2", &format!(r#""type":"broadcast","message":{value},"msg_id":{id}"#))
     }

@@ -156,6 +156,7 @@ fn contender_row(racer: &mut Racer, our_rates: &[f64], same_core_us: Option<f64>
     // The turns of one round see a similar load, so their ratio is steadier than the ratio of the medians.
     let mut ratios: Vec<_> = our_rates.iter().zip(&racer.rates).map(|(ours, theirs)| ours / theirs).collect();
     let ratio = quantile(&mut ratios, 0.5);
+    // This sorts the rates, so it must follow their pairing by round.
     let rate = quantile(&mut racer.rates, 0.5);
     let start = quantile(&mut racer.starts, 0.5);
     let p50 = quantile(&mut racer.round_trips, 0.5);

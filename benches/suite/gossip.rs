@@ -116,7 +116,8 @@ fn filled<M: Merge>(messages: &[String]) -> M {
     replica
 }
 
-/// Times merging one new message. After the last message, a fresh replica starts again with the first.
+/// Times merging one message at a time. After the last message, a fresh replica starts again with the first, so the
+/// messages are new in every pass but the first.
 fn merge_new<M: Merge>(group: &mut BenchmarkGroup<'_, WallTime>, contender: &str, messages: &[String]) {
     let mut replica = filled::<M>(messages);
     assert_eq!(replica.value_count() as u64, TOTAL_VALUES);

@@ -184,6 +184,7 @@ fn serve_with_delay() -> io::Result<()> {
         }
         node.flush()?;
 
+        // Set the timer only if the earliest deadline has changed. Setting it also clears an expiration.
         let next = waiting.front().map_or(NEVER, |(due, _)| *due);
         if next != timer_deadline {
             timer_deadline = next;

@@ -71,6 +71,7 @@ impl<'a> Request<'a> {
     }
 }
 
+/// Waits for stdin, and then reads, parses and answers chunks of lines until the pipe is empty.
 fn main() -> io::Result<()> {
     let input = rustix::stdio::stdin();
     let output = rustix::stdio::stdout();
