@@ -3,7 +3,7 @@
 use gossip_gloomers_checker::check::{Availability, Verdict};
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::warnings::noteworthy;
-use gossip_gloomers_simulator::judge::{Assessment, Judgement};
+use gossip_gloomers_simulator::judge::{Assessment, Check, FailureKind, Judgement, KindSource};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, client_failure, is_flood, is_requested};
 use gossip_gloomers_simulator::workload::Data;
@@ -158,22 +158,64 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     Diagnosis { has_failed: true, findings, trace: lines }
 }
 
-/// Returns whether a finding needs a story. The explanations of sets, counters and logs follow their values themselves.
-fn needs_story(test: &FinishedTest<'_>, topic: Topic, trace_length: usize) -> bool {
-    let config = test.config;
-    let is_about_majority = topic == Topic::FailedCheck && test.setting.stalled_majority.is_some();
-    let is_about_node = matches!(
-        topic,
-        Topic::Crashed | Topic::Exception | Topic::Silent | Topic::Stopped | Topic::Fact | Topic::Assertion
-    );
-    let is_about_order = matches!(topic, Topic::NotLinearizable | Topic::Vanished | Topic::Anomaly(_))
-        && matches!(config.workload.descriptor().data, Data::Registers | Data::Lists);
+/// The subject of a failure, as far as it decides about a story.
+#[derive(Clone, Copy)]
+enum StoryTheme {
+    /// Nodes that crashed, stopped serving, or violated a fact or an assertion.
+    Nodes,
+    /// The values that operations returned.
+    Values,
+}
 
-    let lacks_short_trace = config.scenario.plan().is_none()
-        || config.scenario.operations() > MAX_TRACED_OPERATIONS
-        || trace_length == 0
-        || (topic == Topic::Crashed && trace_length > MAX_TRACE_OF_CRASH);
-    (is_about_node || is_about_order || is_about_majority) && lacks_short_trace
+impl StoryTheme {
+    /// Returns the theme of a finding, or `None` if such a finding never has a story.
+    fn of_topic(test: &FinishedTest<'_>, topic: Topic) -> Option<Self> {
+        let is_of_majority = topic == Topic::FailedCheck && test.setting.stalled_majority.is_some();
+        let is_of_node = matches!(
+            topic,
+            Topic::Crashed | Topic::Exception | Topic::Silent | Topic::Stopped | Topic::Fact | Topic::Assertion
+        );
+        if is_of_node || is_of_majority {
+            Some(Self::Nodes)
+        } else if matches!(topic, Topic::NotLinearizable | Topic::Vanished | Topic::Anomaly(_)) {
+            Some(Self::Values)
+        } else {
+            None
+        }
+    }
+
+    /// Predicts the theme of a failure that has not been explained yet.
+    fn of_kind(kind: &FailureKind) -> Self {
+        if kind.source() == KindSource::Crash || kind.is_of(&[Check::Facts, Check::Assertions, Check::Progress]) {
+            Self::Nodes
+        } else {
+            Self::Values
+        }
+    }
+
+    fn has_story(self, config: &TestConfig) -> bool {
+        match self {
+            Self::Nodes => true,
+            // The explanations of sets, counters and logs follow their values themselves.
+            Self::Values => matches!(config.workload.descriptor().data, Data::Registers | Data::Lists),
+        }
+    }
+}
+
+/// Returns whether a failure of this kind is worth running again for its story.
+pub fn may_have_story(config: &TestConfig, kind: &FailureKind) -> bool {
+    StoryTheme::of_kind(kind).has_story(config)
+}
+
+/// Returns whether a finding gets a story, because its theme has one and a short trace would not do.
+fn needs_story(test: &FinishedTest<'_>, topic: Topic, trace_length: usize) -> bool {
+    let scenario = &test.config.scenario;
+    let is_small_plan = scenario.plan().is_some() && scenario.operations() <= MAX_TRACED_OPERATIONS;
+    let is_long_crash_trace = topic == Topic::Crashed && trace_length > MAX_TRACE_OF_CRASH;
+    if is_small_plan && trace_length > 0 && !is_long_crash_trace {
+        return false;
+    }
+    StoryTheme::of_topic(test, topic).is_some_and(|theme| theme.has_story(test.config))
 }
 
 fn rows<'a>(trace: &ShortTrace<'a>, evidence: &Evidence<'a>, locations: &Locations) -> Vec<ReportLine> {

@@ -8,7 +8,7 @@ use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
-use gossip_gloomers_diagnosis::diagnose::{FinishedTest, diagnose};
+use gossip_gloomers_diagnosis::diagnose::{FinishedTest, diagnose, may_have_story};
 use gossip_gloomers_diagnosis::limits::{Limits, MAX_RUNS};
 use gossip_gloomers_diagnosis::real_time::default_jobs;
 use gossip_gloomers_diagnosis::regression::{self, Regression};
@@ -17,13 +17,10 @@ use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
-use gossip_gloomers_simulator::judge::{
-    Check, Failure, FailureKind, Judgement, KindSource, KnownKinds, Premise, failures_by_kind,
-};
+use gossip_gloomers_simulator::judge::{Failure, FailureKind, Judgement, KnownKinds, Premise, failures_by_kind};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
-use gossip_gloomers_simulator::workload::Data;
 
 use super::exposure::Exposure;
 use super::failed::FailedCase;
@@ -365,13 +362,6 @@ pub(super) fn shrink_in_real_time(
         }
     }
     None
-}
-
-/// Returns whether the diagnosis of such a failure may have a story, so that running the test again is worthwhile.
-fn may_have_story(config: &TestConfig, kind: &FailureKind) -> bool {
-    kind.source() == KindSource::Crash
-        || kind.is_of(&[Check::Facts, Check::Assertions, Check::Progress])
-        || matches!(config.workload.descriptor().data, Data::Registers | Data::Lists)
 }
 
 /// Returns whether the report on a run that has this `kind` of failure is certain to start with it. After a crash, that
