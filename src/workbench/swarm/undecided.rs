@@ -50,7 +50,8 @@ impl UndecidedCase {
 
     /// Formats the seed, the reason and the command as Markdown.
     pub(super) fn to_markdown(&self) -> String {
-        markdown_paragraph(&self.describe()) + &markdown_command(&self.case.command)
+        let paragraph = markdown_paragraph(&self.describe());
+        if self.case.command.is_empty() { paragraph } else { paragraph + &markdown_command(&self.case.command) }
     }
 
     /// Writes the rows of the printed report.
@@ -66,5 +67,19 @@ impl UndecidedCase {
 
     fn describe(&self) -> String {
         format!("Seed {} is undecided: {}", self.case.seed, self.reason)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn markdown_has_a_code_block_only_if_there_is_a_command() {
+        for command in ["", "gloomers test"] {
+            let case = SwarmCase { seed: 1, command: command.into() };
+            let undecided = UndecidedCase { case, reason: "why".into(), is_broken: false, plan: None };
+            assert_eq!(undecided.to_markdown().contains("```"), !command.is_empty());
+        }
     }
 }
