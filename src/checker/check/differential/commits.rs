@@ -35,7 +35,7 @@ enum Design {
     Broken,
 }
 
-/// Two simulated nodes. They return a completion's extra fields as the completion's value, and [`with_fields`] later
+/// Two simulated nodes. They return a completion's extra fields as the completion's value, and [`as_recorded`] later
 /// moves those fields to `Op::extra`.
 struct Offsets {
     design: Design,
@@ -74,6 +74,29 @@ impl Offsets {
             self.store(node, offset);
         }
     }
+
+    /// Executes an `assign`, which lists the offset that `node` holds, or a random offset if the node `is_buggy`.
+    fn assign(&self, node: usize, is_buggy: bool, rng: &mut Rng) -> Value {
+        // A wrong offset may lie just outside the range that clients commit.
+        let listed = if is_buggy { Some(rng.random_range(-1..=OFFSET_COUNT)) } else { self.held[node] };
+        Value::record([(commits::LISTED, offset_map(listed)), (commits::NODE, Value::count(node))])
+    }
+
+    /// Executes a `poll`, which commits a random offset unless the node `is_buggy`. The commit may take effect even if
+    /// it is not acknowledged.
+    fn poll(&mut self, node: usize, is_buggy: bool, rng: &mut Rng) -> (OpKind, Value) {
+        let offset = rng.random_range(0..OFFSET_COUNT);
+        let is_acknowledged = rng.random_bool(SUCCESS_RATE);
+        let takes_effect = !is_buggy && (is_acknowledged || rng.random());
+        if takes_effect {
+            self.commit(node, offset);
+        }
+
+        // The generator discards the value of an indeterminate operation. Return a failure instead, which `as_recorded`
+        // may turn into a timeout.
+        let kind = if is_acknowledged { OpKind::Ok } else { OpKind::Fail };
+        (kind, Value::record([(commits::ATTEMPTED, offset_map(Some(offset)))]))
+    }
 }
 
 /// Returns the node that a client talks to.
@@ -95,38 +118,25 @@ impl Service for Offsets {
         (one_of(rng, &["assign", "poll"]), Value::Nil)
     }
 
-    /// Delivers some of the commits in flight to the node, and then executes the request. An `assign` lists the
-    /// committed offset. A `poll` commits a random offset, which may take effect even if it is not acknowledged.
+    /// Delivers some of the commits in flight to the node, and then executes the request.
     fn perform(&mut self, process: u64, f: &str, _: &Value, rng: &mut Rng) -> (OpKind, Value) {
         let node = node_of(Process::Client(process));
         self.receive_commits(node, rng);
+
         let is_buggy = self.design == Design::Broken && rng.random_bool(MISTAKE_RATE);
-
-        if f == "assign" {
-            // A wrong offset may lie just outside the range that clients commit.
-            let listed = if is_buggy { Some(rng.random_range(-1..=OFFSET_COUNT)) } else { self.held[node] };
-            let fields = [(commits::LISTED, offset_map(listed)), (commits::NODE, Value::count(node))];
-            return (OpKind::Ok, Value::record(fields));
+        match f {
+            "assign" => (OpKind::Ok, self.assign(node, is_buggy, rng)),
+            "poll" => self.poll(node, is_buggy, rng),
+            _ => unreachable!("no client requests {f}"),
         }
-
-        assert_eq!(f, "poll");
-        let offset = rng.random_range(0..OFFSET_COUNT);
-        let is_acknowledged = rng.random_bool(SUCCESS_RATE);
-        let takes_effect = !is_buggy && (is_acknowledged || rng.random());
-        if takes_effect {
-            self.commit(node, offset);
-        }
-
-        // The generator discards the value of an indeterminate operation. Return a failure instead, which `with_fields`
-        // may turn into a timeout.
-        let kind = if is_acknowledged { OpKind::Ok } else { OpKind::Fail };
-        (kind, Value::record([(commits::ATTEMPTED, offset_map(Some(offset)))]))
     }
 }
 
-/// Rewrites a history into the form that real clients record. Failures at even indices become timeouts, and a fifth of
-/// the `assign` operations do not ask for the key that the node lists.
-fn with_fields(history: &History) -> History {
+/// Rewrites a generated history into the form that real clients record: the fields that [`Offsets`] returned as a value
+/// move to `Op::extra`, and the value becomes the list of requested keys.
+///
+/// For variety, failures at even indices become timeouts, and a fifth of the `assign` operations request no key.
+fn as_recorded(history: &History) -> History {
     let mut recorded = History::default();
     for op in history.ops() {
         let times_out = op.kind == OpKind::Fail && op.index.is_multiple_of(2);
@@ -208,12 +218,13 @@ fn forgets(history: &History, assign: &OffsetCall<'_>, poll: &OffsetCall<'_>) ->
         return false;
     }
 
-    // A commit on the other node may arrive at any time, but it cannot explain an empty listing.
-    let lists_nothing = assign.offset(commits::LISTED).is_none();
-    sources(history, assign).iter().all(|source| {
-        let may_arrive_late = !lists_nothing && !is_on_same_node(history, source, assign);
-        source.precedes(poll) && !may_arrive_late
-    })
+    let lists_offset = assign.offset(commits::LISTED).is_some();
+    let may_replace_commit = |source: &OffsetCall<'_>| {
+        // A commit on the other node may arrive at any time, but it cannot explain an empty listing.
+        let may_arrive_late = lists_offset && !is_on_same_node(history, source, assign);
+        may_arrive_late || !source.precedes(poll)
+    };
+    !sources(history, assign).iter().any(may_replace_commit)
 }
 
 /// Finds each `assign` that lists an offset which nobody committed, or that forgets a commit.
@@ -243,7 +254,7 @@ fn oracle(history: &History) -> AnomalyByIndex {
 #[test]
 fn the_commit_checker_agrees_with_the_oracle() {
     let judge = |history: &History| {
-        let history = with_fields(history);
+        let history = as_recorded(history);
         let found = checked(&history);
         let expected = oracle(&history);
         if found == expected { Ok(found.into_values().collect()) } else { Err(format!("{found:?}, not {expected:?}")) }
@@ -256,7 +267,7 @@ fn only_nodes_that_drop_or_invent_commits_are_reported() {
     for design in [Design::Highest, Design::LastShared, Design::LastReplicated, Design::Broken] {
         let mut reported_seeds = Vec::new();
         for seed in 0..300 {
-            let history = with_fields(&generate(seed, 60, |_| Offsets::new(design)));
+            let history = as_recorded(&generate(seed, 60, |_| Offsets::new(design)));
             if !checked(&history).is_empty() {
                 reported_seeds.push(seed);
             }

@@ -176,12 +176,20 @@ impl FifoSearch {
 
         match step {
             Step::Add(message) => next.queue.push_back(message),
-            // A repeated delivery leaves the queue as it is. Any other must return the first message.
-            Step::Return(message) if self.may_repeat && state.dequeued.contains(&message) => {}
-            Step::Return(message) if state.queue.front() != Some(&message) => return None,
-            Step::Return(_) | Step::TakeAny => {
-                let message = next.queue.pop_front()?;
-                next.dequeued.insert(message);
+            Step::TakeAny => {
+                let first = next.queue.pop_front()?;
+                next.dequeued.insert(first);
+            }
+            Step::Return(message) => {
+                // A repeated delivery leaves the queue as it is. Any other must return the first message.
+                let is_repeated = self.may_repeat && state.dequeued.contains(&message);
+                if !is_repeated {
+                    let first = next.queue.pop_front()?;
+                    if first != message {
+                        return None;
+                    }
+                    next.dequeued.insert(first);
+                }
             }
         }
         Some(next)

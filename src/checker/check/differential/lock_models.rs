@@ -96,7 +96,7 @@ fn is_free_after(calls: &[PossibleCall<'_>]) -> bool {
 }
 
 /// Returns whether `call` may follow the calls `before`. A hold lasts from an acquire of the free lock until the lock
-/// is free again. A fencing token must stay the same within a hold, and grow from one hold to the next.
+/// is free again.
 fn is_legal(rules: Rules, before: &[PossibleCall<'_>], call: &PossibleCall<'_>) -> bool {
     let last_free = (0..=before.len()).rfind(|&count| is_free_after(&before[..count])).expect("the lock starts free");
     let (earlier_holds, current_hold) = before.split_at(last_free);
@@ -108,18 +108,21 @@ fn is_legal(rules: Rules, before: &[PossibleCall<'_>], call: &PossibleCall<'_>) 
         return if rules.is_reentrant { is_holder } else { is_held };
     }
     let may_reenter = rules.is_reentrant && is_holder;
-    if is_held && !may_reenter {
-        return false;
-    }
+    let is_available = !is_held || may_reenter;
+    let has_legal_token = !rules.is_fenced || token_fits(call, earlier_holds, current_hold);
+    is_available && has_legal_token
+}
 
-    if rules.is_fenced
-        && let Some(token) = granted_token(call)
-    {
-        let exceeds_earlier_holds = earlier_holds.iter().filter_map(granted_token).all(|it| it < token);
-        let matches_current_hold = current_hold.iter().filter_map(granted_token).all(|it| it == token);
-        return exceeds_earlier_holds && matches_current_hold;
-    }
-    true
+/// Returns whether the fencing token of `acquire`, if it has one, exceeds the tokens of the earlier holds and equals
+/// those of the current hold.
+fn token_fits(
+    acquire: &PossibleCall<'_>,
+    earlier_holds: &[PossibleCall<'_>],
+    current_hold: &[PossibleCall<'_>],
+) -> bool {
+    let Some(token) = granted_token(acquire) else { return true };
+    earlier_holds.iter().filter_map(granted_token).all(|it| it < token)
+        && current_hold.iter().filter_map(granted_token).all(|it| it == token)
 }
 
 /// Returns whether all `remaining` calls that are acknowledged up to the index `end` can follow the calls `before`.

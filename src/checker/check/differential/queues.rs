@@ -97,19 +97,21 @@ fn enqueues(history: &History, message: i64) -> Vec<PossibleCall<'_>> {
 }
 
 /// Returns the history index by which a message that was acknowledged at `enqueued_at` must have been delivered: the
-/// first end of a drain that began later. Only the last drain and the drains after the last fault count.
+/// earliest completion of a drain that began later.
 fn delivery_deadline(history: &History, enqueued_at: u64) -> Option<u64> {
     let mut drains = possible_calls(history);
     drains.retain(|call| call.is("drain") && call.acknowledgment.is_some());
+
+    // A fault may hide messages from a drain, so only the last drain and those after the last fault count.
     let last_drain_start = drains.last()?.invocation.index;
     let last_fault = history.ops().iter().rfind(|op| !op.is_client());
+    let is_conclusive = |start: u64| start == last_drain_start || last_fault.is_none_or(|fault| fault.index < start);
 
-    drains.retain(|drain| {
-        let start = drain.invocation.index;
-        let is_conclusive = start == last_drain_start || last_fault.is_none_or(|fault| fault.index < start);
-        is_conclusive && start > enqueued_at
-    });
-    drains.iter().filter_map(PossibleCall::acknowledged_at).min()
+    drains
+        .iter()
+        .filter(|drain| drain.invocation.index > enqueued_at && is_conclusive(drain.invocation.index))
+        .filter_map(PossibleCall::acknowledged_at)
+        .min()
 }
 
 /// Returns the [deadline](delivery_deadline) of each copy of a message that was due but never delivered.

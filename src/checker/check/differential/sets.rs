@@ -55,18 +55,19 @@ impl Set {
             if process % 2 == 1 && !seen.is_empty() {
                 seen.remove(0);
             }
+            seen.extend(Self::maybe_invent(rng));
         } else {
             seen.retain(|_| !rng.random_bool(self.miss_rate));
-        }
-
-        let invents_element = rng.random_bool(0.05);
-        if invents_element {
-            seen.push(rng.random_range(-3..100));
-        }
-        if !self.in_order {
+            seen.extend(Self::maybe_invent(rng));
             seen.shuffle(rng);
         }
         seen
+    }
+
+    /// Occasionally returns an arbitrary element, which a client may or may not have added.
+    fn maybe_invent(rng: &mut Rng) -> Option<i64> {
+        const INVENTION_RATE: f64 = 0.05;
+        if rng.random_bool(INVENTION_RATE) { Some(rng.random_range(-3..100)) } else { None }
     }
 }
 
@@ -127,29 +128,16 @@ impl<'a> OracleElement<'a> {
         let value = Value::Int(element);
         let last_add = history.ops().iter().rfind(|op| op.is_invocation() && op.value == value).expect("an add");
 
-        let mut confirmations = Vec::new();
-        let mut last_present = None;
-        let mut last_absent = None;
-        for (invocation, completion) in history.pairs() {
-            let Some(completion) = completion else { continue };
-            if completion.kind != OpKind::Ok || completion.index < last_add.index {
-                continue;
-            }
+        let (with_element, without_element): (Vec<_>, Vec<_>) = history
+            .pairs()
+            .filter_map(|(invocation, completion)| Some((invocation, completion?)))
+            .filter(|(_, completion)| completion.kind == OpKind::Ok && completion.index >= last_add.index)
+            .partition(|(_, completion)| integers(&completion.value).contains(&element));
 
-            let has_element = integers(&completion.value).contains(&element);
-            if has_element {
-                confirmations.push(completion);
-            }
-            if invocation.f == "read" {
-                if has_element {
-                    last_present = Some(invocation);
-                } else {
-                    last_absent = Some(invocation);
-                }
-            }
-        }
-
-        let known = confirmations.into_iter().min_by_key(|op| op.index);
+        // The element is known as soon as an add or a read has returned it.
+        let known = with_element.iter().map(|&(_, completion)| completion).min_by_key(|op| op.index);
+        let last_present = with_element.iter().map(|&(invocation, _)| invocation).rfind(|op| op.f == "read");
+        let last_absent = without_element.iter().map(|&(invocation, _)| invocation).rfind(|op| op.f == "read");
         Self { value, known, last_present, last_absent }
     }
 

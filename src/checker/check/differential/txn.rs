@@ -140,8 +140,7 @@ fn check_strictly(history: &History, datatype: Datatype) -> TxnReport {
 }
 
 #[test]
-fn a_correct_database_is_valid_under_every_model_until_one_read_is_stale() {
-    let mut stale_count = 0;
+fn a_correct_database_is_valid_under_every_model() {
     for seed in 0..200 {
         for datatype in [Datatype::List, Datatype::Register] {
             let history = generate(seed, 80, |_| Database::correct(datatype));
@@ -149,15 +148,19 @@ fn a_correct_database_is_valid_under_every_model_until_one_read_is_stale() {
             let is_valid = report.verdict() == Verdict::True && report.extended_verdict() != Some(Verdict::False);
             let may_have_empty_graph = history.invocation_count() < 20;
             assert!(is_valid || may_have_empty_graph, "seed {seed}: {report:?}");
-
-            // The order of a register's values is not always known.
-            if datatype == Datatype::List
-                && let Some(stale_history) = with_stale_read(&history)
-            {
-                assert_eq!(check_strictly(&stale_history, datatype).verdict(), Verdict::False, "seed {seed}");
-                stale_count += 1;
-            }
         }
+    }
+}
+
+/// Registers are left out, because the order of their values is not always known.
+#[test]
+fn one_stale_read_of_a_list_makes_a_correct_history_invalid() {
+    let mut stale_count = 0;
+    for seed in 0..200 {
+        let history = generate(seed, 80, |_| Database::correct(Datatype::List));
+        let Some(stale_history) = with_stale_read(&history) else { continue };
+        assert_eq!(check_strictly(&stale_history, Datatype::List).verdict(), Verdict::False, "seed {seed}");
+        stale_count += 1;
     }
     assert!(stale_count > 100, "only {stale_count} histories had a read that could be made stale");
 }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use rand::RngExt as _;
 
-use crate::check::differential::generate::{Rng, Service, weighted};
+use crate::check::differential::generate::{Rng, Service, one_of, weighted};
 use crate::check::differential::integers;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind, Process, TxnStep, txn_steps};
@@ -15,6 +15,32 @@ const MAX_MOPS: u32 = 4;
 
 /// The probability that a buggy database gets a read wrong, and that it corrupts a reply.
 const MISTAKE_RATE: f64 = 0.2;
+
+/// A way in which a buggy database gets the elements of a list wrong.
+#[derive(Clone, Copy)]
+enum ListMistake {
+    Truncate,
+    Lose,
+    Swap,
+    Add,
+}
+
+impl ListMistake {
+    const ALL: [Self; 4] = [Self::Truncate, Self::Lose, Self::Swap, Self::Add];
+}
+
+/// A way in which a buggy database corrupts one micro-operation of a reply.
+#[derive(Clone, Copy)]
+enum ReplyMistake {
+    Omit,
+    WriteNil,
+    ChangeValue,
+    ChangeKey,
+}
+
+impl ReplyMistake {
+    const ALL: [Self; 4] = [Self::Omit, Self::WriteNil, Self::ChangeValue, Self::ChangeKey];
+}
 
 /// The data that a database stores under each key.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,16 +66,20 @@ impl Mop {
         Self { is_write: step.is_write(), key: step.key.as_int().expect("a key"), value }
     }
 
+    /// Builds the `[f key value]` form of the micro-operation.
     fn encode(&self, datatype: Datatype) -> Value {
-        let f = match datatype {
-            _ if !self.is_write => "r",
+        let write_f = match datatype {
             Datatype::List => "append",
             Datatype::Register => "w",
         };
+        let f = if self.is_write { write_f } else { "r" };
+
+        // Only the read of a list has several elements.
+        let is_list_read = datatype == Datatype::List && !self.is_write;
         let value = match &self.value {
             None => Value::Nil,
-            Some(list) if datatype == Datatype::List && !self.is_write => Value::ints(list.clone()),
-            Some(single) => Value::Int(single[0]),
+            Some(elements) if is_list_read => Value::ints(elements.clone()),
+            Some(elements) => Value::Int(elements[0]),
         };
         Value::Vector(vec![Value::keyword(f), Value::Int(self.key), value])
     }
@@ -215,8 +245,8 @@ impl Database {
 
     /// Returns a random read result for `key`, which is usually incorrect.
     fn wrong_read(&self, key: i64, rng: &mut Rng) -> Seen {
-        let returns_nil = rng.random_bool(0.2);
-        if returns_nil {
+        const NIL_RATE: f64 = 0.2;
+        if rng.random_bool(NIL_RATE) {
             return None;
         }
         let first_unwritten = self.last_written.get(&key).copied().unwrap_or_default() + 1;
@@ -224,15 +254,17 @@ impl Database {
             return Some(vec![rng.random_range(1..=first_unwritten)]);
         }
 
-        // Make the list stale, or lose, reorder or add an element. A list that is too short for its mistake gains one.
         let mut list = self.state.get(&key).cloned().unwrap_or_default();
-        match rng.random_range(0..4) {
-            0 => list.truncate(rng.random_range(0..=list.len())),
-            1 if !list.is_empty() => {
+        match one_of(rng, &ListMistake::ALL) {
+            ListMistake::Truncate => list.truncate(rng.random_range(0..=list.len())),
+            ListMistake::Lose if !list.is_empty() => {
                 list.remove(rng.random_range(0..list.len()));
             }
-            2 if list.len() > 1 => list.swap(0, 1),
-            _ => list.push(rng.random_range(1..=first_unwritten)),
+            ListMistake::Swap if list.len() > 1 => list.swap(0, 1),
+            // A list that is too short to lose or swap elements gains one instead.
+            ListMistake::Add | ListMistake::Lose | ListMistake::Swap => {
+                list.push(rng.random_range(1..=first_unwritten));
+            }
         }
         Some(list)
     }
@@ -241,13 +273,16 @@ impl Database {
     fn corrupt_reply(&self, mops: &mut Vec<Mop>, rng: &mut Rng) {
         let index = rng.random_range(0..mops.len());
         let mop = &mut mops[index];
-        match rng.random_range(0..4) {
-            0 => {
+        match one_of(rng, &ReplyMistake::ALL) {
+            ReplyMistake::Omit => {
                 mops.remove(index);
             }
-            1 if mop.is_write && self.datatype == Datatype::Register => mop.value = None,
-            2 if mop.is_write => mop.value = Some(vec![rng.random_range(1..=3)]),
-            _ => mop.key = rng.random_range(KEYS),
+            ReplyMistake::WriteNil if mop.is_write && self.datatype == Datatype::Register => mop.value = None,
+            ReplyMistake::ChangeValue if mop.is_write => mop.value = Some(vec![rng.random_range(1..=3)]),
+            // If the drawn mistake does not apply to this micro-operation, the key changes instead.
+            ReplyMistake::ChangeKey | ReplyMistake::WriteNil | ReplyMistake::ChangeValue => {
+                mop.key = rng.random_range(KEYS);
+            }
         }
     }
 }

@@ -45,16 +45,19 @@ fn appended_elements(txn: &Txn, key: i64) -> impl Iterator<Item = i64> {
     txn.mops.iter().filter(move |mop| mop.writes(key)).flat_map(Mop::elements).copied()
 }
 
-/// Returns whether `witness` is a read in the same transaction as `read`, and sees an append of another transaction
-/// while `read` misses one.
+/// Returns whether two reads of one transaction see only a part of another transaction: `witness` sees one of its
+/// appends, but `read` misses one.
 fn is_fractured(history: &OracleHistory<'_>, read: AckedMop<'_>, witness: AckedMop<'_>) -> bool {
-    if witness.mop.is_write || !std::ptr::eq(read.txn, witness.txn) {
+    let is_reader = |txn: &Txn| std::ptr::eq(txn, read.txn);
+    if witness.mop.is_write || !is_reader(witness.txn) {
         return false;
     }
-    history.possibly_committed().any(|(_, writer)| {
+
+    let mut other_txns = history.possibly_committed().map(|(_, txn)| txn).filter(|txn| !is_reader(txn));
+    other_txns.any(|writer| {
         let is_seen = appended_elements(writer, witness.mop.key).any(|element| witness.sees(element));
         let is_missed = appended_elements(writer, read.mop.key).any(|element| !read.sees(element));
-        is_seen && is_missed && !std::ptr::eq(writer, read.txn)
+        is_seen && is_missed
     })
 }
 

@@ -206,16 +206,16 @@ impl<'a> OracleHistory<'a> {
         failed.any(|txn| read.elements().iter().any(|&element| txn.wrote(read.key, element)))
     }
 
-    /// Returns whether a read ends with an intermediate write of another transaction. If several entries of the history
-    /// have that intermediate write, the last one counts.
+    /// Returns whether a read ends with an intermediate write, other than one in its own transaction's reply. If
+    /// several requests or replies have that write, the last one in the history counts.
     fn is_intermediate_read(&self, read: AckedMop<'_>) -> bool {
         let Some(&element) = read.mop.elements().last() else { return false };
-        let entries = self.txns.iter().flat_map(|txn| [(txn.began_at, &txn.requested), (txn.ended_at, &txn.mops)]);
-        let written_at = entries
-            .filter(|(_, mops)| has_intermediate_write(mops, read.mop.key, element))
-            .map(|(position, _)| position)
-            .max();
-        written_at.is_some_and(|position| position != read.txn.ended_at)
+        let has_write = |mops: &[Mop]| has_intermediate_write(mops, read.mop.key, element);
+
+        let request_positions = self.txns.iter().filter(|txn| has_write(&txn.requested)).map(|txn| txn.began_at);
+        let reply_positions = self.txns.iter().filter(|txn| has_write(&txn.mops)).map(|txn| txn.ended_at);
+        let last_position = request_positions.chain(reply_positions).max();
+        last_position.is_some_and(|position| position != read.txn.ended_at)
     }
 
     /// Returns whether two transactions read the same version of `key`, and then both wrote that key.
