@@ -82,11 +82,14 @@ pub fn is_balances(value: &Value) -> bool {
 /// Parses the value of a transfer. Returns `None` if it is malformed.
 pub fn transfer(value: &Value) -> Option<BankTransfer<'_>> {
     let entries = value.entries()?;
-    let field = |name: &str| {
-        let (_, found) = entries.iter().find(|(key, value)| history::name(key) == Some(name) && !value.is_nil())?;
-        Some(found)
-    };
-    Some(BankTransfer { from: field("from")?, to: field("to")?, amount: field("amount")?.as_int()? })
+    let from = non_nil_field(entries, "from")?;
+    let to = non_nil_field(entries, "to")?;
+    let amount = non_nil_field(entries, "amount")?.as_int()?;
+    Some(BankTransfer { from, to, amount })
+}
+
+fn non_nil_field<'a>(entries: &'a [(Value, Value)], name: &str) -> Option<&'a Value> {
+    entries.iter().find(|(key, value)| history::name(key) == Some(name) && !value.is_nil()).map(|(_, value)| value)
 }
 
 /// Returns the name of an account. The keys of a JSON object are strings, so `3` and `"3"` name the same account.
@@ -165,9 +168,8 @@ pub fn check(history: &History, total: &Value, models: &[String]) -> Result<Bank
     Ok(BankReport { read_count: reads.len(), total: bank.total(), errors, gap: bank.gap(), examples })
 }
 
-/// Chooses the reference among the reads that have accounts and no nil balance. It is the first read with the given
-/// total, or else a read that precedes every transfer, or else the first read with the total of over half the reads,
-/// or else the first read.
+/// Chooses the read that the other reads are compared with: the first one whose total is likely to be right, or else
+/// the very first. Only reads that have accounts and no nil balance qualify.
 fn reference<'a>(history: &History, reads: &'a [Read<'a>], given_total: Option<i128>) -> Option<&'a Read<'a>> {
     let complete: Vec<_> = reads.iter().filter(|it| it.total.is_some() && balances(it.op).next().is_some()).collect();
     let first = *complete.first()?;
@@ -176,11 +178,13 @@ fn reference<'a>(history: &History, reads: &'a [Read<'a>], given_total: Option<i
         return Some(matching.unwrap_or(first));
     }
 
+    // No transfer can have damaged a read that completed before the first transfer began.
     let precedes_transfers = transfers(history).next().is_none_or(|(invocation, _)| first.completion < invocation);
     if precedes_transfers {
         return Some(first);
     }
 
+    // Otherwise, trust the total that more than half of the reads agree on.
     let mut counts = HashMap::<_, usize>::new();
     for read in &complete {
         *counts.entry(read.total).or_default() += 1;
@@ -250,35 +254,39 @@ impl<'a> Bank<'a> {
     fn explain(&self, read: &Read<'_>, error: &BalanceError<'_>) -> Paragraph {
         let index = read.op.index;
         let account = quote(&error.account);
+        let balances_line = format!("Operation {index} returned {}.", quoted(&read.op.value));
+
         let mut ops = vec![index];
-        let mut lines = match error.anomaly {
-            Anomaly::WrongTotal => self.explain_total(read, &mut ops),
+        let lines = match error.anomaly {
+            Anomaly::WrongTotal => return self.explain_total(read, balances_line),
             Anomaly::UnexpectedKey => {
                 let reference = self.reference.expect("only a reference read makes an account unexpected").op.index;
                 ops.push(reference);
-                vec![format!(
+                let title = format!(
                     "operation {index} read account {account}, which neither operation {reference} nor any transfer \
                      names"
-                )]
+                );
+                vec![title, balances_line]
             }
-            Anomaly::NilBalance => vec![format!("operation {index} read no balance for account {account}")],
+            Anomaly::NilBalance => {
+                vec![format!("operation {index} read no balance for account {account}"), balances_line]
+            }
             Anomaly::NegativeValue => vec![
                 format!("operation {index} read a negative balance in account {account}"),
+                balances_line,
                 format!("If the bank allows overdrafts, pass --consistency-models {NEGATIVE_BALANCES}."),
             ],
         };
-
-        // The first line is the title, and the balances follow it directly.
-        lines.insert(1, format!("Operation {index} returned {}.", quoted(&read.op.value)));
         Paragraph::new(error.anomaly.name(), lines).with_ops(ops)
     }
 
-    /// Describes a read with a wrong total, and adds the other operations that the lines name to `ops`.
-    fn explain_total(&self, read: &Read<'_>, ops: &mut Vec<u64>) -> Vec<String> {
+    /// Explains a read with a wrong total. `balances_line` quotes the result of the read.
+    fn explain_total(&self, read: &Read<'_>, balances_line: String) -> Paragraph {
         let index = read.op.index;
         let found = read.total.expect("a read with a wrong total has no nil balance");
         let expected = self.total().expect("a wrong total differs from a known total");
 
+        let mut ops = vec![index];
         let mut lines = Vec::new();
         if self.given_total.is_none()
             && let Some(reference) = self.reference
@@ -289,6 +297,7 @@ impl<'a> Bank<'a> {
         } else {
             lines.push(format!("operation {index} read a total of {found}, but --initial-value is {expected}"));
         }
+        lines.push(balances_line);
 
         let agreeing = self.reads.iter().filter(|other| other.total == Some(expected)).count();
         lines.push(format!("The total is {expected} in {agreeing} of the {} reads.", self.reads.len()));
@@ -297,8 +306,8 @@ impl<'a> Bank<'a> {
         if !absent.is_empty() {
             lines.push(format!("Operation {index} lacks these accounts: {}.", brief_list(&absent, ", ")));
         }
-        lines.extend(self.describe_transfers(read, found - expected, ops));
-        lines
+        lines.extend(self.describe_transfers(read, found - expected, &mut ops));
+        Paragraph::new(Anomaly::WrongTotal.name(), lines).with_ops(ops)
     }
 
     /// Returns the quoted names of the accounts that the reference read has and `read` lacks.

@@ -116,38 +116,38 @@ const EACH_READ: &str = "each read is checked against the writes that it must or
 impl ModelGap {
     /// Writes the sentence that says which part of `model` is not checked.
     fn describe(self, model: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !matches!(self, Self::Everything(_)) {
-            write!(f, "{model} is only partially checked: ")?;
-        }
-        match self {
+        let reason: &str = match self {
             Self::Everything(stronger) => {
-                write!(f, "{model} is not checked for this workload; request the stronger model {stronger} instead")
+                return write!(
+                    f,
+                    "{model} is not checked for this workload; request the stronger model {stronger} instead"
+                );
             }
-            Self::AcrossKeys => f.write_str("the order of writes to different keys is not checked"),
-            Self::UnorderedValues => f.write_str(
+            Self::AcrossKeys => "the order of writes to different keys is not checked",
+            Self::UnorderedValues => {
                 "a stale read of a register is detected only if the history proves that the returned value is \
-                 older than the missed one",
-            ),
-            Self::TotalOrder(stronger) => {
-                write!(f, "{EACH_READ}. Use the stronger model {stronger} to check that order")
+                 older than the missed one"
             }
-            Self::RegisterOrder(stronger) => write!(
-                f,
+            Self::TotalOrder(stronger) => {
+                &format!("{EACH_READ}. Use the stronger model {stronger} to check that order")
+            }
+            Self::RegisterOrder(stronger) => &format!(
                 "{EACH_READ}. A stale read is detected only if the history proves the order of the values. The \
                  stronger model {stronger} with --strict detects more violations, though still not all of them \
                  for registers"
             ),
-            Self::AbortedReads => f.write_str(
-                "an aborted write was retried with the same value, so reads of aborted writes are not checked",
-            ),
-            Self::Transitivity => f.write_str(
-                "the history is too large to follow dependencies through a third process, so those are not checked",
-            ),
-            Self::Causality => f.write_str(
+            Self::AbortedReads => {
+                "an aborted write was retried with the same value, so reads of aborted writes are not checked"
+            }
+            Self::Transitivity => {
+                "the history is too large to follow dependencies through a third process, so those are not checked"
+            }
+            Self::Causality => {
                 "the checker does not verify that a transaction which observes another also observes its causal \
-                 predecessors",
-            ),
-            Self::Anomaly(name) => write!(f, "Adya's {name} anomaly is not checked"),
-        }
+                 predecessors"
+            }
+            Self::Anomaly(name) => &format!("Adya's {name} anomaly is not checked"),
+        };
+        write!(f, "{model} is only partially checked: {reason}")
     }
 }

@@ -30,6 +30,9 @@ impl Interner {
 
         let id = self.values.len();
         self.values.push(value.clone());
+
+        // Small integers index a table directly, which avoids hashing. The table holds only IDs that fit in a `u32` and
+        // differ from `NONE`, its mark for an unused entry. All other values go into the hash map.
         if let Some(index) = value.as_int().and_then(table_index)
             && let Ok(entry) = u32::try_from(id)
             && entry != NONE

@@ -19,13 +19,16 @@ pub type Split = Vec<(Value, History)>;
 /// Returns `None` if any operation has no key, or if there are no operations.
 pub(super) fn split(history: &History, keyed: impl Fn(&Op) -> Option<(Value, Op)>) -> Option<Split> {
     let mut groups: Vec<(Value, Vec<Op>)> = Vec::new();
-    let mut group_indices = HashMap::new();
+    let mut group_indices: HashMap<_, usize> = HashMap::new();
     for (_, op) in history.client_ops() {
         let (key, recorded_op) = keyed(op)?;
-        let index = *group_indices.entry(key.identity()).or_insert(groups.len());
-        match groups.get_mut(index) {
-            Some((_, ops)) => ops.push(recorded_op),
-            None => groups.push((key, vec![recorded_op])),
+        let identity = key.identity();
+        if let Some(&index) = group_indices.get(&identity) {
+            let (_, ops) = &mut groups[index];
+            ops.push(recorded_op);
+        } else {
+            group_indices.insert(identity, groups.len());
+            groups.push((key, vec![recorded_op]));
         }
     }
 

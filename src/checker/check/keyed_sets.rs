@@ -20,10 +20,12 @@ fn without_key(op: &Op) -> Option<(Value, Op)> {
     let key = pair.next()?.into_owned();
     let value = pair.next()?.into_owned();
 
-    // A set without keys can have pairs, too. A key is no list, a read has a list or nil, and an add has an element.
+    // A list of two items may also be an element or a read result of a set without keys. It counts as `[key value]`
+    // only if the key is not a list, and the value suits the operation: a list or nil for a read, neither for an add.
+    let key_fits = key.items().is_none();
     let is_list_or_nil = value.is_nil() || value.items().is_some();
     let value_fits = if op.f == "read" { is_list_or_nil } else { !is_list_or_nil };
-    if key.items().is_some() || !value_fits {
+    if !key_fits || !value_fits {
         return None;
     }
     Some((key, Op { value, ..op.clone() }))

@@ -154,19 +154,26 @@ impl LinearizableReport {
     /// still have been unwritten, and returns the value observed in the first of them.
     #[must_use]
     pub fn suspected_initial_value(&self) -> Option<Value> {
-        self.keys.iter().find_map(|KeyReport { outcome, .. }| {
-            let KeyOutcome::Violation(violation) = outcome else { return None };
-            if !violation.values.contains(&Value::Nil) {
-                return None;
+        for report in &self.keys {
+            if let KeyOutcome::Violation(violation) = &report.outcome
+                && violation.values.contains(&Value::Nil)
+                && let Some(observed) = observed_value(&violation.op)
+            {
+                return Some(observed);
             }
-            let (_key, argument) = calls::pair(&violation.op.value)?;
-            if violation.op.f == "cas" {
-                let (expected, _new) = calls::pair(&argument)?;
-                return Some(expected.into_owned());
-            }
-            Some(argument.into_owned())
-        })
+        }
+        None
     }
+}
+
+/// Returns the value that a read returned or that a cas expected.
+fn observed_value(op: &Op) -> Option<Value> {
+    let (_key, argument) = calls::pair(&op.value)?;
+    if op.f == "cas" {
+        let (expected, _new) = calls::pair(&argument)?;
+        return Some(expected.into_owned());
+    }
+    Some(argument.into_owned())
 }
 
 /// Converts a search configuration for the report. Each call is represented by its completion if it was acknowledged,

@@ -11,7 +11,7 @@ mod order;
 mod tracks;
 
 pub use order::Overtaken;
-use tracks::{Blind, Track, Tracks};
+use tracks::{Blind, BlindTakers, Track, Tracks};
 
 use super::{
     AnomalyKind, BasicAnomaly, Caveat, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words,
@@ -131,24 +131,24 @@ pub fn check(history: &History, models: &[String]) -> Result<QueueReport, CheckE
 /// A fault may hide messages from a drain. So if any drain is marked as final, the others do not count, and an unmarked
 /// drain counts only if it is the last one or began after the last operation of the nemesis.
 fn final_drains(history: &History) -> Vec<FinalDrain> {
+    let ops = history.ops();
     let invocations = || history.client_ops().filter(|(_, op)| op.f == "drain" && op.kind == OpKind::Invoke);
-    let has_marks = invocations().any(|(_, op)| op.is_final());
 
     let mut drains = Vec::new();
-    for (invocation, op) in invocations() {
-        if has_marks && !op.is_final() {
-            continue;
-        }
+    for (invocation, _) in invocations() {
         if let Some(completion) = history.partner(invocation)
-            && history.ops()[completion].kind == OpKind::Ok
+            && ops[completion].kind == OpKind::Ok
         {
             drains.push(FinalDrain { invocation, completion });
         }
     }
 
-    if !has_marks && let Some(last_fault) = history.ops().iter().rposition(|op| !op.is_client()) {
-        let last_invocation = drains.last().map(|drain| drain.invocation);
-        drains.retain(|drain| drain.invocation > last_fault || Some(drain.invocation) == last_invocation);
+    if invocations().any(|(_, op)| op.is_final()) {
+        drains.retain(|drain| ops[drain.invocation].is_final());
+    } else if let Some(last_fault) = ops.iter().rposition(|op| !op.is_client()) {
+        let last_drain = drains.pop();
+        drains.retain(|drain| drain.invocation > last_fault);
+        drains.extend(last_drain);
     }
     drains
 }
@@ -157,13 +157,18 @@ fn final_drains(history: &History) -> Vec<FinalDrain> {
 /// message was acknowledged. Such a drain must exist.
 fn deadlines(drains: &[FinalDrain], acknowledgments: impl Iterator<Item = usize>) -> Vec<usize> {
     // For each drain, the earliest completion among it and the drains that began later.
-    let mut first_ends: Vec<_> = drains.iter().map(|drain| drain.completion).collect();
-    for index in (1..first_ends.len()).rev() {
-        first_ends[index - 1] = first_ends[index - 1].min(first_ends[index]);
-    }
+    let first_ends = suffix_minima(drains.iter().map(|drain| drain.completion).collect());
 
     let first_drain_after = |position| drains.partition_point(|drain| drain.invocation < position);
     acknowledgments.map(|position| first_ends[first_drain_after(position)]).collect()
+}
+
+/// Replaces each value with the minimum of that value and all later ones.
+fn suffix_minima<T: Ord + Copy>(mut values: Vec<T>) -> Vec<T> {
+    for index in (1..values.len()).rev() {
+        values[index - 1] = values[index - 1].min(values[index]);
+    }
+    values
 }
 
 impl QueueReport {
@@ -202,8 +207,13 @@ impl QueueReport {
     /// Also records the first blind operations that began before and after the last deadline.
     fn excuse_missing(&mut self, history: &History, blind: &[Blind], deadlines: &[usize]) {
         let Some(&last_deadline) = deadlines.last() else { return };
-        let takers = Blind::assign(blind, deadlines.iter().copied());
-        self.lost_count = takers.iter().filter(|taker| taker.is_none()).count();
+        let mut takers = BlindTakers::new(blind);
+        for &deadline in deadlines {
+            let taker = takers.claim(deadline);
+            if taker.is_none() {
+                self.lost_count += 1;
+            }
+        }
 
         let last_entry = |op: &Blind| history.ops()[op.end].clone();
         self.excuse = blind.iter().find(|op| op.start < last_deadline).map(last_entry);

@@ -168,21 +168,30 @@ impl Commits {
                         nodes.insert(op.process, node);
                     }
                 }
-                "poll" if op.kind == OpKind::Invoke && history.partner(position).is_none() => {
-                    commits.first_unfinished.get_or_insert(position);
-                }
-                "poll" if op.kind != OpKind::Invoke => {
-                    let Some(begin) = history.partner(position) else { continue };
-                    let node = nodes.get(&op.process).copied();
-                    let acknowledged = if op.kind == OpKind::Ok { Some(position) } else { None };
-                    for (key, offset) in committed_by(op) {
-                        commits.by_key.entry(key).or_default().push(Commit { offset, node, begin, acknowledged });
-                    }
-                }
+                "poll" => commits.record_poll(history, position, &nodes),
                 _ => {}
             }
         }
         commits
+    }
+
+    /// Records the commits of the `poll` entry at `position` if it is a completion. An invocation matters only if it
+    /// never completed.
+    fn record_poll(&mut self, history: &History, position: usize, nodes: &HashMap<Process, i64>) {
+        let poll = &history.ops()[position];
+        if poll.kind == OpKind::Invoke {
+            if history.partner(position).is_none() {
+                self.first_unfinished.get_or_insert(position);
+            }
+            return;
+        }
+
+        let Some(begin) = history.partner(position) else { return };
+        let node = nodes.get(&poll.process).copied();
+        let acknowledged = if poll.kind == OpKind::Ok { Some(position) } else { None };
+        for (key, offset) in committed_by(poll) {
+            self.by_key.entry(key).or_default().push(Commit { offset, node, begin, acknowledged });
+        }
     }
 
     fn for_key(&self, key: &Identity) -> &[Commit] {

@@ -301,21 +301,24 @@ impl<'a> LogHistory<'a> {
             }
         }
 
-        // Jepsen computes sent minus polled for each log. As a side effect, if the last successful operation is the
-        // first to poll a log that has no successful send, the messages it polled count as unseen.
-        let earlier_ops = self.successful_txns().take_while(|op| op.end < last.end);
-        let earlier_batches = earlier_ops.flat_map(|op| op.polls.iter().chain(&op.sends));
-        let earlier_keys: HashSet<usize> = earlier_batches.map(|batch| batch.key).collect();
-        for batch in &last.polls {
-            if !earlier_keys.contains(&batch.key) && !batch.entries.is_empty() {
-                unseen.entry(batch.key).or_default().extend(batch.messages());
-            }
+        // This reproduces a quirk of how Jepsen subtracts polled from sent messages: if the last successful operation
+        // is the first to use a log, the messages that it polled from that log count as unseen.
+        for batch in self.polls_of_unused_logs(last) {
+            unseen.entry(batch.key).or_default().extend(batch.messages());
         }
 
         if unseen.is_empty() {
             return Ok(None);
         }
         self.summarize_unseen(&unseen, last.completion.time).map(Some)
+    }
+
+    /// Returns the non-empty batches that `op` polled from logs which no earlier successful operation had used.
+    fn polls_of_unused_logs<'op>(&self, op: &'op LogOp<'_>) -> Vec<&'op LogBatch> {
+        let earlier_ops = self.successful_txns().take_while(|earlier| earlier.end < op.end);
+        let earlier_batches = earlier_ops.flat_map(|earlier| earlier.polls.iter().chain(&earlier.sends));
+        let used_keys: HashSet<usize> = earlier_batches.map(|batch| batch.key).collect();
+        op.polls.iter().filter(|batch| !used_keys.contains(&batch.key) && !batch.entries.is_empty()).collect()
     }
 
     /// Counts the unseen messages of each log, and lists the lowest few. Fails if keys or messages cannot be sorted.

@@ -123,50 +123,50 @@ impl RegisterCalls {
     /// Parses an operation. Returns `None` for a read that does not constrain the search: a read of nil is legal in
     /// every state, and an unacknowledged read has no result.
     fn effect(&mut self, op: &Op, value: &Value) -> Result<Option<RegisterOp>, CheckError> {
-        Ok(Some(match &*op.f {
-            "read" if value.is_nil() || op.kind != OpKind::Ok => return Ok(None),
-            "read" => RegisterOp::Read(self.id(value)),
-            "write" => RegisterOp::Write(self.id(value)),
-            "cas" => {
-                let (from, to) = pair(value)
-                    .ok_or_else(|| CheckError::malformed(op, "a cas needs an expected value and a new value"))?;
-                RegisterOp::Cas(self.id(&from), self.id(&to))
-            }
-            _ => return Err(CheckError::malformed(op, "a register supports only read, write and cas")),
-        }))
+        match &*op.f {
+            "read" if value.is_nil() || op.kind != OpKind::Ok => Ok(None),
+            "read" => Ok(Some(RegisterOp::Read(self.id(value)))),
+            "write" => Ok(Some(RegisterOp::Write(self.id(value)))),
+            "cas" => match pair(value) {
+                Some((from, to)) => Ok(Some(RegisterOp::Cas(self.id(&from), self.id(&to)))),
+                None => Err(CheckError::malformed(op, "a cas needs an expected value and a new value")),
+            },
+            _ => Err(CheckError::malformed(op, "a register supports only read, write and cas")),
+        }
     }
 }
 
 /// Groups the calls by key. Keys are sorted, or left in order of first use if they cannot be compared.
 pub(super) fn by_key(history: &History, initial: &Value) -> Result<Vec<(Value, RegisterCalls)>, CheckError> {
+    let ops = history.ops();
     let mut keys = Interner::default();
     let mut registers = Vec::new();
-    for (position, invocation) in history.client_ops() {
-        if invocation.kind != OpKind::Invoke {
-            continue;
-        }
-        let end = history.partner(position).unwrap_or(position);
-        let outcome = history.ops()[end].kind;
+    for (invocation, _) in history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke) {
+        let completion = history.partner(invocation);
+        let acknowledgment = completion.filter(|&end| ops[end].kind == OpKind::Ok);
+        let has_failed = completion.is_some_and(|end| ops[end].kind == OpKind::Fail);
+
         // Only a successful completion holds the result of a read.
-        let op = if outcome == OpKind::Ok { &history.ops()[end] } else { invocation };
+        let op = &ops[acknowledgment.unwrap_or(invocation)];
         let Some((key, value)) = pair(&op.value) else {
             return Err(CheckError::malformed(op, "its value must be a [key value] pair"));
         };
 
         let key_id = keys.intern(&key);
-        if key_id == registers.len() {
+        let is_new_key = key_id == registers.len();
+        if is_new_key {
             registers.push(RegisterCalls::new(initial));
         }
         let register = &mut registers[key_id];
 
-        if outcome == OpKind::Fail {
+        let parsed = register.effect(op, &value);
+        if has_failed {
             // A failed call cannot change the verdict, so a malformed one is ignored.
-            if let Ok(Some(effect)) = register.effect(op, &value) {
-                register.failed_calls.push(RegisterCall { effect, invocation: position, completion: Some(end) });
+            if let Ok(Some(effect)) = parsed {
+                register.failed_calls.push(RegisterCall { effect, invocation, completion });
             }
-        } else if let Some(effect) = register.effect(op, &value)? {
-            let completion = if outcome == OpKind::Ok { Some(end) } else { None };
-            register.calls.push(RegisterCall { effect, invocation: position, completion });
+        } else if let Some(effect) = parsed? {
+            register.calls.push(RegisterCall { effect, invocation, completion: acknowledgment });
         }
     }
     Ok(sorted_by_key(keys.values(), registers))

@@ -12,7 +12,7 @@
 //! because its own sources may be missing. An indeterminate cas keeps its condition, so the sources include the writes
 //! of the value that it expects.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use super::calls::{Register, RegisterCall, RegisterOp};
 use super::model::calls_until;
@@ -82,15 +82,14 @@ impl Origins {
         let mut origins = Self::default();
         let observer = &calls[witness];
         let Some(seen) = observer.effect.observes() else { return origins };
-        // This write precedes the witness, so it hides every write that precedes it in turn.
+
+        // The last write that precedes the witness has overwritten every write that precedes that write.
         let last_write = calls.iter().rposition(|call| !call.effect.is_read() && precedes(call, observer));
         let invoked_in_time = &calls[..calls.partition_point(|call| call.invocation < observer.end())];
 
-        // The queue of values whose writes matter. An indeterminate cas adds the value that it expects.
-        let mut values = vec![seen];
-        let mut next = 0;
-        while let Some(&value) = values.get(next) {
-            next += 1;
+        let mut relevant_values = vec![seen];
+        let mut queue = VecDeque::from([seen]);
+        while let Some(value) = queue.pop_front() {
             for (write, call) in invoked_in_time.iter().enumerate() {
                 if write == witness || call.effect.sets() != Some(value) {
                     continue;
@@ -103,11 +102,13 @@ impl Origins {
                 }
 
                 origins.sources.push(write);
+                // An indeterminate cas can take effect only after a write of the value that it expects.
                 if let RegisterOp::Cas(expected, _) = call.effect
                     && call.completion.is_none()
-                    && !values.contains(&expected)
+                    && !relevant_values.contains(&expected)
                 {
-                    values.push(expected);
+                    relevant_values.push(expected);
+                    queue.push_back(expected);
                 }
             }
         }
@@ -200,20 +201,24 @@ impl Finder<'_> {
     /// Removes ever shorter runs of witnesses from a proof, starting with the oldest. The last witness is the violating
     /// call, and always stays.
     fn reduce(&mut self, mut witnesses: Vec<usize>) -> Vec<usize> {
-        let mut length = witnesses.len() / 2;
-        while length > 0 {
+        let mut run_len = witnesses.len() / 2;
+        let culprit = witnesses.pop().expect("a proof ends with the violating call");
+
+        while run_len > 0 {
             let mut start = 0;
-            while start + 1 < witnesses.len() && !self.budget.is_exhausted() {
-                let end = (start + length).min(witnesses.len() - 1);
-                let fewer = [&witnesses[..start], &witnesses[end..]].concat();
-                if self.is_proof(&fewer) {
-                    witnesses = fewer;
+            while start < witnesses.len() && !self.budget.is_exhausted() {
+                let end = (start + run_len).min(witnesses.len());
+                let without_run = [&witnesses[..start], &witnesses[end..], &[culprit]].concat();
+                if self.is_proof(&without_run) {
+                    witnesses.drain(start..end);
                 } else {
                     start = end;
                 }
             }
-            length /= 2;
+            run_len /= 2;
         }
+
+        witnesses.push(culprit);
         witnesses
     }
 }

@@ -72,9 +72,14 @@ impl Running {
 
 /// Generates the history of a correct register. `timeouts` is the fraction of operations that time out. A `stale_value`
 /// is written a tenth of the way into the history, and one read returns it after four fifths.
-fn generate(operations: usize, clients: usize, timeouts: f64, mut stale_value: Option<u32>) -> Vec<String> {
-    let mut rng = ChaCha8Rng::seed_from_u64(1);
+fn generate(operations: usize, clients: usize, timeouts: f64, stale_value: Option<u32>) -> Vec<String> {
+    let stale_write_at = operations / 10;
+    let stale_read_after = operations * 4 / 5;
+    let mut unread_stale_value = stale_value;
+
+    // Each thread has its current process number, and possibly an operation in progress.
     let mut threads: Vec<(usize, Option<Running>)> = (0..clients).map(|process| (process, None)).collect();
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
     let mut lines = Vec::new();
     let mut register = None;
     let mut invoked = 0;
@@ -87,7 +92,7 @@ fn generate(operations: usize, clients: usize, timeouts: f64, mut stale_value: O
             None => {
                 invoked += 1;
                 let mut op = Running::random(&mut rng, timeouts);
-                if stale_value.is_some() && invoked == operations / 10 {
+                if stale_value.is_some() && invoked == stale_write_at {
                     op = Running { to: stale_value, ..Running::default() };
                 }
                 lines.push(op.line(*process));
@@ -95,9 +100,9 @@ fn generate(operations: usize, clients: usize, timeouts: f64, mut stale_value: O
             }
             Some(op) if op.outcome.is_none() => op.execute(&mut register, &mut rng),
             Some(op) => {
-                let is_late_read = op.to.is_none() && op.outcome == Some("ok") && invoked > operations * 4 / 5;
-                if is_late_read && stale_value.is_some() {
-                    op.result = stale_value.take();
+                let is_successful_read = op.to.is_none() && op.outcome == Some("ok");
+                if is_successful_read && invoked > stale_read_after && unread_stale_value.is_some() {
+                    op.result = unread_stale_value.take();
                 }
                 lines.push(op.line(*process));
                 // As in Jepsen, a new process replaces one that timed out.
@@ -167,17 +172,24 @@ fn a_timed_out_write_takes_effect_only_once() {
 }
 
 #[test]
-fn a_counterexample_that_is_too_long_or_too_far_back_is_not_called_complete() {
+fn a_counterexample_that_is_too_long_is_not_called_complete() {
     // Each timed-out write explains one read, so the proof needs all of them.
     let mut lines: Vec<_> = (1..=timeline::MAX_ROWS).map(|process| format!("{process} info write [0 1]")).collect();
     lines.extend((0..=timeline::MAX_ROWS).flat_map(|_| ["0 ok write [0 2]", "0 ok read [0 1]"]).map(String::from));
     let RegisterViolation { window, is_window_complete, .. } = violation(&lines);
     assert!(!is_window_complete && window.len() == 1 + timeline::MAX_ROWS, "{window:#?}");
+}
 
-    for (writes, is_found) in [(counterexample::MAX_WITNESSES - 2, true), (counterexample::MAX_WITNESSES - 1, false)] {
-        let between = vec!["0 ok write [0 2]"; writes];
-        let lines = [&["1 info write [0 1]", "0 ok read [0 1]"][..], &between, &["0 ok read [0 1]"]].concat();
-        let found = violation(&lines.into_iter().map(String::from).collect::<Vec<_>>());
+#[test]
+fn a_counterexample_that_is_too_far_back_is_not_called_complete() {
+    // The witnesses must reach back to the first read, so the two reads count towards the limit.
+    let max_writes = counterexample::MAX_WITNESSES - 2;
+    for (writes, is_found) in [(max_writes, true), (max_writes + 1, false)] {
+        let mut lines = vec!["1 info write [0 1]".to_owned(), "0 ok read [0 1]".to_owned()];
+        lines.extend(vec!["0 ok write [0 2]".to_owned(); writes]);
+        lines.push("0 ok read [0 1]".to_owned());
+
+        let found = violation(&lines);
         assert_eq!(found.is_window_complete, is_found, "{:#?}", found.window);
         assert_eq!(found.window[0].contains("these operations"), is_found, "{:#?}", found.window);
     }

@@ -77,17 +77,22 @@ pub fn check(history: &History, models: &[String], budget: &SearchBudget) -> Res
     let model = Mutex { is_reentrant: has_model(REENTRANT), is_fenced: has_model(FENCING_TOKENS) };
     let checker = Checker::new(history, model);
 
+    // The values may name the locks in several ways. Each plausible reading is checked.
     let mut readings = Vec::new();
     for naming in names::readings(&checker.operations, model.is_fenced) {
         readings.push((naming, checker.check(naming, budget)?));
     }
     checker.require_agreement(&readings, budget)?;
 
-    // Prefer a report whose search gave up, because it may have missed a conflict. Otherwise take the best verdict,
-    // because a reading in which no lock is shared is unknown, and says nothing against the others.
-    let reports = readings.into_iter().map(|(_, report)| report);
-    let report = reports.min_by_key(|report| (report.undecided.is_empty(), report.verdict()));
-    Ok(report.expect("every history has a reading"))
+    // A search that gave up may have missed a conflict, so such reports take precedence.
+    let mut reports: Vec<_> = readings.into_iter().map(|(_, report)| report).collect();
+    let has_given_up = |report: &MutexReport| !report.undecided.is_empty();
+    if reports.iter().any(has_given_up) {
+        reports.retain(has_given_up);
+    }
+
+    // Take the best verdict: a reading in which no lock is shared is unknown, but does not refute a valid reading.
+    Ok(reports.into_iter().min_by_key(MutexReport::verdict).expect("every history has a reading"))
 }
 
 /// The facts of a history that do not depend on the names of its locks. The lists have an entry for each operation.

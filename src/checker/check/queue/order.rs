@@ -5,8 +5,8 @@
 //! linearizability proofs*, 2013). No search is needed. Only the first delivery of a message has a place in the order,
 //! and a dequeue that finds the queue empty is not checked, as with Knossos's `fifo-queue`.
 
-use super::EXACTLY_ONCE;
-use super::tracks::{Blind, Delivery, Track, Tracks};
+use super::tracks::{BlindTakers, Delivery, Track, Tracks};
+use super::{EXACTLY_ONCE, suffix_minima};
 use crate::check::{AnomalyKind, BasicAnomaly, Paragraph, Violation, quoted};
 use crate::edn::Value;
 use crate::history::History;
@@ -102,28 +102,23 @@ pub(super) fn check(history: &History, tracks: &Tracks, is_exactly_once: bool) -
         ..OrderReport::default()
     };
 
-    // If a blind operation took a message that is delivered later, the message was delivered twice.
-    let is_excusable = |late: &Late| !is_exactly_once || !tracks.by_id[late.id].is_delivered();
-    let deadlines = late_messages.iter().filter(|late| is_excusable(late)).map(|late| late.deadline);
-    // There is one entry for each excusable message, in the order in which the loop meets them.
-    let mut takers = Blind::assign(&tracks.blind, deadlines).into_iter();
-
+    let mut takers = BlindTakers::new(&tracks.blind);
     for late in &late_messages {
         let mut overtaken = Overtaken::new(history, tracks, late);
-        if !is_excusable(late) {
+        let is_delivered = tracks.by_id[late.id].is_delivered();
+        if is_exactly_once && is_delivered {
+            // No blind operation can have taken the message, because it would then have been delivered twice.
             report.overtaken.push(overtaken);
             continue;
         }
 
         // A blind operation that began in time could have taken this message in place of another.
         overtaken.has_rival = tracks.blind.first().is_some_and(|blind| blind.start < late.deadline);
-        let taker = takers.next().expect("each excusable message has an entry");
-        match taker {
+        match takers.claim(late.deadline) {
             None => report.overtaken.push(overtaken),
-            Some(taker) if tracks.by_id[late.id].is_delivered() => {
-                report
-                    .maybe_redelivered
-                    .get_or_insert(PossibleRedelivery { overtaken, taker: history.ops()[taker.end].index });
+            Some(blind) if is_delivered => {
+                let taker = history.ops()[blind.end].index;
+                report.maybe_redelivered.get_or_insert(PossibleRedelivery { overtaken, taker });
             }
             // The check for lost messages covers a message that is never delivered.
             Some(_) => {}
@@ -144,10 +139,8 @@ fn first_successors(tracks: &Tracks) -> Vec<Option<Overtaker>> {
     delivered.sort_unstable();
 
     // For each enqueue, keep the first delivery of its message or of any message that was enqueued later.
-    let (enqueue_starts, mut first_deliveries): (Vec<usize>, Vec<Overtaker>) = delivered.into_iter().unzip();
-    for index in (1..first_deliveries.len()).rev() {
-        first_deliveries[index - 1] = first_deliveries[index - 1].min(first_deliveries[index]);
-    }
+    let (enqueue_starts, deliveries): (Vec<usize>, Vec<Overtaker>) = delivered.into_iter().unzip();
+    let first_deliveries = suffix_minima(deliveries);
 
     let mut successors = vec![None; tracks.by_id.len()];
     for (id, track) in tracks.by_id.iter().enumerate() {

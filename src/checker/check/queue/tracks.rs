@@ -56,21 +56,27 @@ pub(super) struct Blind {
     pub(super) is_unlimited: bool,
 }
 
-impl Blind {
-    /// Matches as many messages as possible with operations that can have taken them. Each message is given by the
-    /// position by which it had left the queue, in ascending order. Returns the operation for each message.
-    pub(super) fn assign(operations: &[Self], deadlines: impl Iterator<Item = usize>) -> Vec<Option<&Self>> {
-        let mut takers = Vec::new();
-        // The operations are in invocation order. If the next one began too late, so did all the others.
-        let mut next = 0;
-        for deadline in deadlines {
-            let taker = operations.get(next).filter(|op| op.start < deadline);
-            if taker.is_some_and(|op| !op.is_unlimited) {
-                next += 1;
-            }
-            takers.push(taker);
+/// The blind operations that can still have taken a message, in invocation order.
+pub(super) struct BlindTakers<'a> {
+    unused: &'a [Blind],
+}
+
+impl<'a> BlindTakers<'a> {
+    pub(super) const fn new(operations: &'a [Blind]) -> Self {
+        Self { unused: operations }
+    }
+
+    /// Returns an operation that can have taken a message before the position `deadline`, and uses the operation up
+    /// unless it is unlimited. Calls with ascending deadlines match as many messages as possible.
+    pub(super) fn claim(&mut self, deadline: usize) -> Option<&'a Blind> {
+        let (earliest, later) = self.unused.split_first()?;
+        if earliest.start >= deadline {
+            return None;
         }
-        takers
+        if !earliest.is_unlimited {
+            self.unused = later;
+        }
+        Some(earliest)
     }
 }
 
@@ -160,18 +166,17 @@ impl Tracks {
                 continue;
             }
 
-            // A completion that only repeats its invocation holds an argument, such as the size of a batch.
-            let mut has_receipt = false;
-            if !last_entry.value.same(&op.value) {
-                has_receipt = self.record_receipts(last_entry, start, end);
-            }
+            // A value that only repeats the invocation is an argument, such as the size of a batch, and not a message.
+            let repeats_argument = last_entry.value.same(&op.value);
+            let has_receipt = if repeats_argument { false } else { self.record_receipts(last_entry, start, end) };
+
             let is_drain = op.f == "drain";
             if is_drain || !has_receipt {
                 self.blind.push(Blind { start, end, is_unlimited: is_drain });
             }
         }
 
-        // A history does not record how large a batch can be.
+        // A history does not record how large a batch can be, so a blind dequeue may have taken any number of messages.
         if self.has_batches {
             for blind in &mut self.blind {
                 blind.is_unlimited = true;
@@ -249,7 +254,7 @@ impl Tracks {
         has_receipt
     }
 
-    /// Returns the reason why the lists in the history may not mean what `report` took them for.
+    /// Returns an error message if the verdict of `report` may rest on a wrong guess about which values are messages.
     pub(super) fn ambiguity(&self, history: &History, report: &QueueReport) -> Option<String> {
         let is_valid = report.verdict() == Verdict::True;
         // If the history is valid and no dequeue returned a batch, reading each list as one message is safe.
@@ -262,7 +267,7 @@ impl Tracks {
             ));
         }
 
-        // The other doubts are only about whether a failure is real.
+        // The remaining ambiguities can only cause a false failure.
         if is_valid {
             return None;
         }
@@ -271,15 +276,23 @@ impl Tracks {
         {
             return Some(reason);
         }
-        // A message that seems invented may only be a real message in an envelope.
-        let (wrapper, message) = report.invented().find_map(|it| Some((it, self.undelivered_within(&it.message)?)))?;
-        Some(format!(
-            "operation {} returned {}, which no client enqueued, but which contains the message {}. Return the \
-             messages as they were enqueued, alone or in a list.",
-            wrapper.delivery,
-            quoted(&wrapper.message),
-            quoted(&message)
-        ))
+        self.ambiguity_of_envelopes(report)
+    }
+
+    /// Returns an error message if a message that seems invented may be a real message in an envelope.
+    fn ambiguity_of_envelopes(&self, report: &QueueReport) -> Option<String> {
+        for envelope in report.invented() {
+            if let Some(message) = self.undelivered_within(&envelope.message) {
+                return Some(format!(
+                    "operation {} returned {}, which no client enqueued, but which contains the message {}. Return the \
+                     messages as they were enqueued, alone or in a list.",
+                    envelope.delivery,
+                    quoted(&envelope.message),
+                    quoted(&message)
+                ));
+            }
+        }
+        None
     }
 
     /// Returns a message within a list or a map, such as `{:offset 0, :body 7}`, that was not delivered otherwise.

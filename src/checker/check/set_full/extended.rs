@@ -241,18 +241,17 @@ pub(super) fn find(history: &History, elements: &Elements) -> Vec<SetViolation> 
 /// Keeps the case with the highest count for each value, and sorts the cases if the values are comparable.
 fn worst_per_value(cases: Vec<SetCase>) -> Vec<SetCase> {
     let mut ids = Interner::default();
-    let mut worst: Vec<SetCase> = Vec::with_capacity(cases.len());
+    let mut worst_by_id: Vec<SetCase> = Vec::with_capacity(cases.len());
     for case in cases {
         let id = ids.intern(&case.value);
-        match worst.get_mut(id) {
-            None => worst.push(case),
-            Some(other) if other.times < case.times => *other = case,
-            Some(_) => {}
+        let is_new_value = id == worst_by_id.len();
+        if is_new_value {
+            worst_by_id.push(case);
+        } else if case.times > worst_by_id[id].times {
+            worst_by_id[id] = case;
         }
     }
 
-    match Value::sorted(ids.values().to_vec()) {
-        Ok(order) => order.iter().filter_map(|value| ids.id_of(value).map(|id| worst[id].clone())).collect(),
-        Err(_) => worst,
-    }
+    let Ok(sorted_values) = Value::sorted(ids.values().to_vec()) else { return worst_by_id };
+    sorted_values.iter().filter_map(|value| ids.id_of(value)).map(|id| worst_by_id[id].clone()).collect()
 }

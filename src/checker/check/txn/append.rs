@@ -138,32 +138,36 @@ impl<'a> AppendAnalysis<'a> {
         order.get(index.checked_sub(1)?).copied()
     }
 
-    /// Returns a `(key, element)` that no completion reports as appended, although it was read or is the only append
-    /// requested for its key. Elle assumes that every element of a key's longest list has a writer, and gives up
-    /// otherwise.
+    /// Returns a `(key, element)` that Elle expects to have a writer, but that no completion reports as appended. Elle
+    /// gives up on such a history.
     pub(super) fn unwritten(&self) -> Option<(u32, u32)> {
         let aborted = self.transactions.aborted_writes();
-        let is_unwritten = |append: (u32, u32)| !self.writers.contains_key(&append) && !aborted.contains(&append);
+        let is_unwritten = |append: &(u32, u32)| !self.writers.contains_key(append) && !aborted.contains(append);
+
         for (key, order) in (0..).zip(&self.order) {
-            if let Some(&element) = order.iter().find(|element| is_unwritten((key, **element))) {
-                return Some((key, element));
+            if let Some(append) = order.iter().map(|&element| (key, element)).find(is_unwritten) {
+                return Some(append);
             }
         }
+        self.sole_attempts_without_order().into_iter().find(is_unwritten)
+    }
 
-        // A key without an order may still have a single append that only a request mentions.
+    /// Returns `(key, element)` for each key that has no inferred order and exactly one attempted append.
+    fn sole_attempts_without_order(&self) -> Vec<(u32, u32)> {
         let mut attempts_by_key = vec![KeyAppends::None; self.order.len()];
         for (key, element) in self.transactions.attempts().flat_map(|(_, steps)| writes(steps)) {
             attempts_by_key[key as usize].record(element);
         }
+
+        let mut sole_attempts = Vec::new();
         for (key, attempts) in (0..).zip(attempts_by_key) {
             if let KeyAppends::One(element) = attempts
                 && self.order[key as usize].is_empty()
-                && is_unwritten((key, element))
             {
-                return Some((key, element));
+                sole_attempts.push((key, element));
             }
         }
-        None
+        sole_attempts
     }
 
     /// Calls `visit` with each edge that leads to a step. The source may be the step's own transaction.

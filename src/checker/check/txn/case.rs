@@ -359,19 +359,21 @@ impl CycleEdge {
         let key = quoted(key);
         let old = value.as_ref().map_or("nothing".into(), quoted);
         let new = next.as_ref().map_or("nothing".into(), quoted);
-        let precedes = format!("the history implies that this version precedes the value {new} that {b} wrote{b_step}");
+        let order_clause =
+            format!("the history implies that this version precedes the value {new} that {b} wrote{b_step}");
 
         match self.label {
-            WW => format!("{a} wrote {old} to key {key}{a_step}, and {precedes}"),
+            WW => format!("{a} wrote {old} to key {key}{a_step}, and {order_clause}"),
             WR => format!("{a} wrote {old} to key {key}{a_step}, and {b} read it{b_step}"),
-            // The remaining arms describe rw edges, in which `b` overwrote the version that `a` read.
-            _ if value == next => {
+            // In an rw edge, `b` overwrote the version that `a` read.
+            RW if value == next => {
                 format!("{a} read {old} from key {key}{a_step}, and {b} read the same value before writing it")
             }
-            _ if value.is_none() => {
+            RW if value.is_none() => {
                 format!("{a} found key {key} empty{a_step}, and {b} wrote {new} to it{b_step}")
             }
-            _ => format!("{a} observed {old} as the latest value of key {key}{a_step}, and {precedes}"),
+            RW => format!("{a} observed {old} as the latest value of key {key}{a_step}, and {order_clause}"),
+            _ => unreachable!("only ww, wr and rw edges have evidence"),
         }
     }
 }
@@ -436,22 +438,23 @@ fn describe_cyclic_versions(anomaly: Anomaly, key: &Value, values: &[Value]) -> 
 
 /// Explains how a reply differs from its request. `wrong_steps` holds the indices of the steps that differ.
 fn mismatch_lines(reply: &Op, request: &Value, wrong_steps: &[usize], workload: TxnWorkload) -> Vec<String> {
-    let mut lines = vec![format!("{} is the reply to the request {}", txn_name(reply), quoted(request))];
+    let describe_step = |&index: &usize| {
+        let difference = describe_mismatched_step(nth_step(request, index), nth_step(&reply.value, index), workload);
+        format!("step {}: {difference}", index + 1)
+    };
     let request_len = txn_steps(request).count();
     let reply_len = txn_steps(&reply.value).count();
-    let has_same_len = request_len == reply_len;
-    if !has_same_len {
-        lines.push(format!("the reply has {}, but the request has {request_len}", counted(reply_len, "step")));
-    }
 
-    // A missing step shifts all later steps, so only the first difference is meaningful.
-    let max_listed = if has_same_len { MAX_STEPS_LISTED } else { 1 };
-    for &index in wrong_steps.iter().take(max_listed) {
-        let difference = describe_mismatched_step(nth_step(request, index), nth_step(&reply.value, index), workload);
-        lines.push(format!("step {}: {difference}", index + 1));
-    }
-    if has_same_len && wrong_steps.len() > max_listed {
-        lines.push(format!("and {}", counted(wrong_steps.len() - max_listed, "more step")));
+    let mut lines = vec![format!("{} is the reply to the request {}", txn_name(reply), quoted(request))];
+    if request_len == reply_len {
+        lines.extend(wrong_steps.iter().take(MAX_STEPS_LISTED).map(describe_step));
+        if wrong_steps.len() > MAX_STEPS_LISTED {
+            lines.push(format!("and {}", counted(wrong_steps.len() - MAX_STEPS_LISTED, "more step")));
+        }
+    } else {
+        lines.push(format!("the reply has {}, but the request has {request_len}", counted(reply_len, "step")));
+        // A missing step shifts all later steps, so only the first difference is meaningful.
+        lines.extend(wrong_steps.first().map(describe_step));
     }
     lines
 }

@@ -76,8 +76,21 @@ fn search_component(
     budget: &SearchBudget,
     result: &mut CycleSearchResult,
 ) -> ControlFlow<()> {
-    let to_txn_ids = |vertices: &[u32]| vertices.iter().map(|vertex| txn_ids[*vertex as usize]).collect();
+    add_violated_rules(component, txn_ids, budget, result)?;
+    add_cycles(component, txn_ids, budget, result)
+}
 
+fn to_txn_ids(vertices: &[u32], txn_ids: &[u32]) -> Vec<u32> {
+    vertices.iter().map(|vertex| txn_ids[*vertex as usize]).collect()
+}
+
+/// Adds the weakest rules that `component` violates to `result`. Breaks if the budget runs out.
+fn add_violated_rules(
+    component: &Graph,
+    txn_ids: &[u32],
+    budget: &SearchBudget,
+    result: &mut CycleSearchResult,
+) -> ControlFlow<()> {
     // Weaker models come first, and a violation of one also rules out the stronger models.
     let mut ruled_out = ModelNames::new();
     for rule in &CYCLE_RULES {
@@ -86,13 +99,23 @@ fn search_component(
         }
         if let Some(vertices) = smallest_violation(component, rule) {
             ruled_out.extend(stronger([rule.model]));
-            result.components.push((rule, to_txn_ids(&vertices)));
+            result.components.push((rule, to_txn_ids(&vertices, txn_ids)));
         }
         if budget.is_exhausted() {
             return ControlFlow::Break(());
         }
     }
 
+    ControlFlow::Continue(())
+}
+
+/// Adds a short cycle for each of the most specific classes in `component` to `result`. Breaks if the budget runs out.
+fn add_cycles(
+    component: &Graph,
+    txn_ids: &[u32],
+    budget: &SearchBudget,
+    result: &mut CycleSearchResult,
+) -> ControlFlow<()> {
     // Specific classes come first, and a cycle of one also proves the more general anomalies.
     let mut proven = AnomalySet::new();
     for class in classes() {
@@ -102,7 +125,11 @@ fn search_component(
         if let Some(vertices) = ClassSearch::new(component, class).short_cycle(budget) {
             proven.extend(implied_by([class.anomaly]));
             let labels = labels_of(component, &vertices);
-            result.cycles.push(GraphCycle { anomaly: class.anomaly, transactions: to_txn_ids(&vertices), labels });
+            result.cycles.push(GraphCycle {
+                anomaly: class.anomaly,
+                transactions: to_txn_ids(&vertices, txn_ids),
+                labels,
+            });
         }
         if budget.is_exhausted() {
             return ControlFlow::Break(());
@@ -111,25 +138,31 @@ fn search_component(
     ControlFlow::Continue(())
 }
 
-/// Returns the smallest strongly connected component that uses only the edge labels in `rule`. If the rule is extended
-/// by rw edges, nonadjacent ones count too. Otherwise, a single vertex counts if it has a self-loop.
+/// Returns the vertices of the smallest strongly connected component that violates `rule`.
 fn smallest_violation(graph: &Graph, rule: &CycleRule) -> Option<Vec<u32>> {
     let allowed = |edge: &Edge| edge.labels & rule.labels != 0;
     if rule.extended_by_rw {
-        let doubled = graph.without_adjacent_anti(allowed, |edge| edge.labels & RW != 0);
-        let states = Components::new(&doubled, |_| true).nontrivial().into_iter().min_by_key(Vec::len)?;
-        // The states are sorted, so the two states of a vertex are neighbors.
-        let mut vertices: Vec<_> = states.into_iter().map(vertex_of_state).collect();
-        vertices.dedup();
-        return Some(vertices);
+        return smallest_with_nonadjacent_rw(graph, allowed);
     }
 
+    // A vertex with a self-loop is the smallest violation, but `nontrivial` omits single vertices.
     for vertex in 0..graph.count() {
         if graph.edge(vertex, vertex).is_some_and(|edge| allowed(&edge)) {
             return Some(vec![vertex]);
         }
     }
     Components::new(graph, allowed).nontrivial().into_iter().min_by_key(Vec::len)
+}
+
+/// Returns the vertices of the smallest component that is strongly connected by `allowed` and nonadjacent rw edges.
+fn smallest_with_nonadjacent_rw(graph: &Graph, allowed: impl Fn(&Edge) -> bool) -> Option<Vec<u32>> {
+    let doubled = graph.without_adjacent_anti(allowed, |edge| edge.labels & RW != 0);
+    let states = Components::new(&doubled, |_| true).nontrivial().into_iter().min_by_key(Vec::len)?;
+
+    // The doubled graph has two states for each vertex, which are neighbors in the sorted `states`.
+    let mut vertices: Vec<_> = states.into_iter().map(vertex_of_state).collect();
+    vertices.dedup();
+    Some(vertices)
 }
 
 fn labels_of(graph: &Graph, cycle: &[u32]) -> Vec<u8> {
@@ -148,19 +181,21 @@ struct ClassSearch<'a> {
 }
 
 impl<'a> ClassSearch<'a> {
+    /// Prepares a search that takes rw edges only as `class` allows.
     fn new(component: &'a Graph, class: CycleClass) -> Self {
-        let plain_labels = class.labels & !RW;
-        let mut search = Self { component, class, doubled: None, path_labels: class.labels };
+        let labels_without_rw = class.labels & !RW;
         match class.anti_dependencies {
             // The search starts from the only rw edge, so the path back must have none.
-            AntiDependencies::One => search.path_labels = plain_labels,
+            AntiDependencies::One => Self { component, class, doubled: None, path_labels: labels_without_rw },
             AntiDependencies::Nonadjacent => {
-                let is_plain = |edge: &Edge| edge.label & plain_labels != 0;
-                search.doubled = Some(component.without_adjacent_anti(is_plain, |edge| edge.label == RW));
+                let is_plain = |edge: &Edge| edge.label & labels_without_rw != 0;
+                let doubled = component.without_adjacent_anti(is_plain, |edge| edge.label == RW);
+                Self { component, class, doubled: Some(doubled), path_labels: class.labels }
             }
-            AntiDependencies::None | AntiDependencies::Adjacent => {}
+            AntiDependencies::None | AntiDependencies::Adjacent => {
+                Self { component, class, doubled: None, path_labels: class.labels }
+            }
         }
-        search
     }
 
     /// Returns the graph in which paths are sought.
@@ -183,9 +218,11 @@ impl<'a> ClassSearch<'a> {
                 break;
             }
 
-            // A path back lacks the repeated vertex of its cycle, and must be shorter than the best path so far.
-            let best_path_len = shortest.as_ref().map(|cycle| cycle.len() - 1);
-            let max_path_len = best_path_len.map_or(usize::MAX, |len| len - 1);
+            let max_path_len = match &shortest {
+                // A path back has one vertex fewer than its cycle, and must save another one to beat this cycle.
+                Some(cycle) => cycle.len() - 2,
+                None => usize::MAX,
+            };
             let Some(path_back) = paths.shortest(self.graph(), to, from, max_path_len, self.path_labels) else {
                 continue;
             };

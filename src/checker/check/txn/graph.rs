@@ -43,6 +43,8 @@ impl Graph {
 
         let mut graph = Self { is_empty, ..Self::grouped(vertices, edges) };
         graph.merge_parallel_edges();
+
+        // `labels` is now the mask of all merged edges. Choose the single `label` to report.
         let with_several_labels = graph.edges.iter_mut().filter(|edge| edge.labels != edge.label);
         for edge in with_several_labels {
             if let Some(preferred) = preference.iter().copied().find(|label| edge.labels & label != 0) {

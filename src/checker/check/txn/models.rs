@@ -153,10 +153,15 @@ pub(super) fn stronger(models: impl IntoIterator<Item = &'static str>) -> ModelN
 
 /// Returns the anomalies that any of `models` prohibits.
 pub(super) fn prohibited(models: &[String]) -> Result<AnomalySet, UnknownModel> {
-    let canonical = models.iter().map(|name| canonical(name).ok_or_else(|| UnknownModel(name.clone())));
-    let required = weaker(canonical.collect::<Result<Vec<_>, _>>()?);
-    let direct = PROHIBITED.iter().filter(|(model, _)| required.contains(model)).flat_map(|(_, forbidden)| *forbidden);
-    Ok(implying(direct.copied()))
+    let mut requested = Vec::new();
+    for name in models {
+        requested.push(canonical(name).ok_or_else(|| UnknownModel(name.clone()))?);
+    }
+
+    // A model also prohibits the anomalies of all weaker models, and every anomaly that implies a prohibited one.
+    let required = weaker(requested);
+    let listed = PROHIBITED.iter().filter(|(model, _)| required.contains(model)).flat_map(|(_, anomalies)| *anomalies);
+    Ok(implying(listed.copied()))
 }
 
 /// Returns the models that these anomalies rule out.

@@ -164,17 +164,15 @@ impl RegisterAnalysis {
         let mut last_observed: BTreeMap<(Process, u32), u32> = BTreeMap::new();
         let mut reverted_to_nil = BTreeSet::new();
         for (txn_id, transaction) in transactions.acknowledged() {
+            let process = transaction.process;
             for (key, version) in self.observed(transactions, txn_id) {
-                let Some(value) = version else {
-                    if last_observed.contains_key(&(transaction.process, key)) {
-                        reverted_to_nil.insert(key);
+                if let Some(value) = version {
+                    let previous = last_observed.insert((process, key), value);
+                    if previous.is_some_and(|previous| previous != value) {
+                        pairs_by_key.entry(key).or_default().insert((previous, value));
                     }
-                    continue;
-                };
-
-                let previous = last_observed.insert((transaction.process, key), value);
-                if previous.is_some_and(|previous| previous != value) {
-                    pairs_by_key.entry(key).or_default().insert((previous, value));
+                } else if last_observed.contains_key(&(process, key)) {
+                    reverted_to_nil.insert(key);
                 }
             }
         }
@@ -446,10 +444,12 @@ fn internal(input: TxnHistory<'_>, txn_id: u32, transaction: &Txn, collector: &m
     let mut latest_values = BTreeMap::new();
     for (index, step) in transaction.steps.iter().enumerate() {
         let value = step.latest_value();
-        let previous = latest_values.insert(step.key, value).flatten();
-        let Some(expected) = previous else { continue };
+        let previous_value = latest_values.insert(step.key, value);
+        // Any result is allowed in the first step on a key, and after nil or false.
+        let Some(expected) = previous_value.flatten() else { continue };
+        let is_different_read = step.is_read() && value != Some(expected);
 
-        if step.is_read() && value != Some(expected) && !transactions.is_falsy(expected) {
+        if is_different_read && !transactions.is_falsy(expected) {
             let fault = ReadAnomaly::Internal { expected: transactions.value(expected).clone(), whole: true };
             collector.add(Anomaly::Internal, input.read_case(txn_id, index, fault));
             return;

@@ -41,13 +41,15 @@ impl AnomalyVerdict {
     /// Computes the verdict: invalid if a prohibited anomaly was found, and otherwise unknown if the check was
     /// inconclusive.
     ///
-    /// Prohibited anomalies are reported, as are those that make the check inconclusive. A `-cycle-exists` anomaly is
-    /// omitted if a more specific anomaly already rules out the same model.
+    /// Prohibited anomalies are reported, as are those that make the check inconclusive.
     pub(super) fn judge(found: &AnomalySet, prohibited: &AnomalySet) -> Self {
+        // Every model prohibits the `EXTENDED` anomalies.
         let is_violation = |anomaly: &Anomaly| prohibited.contains(anomaly) || EXTENDED.contains(anomaly);
         let mut reported: Vec<_> =
             found.iter().copied().filter(|it| is_violation(it) || UNDECIDED.contains(it)).collect();
 
+        // An anomaly with a cycle rule says only that some cycle violates the rule's model. It is omitted if a more
+        // specific anomaly already rules out that model.
         let specific = reported.iter().copied().filter(|anomaly| anomaly.cycle_rule().is_none());
         let already_ruled_out = ruled_out(specific);
         reported.retain(|anomaly| anomaly.cycle_rule().is_none_or(|rule| !already_ruled_out.contains(rule.model)));
@@ -184,16 +186,14 @@ impl TxnReport {
     /// Explains the first few cases of an anomaly. The first paragraph also gives the total count and a description.
     fn paragraphs_of(&self, anomaly: Anomaly) -> Vec<Paragraph> {
         let cases = self.cases(anomaly);
-        let mut paragraphs = Vec::new();
-        for case in cases.iter().take(MAX_EXPLAINED) {
-            let mut lines = case.lines(anomaly, self.workload);
-            let mut label = None;
-            if paragraphs.is_empty() {
-                lines.insert(0, anomaly.description());
-                label = Some(format!("{} × {}", cases.len(), anomaly.name()));
-            }
-            paragraphs.push(Paragraph { label, ..Paragraph::new(anomaly.name(), lines) });
-        }
+        let mut explanations = cases.iter().take(MAX_EXPLAINED).map(|case| case.lines(anomaly, self.workload));
+
+        let Some(mut first_lines) = explanations.next() else { return Vec::new() };
+        first_lines.insert(0, anomaly.description());
+        let label = format!("{} × {}", cases.len(), anomaly.name());
+        let mut paragraphs = vec![Paragraph { label: Some(label), ..Paragraph::new(anomaly.name(), first_lines) }];
+
+        paragraphs.extend(explanations.map(|lines| Paragraph { label: None, ..Paragraph::new(anomaly.name(), lines) }));
         paragraphs
     }
 

@@ -63,19 +63,13 @@ fn dirty_read(input: TxnHistory<'_>, reader: &Txn, value: u32, writer_position: 
 /// Reports acknowledged reads of values that no request or reply ever wrote. Each value is reported once per key.
 pub(super) fn invented(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
-    // An earlier read of each key. Most reads share a prefix with it, and that prefix has been checked.
+    // Most reads extend an earlier read of their key, whose elements need not be checked again.
     let mut checked_by_key: Vec<&[u32]> = vec![&[]; transactions.keys.values().len()];
     let mut reported = IdSet::default();
     for (txn_id, transaction) in transactions.acknowledged() {
         for (mop_index, step) in transaction.steps.iter().enumerate() {
             let MicroOpKind::Read(Some(seen)) = &step.action else { continue };
-            let checked = checked_by_key[step.key as usize];
-            if checked.starts_with(seen) {
-                continue;
-            }
-            let unchecked = seen.strip_prefix(checked).unwrap_or(seen);
-            checked_by_key[step.key as usize] = seen;
-
+            let unchecked = take_unchecked(&mut checked_by_key[step.key as usize], seen);
             for &value in unchecked {
                 let version = (step.key, value);
                 if transactions.attempted.contains(&version) || reported.contains(&version) {
@@ -91,6 +85,18 @@ pub(super) fn invented(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
             }
         }
     }
+}
+
+/// Returns the elements of `seen` that remain to be checked, given that the list `checked` has been. Makes `seen` the
+/// new `checked`, unless it is only a prefix of that list.
+#[inline]
+fn take_unchecked<'a>(checked: &mut &'a [u32], seen: &'a [u32]) -> &'a [u32] {
+    if checked.starts_with(seen) {
+        return &[];
+    }
+    let unchecked = seen.strip_prefix(*checked).unwrap_or(seen);
+    *checked = seen;
+    unchecked
 }
 
 /// Reports transactions that read nil from a key and later read a value from it, without writing the key in between.

@@ -127,6 +127,7 @@ fn conflicting_orders(input: TxnHistory<'_>, versions: &Versions, collector: &mu
     observations.sort_unstable();
 
     for same_key in observations.chunk_by(|a, b| a.key == b.key) {
+        // A process orders each value before the next one that it observed. A cycle shows that the processes disagree.
         let pairs: VersionPairs = same_key
             .iter()
             .zip(&same_key[1..])
@@ -367,10 +368,15 @@ impl<'a> VisibilityPass<'a> {
     fn reverted(&self, read: &Read<'_>) -> Option<SourcedValue> {
         let session = &self.sessions[read.process];
         let (previous_result, txn_id) = *session.last_read.get(&read.key)?;
+
         // A register that reads A, then B, then A again has gone back, whichever value is the newer one.
-        let returns_to_earlier_value =
-            previous_result != read.seen && read.seen.iter().any(|value| session.read.contains(&(read.key, *value)));
-        let value = *previous_result.iter().rfind(|value| returns_to_earlier_value || self.misses(read, **value))?;
+        let was_read_before = |value: &u32| session.read.contains(&(read.key, *value));
+        let has_gone_back = previous_result != read.seen && read.seen.iter().any(was_read_before);
+        let value = if has_gone_back {
+            *previous_result.last()?
+        } else {
+            previous_result.iter().copied().rfind(|&value| self.misses(read, value))?
+        };
         Some(SourcedValue { value, txn_id })
     }
 
@@ -408,21 +414,18 @@ impl<'a> VisibilityPass<'a> {
         let completed = self.completed.get(&read.key)?;
         let count_before = |position: usize| completed.partition_point(|(end, _)| *end < position);
         let reader = self.input.transactions.txn(read.txn_id);
-        let required = &completed[..count_before(reader.begin)];
-        let mut candidates = required.iter().map(|(_, value)| *value);
+        let mut required = completed[..count_before(reader.begin)].iter().map(|(_, value)| *value);
 
-        match self.acknowledged_register_writer(read) {
-            None => candidates.rfind(|candidate| self.misses(read, candidate.value)),
-            // Real time also orders a register's values. Those that completed before the result's write began cannot
-            // be newer than the result, and those whose write began after its acknowledgment must be.
-            Some(result_writer) => {
-                let older_count = count_before(result_writer.begin);
-                candidates.skip(older_count).rfind(|candidate| {
-                    self.misses(read, candidate.value)
-                        || self.writer(read.key, candidate.value).is_some_and(|it| result_writer.end < it.begin)
-                })
-            }
-        }
+        let Some(result_writer) = self.acknowledged_register_writer(read) else {
+            return required.rfind(|it| self.misses(read, it.value));
+        };
+
+        // The read returned one value of a register. A value that completed before the write of that result began
+        // cannot be newer than the result.
+        let mut possibly_newer = required.skip(count_before(result_writer.begin));
+        // A value whose write began after the write of the result had completed must be newer.
+        let is_newer = |value: u32| self.writer(read.key, value).is_some_and(|writer| result_writer.end < writer.begin);
+        possibly_newer.rfind(|it| self.misses(read, it.value) || is_newer(it.value))
     }
 
     /// Returns the acknowledged transaction that wrote the result of a register read. Returns `None` for a list.

@@ -149,38 +149,40 @@ impl Lock {
         self.conflict(history, culprit, previous, Cause::Alternation { holder_release })
     }
 
-    /// Finds the next release of the process whose acquire completed at position `acquired`. Returns the invocation if
-    /// it follows position `conflict`, or else the completion if the release failed.
-    fn holder_release(&self, history: &History, acquired: usize, conflict: usize) -> Option<Op> {
+    /// Returns the entry that shows why the holder's next release did not prevent the conflict: its invocation if it
+    /// began too late, or its completion if it failed. `acquired_at` and `conflict_at` are the history positions at
+    /// which the holder's acquire and the conflicting acquire completed.
+    fn holder_release(&self, history: &History, acquired_at: usize, conflict_at: usize) -> Option<Op> {
         let ops = history.ops();
-        let holder = ops[acquired].process;
-        let mut later_invocations = self.invocations.iter().copied().filter(|position| *position > acquired);
-        let invocation = later_invocations.find(|&it| ops[it].f == "release" && ops[it].process == holder)?;
-        if invocation > conflict {
-            return Some(ops[invocation].clone());
+        let holder = ops[acquired_at].process;
+        let is_holders_release = |op: &Op| op.f == "release" && op.process == holder;
+        let release_start =
+            self.invocations.iter().copied().find(|&start| start > acquired_at && is_holders_release(&ops[start]))?;
+        if release_start > conflict_at {
+            return Some(ops[release_start].clone());
         }
 
-        let completion = &ops[history.partner(invocation)?];
+        let completion = &ops[history.partner(release_start)?];
         if completion.kind == OpKind::Fail { Some(completion.clone()) } else { None }
     }
 
     /// Explains `calls[culprit]` by the acquire with the greatest token among those that completed before it.
     fn token_conflict(&self, history: &History, culprit: usize) -> Conflict {
-        let end = self.calls[culprit].end();
-        let greatest_earlier = self
-            .calls
-            .iter()
-            .zip(&self.tokens)
-            .filter(|(call, token)| token.is_some() && call.end() < end)
-            .max_by_key(|(call, token)| (**token, call.end()));
-
         let later = self.tokens[culprit];
-        match greatest_earlier {
-            Some((previous, &earlier)) if later.is_some() => {
-                self.conflict(history, culprit, Some(previous.end()), Cause::Token { earlier, later })
-            }
-            _ => self.conflict(history, culprit, None, Cause::Token { earlier: None, later }),
+        if later.is_none() {
+            // The culprit has no token to compare with an earlier one.
+            return self.conflict(history, culprit, None, Cause::Token { earlier: None, later });
         }
+
+        // Among acquires with equal tokens, the last to complete is chosen.
+        let culprit_end = self.calls[culprit].end();
+        let greatest = (0..self.calls.len())
+            .filter(|&call| self.tokens[call].is_some() && self.calls[call].end() < culprit_end)
+            .max_by_key(|&call| (self.tokens[call], self.calls[call].end()));
+
+        let earlier = greatest.and_then(|call| self.tokens[call]);
+        let earlier_end = greatest.map(|call| self.calls[call].end());
+        self.conflict(history, culprit, earlier_end, Cause::Token { earlier, later })
     }
 
     /// Explains `calls[culprit]` by the last acquire of another owner that certainly held the re-entrant lock when the
@@ -220,21 +222,29 @@ impl Conflict {
     pub(super) fn title(&self) -> String {
         let lock = lock_in_words(&self.lock);
         let index = self.op.index;
-        match (self.anomaly(), &self.previous, &self.cause) {
-            (_, Some(previous), Cause::Token { earlier: Some(earlier), later: Some(token) }) => format!(
-                "operation {index} acquired {lock} with the fencing token {token}, although operation {} had got \
-                 {earlier}",
-                previous.index
-            ),
-            (Anomaly::WrongToken, ..) => format!("the fencing tokens of {lock} do not grow up to operation {index}"),
-            (Anomaly::TwoHolders, Some(holder), _) => {
-                format!("{lock} had two holders at once: operations {} and {index}", holder.index)
+        let previous = self.previous.as_ref().map(|op| op.index);
+
+        match self.anomaly() {
+            Anomaly::WrongToken => {
+                if let Some(previous) = previous
+                    && let Cause::Token { earlier: Some(earlier), later: Some(token) } = self.cause
+                {
+                    format!(
+                        "operation {index} acquired {lock} with the fencing token {token}, although operation \
+                         {previous} had got {earlier}"
+                    )
+                } else {
+                    format!("the fencing tokens of {lock} do not grow up to operation {index}")
+                }
             }
-            (Anomaly::TwoHolders, None, _) => format!("operation {index} acquired {lock} while it was held"),
-            (Anomaly::NoHolder, _, Cause::Ownership { .. }) => {
+            Anomaly::TwoHolders => match previous {
+                Some(holder) => format!("{lock} had two holders at once: operations {holder} and {index}"),
+                None => format!("operation {index} acquired {lock} while it was held"),
+            },
+            Anomaly::NoHolder if matches!(self.cause, Cause::Ownership { .. }) => {
                 format!("operation {index} released {lock}, which its owner did not hold")
             }
-            (Anomaly::NoHolder, ..) => format!("operation {index} released {lock} while nobody held it"),
+            Anomaly::NoHolder => format!("operation {index} released {lock} while nobody held it"),
         }
     }
 

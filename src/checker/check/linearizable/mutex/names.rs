@@ -298,9 +298,18 @@ fn without_common_names(operations: &[Operation<'_>]) -> Option<Vec<Naming>> {
     Some(vec![naming, Naming::OneLock])
 }
 
-/// Returns whether the values look like request numbers that happen to collide: holders release, but never the value
-/// that they acquired, and some value is released before anyone has tried to acquire it.
+/// Returns whether the values look like request numbers that happen to collide, and not like the names of locks.
 fn has_stray_releases(operations: &[Operation<'_>]) -> bool {
+    if !has_release_before_acquire(operations) {
+        return false;
+    }
+    let holders_release_own_values = Naming::Value.matched_releases(operations) > 0;
+    let holders_release_anything = Naming::OneLock.matched_releases(operations) > 0;
+    holders_release_anything && !holders_release_own_values
+}
+
+/// Returns whether some name was successfully released before anyone had tried to acquire it.
+fn has_release_before_acquire(operations: &[Operation<'_>]) -> bool {
     let mut first_acquires = BTreeMap::new();
     for op in operations.iter().filter(|op| op.is_acquire) {
         if let Some(name) = stated_name(op) {
@@ -308,11 +317,14 @@ fn has_stray_releases(operations: &[Operation<'_>]) -> bool {
         }
     }
 
-    let has_stray = operations.iter().filter(|op| op.is_successful_release()).any(|op| {
-        let (Some(name), Some(completion)) = (stated_name(op), op.completion) else { return false };
-        first_acquires.get(&name.identity()).is_none_or(|first_acquire| completion.index < *first_acquire)
-    });
-    has_stray && Naming::Value.matched_releases(operations) == 0 && Naming::OneLock.matched_releases(operations) > 0
+    for release in operations.iter().filter(|op| op.is_successful_release()) {
+        let (Some(name), Some(completion)) = (stated_name(release), release.completion) else { continue };
+        let first_acquire = first_acquires.get(&name.identity());
+        if first_acquire.is_none_or(|&index| completion.index < index) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns whether several threads take part and each acquire has a value of its own, which may be a request ID.

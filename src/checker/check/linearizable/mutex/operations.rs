@@ -96,25 +96,34 @@ struct ClientLifetime {
 /// Infers the number of client threads. Jepsen and gloomers replace a process that ends with an unknown outcome by the
 /// process whose number is greater by the number of threads. Returns `None` if no count above 1 fits the history.
 pub(super) fn thread_count(history: &History) -> Option<u64> {
+    let lifetimes = lifetimes_by_process(history);
+    let replaces = |successor: &ClientLifetime, predecessor: u64| {
+        let crash = lifetimes.get(&predecessor).and_then(|lifetime| lifetime.crash);
+        crash.is_some_and(|crash| crash < successor.start)
+    };
+
+    // The highest process must have replaced one of the others. Try the closest first, which gives the smallest count.
+    let (highest, _) = lifetimes.last_key_value()?;
+    for predecessor in lifetimes.keys().rev() {
+        let count = highest - predecessor;
+        if count > 1 && lifetimes.range(count..).all(|(process, lifetime)| replaces(lifetime, process - count)) {
+            return Some(count);
+        }
+    }
+    None
+}
+
+fn lifetimes_by_process(history: &History) -> BTreeMap<u64, ClientLifetime> {
     let mut lifetimes = BTreeMap::new();
     for (position, op) in history.client_ops() {
         let lifetime = lifetimes.entry(process_number(op)).or_insert(ClientLifetime { start: position, crash: None });
+        // The last entry of a process decides. If that is an invocation, its outcome is unknown, as after a timeout.
         lifetime.crash = match op.kind {
             OpKind::Invoke | OpKind::Info => Some(position),
             OpKind::Ok | OpKind::Fail => None,
         };
     }
-
-    // A count fits if each process from that number on began after its predecessor had crashed.
-    let fits = |count: u64| {
-        lifetimes.range(count..).all(|(process, lifetime)| {
-            let predecessor_crash = lifetimes.get(&(process - count)).and_then(|predecessor| predecessor.crash);
-            predecessor_crash.is_some_and(|crash| crash < lifetime.start)
-        })
-    };
-    // The highest process has replaced one of the others, which gives the candidates, smallest first.
-    let (highest, _) = lifetimes.last_key_value()?;
-    lifetimes.keys().rev().map(|process| highest - process).find(|&count| count > 1 && fits(count))
+    lifetimes
 }
 
 /// Returns an ID for the owner of each operation. An operation that names no owner has the owner that its thread named

@@ -114,14 +114,16 @@ impl<'a, M: Model> DepthFirst<'a, M> {
     }
 
     /// Creates a search of the window from history position `since` up to completion `goal`, which assumes nothing
-    /// about the earlier history. Returns `None` if the start states cannot be enumerated.
+    /// about the earlier history. Returns `None` if `goal` is 0, or if a call does not declare the state it requires.
     pub(super) fn window(schedule: &'a Schedule<'a, M>, since: usize, goal: usize) -> Option<Self> {
         let first = schedule.acknowledged[..goal].partition_point(|call| call.completion < since);
-        let still_open = schedule.open(goal.checked_sub(1)?).map(|(_, call)| call);
+        let last = goal.checked_sub(1)?;
+        let completed = &schedule.acknowledged[first..goal];
+        let still_open = schedule.open(last).map(|(_, call)| call);
 
         // Besides the initial state, it is enough to start in the states that the calls of the window require.
         let mut required = Vec::new();
-        for call in schedule.acknowledged[first..goal].iter().chain(still_open) {
+        for call in completed.iter().chain(still_open) {
             match call.access {
                 Access::Transition(from, _) => required.push(from),
                 Access::Overwrite(_) => {}
@@ -263,22 +265,32 @@ impl<'a, M: Model> DepthFirst<'a, M> {
             return Some(config);
         }
 
-        // An earlier failure at this point recurs if the pools that ran out then are at least as empty now (rule 5).
-        for shortages in self.memo.failures(&point) {
-            // A point can have many conditional failures, so comparing one counts as a step.
-            if !shortages.is_empty() {
-                budget.spent += 1;
-            }
-            if shortages.iter().all(|shortage| self.used[shortage.pool] >= shortage.used) {
-                inherit_shortages(&mut self.path, shortages, pool);
-                return None;
-            }
+        let is_known_to_fail = self.reuse_failure(&point, pool, budget);
+        if is_known_to_fail {
+            return None;
         }
 
         // A chain of timed-out calls lasts until an acknowledged call is linearized.
         let is_in_chain = pool.is_some() && point == moved.point;
         self.push_frame(MoveResult { point, last, pool }, is_in_chain);
         None
+    }
+
+    /// Looks for an earlier failure at `point` that must recur, because the pools that ran out then are at least as
+    /// empty now (rule 5). If there is one, passes its shortages on to the top frame and returns true.
+    #[inline]
+    fn reuse_failure(&mut self, point: &Point<M::State>, pool: Option<usize>, budget: &mut StepBudget<'_>) -> bool {
+        for shortages in self.memo.failures(point) {
+            // A point can have many conditional failures, so comparing one counts as a step.
+            if !shortages.is_empty() {
+                budget.spent += 1;
+            }
+            if shortages.iter().all(|shortage| self.used[shortage.pool] >= shortage.used) {
+                inherit_shortages(&mut self.path, shortages, pool);
+                return true;
+            }
+        }
+        false
     }
 
     /// Extends the path by a frame, and pushes the moves that the frame tries first. A frame that continues a chain of

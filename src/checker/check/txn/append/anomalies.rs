@@ -127,7 +127,8 @@ fn incompatible_orders(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, colle
     }
 }
 
-/// Reports committed appends that follow an aborted append in the same list.
+/// Reports committed appends that follow an aborted append in the same list. Each case covers the elements from an
+/// aborted append up to the next committed one.
 fn dirty_updates(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
     let has_aborted_txn = transactions.failed().next().is_some();
@@ -137,23 +138,26 @@ fn dirty_updates(append: &AppendAnalysis<'_>, input: TxnHistory<'_>, collector: 
 
     let writers = transactions.writers();
     for (key, order) in (0..).zip(&append.order) {
-        let mut appends = order.iter().filter_map(|&element| Some((element, *writers.get(&(key, element))?)));
+        // The aborted transaction that opened the current case, and the elements from its append on.
+        let mut open_case: Option<(u32, Vec<u32>)> = None;
+        for &element in order {
+            let Some(&writer) = writers.get(&(key, element)) else { continue };
+            let outcome = transactions.txn(writer).kind;
+            if open_case.is_none() && outcome == OpKind::Fail {
+                open_case = Some((writer, Vec::new()));
+            }
 
-        // Each case covers the elements from an aborted append up to the next committed one.
-        while let Some((first, aborted)) = appends.find(|&(_, writer)| transactions.txn(writer).kind == OpKind::Fail) {
-            let mut elements = vec![first];
-            for (element, writer) in appends.by_ref() {
-                elements.push(element);
-                if transactions.txn(writer).kind == OpKind::Ok {
-                    let case = TxnCase::DirtyUpdate {
-                        key: transactions.key(key).clone(),
-                        values: transactions.list(&elements),
-                        aborted: input.op(aborted),
-                        writer: input.op(writer),
-                    };
-                    collector.add(Anomaly::DirtyUpdate, case);
-                    break;
-                }
+            let Some((aborted, elements)) = &mut open_case else { continue };
+            elements.push(element);
+            if outcome == OpKind::Ok {
+                let case = TxnCase::DirtyUpdate {
+                    key: transactions.key(key).clone(),
+                    values: transactions.list(elements),
+                    aborted: input.op(*aborted),
+                    writer: input.op(writer),
+                };
+                collector.add(Anomaly::DirtyUpdate, case);
+                open_case = None;
             }
         }
     }
