@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
@@ -52,20 +53,25 @@ impl<'de> Deserialize<'de> for Object<'de> {
 /// Removes duplicate keys. Each key keeps its first position and its last value. A small object is searched linearly,
 /// which avoids allocating a hash map.
 fn deduplicate(members: Members<'_>) -> Members<'_> {
-    let uses_hash_map = members.len() > MAX_LINEAR;
-    let mut indices: HashMap<Cow<'_, str>, usize> = HashMap::new();
     let mut kept: Members<'_> = Vec::with_capacity(members.len());
+    if members.len() <= MAX_LINEAR {
+        for (key, value) in members {
+            match kept.iter().position(|(other, _)| *other == key) {
+                Some(index) => kept[index] = (key, value),
+                None => kept.push((key, value)),
+            }
+        }
+        return kept;
+    }
 
+    let mut indices: HashMap<Cow<'_, str>, usize> = HashMap::new();
     for (key, value) in members {
-        // A new key gets the index just past the end of `kept`.
-        let index = if uses_hash_map {
-            *indices.entry(key.clone()).or_insert(kept.len())
-        } else {
-            kept.iter().position(|(other, _)| *other == key).unwrap_or(kept.len())
-        };
-        match kept.get_mut(index) {
-            Some((_, earlier)) => *earlier = value,
-            None => kept.push((key, value)),
+        match indices.entry(key.clone()) {
+            Entry::Occupied(index) => kept[*index.get()] = (key, value),
+            Entry::Vacant(index) => {
+                index.insert(kept.len());
+                kept.push((key, value));
+            }
         }
     }
     kept
@@ -144,15 +150,18 @@ fn integers(text: &str) -> Option<Vec<i64>> {
     if inner.is_empty() {
         return Some(Vec::new());
     }
-    inner
-        .split(',')
-        .map(|element| {
-            let element = element.trim();
-            let digits = element.strip_prefix('-').unwrap_or(element);
-            let is_zero_padded = digits.len() > 1 && digits.starts_with('0');
-            if is_integer(element) && !is_zero_padded { element.parse().ok() } else { None }
-        })
-        .collect()
+
+    let mut integers = Vec::new();
+    for element in inner.split(',').map(str::trim) {
+        // JSON forbids leading zeros, which `str::parse` would accept.
+        let digits = element.strip_prefix('-').unwrap_or(element);
+        let is_zero_padded = digits.len() > 1 && digits.starts_with('0');
+        if !is_integer(element) || is_zero_padded {
+            return None;
+        }
+        integers.push(element.parse().ok()?);
+    }
+    Some(integers)
 }
 
 #[cfg(test)]

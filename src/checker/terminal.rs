@@ -82,21 +82,27 @@ impl Filter {
     }
 }
 
-/// Returns the length of the color sequence (SGR), or the sequence that opens or closes a file link (OSC 8), at the
-/// start of `text`.
+/// Returns the length of the color sequence or the link sequence at the start of `text`.
 fn style_length(text: &str) -> Option<usize> {
-    let rest = if let Some(parameters) = text.strip_prefix("\x1b[") {
-        parameters.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m')?
-    } else {
-        let target = text.strip_prefix("\x1b]8;;")?;
-        let after_target = match target.strip_prefix("file://") {
-            Some(path) => path.trim_start_matches(|c: char| c.is_ascii_graphic()),
-            // The sequence that closes a link has no target.
-            None => target,
-        };
-        after_target.strip_prefix("\x1b\\")?
-    };
+    let rest = strip_color(text).or_else(|| strip_link(text))?;
     Some(text.len() - rest.len())
+}
+
+/// Returns the text after a leading color sequence (SGR): `ESC [ parameters m`.
+fn strip_color(text: &str) -> Option<&str> {
+    let parameters = text.strip_prefix("\x1b[")?;
+    parameters.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m')
+}
+
+/// Returns the text after a leading sequence that opens or closes a file link (OSC 8): `ESC ] 8 ; ; target ESC \`.
+fn strip_link(text: &str) -> Option<&str> {
+    let target = text.strip_prefix("\x1b]8;;")?;
+    let after_target = match target.strip_prefix("file://") {
+        Some(path) => path.trim_start_matches(|c: char| c.is_ascii_graphic()),
+        // The sequence that closes a link has no target.
+        None => target,
+    };
+    after_target.strip_prefix("\x1b\\")
 }
 
 /// A writer to stderr that applies a [`Filter`].

@@ -45,6 +45,17 @@ struct CachedList {
     list: Ints,
 }
 
+impl CachedList {
+    /// Counts the elements in `text[..end]`, where `end` is the end of an element.
+    fn count_elements_before(&self, end: usize) -> usize {
+        // Avoid counting separators if the whole list matches, as it does when a list grows.
+        if end == self.text.len() {
+            return self.list.len();
+        }
+        memchr::memchr_iter(self.separator.byte(), &self.text[..end]).count() + 1
+    }
+}
+
 /// The leading elements that a text has in common with a cached list.
 struct CachedPrefix {
     /// The position of the list in the cache.
@@ -64,19 +75,20 @@ impl ListCache {
             return None;
         }
 
-        let Some(prefix) = self.longest_prefix(text, separator) else {
+        let mut parsed = Vec::new();
+        let (list, closing_bracket) = if let Some(prefix) = self.longest_prefix(text, separator) {
+            let end = parse_rest(text, prefix.end, separator, &mut parsed)?;
+            (self.extend_prefix(&prefix, &parsed, &text[..end]), end)
+        } else {
             let (first, first_end) = parse_integer(text, "[".len())?;
-            let mut elements = vec![first];
-            let end = parse_rest(text, first_end, separator, &mut elements)?;
-            let list = Ints::from(elements);
-            self.insert(CachedList { text: text[..end].to_vec(), separator, list: list.clone() });
-            return Some((list, end + "]".len()));
-        };
+            parsed.push(first);
+            let end = parse_rest(text, first_end, separator, &mut parsed)?;
 
-        let mut added = Vec::new();
-        let end = parse_rest(text, prefix.end, separator, &mut added)?;
-        let list = self.extend_prefix(&prefix, &added, &text[..end]);
-        Some((list, end + "]".len()))
+            let list = Ints::from(parsed);
+            self.insert(CachedList { text: text[..end].to_vec(), separator, list: list.clone() });
+            (list, end)
+        };
+        Some((list, closing_bracket + "]".len()))
     }
 
     /// Finds the cached list that shares the longest prefix with `text`, preferring the newest. Returns `None` if that
@@ -97,13 +109,7 @@ impl ListCache {
             // The texts differ within an element, so drop that element.
             memchr::memrchr(separator.byte(), &text[..shared_len])?
         };
-        // Avoid counting separators if the whole cached list matches, as it does when a list grows.
-        let element_count = if end == cached.text.len() {
-            cached.list.len()
-        } else {
-            memchr::memchr_iter(separator.byte(), &text[..end]).count() + 1
-        };
-        Some(CachedPrefix { index, end, element_count })
+        Some(CachedPrefix { index, end, element_count: cached.count_elements_before(end) })
     }
 
     /// Returns the list that consists of `prefix` and `added`, and caches it with its `text` unless it is only part of

@@ -420,12 +420,13 @@ impl<'a> Reader<'a> {
         while let Some(value) = self.element(depth, start, close)? {
             self.stack.push(value);
         }
-        // A long outermost collection takes the stack's memory instead of being copied.
-        Ok(if stack_base == 0 && self.stack.len() > STACK_CAPACITY {
-            std::mem::take(&mut self.stack).into_boxed_slice().into_vec()
-        } else {
-            self.stack.split_off(stack_base)
-        })
+
+        // A long collection that fills the whole stack takes the stack's memory instead of being copied.
+        if stack_base == 0 && self.stack.len() > STACK_CAPACITY {
+            self.stack.shrink_to_fit();
+            return Ok(std::mem::take(&mut self.stack));
+        }
+        Ok(self.stack.split_off(stack_base))
     }
 
     /// Parses the vector that starts at the next byte, as [`Value::Ints`] if possible.
@@ -464,21 +465,24 @@ impl<'a> Reader<'a> {
                 ints.push(int);
             }
             // The general parser handles the closing bracket, signed or long integers, and all other values.
-            let Some(value) = self.element(depth, start, b']')? else { return Ok(Some(Ints::from_slice(&ints))) };
-            let Value::Int(int) = value else {
-                self.stack.extend(ints.iter().copied().map(Value::Int).chain([value]));
-                return Ok(None);
-            };
-            ints.push(int);
+            match self.element(depth, start, b']')? {
+                None => return Ok(Some(Ints::from_slice(&ints))),
+                Some(Value::Int(int)) => ints.push(int),
+                Some(other) => {
+                    self.stack.extend(ints.iter().copied().map(Value::Int));
+                    self.stack.push(other);
+                    return Ok(None);
+                }
+            }
         }
     }
 
     /// Parses a short integer, which may follow a space, without creating a token. A broadcast history consists almost
-    /// entirely of such integers.
+    /// entirely of such integers. Consumes nothing and returns `None` unless a delimiter follows the digits.
     fn plain_int(&mut self) -> Option<i64> {
         const MAX_DIGITS: usize = 18; // always fits in an i64
         let bytes = self.text.as_bytes();
-        let start = self.offset + usize::from(self.peek() == Some(b' '));
+        let start = if self.peek() == Some(b' ') { self.offset + 1 } else { self.offset };
 
         let mut end = start;
         let mut number = 0;
@@ -489,8 +493,12 @@ impl<'a> Reader<'a> {
             end += 1;
         }
 
+        if end == start {
+            return None;
+        }
         // Without a delimiter, the digits are only the start of a token, such as `1.5`.
-        if end == start || !IS_DELIMITER[usize::from(*bytes.get(end)?)] {
+        let next_byte = *bytes.get(end)?;
+        if !IS_DELIMITER[usize::from(next_byte)] {
             return None;
         }
         self.offset = end;

@@ -34,21 +34,23 @@ pub(super) const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 pub fn write_compressed(history: &History, format: Format, to: impl Write) -> io::Result<()> {
     let mut frame = ZstdFrame::begin(to)?;
     let mut lists = WrittenLists::default();
-    let mut before = String::new();
-    let mut after = String::new();
+    let mut line_start = String::new();
+    let mut line_end = String::new();
 
     for op in history.ops() {
-        before.clear();
-        after.clear();
-        op.write_around_value(format, &mut before, &mut after);
+        line_start.clear();
+        line_end.clear();
+        op.write_around_value(format, &mut line_start, &mut line_end);
+
+        // A list of integers may be copied from an earlier list. Any other value is written as text.
         if let Value::Ints(list) = &op.value {
-            frame.text(&before)?;
+            frame.text(&line_start)?;
             lists.write(list, &mut frame)?;
         } else {
-            op.value.write(&mut before);
-            frame.text(&before)?;
+            op.value.write(&mut line_start);
+            frame.text(&line_start)?;
         }
-        frame.text(&after)?;
+        frame.text(&line_end)?;
     }
     frame.end()
 }

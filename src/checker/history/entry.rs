@@ -144,23 +144,27 @@ pub(super) fn from_txt_line(line: &str) -> Result<Value, &'static str> {
     }
 
     let mut reader = Reader::new(line);
-    let mut process = next_column(&mut reader)?;
-    let mut type_column = next_column(&mut reader)?;
-    // The process is the value just before the first valid type.
-    let kind = loop {
-        if let Some(kind) = kind_of(&type_column) {
-            break kind;
-        }
-        process = type_column;
-        type_column = next_column(&mut reader)?;
-    };
-
+    let (process, kind) = process_and_kind(&mut reader)?;
     let f = next_column(&mut reader)?;
     let value = next_column(&mut reader)?;
-    let fields = [("process", process), ("type", type_column), ("f", f), ("value", value)];
+
+    let fields = [("process", process), ("type", Value::keyword(kind.name())), ("f", f), ("value", value)];
     match error_column(reader.rest_of_line(), kind)? {
         Some(error) => Ok(Value::record(fields.into_iter().chain([("error", error)]))),
         None => Ok(Value::record(fields)),
+    }
+}
+
+/// Reads columns up to the first valid type, and so skips any log prefix. Returns the column before the type, which is
+/// the process, and the type.
+fn process_and_kind(reader: &mut Reader<'_>) -> Result<(Value, OpKind), &'static str> {
+    let mut previous = next_column(reader)?;
+    loop {
+        let column = next_column(reader)?;
+        if let Some(kind) = kind_of(&column) {
+            return Ok((previous, kind));
+        }
+        previous = column;
     }
 }
 

@@ -92,12 +92,14 @@ impl<R: BufRead> Read for Frames<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(decoder) = &mut self.decoder {
             let count = decoder.read(buffer)?;
-            if count > 0 || buffer.is_empty() {
+            // An empty buffer yields 0 bytes even in the middle of a frame.
+            let has_frame_ended = count == 0 && !buffer.is_empty();
+            if !has_frame_ended {
                 return Ok(count);
             }
 
-            // The frame has ended. Any further input starts another frame.
-            let mut source = self.decoder.take().expect("it was just read").into_inner();
+            // Any further input starts another frame, which needs a new decoder.
+            let mut source = self.decoder.take().expect("the loop runs only while there is a decoder").into_inner();
             if !source.fill_buf()?.is_empty() {
                 self.decoder = Some(frame(source)?);
             }

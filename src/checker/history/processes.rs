@@ -36,14 +36,16 @@ impl ProcessIds {
             };
         }
 
-        let number = match (self, process) {
-            (Self::Absent(anonymous), None) => anonymous.assign(op)?,
-            (_, None) => return Err("has no :process"),
-            (Self::Named(numbers), Some(process)) => {
-                let next = numbers.len() as u64;
-                *numbers.entry(process.identity()).or_insert(next)
-            }
-            (_, Some(process)) => natural(&process).ok_or("has a non-numeric :process, unlike earlier operations")?,
+        let Some(process) = process else {
+            let Self::Absent(anonymous) = self else { return Err("has no :process") };
+            return anonymous.assign(op).map(Process::Client);
+        };
+
+        let number = if let Self::Named(numbers) = self {
+            let next_number = numbers.len() as u64;
+            *numbers.entry(process.identity()).or_insert(next_number)
+        } else {
+            natural(&process).ok_or("has a non-numeric :process, unlike earlier operations")?
         };
         Ok(Process::Client(number))
     }

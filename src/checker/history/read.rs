@@ -162,20 +162,24 @@ impl<R: BufRead> ChunkReader<R> {
     fn fill(&mut self) -> Result<bool, HistoryError> {
         let old_len = self.text.len();
         let fit = self.read_lines().map_err(|error| self.unreadable(&error))?;
-        let has_grown = self.text.len() > old_len;
+        let syntax_error = self.error.take();
 
-        match (fit, self.error.take()) {
-            (LineFit::TooLong, Some(syntax_error)) => {
-                Err(self.too_large(Excess::Entry(self.limit, syntax_error.to_string())))
-            }
-            (LineFit::TooLong, None) => Err(self.too_large(Excess::Line(self.limit))),
-            // The input has ended, so nothing can complete the entry.
-            (LineFit::Fits, Some(syntax_error)) if !has_grown => Err(syntax_error),
-            (LineFit::Fits, _) => {
-                unify_line_ends(&mut self.text);
-                Ok(!self.text.is_empty())
-            }
+        if matches!(fit, LineFit::TooLong) {
+            let excess = match syntax_error {
+                Some(error) => Excess::Entry(self.limit, error.to_string()),
+                None => Excess::Line(self.limit),
+            };
+            return Err(self.too_large(excess));
         }
+
+        // A syntax error may only mean that an entry is incomplete, so it counts once no more text can follow.
+        let has_input_ended = self.text.len() <= old_len;
+        if has_input_ended && let Some(error) = syntax_error {
+            return Err(error);
+        }
+
+        unify_line_ends(&mut self.text);
+        Ok(!self.text.is_empty())
     }
 
     /// Returns the length in bytes that `text` should reach before it is parsed again.
