@@ -276,20 +276,20 @@ impl Collector {
         } else {
             line::parse(&text)
         };
-        if let Ok(Some(report)) = parsed {
-            self.record(host, now, report);
-            return;
-        }
+        let problem = match parsed {
+            Ok(Some(report)) => return self.record(host, now, report),
+            Ok(None) => None,
+            Err(problem) => Some(problem),
+        };
 
         // The fact checker also gets the unreadable lines, because it reports malformed facts itself.
-        if let Some(facts) = &self.facts
-            && facts.read_event(host, now, line)
-        {
+        let is_fact = match &self.facts {
+            Some(facts) => facts.read_event(host, now, line),
+            None => false,
+        };
+        if is_fact {
             self.assertions.has_facts = true;
-            return;
-        }
-
-        if let Err(problem) = parsed {
+        } else if let Some(problem) = problem {
             let describe = || format!("{} wrote {problem}: {}", self.hosts[host], quote(&text));
             SkippedLines::add(&mut self.assertions.unreadable, describe);
             self.assertions.has_unreadable_assertion |= text.contains(line::KEY) || line::has_assertion_fields(&text);

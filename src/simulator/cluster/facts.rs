@@ -295,8 +295,11 @@ impl FactChecker {
         let mut facts = std::mem::take(&mut state.facts);
         facts.violations = violations;
         facts.has_forgotten = state.kept.has_forgotten();
-        // A kill may cut off a line. But if no fact was ever complete, the missing newlines count as an error.
-        if facts.count == 0 && facts.malformed.is_none() {
+
+        // An unfinished line is usually harmless, because a kill may have cut it off. But if every fact was unfinished,
+        // the program probably omits its newlines, so those facts are reported as malformed.
+        let has_finished_fact = facts.count > 0 || facts.malformed.is_some();
+        if !has_finished_fact {
             facts.malformed = facts.unfinished.take();
         }
         if facts == Facts::default() { None } else { Some(facts) }

@@ -128,22 +128,38 @@ impl<'a> Processes<'a> {
     }
 
     /// Waits up to `timeout` for events, and stores them in `self.events`.
-    fn fetch_events(&mut self, mut timeout: Option<Duration>) -> io::Result<()> {
-        if cfg!(target_os = "linux") && timeout != Some(Duration::ZERO) {
-            // epoll rounds its timeout up to whole milliseconds, so sleep in `ppoll` and then only fetch the events.
-            let precise_timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
-            let mut epoll = [PollFd::from_borrowed_fd(self.poll.registry().as_fd(), PollFlags::IN)];
-            match rustix::event::poll(&mut epoll, precise_timeout.as_ref()) {
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-            timeout = Some(Duration::ZERO);
-        }
+    fn fetch_events(&mut self, timeout: Option<Duration>) -> io::Result<()> {
+        let remaining = if cfg!(target_os = "linux") && timeout != Some(Duration::ZERO) {
+            // epoll rounds its timeout up to whole milliseconds, so it only fetches the events after a precise sleep.
+            self.sleep_until_event(timeout)?;
+            Some(Duration::ZERO)
+        } else {
+            timeout
+        };
 
-        match self.poll.poll(&mut self.events, timeout) {
+        match self.poll.poll(&mut self.events, remaining) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
             polled => polled,
         }
+    }
+
+    /// Sleeps in `ppoll` until epoll has an event, a signal arrives, or `timeout` has passed.
+    fn sleep_until_event(&self, timeout: Option<Duration>) -> io::Result<()> {
+        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
+        let mut epoll = [PollFd::from_borrowed_fd(self.poll.registry().as_fd(), PollFlags::IN)];
+        match rustix::event::poll(&mut epoll, timeout.as_ref()) {
+            Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns the time from `now` to the earliest of the `deadlines`, or `None` if there is none. Returns zero while a
+    /// node has unread stderr, which causes no new event.
+    fn sleep_time(&self, now: Time, deadlines: [Option<Time>; 2]) -> Option<Duration> {
+        if self.children.iter().flatten().any(|child| child.stderr.ready) {
+            return Some(Duration::ZERO);
+        }
+        deadlines.into_iter().flatten().min().map(|deadline| deadline.since(now))
     }
 
     /// Handles the fetched events, but only marks the outputs that are readable. Returns whether a node has exited or
@@ -252,7 +268,8 @@ impl Cluster for Processes<'_> {
         if until.is_some_and(|until| self.should_coalesce(until)) {
             return Ok(());
         }
-        if self.unwritten.take().is_some() {
+        if self.unwritten.is_some() {
+            self.unwritten = None;
             for child in self.children.iter_mut().flatten() {
                 child.flush();
             }
@@ -273,10 +290,7 @@ impl Cluster for Processes<'_> {
             if until.is_some_and(|until| until <= now) {
                 return Ok(());
             }
-            let has_unread_stderr = self.children.iter().flatten().any(|child| child.stderr.ready);
-            let wake_up =
-                if has_unread_stderr { Some(now) } else { [until, next_file_poll].into_iter().flatten().min() };
-            timeout = wake_up.map(|time| time.since(now));
+            timeout = self.sleep_time(now, [until, next_file_poll]);
         }
     }
 

@@ -159,8 +159,10 @@ impl SimulatedCluster {
         let process = process.as_mut().expect("handling events ends no process");
         if has_woken_up && process.state == ProcessState::KillPending {
             let was_writing = process.tear_write(disk, &mut self.kills);
-            // Half of the torn writes simulate a full disk instead of a kill.
-            if !was_writing || self.kills.random() {
+            // Half of the torn writes simulate a full disk, which the node reports to its clients before it exits.
+            // In every other case, the node dies without sending this turn's messages.
+            let dies_silently = if was_writing { self.kills.random() } else { true };
+            if dies_silently {
                 self.end(node);
                 return;
             }
@@ -326,43 +328,42 @@ impl Cluster for SimulatedCluster {
 
     fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt> {
         while self.with_output.is_empty() {
-            match self.wake_ups.first().copied() {
-                Some((due, node)) if until.is_none_or(|until| due <= until) => {
-                    self.now = self.now.max(due);
-                    self.run_due(node);
-                }
-                Some(_) | None => {
-                    let Some(until) = until else {
-                        return Err(Halt::Io(io::Error::other(super::ALL_IDLE)));
-                    };
-                    self.now = self.now.max(until);
-                    break;
-                }
+            if let Some(&(due, node)) = self.wake_ups.first()
+                && until.is_none_or(|until| due <= until)
+            {
+                self.now = self.now.max(due);
+                self.run_due(node);
+            } else {
+                // No node wakes up in time. Without a deadline, the wait would never end.
+                let deadline = until.ok_or_else(|| Halt::Io(io::Error::other(super::ALL_IDLE)))?;
+                self.now = self.now.max(deadline);
+                break;
             }
         }
         self.forward_output(on_line);
         Ok(())
     }
 
-    /// Kills a node. A node with a disk is killed either immediately or in the middle of its next wake-up, in which
-    /// case its write is torn and its messages are not sent. In half of the latter cases, the node instead finds its
-    /// disk full and reports that to its clients before it exits. A kill also tears a write that waits for the disk.
+    /// Kills a node, and tears any write that waits for its disk. For a running node with a disk, half of the kills
+    /// are deferred to its next wake-up, so that they can interrupt a write there.
     fn kill(&mut self, node: usize) {
         let NodeHost { disk, process: Some(process), .. } = &mut self.hosts[node] else {
             self.end(node);
             return;
         };
         let awaits_disk = matches!(process.state, ProcessState::Syncing(_)) || process.held_from.is_some();
+        let may_write_later = disk.log.is_some() && process.state == ProcessState::Running;
+
         if awaits_disk {
             process.tear_write(disk, &mut self.kills);
+        } else if may_write_later {
+            let is_immediate = self.kills.random_bool(0.5);
+            if !is_immediate {
+                process.state = ProcessState::KillPending;
+                return;
+            }
         }
-
-        let can_defer = disk.log.is_some() && process.state == ProcessState::Running && !awaits_disk;
-        if !can_defer || self.kills.random_bool(0.5) {
-            self.end(node);
-        } else {
-            process.state = ProcessState::KillPending;
-        }
+        self.end(node);
     }
 
     fn pause(&mut self, node: usize) {

@@ -13,6 +13,7 @@ mod sockets;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::rc::Rc;
@@ -269,6 +270,38 @@ impl TracedCluster {
         }
     }
 
+    /// Advances the clock to the next event before `until`, and handles that event. Returns `Break` if the wait is
+    /// over, because `until` is reached or a thread is still computing.
+    fn advance_to_next_event(&mut self, until: Option<Time>) -> Result<ControlFlow<()>, Halt> {
+        let now = self.tracer.now();
+        if until.is_some_and(|until| until <= now) {
+            return Ok(ControlFlow::Break(()));
+        }
+
+        let next_event = self.next_event();
+        if self.tracer.has_ready_threads() {
+            // Time cannot jump while a thread is computing, so only an event that is already due is handled.
+            if next_event.is_some_and(|due| due <= now) {
+                self.deliver_or_wake()?;
+            }
+            // Computation takes real time, so let the caller check whether the test was interrupted.
+            return Ok(ControlFlow::Break(()));
+        }
+
+        // Every thread is blocked, so time jumps to the next event or to the deadline.
+        if let Some(due) = next_event
+            && until.is_none_or(|until| due < until)
+        {
+            self.advance_to(due);
+            self.deliver_or_wake()?;
+            Ok(ControlFlow::Continue(()))
+        } else {
+            let deadline = until.ok_or_else(|| io::Error::other(super::ALL_IDLE))?;
+            self.advance_to(deadline);
+            Ok(ControlFlow::Break(()))
+        }
+    }
+
     /// Reads one node's stdout and stderr, as `unread` selects them. Returns the number of bytes read.
     fn read(&mut self, node: usize, unread: UnreadOutputs, on_line: &mut dyn FnMut(&[u8])) -> usize {
         let NodeIo { pipes: Some(pipes), log: Some(log), .. } = &mut self.hosts[node] else { return 0 };
@@ -363,33 +396,12 @@ impl Cluster for TracedCluster {
             if drained.bytes > 0 && self.tracer.has_untracked_threads() {
                 continue;
             }
-            if self.feed() {
+            let has_new_input = self.feed();
+            if has_new_input {
                 continue;
             }
 
-            let now = self.tracer.now();
-            if until.is_some_and(|until| until <= now) {
-                return Ok(());
-            }
-            let next_event = self.next_event();
-            // A thread that is computing is always runnable.
-            if self.tracer.has_ready_threads() {
-                if next_event.is_some_and(|due| due <= now) {
-                    self.deliver_or_wake()?;
-                }
-                // Computation takes real time, so let the caller check whether the test was interrupted.
-                return Ok(());
-            }
-
-            // Every thread is blocked, so time jumps to the next event or to the deadline.
-            if let Some(due) = next_event
-                && until.is_none_or(|until| due < until)
-            {
-                self.advance_to(due);
-                self.deliver_or_wake()?;
-            } else {
-                let deadline = until.ok_or_else(|| io::Error::other(super::ALL_IDLE))?;
-                self.advance_to(deadline);
+            if self.advance_to_next_event(until)?.is_break() {
                 return Ok(());
             }
         }

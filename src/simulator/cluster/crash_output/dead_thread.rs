@@ -98,26 +98,31 @@ impl DeadThread {
         format!("{event}, but the process lived on; Maelstrom does not check this")
     }
 
-    /// Adds a line to a trace of Rust or Java if it belongs there, and decides whether more lines may follow.
-    /// Indented lines that are no frames, such as the functions in a Rust backtrace, are skipped.
+    /// Adds a line to a trace of Rust or Java if it belongs there, and clears `awaits_frames` once the trace is over.
     fn continue_trace(&mut self, line: &str) {
-        // Rust prints the message on the line after `panicked at src/main.rs:3:5:`.
-        let is_panic_message =
-            self.death == Death::Panic && matches!(&self.trace[..], [heading] if heading.ends_with(':'));
-        if is_panic_message || is_frame(line) || line.starts_with("Caused by: ") {
+        let belongs_to_trace = self.awaits_panic_message() || is_frame(line) || line.starts_with("Caused by: ");
+        // Other indented lines, such as the functions in a Rust backtrace, are neither kept nor counted.
+        let is_other_output = !belongs_to_trace && !is_indented(line);
+        if belongs_to_trace {
             self.trace.push(truncate_chars(line, MAX_CHARS));
-        } else if !is_indented(line) {
+        } else if is_other_output {
             self.other_lines += 1;
-            // Other output may precede the frames. The trace is over if such output follows them, or at the next panic.
-            let follows_frame = self.trace.last().is_some_and(|last| is_frame(last));
-            if follows_frame || rust_heading(line).is_some() {
-                self.awaits_frames = false;
-            }
         }
 
-        if self.trace.len() >= MAX_LINES || self.other_lines >= MAX_OTHER_LINES {
+        let is_at_limit = self.trace.len() >= MAX_LINES || self.other_lines >= MAX_OTHER_LINES;
+        if is_at_limit || (is_other_output && self.is_ended_by(line)) {
             self.awaits_frames = false;
         }
+    }
+
+    /// Returns whether the trace is only a heading such as `panicked at src/main.rs:3:5:`, which its message follows.
+    fn awaits_panic_message(&self) -> bool {
+        self.death == Death::Panic && matches!(&self.trace[..], [heading] if heading.ends_with(':'))
+    }
+
+    /// Returns whether a line of other output ends the trace. Before the frames, only another panic does.
+    fn is_ended_by(&self, line: &str) -> bool {
+        self.trace.last().is_some_and(|last| is_frame(last)) || rust_heading(line).is_some()
     }
 }
 

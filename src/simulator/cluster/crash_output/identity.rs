@@ -40,19 +40,24 @@ impl CrashIdentity {
         let stderr = &ungrouped(stderr);
         let Some(trace) = TraceParser::last_in(stderr) else { return identity };
 
-        // If the error arose in an installed package, that place precedes the user's.
-        let package_place = if let Some(location) = package_location_in_heading(&trace) {
-            // The backtrace of a Rust panic is optional, so it must not change the identity.
+        // Rust and Ruby name an installed package in the first line. Other runtimes name it in a frame.
+        if let Some(location) = package_location_in_heading(&trace) {
             if identity.error == PANIC {
+                // The user's place comes from Rust's backtrace, which is optional and must not change the identity.
                 return Self::of_panic(location);
             }
-            place(location, ruby_method(&trace.lines[0]))
-        } else if let Some(package) = trace.package_frame() {
-            place_in_package(package, &identity.error, stderr)
-        } else {
-            return identity;
-        };
-        Self { error: identity.error, place: identity.place.map(|caller| format!("{package_place}@{caller}")) }
+            return identity.with_package_place(&place(location, ruby_method(&trace.lines[0])));
+        }
+        if let Some(package) = trace.package_frame() {
+            let package_place = place_in_package(package, &identity.error, stderr);
+            return identity.with_package_place(&package_place);
+        }
+        identity
+    }
+
+    /// Puts the place at which an installed package failed before the user's place, if that is known.
+    fn with_package_place(self, package_place: &str) -> Self {
+        Self { error: self.error, place: self.place.map(|caller| format!("{package_place}@{caller}")) }
     }
 
     /// Like [`Self::of`], but leaves installed packages out, as release `cd84c258` did. The most specific evidence
@@ -183,15 +188,16 @@ fn with_assertion(place: String, error: &str, source: Option<&str>) -> String {
 fn of_ruby(first_line: &str, stderr: &[String], caller: Option<&LocatedFrame<'_>>) -> Option<CrashIdentity> {
     let (frame, _message) = first_line.split_once("': ")?;
     let (location, method) = frame.split_once(":in ")?;
-    // `first_line` may be truncated, so the class comes from the original.
+    // `first_line` may be truncated, so the class at its end is read from `stderr`.
     let whole_line = stderr.iter().rfind(|line| line.starts_with(frame))?;
     let (_, class) = whole_line.strip_suffix(')')?.rsplit_once('(')?;
 
-    // The caller stands in for a library, and for a built-in method, which has the location of its caller.
+    // An error in a built-in method or in a library is attributed to the caller. Ruby prints a built-in method with
+    // the location of its caller.
+    let is_built_in = caller.is_some_and(|caller| caller.location == location);
+    let is_library = !StackFrame::is_own(location);
     let place = match caller {
-        Some(caller) if caller.location == location || !StackFrame::is_own(location) => {
-            place(&caller.location, function(caller.line))
-        }
+        Some(caller) if is_built_in || is_library => place(&caller.location, function(caller.line)),
         _ => place(location, Some(method)),
     };
     Some(CrashIdentity { error: hyphenated(class), place: Some(place) })

@@ -164,44 +164,51 @@ impl Lexer {
     /// Returns the next line without its comment and the contents of its strings. Notes the strings, brackets and
     /// backslash that it leaves open for the line after it.
     fn code_of(&mut self, line: &str) -> String {
+        self.ends_with_backslash = false;
+        let mut code = String::new();
+        let mut rest = line;
+        while !rest.is_empty() {
+            rest = self.read_token(rest, &mut code);
+        }
+        code
+    }
+
+    /// Consumes the escape, quote, comment or single character at the start of `text`, and returns the text after it.
+    /// Appends the token to `code` if it is code. A whole string is represented by `''`.
+    fn read_token<'a>(&mut self, text: &'a str, code: &mut String) -> &'a str {
         // Triple quotes come first, because each starts with a single one.
         const QUOTES: [&str; 4] = ["\"\"\"", "'''", "\"", "'"];
 
-        let mut code = String::new();
-        let mut rest = line;
-        self.ends_with_backslash = false;
-
-        while let Some(letter) = rest.chars().next() {
-            let after_letter = &rest[letter.len_utf8()..];
-            rest = if letter == '\\' {
-                // A backslash escapes the next character, or else the end of the line.
-                self.ends_with_backslash = after_letter.is_empty();
-                let escaped_bytes = after_letter.chars().next().map_or(0, char::len_utf8);
-                &after_letter[escaped_bytes..]
-            } else if let Some(quote) = self.open_quote {
-                // Inside a string, only the closing quote matters.
-                if let Some(after_quote) = rest.strip_prefix(quote) {
-                    self.open_quote = None;
-                    after_quote
-                } else {
-                    after_letter
-                }
-            } else if let Some(quote) = QUOTES.into_iter().find(|quote| rest.starts_with(quote)) {
-                self.open_quote = Some(quote);
-                code.push_str("''");
-                &rest[quote.len()..]
-            } else {
-                match letter {
-                    '#' => break,
-                    '(' | '[' | '{' => self.open_brackets += 1,
-                    ')' | ']' | '}' => self.open_brackets = self.open_brackets.saturating_sub(1),
-                    _ => {}
-                }
-                code.push(letter);
-                after_letter
-            };
+        let mut letters = text.chars();
+        let letter = letters.next().expect("the line has more text");
+        if letter == '\\' {
+            // A backslash escapes the next character, or else the end of the line.
+            let escaped = letters.next();
+            self.ends_with_backslash = escaped.is_none();
+            return letters.as_str();
         }
-        code
+
+        if let Some(quote) = self.open_quote {
+            // Inside a string, only the closing quote matters.
+            let Some(after_quote) = text.strip_prefix(quote) else { return letters.as_str() };
+            self.open_quote = None;
+            return after_quote;
+        }
+        if let Some(quote) = QUOTES.into_iter().find(|quote| text.starts_with(quote)) {
+            self.open_quote = Some(quote);
+            code.push_str("''");
+            return &text[quote.len()..];
+        }
+
+        match letter {
+            // A comment takes up the rest of the line.
+            '#' => return "",
+            '(' | '[' | '{' => self.open_brackets += 1,
+            ')' | ']' | '}' => self.open_brackets = self.open_brackets.saturating_sub(1),
+            _ => {}
+        }
+        code.push(letter);
+        letters.as_str()
     }
 }
 

@@ -102,21 +102,23 @@ impl Tracebacks {
         }
     }
 
-    /// Parses the next line, and passes on the pieces that it completes.
+    /// Parses the next line, and emits the tracebacks that it completes. A line that is no part of any traceback is
+    /// emitted as it is.
     pub(super) fn read(&mut self, at: Time, thread: Option<usize>, line: &str, emit: &mut dyn FnMut(Piece<'_>)) {
-        // The members of an exception group have headings too, after a bar.
+        // The members of an exception group have headings too, after a `|`, but begin no new traceback.
         let is_heading = line.ends_with(HEADING) && !line.trim_start().starts_with('|');
         if is_heading {
             self.begin(at, thread);
         }
         self.note_thread_target(line);
 
-        // A heading, a frame or quoted source is held back until its traceback is complete. This is decided first,
-        // because `advance` may close the traceback.
-        let is_in_traceback = self.shared.is_some() || thread.is_some_and(|it| self.by_thread.contains_key(&it));
-        let is_held = is_in_traceback && (is_heading || stack_part(line).is_some());
+        // This is read before `advance`, which may close the traceback.
+        let was_open = self.shared.is_some() || thread.is_some_and(|it| self.by_thread.contains_key(&it));
         let finished = self.advance(at, thread, line);
-        if finished.is_empty() && !is_held {
+
+        // A heading, a frame or quoted source is emitted later, with its whole traceback.
+        let is_stack_line = was_open && (is_heading || stack_part(line).is_some());
+        if finished.is_empty() && !is_stack_line {
             emit(Piece::Line(line));
         }
         for traceback in finished {
@@ -428,13 +430,16 @@ impl OpenTraceback {
             return Some(class);
         }
 
-        // No `raise` names the class, so its spelling decides. An unusual name needs more evidence.
-        let is_capitalized = class.starts_with(char::is_uppercase) && class.contains(char::is_lowercase);
-        let has_module = line.split(':').next() != Some(class);
+        // No `raise` names the class, so its spelling decides.
+        let is_camel_case = class.starts_with(char::is_uppercase) && class.contains(char::is_lowercase);
+        let has_module = line.split(':').next().is_some_and(|path| path.contains('.'));
         let is_error = if is_usual_class(class) {
-            is_capitalized || has_module
+            // The name has the ending of an exception, as `KeyError` does.
+            is_camel_case || has_module
         } else {
-            is_capitalized && (has_module || self.may_raise_any_class())
+            // A bare word such as `Full` may begin a log line. It counts only with a module, as in `queue.Full`, or if
+            // the last frame does not show which class it raises.
+            is_camel_case && (has_module || self.may_raise_any_class())
         };
         if is_error { Some(class) } else { None }
     }

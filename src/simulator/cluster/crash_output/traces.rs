@@ -185,10 +185,11 @@ impl Trace {
         }
     }
 
-    /// Returns the kept lines, and with them the function of a Go frame, the caller of an assertion helper and the
-    /// [package's frame](Self::package_frame).
+    /// Returns the kept lines together with the others that identify a crash: the function of a Go frame, the caller
+    /// of a Go assertion helper, and the [frame in an installed package](Self::package_frame).
     pub(in crate::cluster) fn lines_with_function(&self) -> Vec<String> {
         let mut lines = self.lines.clone();
+        // Go names each function on the line above its frame, and prints the caller below.
         if let Some(function) = &self.function
             && let Some(frame_index) = lines.iter().rposition(|line| line.contains(".go:"))
         {
@@ -199,12 +200,12 @@ impl Trace {
         }
 
         if let Some(package) = self.package_frame() {
-            // In a trace of Go, each frame follows the line that names its function.
-            let is_go = self.function.is_some();
-            let package_lines =
-                if is_go { vec![package.above.clone(), package.frame.clone()] } else { vec![package.frame.clone()] };
             let index = self.package_frame_index();
-            lines.splice(index..index, package_lines);
+            lines.insert(index, package.frame.clone());
+            let is_go = self.function.is_some();
+            if is_go {
+                lines.insert(index, package.above.clone());
+            }
         }
         lines
     }
@@ -339,19 +340,22 @@ impl Trace {
         }
     }
 
-    /// Handles a frame. In a trace of Go, also notes the function of the kept frame, which is on the line `above`, and
-    /// the caller of that function if it is an assertion helper.
-    fn read_frame(&mut self, line: &str, mut frame: StackFrame, above: &str) {
-        // Go's package `main` is the user's, whatever its path.
-        frame.is_user_code |= above.trim_start().starts_with("main.");
-        // Once the location is settled, a frame that equals the kept one is only a repetition, as in a recursion.
-        let may_be_kept = self.state == ParseState::SeekingLocation;
-        self.take_frame(line, &frame, above);
+    /// Considers a frame for the trace's location. In a trace of Go, the line `above` names the frame's function, which
+    /// is stored if the frame becomes the location, or if it is the caller of an assertion helper.
+    fn read_frame(&mut self, line: &str, frame: StackFrame, above: &str) {
+        if self.state == ParseState::SeekingLocation {
+            // Go's package `main` is the user's code, whatever its path.
+            let is_user_code = frame.is_user_code || above.trim_start().starts_with("main.");
+            self.take_frame(line, &StackFrame { is_user_code, ..frame }, above);
 
-        let is_kept = may_be_kept && self.lines.last().is_some_and(|kept| kept == line.trim_end());
-        if is_kept && line.contains(".go:") {
-            self.function = Some(above.to_owned());
-        } else if self.awaits_assertion_caller() {
+            let is_best_frame = self.lines.last().is_some_and(|kept| kept == line.trim_end());
+            if is_best_frame && line.contains(".go:") {
+                self.function = Some(above.to_owned());
+                return;
+            }
+        }
+
+        if self.awaits_assertion_caller() {
             self.caller = Some(FrameLines::new(above, line));
         }
     }

@@ -22,17 +22,20 @@ impl ConvergingKey {
         self.latest.get(&node).filter(|report| nodes[node].is_up && report.starts == nodes[node].starts)
     }
 
+    /// Returns the target, lowered to the highest current report if that is less. A value may rightly fall, as the
+    /// length of a deposed leader's log does, and no node need reach a value that none has any longer.
+    fn reachable_target(&self, nodes: &[Host]) -> Option<&Kept> {
+        let target = self.target.as_ref()?;
+        let current_reports = (0..nodes.len()).filter_map(|node| self.current(node, nodes));
+        match current_reports.max_by_key(|report| report.measure) {
+            Some(highest) if highest.measure < target.measure => Some(highest),
+            _ => Some(target),
+        }
+    }
+
     /// Returns the first running node that is behind, and the report that it should have reached.
     fn laggard(&self, nodes: &[Host]) -> Option<(usize, &Kept)> {
-        let mut target = self.target.as_ref()?;
-        // The highest value may rightly fall, as the length of a deposed leader's log does.
-        let highest = (0..nodes.len()).filter_map(|node| self.current(node, nodes)).max_by_key(|it| it.measure);
-        if let Some(highest) = highest
-            && highest.measure < target.measure
-        {
-            target = highest;
-        }
-
+        let target = self.reachable_target(nodes)?;
         let is_behind = |node| self.current(node, nodes).is_none_or(|report| report.measure < target.measure);
         let laggard = (0..nodes.len()).find(|&node| nodes[node].is_up && is_behind(node))?;
         Some((laggard, target))

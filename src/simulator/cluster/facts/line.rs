@@ -135,12 +135,13 @@ pub(super) fn of_event(line: &[u8]) -> Option<Result<Fact, String>> {
     let name_and_rest = members.trim_ascii_start().strip_prefix(b"\"")?;
     let is_meant_as_fact = starts_with_mark(name_and_rest);
 
-    let details = serde_json::from_slice::<Map<String, Value>>(line).map(|mut event| event.remove(MARK));
-    match details {
-        Ok(Some(details)) => Some(of_details(details)),
-        _ if !is_meant_as_fact => None,
-        Ok(None) => Some(Err(format!("the name of the event must be `{MARK}`"))),
-        Err(_) => Some(Err("the event is not valid JSON".to_owned())),
+    let Ok(mut event) = serde_json::from_slice::<Map<String, Value>>(line) else {
+        return if is_meant_as_fact { Some(Err("the event is not valid JSON".to_owned())) } else { None };
+    };
+    match event.remove(MARK) {
+        Some(details) => Some(of_details(details)),
+        None if is_meant_as_fact => Some(Err(format!("the name of the event must be `{MARK}`"))),
+        None => None,
     }
 }
 

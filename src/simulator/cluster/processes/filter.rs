@@ -101,10 +101,7 @@ impl FilterProcess {
             let has_exited = self.has_exited()?;
             let reads = if has_exited { READS_TO_DRAIN } else { 1 };
             for _ in 0..reads {
-                read(&mut pipes.stdout, &mut stdout)?;
-                read(&mut pipes.stderr, &mut self.stderr)?;
-                let excess = self.stderr.len().saturating_sub(MAX_STDERR);
-                self.stderr.drain(..excess);
+                pipes.read_outputs(&mut stdout, &mut self.stderr)?;
             }
 
             if stdout.len() > MAX_STDOUT {
@@ -114,7 +111,7 @@ impl FilterProcess {
                 let status = self.kill()?;
                 return if status.success() { Ok(stdout) } else { Err(FilterError::Failed(status)) };
             }
-            // If no phase has caught the signal, gloomers is about to exit, and must not report a verdict first.
+            // An uncaught signal ends this process by itself. Returning an error then could print a verdict first.
             if interrupts::is_raised() && interrupts::is_caught() {
                 return Err(FilterError::Interrupted);
             }
@@ -171,6 +168,14 @@ impl FilterPipes {
             pipe.set_nonblocking(true)?;
         }
         Ok(Self { stdin, stdout, stderr })
+    }
+
+    /// Appends the waiting output to `stdout` and `stderr`. Only the last [`MAX_STDERR`] bytes of `stderr` are kept.
+    fn read_outputs(&mut self, stdout: &mut Vec<u8>, stderr: &mut Vec<u8>) -> io::Result<()> {
+        read(&mut self.stdout, stdout)?;
+        read(&mut self.stderr, stderr)?;
+        stderr.drain(..stderr.len().saturating_sub(MAX_STDERR));
+        Ok(())
     }
 
     /// Waits until a pipe is ready or a signal arrives, but at most for [`POLL_INTERVAL`].

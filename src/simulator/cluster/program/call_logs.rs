@@ -20,8 +20,10 @@ struct CallLog {
     host: String,
     path: PathBuf,
     file: io::Result<BufWriter<File>>,
-    /// The number of bytes that still fit, or `None` once a line has been dropped.
-    capacity: Option<u64>,
+    /// The number of bytes that still fit.
+    capacity: u64,
+    /// Whether a line did not fit. All later lines are dropped too.
+    is_full: bool,
 }
 
 /// Formats a time as seconds, with six decimal places, right-aligned in a column.
@@ -41,13 +43,17 @@ impl CallLogs {
     pub(in crate::cluster) fn write(&mut self, host: usize, at: Time, thread: i32, text: &str) {
         let log = &mut self.0[host];
         let Ok(writer) = &mut log.file else { return };
-        let Some(capacity) = log.capacity else { return };
-
-        let line = format!("{} {thread} {text}\n", seconds(micros(at)));
-        log.capacity = capacity.checked_sub(line.len() as u64);
-        if log.capacity.is_none() {
+        if log.is_full {
             return;
         }
+
+        let line = format!("{} {thread} {text}\n", seconds(micros(at)));
+        let length = line.len() as u64;
+        if length > log.capacity {
+            log.is_full = true;
+            return;
+        }
+        log.capacity -= length;
         if let Err(error) = writer.write_all(line.as_bytes()) {
             log.file = Err(error);
         }
@@ -56,12 +62,12 @@ impl CallLogs {
     /// Makes all times count from `zero`. Returns a remark for each log that is incomplete.
     pub(in crate::cluster) fn finish(&mut self, zero: Time) -> Vec<String> {
         let mut remarks = Vec::new();
-        for CallLog { host, path, file, capacity } in self.0.drain(..) {
+        for CallLog { host, path, file, is_full, .. } in self.0.drain(..) {
             let flushed = file.and_then(|mut file| file.flush());
             let shifted = flushed.and_then(|()| shift(&path, micros(zero)));
             let problem = match shifted {
                 Err(error) => format!("could not be written ({error})"),
-                Ok(()) if capacity.is_none() => format!("was truncated at {} MiB", MAX_LOG_BYTES >> 20),
+                Ok(()) if is_full => format!("was truncated at {} MiB", MAX_LOG_BYTES >> 20),
                 Ok(()) => continue,
             };
             remarks.push(format!("the log of {host}'s system calls {problem}"));
@@ -74,7 +80,7 @@ impl CallLog {
     fn create(folder: &Path, host: &str) -> Self {
         let path = folder.join(format!("{}.log", file_name(host)));
         let file = fs::create_dir_all(folder).and_then(|()| File::create(&path)).map(BufWriter::new);
-        Self { host: host.to_owned(), path, file, capacity: Some(MAX_LOG_BYTES) }
+        Self { host: host.to_owned(), path, file, capacity: MAX_LOG_BYTES, is_full: false }
     }
 }
 

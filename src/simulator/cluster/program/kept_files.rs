@@ -51,14 +51,15 @@ impl RunFiles {
         }
 
         let Some(destination) = &self.files else { return Ok(()) };
-        // These two must not be moved along with the tree below.
+        // Everything left in the tree is kept, so first remove the data folders and the tracer's own files.
         remove_tree(&data_folders);
         remove_tree(&tree.join(SYSTEM));
 
-        // The tree itself comes last, because it contains the other two folders.
+        // The tree is the nodes' `/tmp`. It comes last, because it contains their working directory and shared memory.
         for (source, name) in [(tree.join(WORK), "work"), (tree.join(MEMORY), "shm"), (tree, "tmp")] {
             if source.exists() {
                 move_tree(&source, &destination.join(name), EmptyFolders::Skip)?;
+                // `move_tree` may leave originals behind, which must not be kept a second time under `tmp`.
                 remove_tree(&source);
             }
         }

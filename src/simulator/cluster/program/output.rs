@@ -25,23 +25,26 @@ pub(in crate::cluster) struct Flushed {
 
 /// Writes as much of the queue as the pipe accepts. If the reader has closed the pipe, drops the pipe and the queue.
 pub(in crate::cluster) fn flush(stdin: &mut Option<Sender>, queue: &mut Vec<u8>) -> Flushed {
+    let Some(pipe) = stdin else {
+        queue.clear();
+        return Flushed { bytes: 0, is_full: false };
+    };
+
     let mut bytes = 0;
-    let mut is_full = false;
-    while bytes < queue.len() && !is_full {
-        let Some(pipe) = stdin else { break };
+    while bytes < queue.len() {
         match pipe.write(&queue[bytes..]) {
             Ok(count) => bytes += count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => is_full = true,
-            Err(_) => *stdin = None,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+            Err(_) => {
+                *stdin = None;
+                queue.clear();
+                return Flushed { bytes, is_full: false };
+            }
         }
     }
-
     queue.drain(..bytes);
-    if stdin.is_none() {
-        queue.clear();
-    }
-    Flushed { bytes, is_full }
+    Flushed { bytes, is_full: !queue.is_empty() }
 }
 
 /// A node's stdout or stderr.
