@@ -250,28 +250,33 @@ impl Injector {
         let StartupRequest { node, setup, .. } =
             self.restart.awaited.swap_remove(index.expect("a restart awaits this client"));
 
-        // The client of a setup request stays open, as at the first start.
-        let problem = if let Some(request) = &setup {
-            setup_problem(request, reply)
+        if let Some(request) = &setup {
+            // The client of a setup request stays open, as at the first start.
+            if let Some(problem) = setup_problem(request, reply) {
+                return Err(self.restart_error(testbed, node, &problem));
+            }
         } else {
             testbed.router.close_client(client);
-            testbed.init_problem(node, client, reply)
-        };
-        if let Some(problem) = problem {
-            let cause = if self.restart.name == RESTART { "exited on a disk error and was" } else { "was killed and" };
-            return Err(testbed.startup_error(node, format!("{cause} restarted, and then {problem}")));
+            if let Some(problem) = testbed.init_problem(node, client, reply) {
+                return Err(self.restart_error(testbed, node, &problem));
+            }
+            if let Some((setup_client, request)) = testbed.repeat_setup(node) {
+                self.restart.awaited.push(StartupRequest { client: setup_client, node, setup: Some(request) });
+                return Ok(());
+            }
         }
 
-        // The setup request follows `init`, if the test repeats it.
-        if setup.is_none()
-            && let Some((client, request)) = testbed.repeat_setup(node)
-        {
-            self.restart.awaited.push(StartupRequest { client, node, setup: Some(request) });
-        } else {
-            testbed.on_ready(node);
-            self.complete_restart(testbed, node);
-        }
+        testbed.on_ready(node);
+        self.complete_restart(testbed, node);
         Ok(())
+    }
+
+    /// Returns the error for a node that had this `problem` during the pending restart.
+    fn restart_error(&self, testbed: &mut Testbed<'_>, node: usize, problem: &str) -> TestError {
+        let follows_disk_error = self.restart.name == RESTART;
+        let events =
+            if follows_disk_error { "exited on a disk error and was restarted" } else { "was killed and restarted" };
+        testbed.startup_error(node, format!("{events}, and then {problem}"))
     }
 
     /// Lets clients reach a node, and records the completion of the restart unless it still waits for another node.

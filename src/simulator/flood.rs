@@ -250,17 +250,19 @@ impl FloodWatch {
     fn record(&mut self, finding: ExperimentResult, now: Time) {
         // An open result is examined again once the repeats have grown.
         self.next_repeats = if finding.is_open { Some(REPEAT_GROWTH * self.meter.repeats) } else { None };
-        self.found = finding.flood;
 
         let confirms_at = self.confirms_at.unwrap_or(now + self.min_loop_time);
-        if let Some(SlowFlood::Forwarding(rate)) = self.found
-            && now < confirms_at
-        {
-            // `Forwarding` would end the test, but the loop may still stop when a leader is elected.
-            self.found = Some(SlowFlood::Messages(rate));
-            self.confirms_at = Some(confirms_at);
-        } else {
-            self.confirms_at = None;
+        match finding.flood {
+            // `Forwarding` would end the test, but the loop may still stop when a leader is elected. Until
+            // `confirms_at`, it is stored as `Messages`, which lets the test go on.
+            Some(SlowFlood::Forwarding(rate)) if now < confirms_at => {
+                self.found = Some(SlowFlood::Messages(rate));
+                self.confirms_at = Some(confirms_at);
+            }
+            flood => {
+                self.found = flood;
+                self.confirms_at = None;
+            }
         }
     }
 
@@ -272,16 +274,19 @@ impl FloodWatch {
         let is_newly_expensive = self.found.is_none() && work >= expensive_work;
         let have_repeats_grown = self.next_repeats.is_some_and(|repeats| self.meter.repeats >= repeats);
         let is_confirmation_due = self.confirms_at.is_some_and(|at| now >= at);
-        if !is_newly_expensive && !have_repeats_grown && !is_confirmation_due {
-            return;
-        }
 
+        if is_newly_expensive || have_repeats_grown || is_confirmation_due {
+            // Raising the threshold keeps harmless traffic from being examined again in every window.
+            self.expensive_work = Some(WORK_GROWTH * work);
+            let occasion = if self.has_disturbed_link(network) { Occasion::DuringFault } else { Occasion::DuringTest };
+            self.experiment = Experiment::begin(self.meter.heavy_windows(), self.nodes, occasion, now);
+        }
+    }
+
+    /// Returns whether a fault disturbs the link between any two nodes.
+    fn has_disturbed_link(&self, network: &Network) -> bool {
         let links = network.socket_links();
-        let has_fault = (0..self.nodes).any(|one| (0..one).any(|other| links.is_disturbed(one, other)));
-        let occasion = if has_fault { Occasion::DuringFault } else { Occasion::DuringTest };
-        // Raising the threshold keeps harmless traffic from being examined again in every window.
-        self.expensive_work = Some(WORK_GROWTH * work);
-        self.experiment = Experiment::begin(self.meter.heavy_windows(), self.nodes, occasion, now);
+        (0..self.nodes).any(|node| (0..node).any(|peer| links.is_disturbed(node, peer)))
     }
 
     /// Starts the measurement afresh for the decision after the test, which replaces any earlier one.

@@ -497,32 +497,38 @@ fn reason(entry: &LedgerEntry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_k
     }
 
     let config = testbed.config;
-    let if_sockets = |detail| if ending.has_sockets { detail } else { "" };
-    let not_on_sockets = if_sockets(", and it does not apply to traffic on sockets");
-
-    let (reason, detail) = match entry.kind {
-        RequestedFault::Nemesis(fault) => (fault.spec().why_idle, limits_of(fault, entry, config)),
-        RequestedFault::Ending => ("no such fault was active", ""),
-        RequestedFault::Message(position, fault) if testbed.router.network.was_refused_by_tcp(position, fault) => {
-            ("it met a TCP segment, and TCP discards a second copy", "")
-        }
-        RequestedFault::Message(..) => ("it was applied to no message", if_sockets(" and to no packet")),
-        RequestedFault::Selection(..) => {
-            ("it was applied to no message", if_sockets(", and packets on sockets have no type"))
-        }
+    let has_sockets = ending.has_sockets;
+    let reason = match entry.kind {
+        RequestedFault::Nemesis(fault) => return [fault.spec().why_idle, limits_of(fault, entry, config)].concat(),
+        RequestedFault::Ending => "no such fault was active",
         RequestedFault::Switch(_) => {
-            ("no thread was suspended at that instruction", "; the step applies only to the same executable")
+            "no thread was suspended at that instruction; the step applies only to the same executable"
         }
-        RequestedFault::Loss => ("it dropped no message", ""),
-        RequestedFault::Duplication => ("it duplicated no message", not_on_sockets),
-        RequestedFault::Late => ("it postponed no message", not_on_sockets),
+
+        RequestedFault::Message(position, fault) if testbed.router.network.was_refused_by_tcp(position, fault) => {
+            "it met a TCP segment, and TCP discards a second copy"
+        }
+        RequestedFault::Message(..) if has_sockets => "it was applied to no message and to no packet",
+        RequestedFault::Selection(..) if has_sockets => {
+            "it was applied to no message, and packets on sockets have no type"
+        }
+        RequestedFault::Message(..) | RequestedFault::Selection(..) => "it was applied to no message",
+
+        RequestedFault::Loss => "it dropped no message",
+        RequestedFault::Duplication if has_sockets => {
+            "it duplicated no message, and it does not apply to traffic on sockets"
+        }
+        RequestedFault::Duplication => "it duplicated no message",
+        RequestedFault::Late if has_sockets => "it postponed no message, and it does not apply to traffic on sockets",
+        RequestedFault::Late => "it postponed no message",
+
         RequestedFault::PowerLoss if !config.has_programs() => {
-            ("it applies only to programs, given with --bin or --server", "")
+            "it applies only to programs, given with --bin or --server"
         }
-        RequestedFault::PowerLoss if has_kills => ("no power failure undid a change", ""),
-        RequestedFault::PowerLoss => ("no node was killed", "; it turns each kill into a power failure"),
+        RequestedFault::PowerLoss if has_kills => "no power failure undid a change",
+        RequestedFault::PowerLoss => "no node was killed; it turns each kill into a power failure",
     };
-    [reason, detail].concat()
+    reason.to_owned()
 }
 
 const fn why_not_injected(kind: RequestedFault) -> &'static str {

@@ -395,19 +395,22 @@ impl Experiment {
     fn begin_sample(&mut self, mut held: Vec<Held>, test: &Surroundings<'_>, now: Time) {
         self.discard_relayed_timers(&mut held, test.meter);
 
-        // The hops are estimated from the number of messages in flight, so this precedes the choice of suspects. After
-        // a restarted silence, that number includes the messages of calls that timed out.
+        // The duration of a hop is estimated from the number of held messages, so `held` must not be narrowed down yet.
+        // A restarted silence spoils the estimate, because calls that timed out have added messages.
         let was_silence_restarted = self.end != self.began + SETTLING + self.silence;
         self.had_short_hops = !was_silence_restarted && self.has_short_hops(&held, test.latency);
 
-        // The silence proves nothing about a message that a timer has sent, or that a slower timer may send.
         if self.baseline.recurs {
-            held.retain(|it| !self.timed.contains_key(&(it.link, it.fingerprint)));
-            held.retain(|it| test.meter.repeats_within((it.link, it.fingerprint), self.silence));
+            held.retain(|message| !self.may_come_from_timer(message, test.meter));
         }
-
         self.has_many_suspects = self.are_more_than_tokens(&held);
         self.sample = Some(Sample::new(held.iter().map(|it| it.id).collect(), self.nodes, now));
+    }
+
+    /// Returns whether a timer sent a copy of this message during the silence, or may be too slow to have fired in it.
+    fn may_come_from_timer(&self, message: &Held, meter: &Meter) -> bool {
+        let content = (message.link, message.fingerprint);
+        self.timed.contains_key(&content) || !meter.repeats_within(content, self.silence)
     }
 
     /// Returns whether the suspects are more than the tokens that may circulate on purpose.
@@ -441,17 +444,20 @@ impl Experiment {
         messages > self.max_tokens(held) && messages as u64 <= max_messages
     }
 
-    /// Returns the result after the sample. Only a loop that runs during the test, without a fault, is confirmed.
+    /// Returns the result after the sample. A forwarding loop during the test, without a fault, is a confirmed flood.
+    /// Any other result stays open to a later experiment, unless the sampled traffic has died down.
     fn conclude(&self, sample: &Sample) -> ExperimentResult {
-        let is_forwarded = self.has_many_suspects && sample.shows_loop();
-        if is_forwarded && self.occasion == Occasion::DuringTest {
+        let has_forwarding_loop = self.has_many_suspects && sample.shows_loop();
+        if has_forwarding_loop && self.occasion == Occasion::DuringTest {
             return ExperimentResult { flood: Some(SlowFlood::Forwarding(self.baseline.rate)), is_open: false };
         }
 
-        // Calls that work off a backlog have short hops too, but they do not outlast the test.
-        let may_be_backlog = self.occasion != Occasion::AfterTest && !self.baseline.has_many_contents;
-        let is_flood = is_forwarded || (self.had_short_hops && !may_be_backlog);
-        let flood = if is_flood { Some(self.suspected.clone()) } else { None };
+        // Short hops reveal a loop that the sample missed, but calls that work off a backlog have them too. Such calls
+        // are ruled out if the traffic outlasts the test, or if it consists of many different unanswered messages.
+        let is_backlog_ruled_out = self.occasion == Occasion::AfterTest || self.baseline.has_many_contents;
+        let has_other_loop = self.had_short_hops && is_backlog_ruled_out;
+
+        let flood = if has_forwarding_loop || has_other_loop { Some(self.suspected.clone()) } else { None };
         ExperimentResult { flood, is_open: !sample.has_died_down() }
     }
 }

@@ -228,12 +228,17 @@ impl WorkLimit {
                 return;
             }
         }
+        self.update_excess(content, now);
+    }
 
-        // A dense message starts or prolongs the excess, unless it may answer a released backlog.
+    /// Records the time of a message on its link. A message that closely follows others starts or prolongs the excess.
+    fn update_excess(&mut self, content: Content, now: Time) {
+        let (link, _) = content;
         let pace = self.links.entry(link).or_insert(LinkPace { sparse_from: now, last: now });
         let spacing = pace.record(now);
         if spacing != LinkSpacing::Sparse {
             if self.excused > 0 {
+                // Each message that the network has held back and then released excuses one answer.
                 self.excused -= 1;
                 return;
             }
@@ -241,7 +246,7 @@ impl WorkLimit {
             excess.last = now;
         }
 
-        // A sparse message does not count as excess, but its time helps to recognize the copies that a timer sends.
+        // `add` counts no sparse message, but needs its time to recognize the copies that a timer sends.
         if let Some(excess) = &mut self.excess {
             excess.add(content, spacing, now);
         }

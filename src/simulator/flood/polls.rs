@@ -84,6 +84,11 @@ impl PollLoop {
         self.pauses = 0;
     }
 
+    /// Returns whether the loop has run for longer than `patience`, or never will because it stops the virtual clock.
+    fn is_overdue(&self, patience: Duration) -> bool {
+        self.at_once > MAX_POLLS_AT_ONCE || self.last.since(self.first) > patience
+    }
+
     /// Returns whether the polls leave no time for pauses, and far outnumber everything else that the nodes do.
     fn is_heavy(&self, progress: usize) -> bool {
         self.polls >= MIN_POLLS
@@ -137,12 +142,13 @@ impl PollWatch {
         }
         polling.add_poll(now, self.progress);
 
-        let stops_clock = polling.at_once > MAX_POLLS_AT_ONCE;
-        let is_overdue = stops_clock || now.since(polling.first) > self.patience;
+        let is_overdue = polling.is_overdue(self.patience);
         // A slowed loop still counts as heavy, although the slow answers have lowered its rate.
         if polling.is_slowed || polling.is_heavy(self.progress) {
-            polling.is_slowed |= is_overdue;
             self.last_heavy_poll = Some(now);
+            if is_overdue {
+                polling.is_slowed = true;
+            }
         } else if is_overdue {
             // The count starts again, so that this long, light series cannot hide a heavy loop that begins later.
             *polling = PollLoop::default();

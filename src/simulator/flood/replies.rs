@@ -78,6 +78,25 @@ struct Arrivals {
     answered_results: u32,
 }
 
+impl Arrivals {
+    /// Counts a result that the node sends as the answer to a request if possible, or else to a result that has just
+    /// arrived. Only in the second case, returns the number of results that the node has answered in a row.
+    fn attribute_result(&mut self, now: Time) -> Option<u32> {
+        let is_recent = |arrival: Time| now.since(arrival) <= ANSWER_DELAY;
+        if self.unanswered_requests > 0 || self.last_request.is_some_and(is_recent) {
+            self.unanswered_requests = self.unanswered_requests.saturating_sub(1);
+            None
+        } else if is_recent(self.last_result) {
+            self.answered_results = self.answered_results.saturating_add(1);
+            Some(self.answered_results)
+        } else {
+            // Nothing prompted this result, which ends the series.
+            self.answered_results = 0;
+            None
+        }
+    }
+}
+
 /// The chains of replies between the nodes of one test.
 #[derive(Debug, Default)]
 pub(super) struct ReplyChains {
@@ -132,29 +151,17 @@ impl ReplyChains {
         }
     }
 
-    /// Records a result that does not say which message it answers. It is taken to answer a request if that is
-    /// possible, and otherwise a result that has just arrived.
-    fn on_unlinked_result(&mut self, Message { src: node, dest: peer, .. }: &Message, now: Time) {
-        let answered_by_peer = self.arrivals.get(&link_key(node, peer)).map_or(0, |it| it.answered_results);
-        let Some(from_peer) = self.arrivals.get_mut(&link_key(peer, node)) else { return };
-        let is_recent = |arrival: Time| now.since(arrival) <= ANSWER_DELAY;
+    /// Records a result that does not say which message it answers. If the sender and its peer both keep answering each
+    /// other's results, that becomes the latest exchange.
+    fn on_unlinked_result(&mut self, result: &Message, now: Time) {
+        let Message { src: node, dest: peer, .. } = result;
+        let peer_streak = self.arrivals.get(&link_key(node, peer)).map_or(0, |it| it.answered_results);
+        let Some(arrivals) = self.arrivals.get_mut(&link_key(peer, node)) else { return };
+        let Some(node_streak) = arrivals.attribute_result(now) else { return };
 
-        let may_answer_request = from_peer.unanswered_requests > 0 || from_peer.last_request.is_some_and(is_recent);
-        if may_answer_request {
-            from_peer.unanswered_requests = from_peer.unanswered_requests.saturating_sub(1);
-            return;
-        }
-        if !is_recent(from_peer.last_result) {
-            // An unprompted result ends the series.
-            from_peer.answered_results = 0;
-            return;
-        }
-
-        // An exchange needs both nodes to answer results.
-        from_peer.answered_results = from_peer.answered_results.saturating_add(1);
-        let length = from_peer.answered_results.min(answered_by_peer);
+        let length = node_streak.min(peer_streak);
         if length > 0 {
-            self.latest_exchange = Some(ResultExchange { first: from_peer.first.clone(), length, last_answer: now });
+            self.latest_exchange = Some(ResultExchange { first: arrivals.first.clone(), length, last_answer: now });
         }
     }
 

@@ -243,7 +243,7 @@ impl Meter {
         self.current.answers += 1;
     }
 
-    /// Counts a message between two nodes. `traffic_time` is `now` without the experiments so far.
+    /// Counts a message between two nodes. `traffic_time` is `now` minus the duration of all experiments so far.
     pub(super) fn on_message(&mut self, link: Link, fingerprint: u64, now: Time, traffic_time: Time) {
         let copies = with_room(&mut self.copies).entry((link, fingerprint)).or_default();
         let is_known = copies.count > 0;
@@ -255,22 +255,23 @@ impl Meter {
         let is_cycling = is_known && !history.recent.contains(&fingerprint);
         let is_dense = history.last.is_some_and(|last| now.since(last) < DENSE_INTERVAL);
         history.add(fingerprint, now);
-        let is_sign_of_flood = is_cycling || is_dense;
-        if is_sign_of_flood {
-            self.last_sign = Some(now);
-        }
 
         let window = &mut self.current;
         window.messages += 1;
         window.known += u32::from(is_known);
         window.cycling += u32::from(is_cycling);
         window.is_dense |= is_dense;
-        if copies.is_repeating() && is_sign_of_flood {
-            window.repeats += 1;
-            window.gaps += copies.longest_gap;
-        }
         if copies.count_in_window > MAX_RETRIES {
             window.rapid_links.insert(link);
+        }
+
+        // Only a cycling or dense message is a sign of a flood. Other copies, such as heartbeats, count as no repeats.
+        if is_cycling || is_dense {
+            self.last_sign = Some(now);
+            if copies.is_repeating() {
+                window.repeats += 1;
+                window.gaps += copies.longest_gap;
+            }
         }
         self.extend_busy_time(now);
     }
@@ -311,8 +312,8 @@ impl Meter {
         self.count_refusal(content, request, reply, now)
     }
 
-    /// Counts a refused request in the current window. Returns the refusal only for a prompt retry, which is one that
-    /// followed the previous refusal without a pause. Such a retry is also overdue once it outlasts a client's timeout.
+    /// Counts a refused request in the current window. Returns the refusal if the request was a prompt retry, that is,
+    /// if the node sent it without a pause after the previous refusal.
     fn count_refusal(
         &mut self,
         content: Content,
@@ -323,20 +324,22 @@ impl Meter {
         let (Link { from: node, .. }, _) = content;
         let first_attempt = Retry { since: now, refused_at: now, is_prompt: false };
         let retry = with_room(&mut self.retries).entry(content).or_insert(first_attempt);
+
         // A correct node may poll any number of missing keys, as long as it pauses.
-        if !retry.is_prompt && request.header.kind_or_empty() == "read" {
+        let is_paced_read = !retry.is_prompt && request.header.kind_or_empty() == "read";
+        if is_paced_read {
             return None;
         }
-
         self.current.add_refusal(node, request, reply);
         self.last_sign = Some(now);
-        if !retry.is_prompt {
-            return None;
+
+        if retry.is_prompt {
+            let outlasts_client_timeout = now.since(retry.since) > TIMEOUT;
+            self.current.overdue += usize::from(outlasts_client_timeout);
+            Some(RefusedCall::new(request, reply))
+        } else {
+            None
         }
-        if now.since(retry.since) > TIMEOUT {
-            self.current.overdue += 1;
-        }
-        Some(RefusedCall::new(request, reply))
     }
 
     /// Notes when a refusal reaches its node. Ignores any other message.
