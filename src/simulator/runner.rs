@@ -374,10 +374,14 @@ impl<'a> Test<'a> {
         }
 
         self.testbed.enter_phase(Phase::Recovering);
-        // Replicas that agree only eventually get their whole time to do so.
-        let has_recovered = if self.has_final_state() { false } else { self.try_short_recovery()? };
-        if !has_recovered {
+        if self.has_final_state() {
+            // Progress does not show that the replicas agree, so they get the whole recovery period.
             self.recover()?;
+        } else {
+            let has_recovered = self.try_short_recovery()?;
+            if !has_recovered {
+                self.recover()?;
+            }
         }
 
         self.end_jitter_for_final_operations();

@@ -65,8 +65,10 @@ impl Test<'_> {
             if now < first_due {
                 return Ok(Some(first_due));
             }
-            let is_chasing = if self.config.chases_leaders { nemesis.try_start_chase(now) } else { false };
-            if !is_chasing {
+
+            // A chase of the leader replaces the usual strikes, but only if the faults and the traffic allow one.
+            let has_started_chase = if self.config.chases_leaders { nemesis.try_start_chase(now) } else { false };
+            if !has_started_chase {
                 nemesis.start(now);
             }
         }

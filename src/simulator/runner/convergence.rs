@@ -351,6 +351,7 @@ impl<'a> ReplicaSurvey<'a> {
         let probe = reader.current_probe();
         reader.failures = 0;
         let progress = self.probes[probe].receive(body, &mut reader.received);
+        // The limit stops a faulty node that returns further values forever.
         if progress == ProbeProgress::HasMore && reader.received.len() <= self.max_values {
             return;
         }
@@ -359,9 +360,13 @@ impl<'a> ReplicaSurvey<'a> {
         let received = std::mem::take(&mut reader.received);
         let values = match &self.first_replies[probe] {
             Some(first) if first[..] == received[..] => Rc::clone(first),
-            _ => Rc::from(received),
+            Some(_) => Rc::from(received),
+            None => {
+                let first = Rc::from(received);
+                self.first_replies[probe] = Some(Rc::clone(&first));
+                first
+            }
         };
-        self.first_replies[probe].get_or_insert_with(|| Rc::clone(&values));
         reader.replies.push(Ok(values));
     }
 

@@ -63,18 +63,18 @@ impl Test<'_> {
 
     /// Lets the nodes recover if there has been a recent fault, or if the plan asks for a recovery that is still due.
     fn recover_for_check(&mut self) -> Result<(), TestError> {
-        let is_healed = self.healed_at.is_some();
-        let is_planned = !is_healed && self.config.scenario.plan().is_some_and(|plan| plan.recovers);
-        // The last step of a plan may have begun a fault at this very instant.
-        if !is_planned && self.testbed.is_still_fault_free_after(RECOVERY) {
-            return Ok(());
-        }
+        let has_recent_fault = !self.testbed.is_still_fault_free_after(RECOVERY);
+        let is_first_recovery = self.healed_at.is_none();
+        let is_planned = is_first_recovery && self.config.scenario.plan().is_some_and(|plan| plan.recovers);
 
-        if !is_healed {
-            // A plan of this run must recover here too, even if it lacks the random faults that made that necessary.
-            self.testbed.recorder.note_recovery_for_check();
+        if has_recent_fault || is_planned {
+            if is_first_recovery {
+                // A plan recorded from this run may lack the recent fault, so it must ask for the recovery itself.
+                self.testbed.recorder.note_recovery_for_check();
+            }
+            self.recover()?;
         }
-        self.recover()
+        Ok(())
     }
 
     /// Returns whether a node got several requests from this index on and answered none, in a plan or a challenge
@@ -160,18 +160,20 @@ impl Test<'_> {
         is_done: impl Fn(&Self) -> bool,
     ) -> Result<(), TestError> {
         self.redirects = Redirects::new(self.config, RetryScope::ProgressChecks);
-        let mut completed_before = None;
+        let mut completed_at_last_check = None;
         loop {
             self.redirect()?;
             let now = self.testbed.now();
+            if now >= end {
+                return self.drain();
+            }
 
             // `is_done` is asked again only after another request has completed.
             let completed = self.testbed.log.completed();
-            let has_new_results = completed_before != Some(completed);
-            completed_before = Some(completed);
-            if now >= end || (has_new_results && is_done(self)) {
+            if completed_at_last_check != Some(completed) && is_done(self) {
                 return self.drain();
             }
+            completed_at_last_check = Some(completed);
 
             self.invoke_or_wait(&is_asked, now, end)?;
         }

@@ -16,16 +16,16 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 impl Test<'_> {
     /// Invokes the generator's final operations, and logs the reads of acknowledged writes that no node serves.
     pub(super) fn run_final_operations(&mut self) -> Result<(), TestError> {
-        // Every client polls all logs, so every node is asked anyway.
-        let is_log = self.config.workload.descriptor().data == Data::Logs;
-        let scope = if is_log { RetryScope::Nothing } else { RetryScope::FinalReads };
+        // In a workload of logs, every client polls every log, so a failed poll need not be retried on another node.
+        let polls_logs = self.config.workload.descriptor().data == Data::Logs;
+        let scope = if polls_logs { RetryScope::Nothing } else { RetryScope::FinalReads };
         self.redirects = Redirects::new(self.config, scope);
 
         let phase_start = self.testbed.elapsed();
         self.invoke_final_operations()?;
-        let unread = self.retry_unserved_reads(phase_start)?;
+        let unserved = self.retry_unserved_reads(phase_start)?;
         self.testbed.log.unserved_reads =
-            unread.iter().map(|read| format!("{} {}", read.f, read.value.to_json())).collect();
+            unserved.iter().map(|read| format!("{} {}", read.f, read.value.to_json())).collect();
         Ok(())
     }
 
@@ -48,16 +48,16 @@ impl Test<'_> {
     fn retry_unserved_reads(&mut self, phase_start: Duration) -> Result<Vec<Invocation>, TestError> {
         loop {
             self.drain()?;
-            let mut unread = self.redirects.take_unserved();
-            unread.retain(|read| self.generator.reads_acknowledged_write(read));
+            let mut unserved = self.redirects.take_unserved();
+            unserved.retain(|read| self.generator.reads_acknowledged_write(read));
 
             let stalled_since = self.testbed.log.last_served_at().unwrap_or_default().max(phase_start);
-            if unread.is_empty() || self.testbed.elapsed() >= stalled_since + RETRY_TIMEOUT {
-                return Ok(unread);
+            if unserved.is_empty() || self.testbed.elapsed() >= stalled_since + RETRY_TIMEOUT {
+                return Ok(unserved);
             }
 
             self.idle_for(ELECTION_PAUSE)?;
-            for read in unread {
+            for read in unserved {
                 let thread = self.await_free_thread()?;
                 self.invoke(thread, read);
             }

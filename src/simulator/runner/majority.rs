@@ -70,20 +70,23 @@ impl Test<'_> {
     /// applies to even seeds under `--availability majority`, if the test would heal its faults here anyway.
     pub(super) fn try_majority_first(&mut self) -> Result<(), TestError> {
         let config = self.config;
-        // Odd seeds have the trial after all other checks.
-        if !config.needs_majority || !config.seed.is_multiple_of(2) {
+        // The seed varies the order: odd seeds have the trial after all other checks.
+        let is_trial_first = config.needs_majority && config.seed.is_multiple_of(2);
+        if !is_trial_first {
             return Ok(());
         }
 
-        let has_heal = config.rules.checks_progress || self.generator.has_final_phase();
-        // A node that has lost its state may need all the others in order to recover, and so may a new cluster
-        // in order to form.
-        let erases_state = |fault: Fault| fault.is_of_files() || (fault == Fault::Kill && !config.durable);
-        let may_need_all_nodes = config.planned_faults().any(erases_state) || !self.testbed.log.has_success();
-        if has_heal && !may_need_all_nodes {
+        let heals_anyway = config.rules.checks_progress || self.generator.has_final_phase();
+        if heals_anyway && !self.may_need_all_nodes() {
             self.try_majority(&self.first_minority())?;
         }
         Ok(())
+    }
+
+    /// Returns whether a correct cluster may need every node now: to restore a node's lost state, or to form at all.
+    fn may_need_all_nodes(&self) -> bool {
+        let erases_state = |fault: Fault| fault.is_of_files() || (fault == Fault::Kill && !self.config.durable);
+        self.config.planned_faults().any(erases_state) || !self.testbed.log.has_success()
     }
 
     /// Runs the trial after all other checks, if the test has it there. The other checks do not see its requests.

@@ -23,15 +23,8 @@ impl Test<'_> {
         }
 
         let checked = self.run_each_post_check(outcome).and_then(|()| self.await_dying_nodes());
-        match checked {
-            Ok(()) => {}
-            Err(error) if is_requested(&error) => outcome.aborted_by = Some(error),
-            Err(error) if client_failure(&error).is_some() => {
-                outcome.extended.abort_reason = Some(error.to_string());
-                outcome.aborted_by = Some(error);
-            }
-            // Any other error leaves the verdict on the history intact.
-            Err(error) => self.testbed.log.aborted = Some(error.to_string()),
+        if let Err(error) = checked {
+            self.record_post_check_error(error, outcome);
         }
 
         if let Some(reply) = self.testbed.recorder.malformed_reply() {
@@ -69,6 +62,19 @@ impl Test<'_> {
         // This runs in every turn, so the cheap count comes before the query of every host.
         let has_exit = self.testbed.router.crash_count() > 0;
         if has_exit && self.testbed.has_crashes() { Err(TestError::Settled) } else { Ok(()) }
+    }
+
+    /// Records the error that ended the checks. A requested stop or a failed client program aborts the whole test. Any
+    /// other error is only logged, which leaves the verdict on the history intact.
+    fn record_post_check_error(&mut self, error: TestError, outcome: &mut Outcome) {
+        if is_requested(&error) {
+            outcome.aborted_by = Some(error);
+        } else if client_failure(&error).is_some() {
+            outcome.extended.abort_reason = Some(error.to_string());
+            outcome.aborted_by = Some(error);
+        } else {
+            self.testbed.log.aborted = Some(error.to_string());
+        }
     }
 
     /// Compares the replicas, and then runs the other checks, whose operations could repair a difference.

@@ -100,14 +100,17 @@ impl Redirects {
             && self.latest_of(thread) == Some(RequestResult::Refused)
     }
 
-    /// Returns the threads for the next operation of the main phase, if it is to avoid some nodes.
+    /// Returns `threads` without those whose nodes refuse requests. Returns `None` if the next operation may use any
+    /// thread: no node is avoided, no node is known to serve, or all preferred threads are busy.
     pub(super) fn preferred(&self, threads: &Threads) -> Option<Threads> {
-        // The first thread of each node has the index of that node.
-        let nodes = self.latest.len();
-        let knows_leader = (0..nodes).any(|node| self.avoids(node)) && (0..nodes).any(|node| self.serves(node));
+        // Threads are assigned to the nodes in rotation, so the first ones cover every node once.
+        let one_per_node = || 0..self.latest.len();
+        let knows_leader =
+            one_per_node().any(|thread| self.avoids(thread)) && one_per_node().any(|thread| self.serves(thread));
         if !knows_leader {
             return None;
         }
+
         let preferred = threads.only(|thread| !self.avoids(thread));
         if preferred.any_free() { Some(preferred) } else { None }
     }

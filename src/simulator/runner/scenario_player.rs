@@ -187,7 +187,7 @@ impl Test<'_> {
         }
 
         if let Some((thread, planned)) = self.take_due_operation() {
-            let invocation = self.on_planned(thread, planned);
+            let invocation = self.replay_choice(thread, planned);
             self.throughput.invoked += 1;
             self.invoke_in_main_phase(thread, invocation);
         } else {
@@ -215,13 +215,14 @@ impl Test<'_> {
         Some((thread, self.scenario.operations.remove(position)))
     }
 
-    /// Takes the generator and the redirects through the same states as the run from which a plan was recorded.
-    fn on_planned(&mut self, thread: usize, planned: Invocation) -> Invocation {
+    /// Returns the invocation for a `planned` operation. Also advances the redirects or the generator as if they had
+    /// chosen that operation, so that after a recorded plan they go on as they did in the original run.
+    fn replay_choice(&mut self, thread: usize, planned: Invocation) -> Invocation {
         if let Some(retry) = self.redirects.next_planned(&self.threads, thread, &planned) {
             return retry;
         }
 
-        // Only scheduled operations avoid the nodes that refuse.
+        // The generator gets the same threads as without a plan, where only scheduled operations avoid refusing nodes.
         let is_scheduled = !self.generator.has_unscheduled(&self.threads);
         let preferred = if is_scheduled { self.redirects.preferred(&self.threads) } else { None };
         let threads = preferred.as_ref().unwrap_or(&self.threads);

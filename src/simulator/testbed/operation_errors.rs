@@ -12,6 +12,8 @@ use crate::workload::client::FailureReason;
 
 /// The maximum number of distinct reasons, so that a node that keeps producing new ones cannot flood the summary.
 const MAX_REASONS: usize = 40;
+/// The kind that stands for all reasons beyond that number.
+const OTHER_KIND: &str = "other";
 
 /// The errors of operations, grouped by reason.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -80,12 +82,13 @@ impl OperationErrors {
         self.malformed_reply.get_or_insert(reply);
     }
 
-    /// Counts an error. `describe` is called only for the first error of a group.
+    /// Counts an error in the group of its operation type `f` and its `kind`. Once there are [`MAX_REASONS`] groups,
+    /// new kinds count as [`OTHER_KIND`]. `describe` is called only for the first error of a group.
     fn add(&mut self, f: Cow<'static, str>, kind: String, describe: impl FnOnce() -> ErrorExample) {
-        let has_group = self.groups.iter().any(|group| group.f == f && group.kind == kind);
-        let kind = if has_group || self.groups.len() < MAX_REASONS { kind } else { "other".to_owned() };
         if let Some(group) = self.groups.iter_mut().find(|group| group.f == f && group.kind == kind) {
             group.count += 1;
+        } else if self.groups.len() >= MAX_REASONS && kind != OTHER_KIND {
+            self.add(f, OTHER_KIND.to_owned(), describe);
         } else {
             let ErrorExample { text, is_expected } = describe();
             self.groups.push(OperationError { f, count: 1, example: text, is_expected, kind });

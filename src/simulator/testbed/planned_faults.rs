@@ -19,18 +19,22 @@ impl Testbed<'_> {
         if let Some(plan) = scenario.plan() {
             network.combine_faults();
             if plan.has_fresh_reads {
+                // A read from a service misses no write, unless a step says so.
                 self.router.default_staleness = Some(0);
             }
         }
+        self.prepare_steps();
+    }
 
-        for step in scenario.steps() {
+    /// Schedules the faults of numbered messages, and turns random preemption off if any step preempts a thread.
+    fn prepare_steps(&mut self) {
+        for step in self.config.scenario.steps() {
             if let ScenarioAction::Message { link, choice: MessageChoice::Position(number), message_fault } =
                 step.action
             {
-                // A step with a position applies regardless of its time.
-                network.plan(link, Some(number), message_fault);
+                // The message with this number may be sent before the step's time.
+                self.router.network.plan(link, Some(number), message_fault);
             } else if step.action.is_preemption() {
-                // The listed suspensions of threads replace the random ones.
                 self.router.cluster.fix_switches();
             }
         }

@@ -222,36 +222,36 @@ impl Testbed<'_> {
         }
 
         let Err(reason) = reply.validate(|members| INIT_OK.wrong_type(members)) else { return None };
-        let mut parts = vec![reason.describe_request("init")];
         let obstacle = self.router.cluster.held_up(node);
-        let is_held_up = obstacle.is_some();
-        parts.extend(obstacle);
-        if is_silent {
-            parts.push(self.advice_on_silence(node, client, is_held_up));
-        }
-        Some(parts.join("; "))
+        let advice = if is_silent { Some(self.advice_on_silence(node, client, obstacle.as_deref())) } else { None };
+
+        let mut clauses = vec![reason.describe_request("init")];
+        clauses.extend(obstacle);
+        clauses.extend(advice);
+        Some(clauses.join("; "))
     }
 
-    /// Describes a node that has sent no reply to the `init` from `client`, and shows the reply that it owes.
-    fn advice_on_silence(&self, node: usize, client: usize, is_held_up: bool) -> String {
-        let is_idle = self.router.cluster.awaits_more_input(node);
-        let opening = if is_idle {
-            "it read init and is waiting for more input. It"
-        } else if self.router.cluster.output_tail(node).stdout.is_empty() {
-            "it wrote nothing to stdout. It"
-        } else {
-            "it"
-        };
-
+    /// Describes a node that has sent no reply to the `init` from `client`, and shows the reply that it owes. Suggests
+    /// a longer timeout, unless the node waits for input or a known `obstacle` blocks it.
+    fn advice_on_silence(&self, node: usize, client: usize, obstacle: Option<&str>) -> String {
         let src = serde_json::Value::from(self.config.nodes[node].as_str());
         let dest = client_name(client);
-        // `init` is the first request of its client.
+        // `init` is the first request of its client, so its ID is 1.
         let reply = format!(r#"{{"src":{src},"dest":"{dest}","body":{{"type":"init_ok","in_reply_to":1}}}}"#);
+        let print_reply = format!("print the line {reply} and flush stdout");
 
-        // More time would not help a node that waits for input or is held up.
-        let more_time =
-            if is_idle || is_held_up { "" } else { ". If it needs more time to start, use --init-timeout SECONDS" };
-        format!("{opening} must print the line {reply} and flush stdout{more_time}")
+        if self.router.cluster.awaits_more_input(node) {
+            return format!("it read init and is waiting for more input. It must {print_reply}");
+        }
+        let mut advice = if self.router.cluster.output_tail(node).stdout.is_empty() {
+            format!("it wrote nothing to stdout. It must {print_reply}")
+        } else {
+            format!("it must {print_reply}")
+        };
+        if obstacle.is_none() {
+            advice.push_str(". If it needs more time to start, use --init-timeout SECONDS");
+        }
+        advice
     }
 
     /// Builds the error for a node that failed to initialize, adding its exit status if it has exited.

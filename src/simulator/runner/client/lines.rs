@@ -125,8 +125,8 @@ pub(super) fn admit(workload: WorkloadKind, ops: impl IntoIterator<Item = Op>) -
 }
 
 /// Returns the completion for an operation that was open when a client failed.
-pub(super) fn abandoned(invocation: Op) -> Op {
-    Op { kind: OpKind::Info, error: Some(Value::keyword("test-aborted")), ..invocation }
+pub(super) fn abandoned(invocation: &Op) -> Op {
+    Op { kind: OpKind::Info, error: Some(Value::keyword("test-aborted")), ..invocation.clone() }
 }
 
 #[cfg(test)]

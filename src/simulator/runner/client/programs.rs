@@ -217,7 +217,7 @@ impl ClientPrograms {
     /// Ends the operation and the turn of a client that was killed. Returns a completion if its thread becomes free.
     fn on_kill(&mut self, testbed: &mut Testbed<'_>, index: usize) -> Option<Completion> {
         let killed = |op| Op { kind: OpKind::Info, error: Some(Value::keyword("client-killed")), ..op };
-        self.complete_open_operation(testbed, index, killed);
+        self.complete_open_operation(testbed, index, |invocation| killed(invocation.clone()));
 
         // The server may free the client's locks at any time. Each completed release removes its lock from `locks`.
         while let Some(LockEntries { invocation, completion }) = self.clients[index].locks.next_release() {
@@ -348,24 +348,22 @@ impl ClientPrograms {
         testbed.record(recorded);
     }
 
-    /// Completes a client's open operation, if it has one, and updates its held locks. `completion` derives the entry
-    /// from the invocation, whose process and extra fields it always keeps.
-    fn complete_open_operation(&mut self, testbed: &mut Testbed<'_>, index: usize, completion: impl FnOnce(Op) -> Op) {
+    /// Records the completion of a client's open operation, if it has one, and updates its held locks. `complete`
+    /// builds the completion from the invocation.
+    fn complete_open_operation(&mut self, testbed: &mut Testbed<'_>, index: usize, complete: impl FnOnce(&Op) -> Op) {
         let client = &mut self.clients[index];
-        let Some(OpenOperation { recorded, at, .. }) = client.open.take() else { return };
-        // `completion` consumes the invocation, which is copied only if the locks need it.
-        let has_locks = testbed.config.workload.descriptor().has_locks();
-        let lock_invocation = if has_locks { Some(recorded.clone()) } else { None };
-        let op = Op { process: recorded.process, extra: recorded.extra.clone(), ..completion(recorded) };
+        let Some(OpenOperation { recorded: invocation, at, .. }) = client.open.take() else { return };
+        // A completion always has the process and the extra fields of its invocation.
+        let completion = Op { process: invocation.process, extra: invocation.extra.clone(), ..complete(&invocation) };
 
-        if let Some(invocation) = lock_invocation {
-            client.locks.on_completion(&invocation, &op);
+        if testbed.config.workload.descriptor().has_locks() {
+            client.locks.on_completion(&invocation, &completion);
         }
-        if op.kind == OpKind::Info {
+        if completion.kind == OpKind::Info {
             // The operation may still take effect, so the client goes on as a new process.
             client.process += testbed.config.concurrency as u64;
         }
-        record_completion(testbed, op, at);
+        record_completion(testbed, completion, at);
     }
 
     /// Returns the error that ends the test because of a client. Every open operation becomes indeterminate.

@@ -96,7 +96,8 @@ impl Router<'_> {
             if !self.is_stop_due(node) || self.cluster.status(node) != Status::Alive {
                 continue;
             }
-            // The stack trace may belong to a script that has exited since, which is no reason to stop the node.
+            // The dead thread may belong to a helper script that has exited since. Forgetting that thread can cancel
+            // the stop, hence the second check. This reads `/proc`, so it is done only once a stop is due.
             dead_threads.forget_exited_scripts(node);
             if !self.is_stop_due(node) {
                 continue;

@@ -109,15 +109,19 @@ impl ClientSessions {
 /// reply may have been meant for another client.
 fn is_stray(node: usize, sent: &Message, clients: &[ClientSession]) -> bool {
     // Servers number their own requests, so a reply to a server may have a client's `msg_id` by chance.
-    if sent.receiver.is_some() && client_id(&sent.src).is_none() {
+    let is_between_servers = sent.receiver.is_some() && client_id(&sent.src).is_none();
+    if is_between_servers {
         return false;
     }
     let Some(in_reply_to) = &sent.header.in_reply_to else { return false };
 
     let recipient_id = sent.client.or_else(|| client_id(&sent.dest));
-    let Some(recipient) = recipient_id.and_then(|id| clients.get(id)) else { return true };
-    let is_expected = matches!(in_reply_to, RequestId::Number(id) if recipient.expects(*id));
-    recipient.node != node || !is_expected
+    let Some(recipient) = recipient_id.and_then(|id| clients.get(id)) else {
+        // The reply is addressed to no known client.
+        return true;
+    };
+    let is_awaited = recipient.node == node && matches!(in_reply_to, RequestId::Number(id) if recipient.expects(*id));
+    !is_awaited
 }
 
 #[cfg(test)]
