@@ -131,19 +131,32 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let options = checker_options(outcome, config, budget);
     let (results, checked_history) = run_checkers(outcome, config, &options);
     if results.is_partial {
-        return assess_unfinished(outcome, config, mode, results);
+        assess_unfinished(outcome, config, mode, results)
+    } else {
+        assess_finished(outcome, config, mode, &options, results, &checked_history)
     }
+}
 
+/// Assesses a run that has ended. `checked_history` is the history that the workload's checker got.
+fn assess_finished(
+    outcome: &Outcome,
+    config: &TestConfig,
+    mode: Mode,
+    options: &CheckerOptions,
+    results: Results,
+    checked_history: &History,
+) -> Assessment {
     let progress = progress::check(&outcome.requests, config);
     let excuses = Excuses::of(outcome, config, mode, &results, &progress);
     // A remark about a stalled majority adds nothing if the whole cluster has stalled or lost its quorum.
     let kept_working = progress.result == CheckResult::Passed && excuses.lost_quorum().is_none();
+    let majority_remark = if kept_working { majority::remark(outcome, config) } else { None };
 
     // Reports list the checks in this order.
     let mut checks = result_checks::check_all(&results, mode.standard);
     counter_failures::refine(&mut checks, &results, &outcome.extended.stale_readers, Layout::of(config));
-    checks.extend(check_run(outcome, config, mode, &results, &checked_history, progress));
-    checks.extend(coverage::check_test(outcome, config, mode, &options, &results));
+    checks.extend(check_run(outcome, config, mode, &results, checked_history, progress));
+    checks.extend(coverage::check_test(outcome, config, mode, options, &results));
     if mode.is_plan {
         checks.extend(evidence_checks::plan_steps(outcome));
     }
@@ -152,12 +165,10 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let early_end = outcome.aborted_by.as_ref().map(EarlyEnd::of);
     let mut assessment = Assessment::new(results, reviewed, mode.standard, early_end);
 
-    let mut remarks = remarks::collect(outcome, config, mode, &assessment);
-    if kept_working {
-        remarks.extend(majority::remark(outcome, config));
-    }
+    let remarks = remarks::collect(outcome, config, mode, &assessment);
     let extended = assessment.results.extended.as_mut().expect("a run has extended results");
     extended.remarks.extend(remarks);
+    extended.remarks.extend(majority_remark);
     assessment
 }
 

@@ -307,14 +307,35 @@ impl Network {
         array: Option<EmbeddedList>,
         now: Time,
     ) -> Result<Message, BadLine> {
+        let (mut message, body_without_list) = self.create_message(src, dest, body, array, now)?;
+        let has_client = touches_client(src, dest);
+        message.slot = self.record_sent(&message, body_without_list, has_client);
+
+        if has_client {
+            self.submit(message.clone(), Copies::default(), writer, now);
+        } else {
+            message.deadline = now + self.latencies.next_latency();
+            self.submit_with_faults(message.clone(), writer, now);
+        }
+        Ok(message)
+    }
+
+    /// Creates a message with the next ID and no latency. Also returns its body without the long list `array`. Fails if
+    /// either address is unknown.
+    fn create_message(
+        &mut self,
+        src: &str,
+        dest: &str,
+        body: &str,
+        array: Option<EmbeddedList>,
+        now: Time,
+    ) -> Result<(Message, Rc<str>), BadLine> {
         let Some((dest, to)) = self.participants.get_key_value(dest) else {
             return Err(self.init_replies.unknown_dest(dest, body));
         };
         let Some((src, from)) = self.participants.get_key_value(src) else {
             return Err(BadLine::UnknownSrc(quote(src)));
         };
-        let has_client = touches_client(src, dest);
-        let deadline = if has_client { now } else { now + self.latencies.next_latency() };
 
         // Successive equal bodies, such as the `topology` for each node, share one allocation.
         if *self.latest_body != *body {
@@ -324,7 +345,7 @@ impl Network {
             Some(array) => array.elide(body).into(),
             None => Rc::clone(&self.latest_body),
         };
-        let mut message = Message {
+        let message = Message {
             id: self.next_id,
             src: Rc::clone(src),
             dest: Rc::clone(dest),
@@ -335,19 +356,12 @@ impl Network {
             receiver: to.receiver(),
             staleness: None,
             sent: now,
-            deadline,
+            deadline: now,
             from: from.receiver(),
             slot: None,
         };
         self.next_id += 1;
-        message.slot = self.record_sent(&message, body_without_list, has_client);
-
-        if has_client {
-            self.submit(message.clone(), Copies::default(), writer, now);
-        } else {
-            self.submit_with_faults(message.clone(), writer, now);
-        }
-        Ok(message)
+        Ok((message, body_without_list))
     }
 
     /// Counts, logs and records a message that was just sent. Returns its slot if the journal has recorded it.

@@ -228,20 +228,27 @@ impl FinishedRun<'_> {
         if has_no_operations || is_prolonged { Some(end.at) } else { None }
     }
 
-    /// Returns the time until which the plan of a run that ended early must wait for the run's failure: the last crash,
-    /// or a verdict that was settled after the last entry of the history.
+    /// Returns the time until which the plan of a run that ended early must wait to reach the run's failure.
     fn wait_for_failure(self) -> Option<Duration> {
-        let Outcome { journal, history, extended, .. } = self.outcome;
-        let last_crash = journal.crashes().iter().map(|crash| crash.at.since(journal.zero())).max();
-        let last_entry = history.ops().last().map(time_of);
-        let late_verdict = extended.settled_at.filter(|settled| last_entry.is_none_or(|entry| entry < *settled));
-        let failed_at = last_crash.max(late_verdict)?;
+        let failed_at = self.failure_time()?;
 
-        // If the run had a plan and reached all its steps, the same steps last until the failure again.
+        // If the run had a plan and reached all its steps, the same steps reach the failure again without a wait.
         let scenario = &self.config.scenario;
         let has_finished_plan =
             scenario.plan().is_some() && scenario.steps().last().is_some_and(|step| step.at <= failed_at);
         if has_finished_plan { None } else { Some(failed_at) }
+    }
+
+    /// Returns the latest time at which a node crashed, or at which the verdict was settled after the history's end.
+    fn failure_time(self) -> Option<Duration> {
+        let Outcome { journal, history, extended, .. } = self.outcome;
+        let mut times: Vec<_> = journal.crashes().iter().map(|crash| crash.at.since(journal.zero())).collect();
+        if let Some(settled_at) = extended.settled_at
+            && history.ops().last().is_none_or(|last_entry| time_of(last_entry) < settled_at)
+        {
+            times.push(settled_at);
+        }
+        times.into_iter().max()
     }
 }
 

@@ -89,19 +89,22 @@ impl Services {
         staleness: Option<u64>,
     ) -> Option<ServiceAnswer> {
         let request = request::parse(body)?;
-        let mut missed_writes = 0;
-        let reply = match (service, &request.operation) {
-            (LIN_TSO, Operation::Timestamp) => {
+        // lin-tso serves only timestamps, and no other service serves them.
+        let wants_timestamp = matches!(request.operation, Operation::Timestamp);
+        let serves_timestamps = service == LIN_TSO;
+        if wants_timestamp != serves_timestamps {
+            return None;
+        }
+
+        let missed_writes =
+            if service == SEQ_KV { self.sequential.choose_lag(caller, staleness, &mut self.rng) } else { 0 };
+        let reply = match service {
+            LIN_KV => self.handle_linearizable(&request),
+            SEQ_KV => self.sequential.handle(caller, &request, missed_writes, now),
+            LIN_TSO => {
                 let timestamp = self.next_timestamp;
                 self.next_timestamp += 1;
                 Reply::Timestamp(timestamp)
-            }
-            // lin-tso knows no other request, and no other service has timestamps.
-            (LIN_TSO, _) | (_, Operation::Timestamp) => return None,
-            (LIN_KV, _) => self.handle_linearizable(&request),
-            (SEQ_KV, _) => {
-                missed_writes = self.sequential.choose_lag(caller, staleness, &mut self.rng);
-                self.sequential.handle(caller, &request, missed_writes, now)
             }
             // Only lww-kv remains.
             _ => self.last_write.handle(&request, &mut self.rng),

@@ -117,19 +117,17 @@ impl MainPhase {
         if self.client_due.is_none() && has_time_left {
             return PhaseStep::Wait(deadline);
         }
-        if threads.all_free() && nemesis_free {
-            return PhaseStep::Over;
-        }
 
-        if self.awaits_clients {
-            return PhaseStep::Wait(None);
+        // Unless the phase awaits its clients, it abandons the busy ones at the deadline. The nemesis always finishes.
+        let abandons_clients = !self.awaits_clients;
+        let is_done_with_clients = threads.all_free() || (abandons_clients && !has_time_left);
+        if is_done_with_clients && nemesis_free {
+            PhaseStep::Over
+        } else if abandons_clients && has_time_left {
+            PhaseStep::Wait(deadline)
+        } else {
+            PhaseStep::Wait(None)
         }
-
-        // This phase abandons busy clients at the deadline, but always lets the nemesis finish its operation.
-        if has_time_left {
-            return PhaseStep::Wait(deadline);
-        }
-        if nemesis_free { PhaseStep::Over } else { PhaseStep::Wait(None) }
     }
 
     /// Returns whether `at` is before the time limit.

@@ -9,26 +9,27 @@ use crate::runner::{Outcome, RequestRecord, RequestResult, TestConfig};
 
 /// Warns if most requests of the main phase timed out. A plan is exempt, because it may consist only of such requests.
 pub(super) fn timeouts(outcome: &Outcome, config: &TestConfig, mode: Mode) -> Option<CheckOutcome> {
-    let log = &outcome.requests;
-    let main_requests = &log.requests[..log.main_phase];
-    let has_timed_out = |request: &&RequestRecord| request.result == RequestResult::Timeout;
-    let main_timeouts = main_requests.iter().filter(has_timed_out).count();
-    if mode.is_plan || main_timeouts <= main_requests.len() / 2 {
+    if mode.is_plan {
         return None;
     }
+    let log = &outcome.requests;
+    let main_phase_share = describe_majority_of_timeouts(&log.requests, log.main_phase)?;
+    let first_timeout = log.requests.iter().take(log.recorded).find(|it| it.result == RequestResult::Timeout)?;
 
-    // The history consists of the first `recorded` requests. Quote its figures if most of those timed out too.
-    let history_timeouts: Vec<_> = log.requests.iter().take(log.recorded).filter(has_timed_out).collect();
-    let requests = if history_timeouts.len() > log.recorded / 2 {
-        format!("{} of {} requests", history_timeouts.len(), log.recorded)
-    } else {
-        format!("in the main phase, {main_timeouts} of {} requests", main_requests.len())
+    // Quote the figures of the whole history if most of its requests timed out too.
+    let share = match describe_majority_of_timeouts(&log.requests, log.recorded) {
+        Some(history_share) => history_share,
+        None => format!("in the main phase, {main_phase_share}"),
     };
-
-    let first = history_timeouts.first()?;
-    let dropped = describe_dropped(first, outcome, config).unwrap_or_default();
-    let sentence = format!("{requests} got no reply in time{dropped}");
+    let dropped = describe_dropped(first_timeout, outcome, config).unwrap_or_default();
+    let sentence = format!("{share} got no reply in time{dropped}");
     Some(CheckOutcome::of(Check::Timeouts, &[violation("timeouts", sentence)], &[]))
+}
+
+/// Returns a phrase such as "7 of 9 requests" if more than half of the first `count` requests timed out.
+fn describe_majority_of_timeouts(requests: &[RequestRecord], count: usize) -> Option<String> {
+    let timeouts = requests.iter().take(count).filter(|it| it.result == RequestResult::Timeout).count();
+    if timeouts > count / 2 { Some(format!("{timeouts} of {count} requests")) } else { None }
 }
 
 /// Returns a clause about the first message from a request's node, or reply to that node, that was dropped while the

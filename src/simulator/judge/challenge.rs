@@ -114,25 +114,32 @@ fn check_replication(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
     let failed = |anomaly, why: &str| {
         CheckOutcome::of(Check::Replication, &[violation(anomaly, why.to_owned())], &["history.txt"])
     };
+
+    let has_enough_reads = match reach(&outcome.history, Layout::of(config)) {
+        Some(Reach::Transaction) => return failed("nothing-stored", "no write was ever read"),
+        Some(Reach::Cluster) => return passed,
+        Some(Reach::Node) => true,
+        None => false,
+    };
+
+    // The reads do not prove replication, but the final replicas may have values in common nevertheless.
     let replicas_share_nothing =
         matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Values { equal: 0, .. })));
-    // Nodes that sent messages may have tried to replicate, so they fail only after enough reads and enough time.
-    let may_have_tried = outcome.counts.servers.send > 0;
-
-    match reach(&outcome.history, Layout::of(config)) {
-        Some(Reach::Transaction) => failed("nothing-stored", "no write was ever read"),
-        Some(Reach::Cluster) => passed,
-        // The reads do not prove replication, but a failure also needs the evidence of the final replicas.
-        Some(Reach::Node) | None if !replicas_share_nothing => passed,
-        // There were too few reads to tell.
-        None if may_have_tried => passed,
-        Some(Reach::Node) if may_have_tried && !had_time_to_replicate(&outcome.requests) => {
-            let why = "no value was replicated, but the nodes had little time without a fault; try another seed, or \
-                       raise --time-limit";
-            CheckOutcome::undecided(Check::Replication, "not-checked", why.to_owned())
-        }
-        Some(Reach::Node) | None => failed("nothing-replicated", "no value was replicated"),
+    if !replicas_share_nothing {
+        return passed;
     }
+
+    // Nodes that sent messages may have tried to replicate, so they fail only after enough reads and enough time.
+    let has_sent_messages = outcome.counts.servers.send > 0;
+    if has_sent_messages && !has_enough_reads {
+        return passed;
+    }
+    if has_sent_messages && !had_time_to_replicate(&outcome.requests) {
+        let why = "no value was replicated, but the nodes had little time without a fault; try another seed, or \
+                   raise --time-limit";
+        return CheckOutcome::undecided(Check::Replication, "not-checked", why.to_owned());
+    }
+    failed("nothing-replicated", "no value was replicated")
 }
 
 /// Returns whether, after some request, the main phase went on for [`MIN_TIME_TO_REPLICATE`] without a fault.

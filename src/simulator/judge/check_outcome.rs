@@ -176,10 +176,13 @@ impl CheckOutcome {
         {
             return AnomalyRow::of(*anomaly).summary.to_owned();
         }
+
         match (self.check, row.caveat) {
+            // A failure of this check has a reason of only a few words.
             (Check::Replication, _) => self.why.clone(),
             (Check::Muted, _) => "a node was muted".to_owned(),
             (Check::Replies, _) => "malformed reply".to_owned(),
+            // All other checks take their wording from their row of the table.
             (_, Some(caveat)) => caveat.word.to_owned(),
             (_, None) => format!("{} check failed", row.name),
         }

@@ -64,27 +64,33 @@ impl Assessment {
     /// the word results from stricter rules than Maelstrom's.
     fn qualifier(&self) -> String {
         if self.early_end.is_some() {
-            return " (the test was cut short)".to_owned();
+            " (the test was cut short)".to_owned()
+        } else if self.results.clients().speaks_maelstrom
+            && let Some(contrast) = self.contrast_with_maelstrom()
+        {
+            format!(" {contrast}")
+        } else {
+            String::new()
         }
-        // If Maelstrom cannot run the test, its rules do not apply and the strict checks are always on.
-        if !self.results.clients().speaks_maelstrom {
-            return String::new();
-        }
+    }
+
+    /// Describes the difference that stricter rules than Maelstrom's make: they would fail a test that passed, or they
+    /// alone kept it from passing. Returns `None` in all other cases.
+    fn contrast_with_maelstrom(&self) -> Option<String> {
         if self.caveat().is_some() {
             let passes_maelstrom = self.results.maelstrom_verdict() == Some(Verdict::True);
-            let contrast = if passes_maelstrom { "valid under Maelstrom's rules, but " } else { "" };
-            return format!(" ({contrast}--strict would fail the test)");
+            let prefix = if passes_maelstrom { "valid under Maelstrom's rules, but " } else { "" };
+            return Some(format!("({prefix}--strict would fail the test)"));
         }
 
-        let misses_only_stricter_rules =
-            self.verdict != Verdict::True && self.not_passed().all(|it| it.check.exceeds_maelstrom());
-        if !misses_only_stricter_rules {
-            return String::new();
+        let misses_maelstroms_rules = self.not_passed().any(|it| !it.check.exceeds_maelstrom());
+        if self.verdict == Verdict::True || misses_maelstroms_rules {
+            return None;
         }
         let rules = self.describe_stricter_rules();
         match self.describe_maelstroms_view() {
-            Some(view) => format!(" {rules} ({view})"),
-            None => format!(" {rules}"),
+            Some(view) => Some(format!("{rules} ({view})")),
+            None => Some(rules.to_owned()),
         }
     }
 

@@ -47,17 +47,18 @@ fn explains(reader: &StaleReader, wrong_sum: i64, report: &CounterReport) -> boo
         return report.acceptable.last().is_some_and(|&(_, highest_sum)| wrong_sum < highest_sum);
     };
 
-    // A right final read shows that the adds were stored.
-    let has_right_read = report.wrong.len() < report.final_reads.len();
-    if has_right_read {
+    // If another final read was right, no add was lost, so the stale read is taken to be the cause.
+    let has_correct_final_read = report.wrong.len() < report.final_reads.len();
+    if has_correct_final_read {
         return true;
     }
 
-    // Otherwise, an acceptable sum must lie between the wrong one and the result of a fresh read.
-    let fresh_sum = wrong_sum.saturating_add(shortfall);
-    let lower = wrong_sum.min(fresh_sum);
-    let upper = wrong_sum.max(fresh_sum);
-    report.acceptable.iter().any(|&(start, end)| start <= upper && lower <= end)
+    // Otherwise, the amount that the node missed must be enough to reach one of the ranges of acceptable sums.
+    let sum_if_fresh = wrong_sum.saturating_add(shortfall);
+    // The shortfall is negative if the stored value has decreased.
+    let lowest_reachable = wrong_sum.min(sum_if_fresh);
+    let highest_reachable = wrong_sum.max(sum_if_fresh);
+    report.acceptable.iter().any(|&(start, end)| start <= highest_reachable && lowest_reachable <= end)
 }
 
 #[cfg(test)]

@@ -117,18 +117,21 @@ fn split_by_violation(failed: &CheckOutcome, outcome: &Outcome, results: &Result
 
 /// Returns the single violations behind a failed check, if the check has a report.
 fn single_violations(failed: &CheckOutcome, outcome: &Outcome, results: &Results) -> Vec<Violation> {
-    let mut violations = if failed.check == Check::Workload {
-        results.workload.violations()
+    if failed.check == Check::Workload {
+        relevant_violations(results.workload.violations(), failed)
     } else if let Some(added) = results.added.iter().find(|added| added.check == failed.check) {
-        added.report.violations()
+        relevant_violations(added.report.violations(), failed)
     } else {
-        // The outcome names only the first few assertions or facts, so it must not filter them.
-        return reported_violations(failed.check, outcome);
-    };
+        // `failed` lists only the first few assertions or facts, so filtering by it would lose the others.
+        reported_violations(failed.check, outcome)
+    }
+}
 
-    // An excuse may have removed some anomalies from the outcome.
+/// Removes the violations of a failed check that were excused, or that only repeat another one.
+fn relevant_violations(mut violations: Vec<Violation>, failed: &CheckOutcome) -> Vec<Violation> {
+    // `failed` no longer lists the excused anomalies.
     violations.retain(|violation| failed.anomalies.contains(&violation.anomaly));
-    // That no value became stable says nothing new if values were lost.
+    // Lost values already explain why no value became stable.
     if failed.anomalies.contains(&BasicAnomaly::LostValue.into()) {
         violations.retain(|violation| violation.anomaly != BasicAnomaly::NoneStable.into());
     }

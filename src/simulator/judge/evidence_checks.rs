@@ -76,11 +76,14 @@ pub fn had_fault_while_serving(outcome: &Outcome, config: &TestConfig) -> bool {
     let Some(main_phase_end) = outcome.recording.main_phase_end else { return false };
 
     if config.nemesis.is_empty() {
-        let always_disturbs_messages = config.duplication > 0.0 || config.late > 0.0;
-        return always_disturbs_messages
-            || !outcome.requests.fault_free.covers(serving_since..main_phase_end.at, Duration::ZERO);
+        // Random duplication and lateness apply throughout the test.
+        let has_constant_faults = config.duplication > 0.0 || config.late > 0.0;
+        let was_fault_free = outcome.requests.fault_free.covers(serving_since..main_phase_end.at, Duration::ZERO);
+        has_constant_faults || !was_fault_free
+    } else {
+        let nemesis_faults = FaultSpans::of(&outcome.history);
+        nemesis_faults.all().iter().any(|span| span.overlaps(serving_since, main_phase_end.at))
     }
-    FaultSpans::of(&outcome.history).all().iter().any(|span| span.overlaps(serving_since, main_phase_end.at))
 }
 
 /// Fails if the checker had nothing to check. The check is undecided if acknowledged writes could not be read back.

@@ -127,11 +127,11 @@ impl<'a> Excuses<'a> {
     ) -> Self {
         let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
         let muting = Muting::of(outcome, config, mode);
-        let mut excuses = Self { outcome, config, results, mode, has_stalled: false, loss, muting };
+        let without_stall = Self { outcome, config, results, mode, has_stalled: false, loss, muting };
 
-        // A stall may have an excuse too. That excuse does not depend on `has_stalled`.
-        excuses.has_stalled = excuses.review(progress.clone()).result == CheckResult::Failed;
-        excuses
+        // Only a stall without an excuse counts. The review of the progress check never reads `has_stalled`.
+        let has_stalled = without_stall.review(progress.clone()).result == CheckResult::Failed;
+        Self { has_stalled, ..without_stall }
     }
 
     /// Returns the outcome with its excuse, if it has one.
@@ -174,7 +174,8 @@ impl<'a> Excuses<'a> {
         }
     }
 
-    /// Returns an excuse if the workload's checker only had too little to check.
+    /// Returns an excuse if the workload's checker only had too little to check: no dependency between operations (an
+    /// empty graph), or no write.
     fn excuse_workload(&self, outcome: &CheckOutcome) -> Option<Excuse> {
         let has_empty_graph = outcome.anomaly_names() == [Anomaly::EmptyGraph.name()];
         if has_empty_graph && self.mode.is_plan {
@@ -183,14 +184,15 @@ impl<'a> Excuses<'a> {
 
         // A checker that is undecided without an error is taken to have found no write to check.
         let lacks_writes = outcome.result == CheckResult::Undecided && self.results.check_error().is_none();
-        if lacks_writes && self.mode.is_plan && self.only_reads_a_set() {
-            return Some(Excuse::SmallPlan);
-        }
-
-        // The writes of killed nodes are hidden from the checker, but the comparison of the replicas covered them.
-        let has_converged = self.outcome.extended.convergence == Some(Convergence::Equal);
-        if lacks_writes && self.loss == LossOnKill::Values && has_converged {
-            return self.describe_kills().map(Excuse::LostState);
+        if lacks_writes {
+            if self.mode.is_plan && self.only_reads_a_set() {
+                return Some(Excuse::SmallPlan);
+            }
+            // The checker does not see the writes to killed nodes. Equal final replicas are accepted in their place.
+            let has_converged = self.outcome.extended.convergence == Some(Convergence::Equal);
+            if self.loss == LossOnKill::Values && has_converged {
+                return self.describe_kills().map(Excuse::LostState);
+            }
         }
 
         if has_empty_graph { Some(Excuse::TooFewSuccesses) } else { None }
@@ -213,20 +215,25 @@ impl<'a> Excuses<'a> {
             excuses.push(self.excuse_operation(operation, counts.all())?);
         }
         // An excuse that leaves the verdict unknown is weaker than one that lets the test pass.
-        let weakest = excuses.into_iter().max_by_key(|excuse| excuse.verdict() != Verdict::True);
+        let inconclusive = excuses.iter().rfind(|excuse| excuse.verdict() != Verdict::True);
+        let weakest = inconclusive.or(excuses.last()).cloned();
 
-        let has_evidence = if self.mode.is_plan { self.has_tested_plan() } else { self.results.stats.total.ok > 0 };
-        if has_evidence {
-            // Only a plan without any operation has no excuse to choose from.
-            return Some(weakest.unwrap_or(Excuse::SmallPlan));
+        let nodes_have_worked =
+            if self.mode.is_plan { self.has_tested_plan() } else { self.results.stats.total.ok > 0 };
+        if nodes_have_worked {
+            // `excuses` is empty only for a plan without operations.
+            Some(weakest.unwrap_or(Excuse::SmallPlan))
+        } else {
+            Some(self.make_inconclusive(weakest))
         }
+    }
 
-        // Nothing shows that the nodes work, so the excuse must leave the verdict unknown.
-        let fault = match weakest {
-            Some(Excuse::Recovered(fault) | Excuse::Disturbed(fault)) => Some(fault),
-            Some(_) | None => self.lost_quorum(),
-        };
-        Some(fault.map_or(Excuse::TooFewSuccesses, Excuse::Disturbed))
+    /// Returns an excuse that leaves the verdict unknown. It names the fault behind `excuse`, or else a lost quorum.
+    fn make_inconclusive(&self, excuse: Option<Excuse>) -> Excuse {
+        match excuse {
+            Some(Excuse::Recovered(fault) | Excuse::Disturbed(fault)) => Excuse::Disturbed(fault),
+            Some(_) | None => self.lost_quorum().map_or(Excuse::TooFewSuccesses, Excuse::Disturbed),
+        }
     }
 
     /// Returns whether the nodes served an operation of the plan. If every operation met an active fault, or there are
@@ -267,21 +274,23 @@ impl<'a> Excuses<'a> {
     fn excuse_requests(&self, operation: &str) -> Option<Excuse> {
         let requests = || self.recorded().filter(|request| request.f == Some(operation));
         let declined = requests().filter(|request| request.result == RequestResult::Declined).count();
-        let unserved: Vec<_> = requests().filter(|request| !request.result.is_served()).collect();
+        let max_declined = if self.mode.excuses_faults { MAX_DECLINED } else { MAX_DECLINED_IN_PLAN };
+        if declined > max_declined {
+            return None;
+        }
 
-        if self.mode.excuses_faults {
-            match declined {
-                0 => Some(self.excuse_unserved(&unserved).unwrap_or(Excuse::TooFewSuccesses)),
-                1..=MAX_DECLINED => Some(Excuse::Chance),
-                _ => None,
-            }
+        // Without `--excuse-faults`, every unserved request needs an explanation.
+        let unserved: Vec<_> = requests().filter(|request| !request.result.is_served()).collect();
+        if !self.mode.excuses_faults && !unserved.is_empty() {
+            return self.excuse_unserved(&unserved);
+        }
+
+        if declined > 0 {
+            Some(Excuse::Chance)
+        } else if self.mode.excuses_faults {
+            Some(self.excuse_unserved(&unserved).unwrap_or(Excuse::TooFewSuccesses))
         } else {
-            // In a plan without `--excuse-faults`, every unserved request needs an explanation.
-            match declined {
-                1..=MAX_DECLINED_IN_PLAN if unserved.is_empty() => Some(Excuse::Chance),
-                0..=MAX_DECLINED_IN_PLAN => self.excuse_unserved(&unserved),
-                _ => None,
-            }
+            None
         }
     }
 

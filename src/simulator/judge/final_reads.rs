@@ -31,27 +31,39 @@ fn first_violation(history: &History, config: &TestConfig, expected: Agreement) 
     // The final reads are the last reads of the history, one for each client thread.
     let reads: Vec<_> = history.pairs().filter(|(invocation, _)| invocation.f == "read").collect();
     let final_start = reads.len().checked_sub(config.concurrency)?;
+    let (first_read, later_reads) = reads[final_start..].split_first()?;
 
-    let mut first_read: Option<(&str, BTreeSet<i64>)> = None;
-    for (invocation, completion) in &reads[final_start..] {
-        let node = node_name(invocation, config);
-        let Some(completion) = completion.filter(|op| op.kind == OpKind::Ok) else {
-            return Some(violation("failed", format!("the final read on {node} did not succeed")));
-        };
+    match agreed_values(*first_read, later_reads, config) {
+        Err(violation) => Some(violation),
+        Ok(values) if expected == Agreement::Complete => lost_write(history, config, &values),
+        Ok(_) => None,
+    }
+}
 
-        let values = contents(&completion.value);
-        let Some((first_node, first_values)) = &first_read else {
-            first_read = Some((node, values));
-            continue;
-        };
+/// The invocation of a read, and its completion if it has one.
+type ReadPair<'a> = (&'a Op, Option<&'a Op>);
+
+/// Returns the values that all reads returned. Fails at the first read that did not succeed or returned other values.
+fn agreed_values(first: ReadPair<'_>, later: &[ReadPair<'_>], config: &TestConfig) -> Result<BTreeSet<i64>, Violation> {
+    let (first_node, first_values) = node_and_values(first, config)?;
+    for &read in later {
+        let (node, values) = node_and_values(read, config)?;
         if let Some(value) = first_values.symmetric_difference(&values).next() {
             let sentence = format!("the final reads on {first_node} and {node} disagree about {value}");
-            return Some(violation("disagree", sentence));
+            return Err(violation("disagree", sentence));
         }
     }
+    Ok(first_values)
+}
 
-    let (_, agreed_values) = first_read?;
-    if expected == Agreement::Complete { lost_write(history, config, &agreed_values) } else { None }
+/// Returns the node of a final read and the values that it returned. Fails if the read did not succeed.
+fn node_and_values<'a>(read: ReadPair<'_>, config: &'a TestConfig) -> Result<(&'a str, BTreeSet<i64>), Violation> {
+    let (invocation, completion) = read;
+    let node = node_name(invocation, config);
+    match completion {
+        Some(op) if op.kind == OpKind::Ok => Ok((node, contents(&op.value))),
+        Some(_) | None => Err(violation("failed", format!("the final read on {node} did not succeed"))),
+    }
 }
 
 /// Finds the first acknowledged write whose value is not among the `final_values`.

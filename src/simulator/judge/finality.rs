@@ -114,9 +114,12 @@ pub(super) fn keep_final(checks: &mut Vec<CheckOutcome>, standard: Standard) {
     for outcome in checks.iter_mut() {
         outcome.anomalies.retain(|anomaly| outcome.check.is_final(*anomaly));
     }
-    checks.retain(|it| it.result == CheckResult::Failed && !it.anomalies.is_empty());
-    // A flood must not end a plain test, whose verdict is left to Maelstrom's checks.
-    checks.retain(|it| standard.counts(it) || !it.check.is_caveat());
+    checks.retain(|outcome| {
+        let has_final_failure = outcome.result == CheckResult::Failed && !outcome.anomalies.is_empty();
+        // A caveat, such as a flood, must not end the run early unless it affects the verdict.
+        let is_mere_caveat = outcome.check.is_caveat() && !standard.counts(outcome);
+        has_final_failure && !is_mere_caveat
+    });
 
     if !checks.iter().any(|it| standard.counts(it)) {
         checks.push(CheckOutcome::undecided(Check::Workload, "skipped", SKIPPED.to_owned()));

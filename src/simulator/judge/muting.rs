@@ -25,11 +25,7 @@ pub(super) struct Muting<'a> {
 impl<'a> Muting<'a> {
     /// Returns `None` unless a node was muted for a late reply that a fault or the network may have delayed.
     pub(super) fn of(outcome: &'a Outcome, config: &'a TestConfig, mode: Mode) -> Option<Self> {
-        // A program, or a node that waits for its disk, can be held up before it replies. A challenge excuses none of
-        // that: its only fault is a partition, which delays no reply unless the node waits for a peer.
-        let may_reply_late = (config.has_programs() || config.durable) && !mode.is_challenge;
-        let was_delayed = outcome.requests.fault_free.had_faults() || config.latency.mean_ms > 0;
-        if !mode.excuses_faults || !may_reply_late || !was_delayed {
+        if !mode.excuses_faults || !may_have_delayed_replies(outcome, config, mode) {
             return None;
         }
 
@@ -41,12 +37,7 @@ impl<'a> Muting<'a> {
             .filter_map(|muted| config.nodes.iter().position(|name| **name == *muted.node))
             .collect();
         let first_muted = *muted_nodes.first()?;
-
-        // A node may depend on a muted one if messages connect them, even through other nodes or a service.
-        let receiver_count = config.nodes.len() + Services::NAMES.len();
-        let is_affected = connected(muted_nodes, &outcome.journal, receiver_count);
-        let mut independent = outcome.requests.clone();
-        independent.requests.retain(|request| request.node.is_some_and(|node| !is_affected[node]));
+        let independent = independent_requests(muted_nodes, outcome, config);
         Some(Self { muted: &outcome.extended.muted, config, node: &config.nodes[first_muted], independent })
     }
 
@@ -84,6 +75,27 @@ impl<'a> Muting<'a> {
             Subject::Requested | Subject::Cluster | Subject::Run => false,
         }
     }
+}
+
+/// Returns whether a fault or the network's latency may have made a correct node reply late.
+fn may_have_delayed_replies(outcome: &Outcome, config: &TestConfig, mode: Mode) -> bool {
+    // The only fault of a challenge is a partition, which delays no reply unless the node waits for a peer.
+    if mode.is_challenge {
+        return false;
+    }
+    // A program, or a node that waits for its disk, can be held up before it replies.
+    let can_be_held_up = config.has_programs() || config.durable;
+    let had_delays = outcome.requests.fault_free.had_faults() || config.latency.mean_ms > 0;
+    can_be_held_up && had_delays
+}
+
+/// Returns the requests to the nodes that no messages connect to a muted node, not even through others or a service.
+fn independent_requests(muted_nodes: Vec<usize>, outcome: &Outcome, config: &TestConfig) -> RequestLog {
+    let receiver_count = config.nodes.len() + Services::NAMES.len();
+    let is_affected = connected(muted_nodes, &outcome.journal, receiver_count);
+    let mut log = outcome.requests.clone();
+    log.requests.retain(|request| request.node.is_some_and(|node| !is_affected[node]));
+    log
 }
 
 /// Returns for each node and service whether a path of messages, in either direction, connects it to one of `nodes`.

@@ -105,7 +105,8 @@ impl Need {
         if self.is_met(config, mode, outcome) {
             return None;
         }
-        Some(match self {
+
+        let description = match self {
             Self::Write => String::from(
                 "the nodes served none of the test's writes, so it could not reach its bug; if another node is the \
                  leader now, or if the nodes start more slowly, save a new test with a swarm",
@@ -119,8 +120,10 @@ impl Need {
                 format!("the test is about the assertion `{}`, which was not reached", quote(message))
             }
             Self::Fact(name) => format!("the test is about the fact `{}`, which no program reported", quote(name)),
-            Self::Program | Self::Client | Self::Checker | Self::Limits(_) => unreachable!("every run meets {self:?}"),
-        })
+            // These needs concern the configuration, so no run lacks them.
+            Self::Program | Self::Client | Self::Checker | Self::Limits(_) => return None,
+        };
+        Some(description)
     }
 
     /// Returns whether a run has met this need. Programs and limits concern the configuration, so every run meets them.

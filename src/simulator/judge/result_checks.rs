@@ -80,24 +80,27 @@ fn describe_never_succeeded(stats: &StatsReport, extended: Option<&ExtendedResul
     sentences.join("; ")
 }
 
-/// Returns the workload's strict check, which covers only violations that Maelstrom does not report. If the standard
-/// counts only some of them, the others get their own outcome, which becomes a warning.
+/// Returns the workload's strict check, if it has one. It covers only violations that Maelstrom does not report.
 fn check_workload_strictly(report: &dyn CheckReport, standard: Standard) -> Vec<CheckOutcome> {
-    let violations = match report.extended_verdict() {
-        None => return Vec::new(),
-        // If the workload's own check is undecided too, that outcome says why.
-        Some(Verdict::Unknown) if report.verdict() == Verdict::True => {
+    let Some(strict_verdict) = report.extended_verdict() else { return Vec::new() };
+    match strict_verdict {
+        Verdict::False => split_by_standard(&report.extended_violations(), standard),
+        // An undecided strict check is reported only if the workload's main check has nothing to report.
+        Verdict::Unknown if report.verdict() == Verdict::True => {
             let why = "the checks that go beyond Maelstrom's could not decide".to_owned();
-            return vec![CheckOutcome::undecided(Check::Gloomers, "undecided", why)];
+            vec![CheckOutcome::undecided(Check::Gloomers, "undecided", why)]
         }
-        Some(Verdict::False) => report.extended_violations(),
-        Some(Verdict::True | Verdict::Unknown) => Vec::new(),
-    };
+        Verdict::True | Verdict::Unknown => vec![strict_outcome(&[])],
+    }
+}
 
+/// Returns the outcome of a strict check with these violations. If the standard counts only some of them, the others
+/// get a second outcome, which becomes a warning.
+fn split_by_standard(violations: &[Violation], standard: Standard) -> Vec<CheckOutcome> {
     let counts = |violation: &Violation| standard.counts(&strict_outcome(std::slice::from_ref(violation)));
     let (counted, uncounted): (Vec<_>, Vec<_>) = violations.iter().cloned().partition(counts);
     if counted.is_empty() || uncounted.is_empty() {
-        return vec![strict_outcome(&violations)];
+        return vec![strict_outcome(violations)];
     }
     vec![strict_outcome(&counted), strict_outcome(&uncounted)]
 }

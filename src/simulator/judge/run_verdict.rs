@@ -127,38 +127,46 @@ fn undecided_check(outcome: &Outcome, assessment: &Assessment) -> Option<String>
         return Some(check.reason());
     }
 
-    // A known violation makes the check of facts or assertions fail, even if it could not read all of them.
+    // A check of facts or assertions with a known violation counts as failed, not as undecided, although the input
+    // that it could not read may hide a new violation.
+    describe_unreadable_input(outcome, assessment)
+}
+
+/// Describes a fact or an assertion that could not be read. The caller must have ruled out a broken checker program,
+/// which is the only other kind of broken check.
+fn describe_unreadable_input(outcome: &Outcome, assessment: &Assessment) -> Option<String> {
     if let Some(facts) = &outcome.extended.facts
         && let Some(reason) = facts.describe_malformed()
     {
-        return Some(reason);
+        Some(reason)
+    } else if assessment.results.has_broken_check() {
+        Some("an assertion could not be read".to_owned())
+    } else {
+        None
     }
-    // A broken checker program and malformed facts were handled above, which leaves the assertions.
-    if assessment.results.has_broken_check() {
-        return Some("an assertion could not be read".to_owned());
-    }
-    None
 }
 
 /// Describes why the run of a plan has tested nothing, if that is so.
 fn untested_plan(outcome: &Outcome) -> Option<&'static str> {
-    // This includes the fault-free period after the plan, in which working nodes must succeed.
+    // The request log also covers the fault-free period after the plan, in which working nodes must succeed.
     if !outcome.requests.has_success() {
         return Some("no operation succeeded, not even after the plan");
     }
-
-    // A partition that dropped nothing still counts as a test, because a correct node may send nothing. It tested
-    // nothing only if it healed before the nodes began to serve.
-    let partition_ends = idle_partition_ends(outcome);
-    let serving_since = first_success(outcome)?;
-    let all_healed_earlier = partition_ends.iter().all(|end| end.is_some_and(|healed| healed < serving_since));
-    if partition_ends.is_empty() || !all_healed_earlier {
-        return None;
+    if partitions_came_too_early(outcome) {
+        return Some(
+            "the plan's partition was over before the nodes began to serve, and it dropped nothing; if they start \
+             more slowly now, save a new test with a swarm",
+        );
     }
-    Some(
-        "the plan's partition was over before the nodes began to serve, and it dropped nothing; if they start \
-         more slowly now, save a new test with a swarm",
-    )
+    None
+}
+
+/// Returns whether the run had partitions, and all of them dropped nothing and healed before the nodes began to serve.
+/// Dropping nothing is not enough by itself, because a correct node may send nothing during a partition.
+fn partitions_came_too_early(outcome: &Outcome) -> bool {
+    let Some(serving_since) = first_success(outcome) else { return false };
+    let ends = idle_partition_ends(outcome);
+    !ends.is_empty() && ends.iter().all(|end| end.is_some_and(|healed| healed < serving_since))
 }
 
 /// Returns the time at which each partition healed, or `None` for one that never did. The list is empty if any

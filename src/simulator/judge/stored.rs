@@ -89,7 +89,7 @@ pub fn judge_stored(
 
     let mut notes = stored_notes::collect(history, options, &results);
     if rules.checker.is_some() {
-        // A checker program gets every field.
+        // No field is known to be unused, because the checker program may read any of them.
         notes.retain(|note| !matches!(note, Note::UnusedFields(_)));
     }
 
@@ -102,16 +102,8 @@ pub fn judge_stored(
         checks.extend(run_findings);
         keep_final_and_requested(&mut checks, standard);
     } else {
-        // Coverage concerns only the history, so the run's findings are added afterwards.
-        if rules.has_client_programs {
-            require_client_coverage(&mut checks, history, options, &results, rules);
-        } else {
-            require_coverage(&mut checks, history, options, &results, standard);
-        }
-        // This comes second, because a gap in the coverage is a reason to skip the statistics.
-        if skips_stats(&checks, &results, rules) {
-            replace_stats_with_note(&mut checks, &mut notes);
-        }
+        // The run's findings are added last, because they must not affect the history's coverage.
+        review_coverage(&mut checks, &mut notes, history, options, &results, rules);
         checks.extend(run_findings);
     }
 
@@ -123,6 +115,26 @@ fn keep_final_and_requested(checks: &mut Vec<CheckOutcome>, standard: Standard) 
     let requested: Vec<_> = checks.extract_if(.., |it| it.check == Check::Checker).collect();
     finality::keep_final(checks, standard);
     checks.extend(requested);
+}
+
+/// Adds an undecided check if a finished history gave the checker nothing to check. Then replaces Maelstrom's
+/// statistics rule with a note if the rule does not apply, for which such a gap is one reason.
+fn review_coverage(
+    checks: &mut Vec<CheckOutcome>,
+    notes: &mut Vec<Note>,
+    history: &History,
+    options: &CheckerOptions,
+    results: &Results,
+    rules: &StoredRules,
+) {
+    if rules.has_client_programs {
+        require_client_coverage(checks, history, options, results, rules);
+    } else {
+        require_coverage(checks, history, options, results, Standard::of(rules.is_strict));
+    }
+    if skips_stats(checks, results, rules) {
+        replace_stats_with_note(checks, notes);
+    }
 }
 
 /// Adds an undecided check if nothing has failed, but the client programs gave the checker nothing to check.

@@ -12,21 +12,39 @@ use crate::network::log_uniform_ms;
 /// The range of a link's lag, in milliseconds: from less than a heartbeat to more than an election timeout.
 const LAG_MS: [u32; 2] = [20, 2_000];
 
-/// The shapes of the affected links. `None` stands for one direction of a single link.
-const SHAPES: [Option<Partition>; 5] =
-    [None, Some(Partition::One), Some(Partition::Majority), Some(Partition::Deaf), Some(Partition::Mute)];
+/// The shape of the affected links.
+#[derive(Clone, Copy)]
+enum LinkShape {
+    /// One direction of a single link.
+    Single,
+    /// The links that a partition would cut.
+    CutBy(Partition),
+}
+
+const SHAPES: [LinkShape; 5] = [
+    LinkShape::Single,
+    LinkShape::CutBy(Partition::One),
+    LinkShape::CutBy(Partition::Majority),
+    LinkShape::CutBy(Partition::Deaf),
+    LinkShape::CutBy(Partition::Mute),
+];
 
 /// Picks some links among `count` nodes. Returns the name of their shape in the history, and the links.
 pub(super) fn random_links(count: usize, rng: &mut ChaCha8Rng) -> (Value, Grudges) {
-    let partition_shape = *SHAPES.choose(rng).expect("there are shapes");
-    if let Some(shape) = partition_shape {
-        let mut grudges = shape.grudges(count, rng);
-        for senders in &mut grudges {
-            senders.sort_unstable();
+    match *SHAPES.choose(rng).expect("there are shapes") {
+        LinkShape::Single => (Value::keyword("one-link"), single_link(count, rng)),
+        LinkShape::CutBy(partition) => {
+            let mut grudges = partition.grudges(count, rng);
+            for senders in &mut grudges {
+                senders.sort_unstable();
+            }
+            (Value::keyword(partition.name()), grudges)
         }
-        return (Value::keyword(shape.name()), grudges);
     }
+}
 
+/// Picks one direction of a link between two of `count` nodes. A single node has no link.
+fn single_link(count: usize, rng: &mut ChaCha8Rng) -> Grudges {
     let mut grudges = vec![Vec::new(); count];
     if count > 1 {
         let receiver = rng.random_range(0..count);
@@ -34,7 +52,7 @@ pub(super) fn random_links(count: usize, rng: &mut ChaCha8Rng) -> (Value, Grudge
         let sender = (receiver + rng.random_range(1..count)) % count;
         grudges[receiver].push(sender);
     }
-    (Value::keyword("one-link"), grudges)
+    grudges
 }
 
 /// Picks the time that a lag adds to the latency.

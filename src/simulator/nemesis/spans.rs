@@ -259,15 +259,19 @@ impl FaultSpans {
     /// Starts or ends the spans that the completion `op` describes. `target` is the value of its invocation.
     fn complete(&mut self, op: &Op, target: &Value, invoked: HistoryPoint, completed: HistoryPoint) {
         let end = SpanEnd { invoked, completed, is_implicit: false };
-        let kind = match (FaultTransition::of(&op.f), &*op.f) {
-            (Some(FaultTransition::Ends(fault)), _) => return self.end(fault.family(), op, end),
-            (None, RESTART) => return self.end(Family::Kill, op, end),
-            (Some(FaultTransition::Begins(fault)), _) => SpanKind::Injected(fault),
-            (None, FAIL_STOP) => SpanKind::FailStop,
-            (None, LEAVE) => SpanKind::Departure,
-            (None, _) => return,
-        };
-        self.begin_spans(op, FaultSpan::new(kind, target, invoked), completed);
+        let new_span = |kind| FaultSpan::new(kind, target, invoked);
+        match FaultTransition::of(&op.f) {
+            Some(FaultTransition::Begins(fault)) => {
+                self.begin_spans(op, new_span(SpanKind::Injected(fault)), completed);
+            }
+            Some(FaultTransition::Ends(fault)) => self.end(fault.family(), op, end),
+            None => match &*op.f {
+                FAIL_STOP => self.begin_spans(op, new_span(SpanKind::FailStop), completed),
+                LEAVE => self.begin_spans(op, new_span(SpanKind::Departure), completed),
+                RESTART => self.end(Family::Kill, op, end),
+                _ => {}
+            },
+        }
     }
 
     /// Starts one span for the links in the completion `op`, or one for each host that the operation affected.

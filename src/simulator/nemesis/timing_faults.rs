@@ -23,18 +23,21 @@ pub(super) fn lags(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Dur
     victims.into_iter().map(|victim| (victim, Duration::from_millis(rng.random_range(LAG_MS)))).collect()
 }
 
-/// Picks a random skew for each affected node, which changes the clock's rate, its time of day, or both.
+/// Picks a random skew for each affected node.
 pub(super) fn skews(victims: Vec<usize>, max_ppm: i32, rng: &mut ChaCha8Rng) -> Vec<(usize, Skew)> {
-    let mut skew = || {
-        let faster_ppm = rng.random_range(-max_ppm..=max_ppm);
-        let ahead = Duration::from_secs(rng.random_range(1..=MAX_JUMP_SECS));
-        match rng.random_range(0..3) {
-            0 => Skew { faster_ppm, ahead: Duration::ZERO },
-            1 => Skew { faster_ppm: 0, ahead },
-            _ => Skew { faster_ppm, ahead },
-        }
-    };
-    victims.into_iter().map(|victim| (victim, skew())).collect()
+    victims.into_iter().map(|victim| (victim, random_skew(max_ppm, rng))).collect()
+}
+
+/// Draws a skew that changes a clock's rate, its time of day, or both, with equal probability.
+fn random_skew(max_ppm: i32, rng: &mut ChaCha8Rng) -> Skew {
+    // Both amounts are always drawn, because stored seeds depend on the draws.
+    let faster_ppm = rng.random_range(-max_ppm..=max_ppm);
+    let ahead = Duration::from_secs(rng.random_range(1..=MAX_JUMP_SECS));
+    match rng.random_range(0..3) {
+        0 => Skew { faster_ppm, ahead: Duration::ZERO },
+        1 => Skew { faster_ppm: 0, ahead },
+        _ => Skew { faster_ppm, ahead },
+    }
 }
 
 /// Lets one node's clock drift as far from the others as the limit allows. Its wall clock may also jump.

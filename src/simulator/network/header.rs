@@ -53,6 +53,8 @@ pub struct Header {
 
 impl Header {
     /// Parses the header of a body from which the long list `array` has been removed.
+    ///
+    /// The fingerprint covers all fields except the two IDs, so that a retransmission has the same one.
     pub fn parse(body: &str, array: Option<&EmbeddedList>) -> Self {
         let mut header = Self::default();
         let mut hasher = FixedState::default().build_hasher();
@@ -66,8 +68,11 @@ impl Header {
         }
 
         header.kind.hash(&mut hasher);
-        array.map(|array| array.list().len()).hash(&mut hasher);
-        Self { fingerprint: hasher.finish(), ..header }
+        // The removed list contributes only its length.
+        let list_length = array.map(|array| array.list().len());
+        list_length.hash(&mut hasher);
+        header.fingerprint = hasher.finish();
+        header
     }
 
     /// Returns the `type`, or an empty string if there is none.

@@ -272,23 +272,25 @@ impl Inbox {
         held.chain(self.queue.iter().map(|((due, _), message)| (*due, message)))
     }
 
-    /// With `Held` delivery, lets the thread take the next message unless it has one, and drops the blocked messages
-    /// before it. `thread` is the state that determines the jitter if the thread need not sleep for the message.
-    fn hold_next(&mut self, now: Time, thread: ThreadState, delays: &mut Delays) {
-        if self.delivery == Delivery::Free {
+    /// With `Held` delivery, makes Maelstrom's delivery thread hold the next message, unless it already holds one.
+    /// Blocked messages before that one are dropped. `current_state` is the state of that thread at `now`.
+    fn hold_next(&mut self, now: Time, current_state: ThreadState, delays: &mut Delays) {
+        if self.delivery == Delivery::Free || self.held.is_some() {
             return;
         }
-        while self.held.is_none() {
-            let Some((_, message)) = self.queue.pop_first() else { return };
+        while let Some((_, message)) = self.queue.pop_first() {
             if self.is_blocked(&message) {
                 self.drop_blocked(&message);
-            } else {
-                // Maelstrom sleeps for whole milliseconds.
-                let sleep_ms = message.deadline.since(now + WAKING).as_millis();
-                let sleep = Duration::from_millis(u64::try_from(sleep_ms).unwrap_or(u64::MAX));
-                let thread = if sleep.is_zero() { thread } else { ThreadState::Sleeping };
-                self.held = Some((delays.delivery(now + sleep, thread), message));
+                continue;
             }
+
+            // Maelstrom rounds the time until the deadline down to whole milliseconds.
+            let sleep_ms = message.deadline.since(now + WAKING).as_millis();
+            let sleep = Duration::from_millis(u64::try_from(sleep_ms).unwrap_or(u64::MAX));
+            let state_before_delivery = if sleep.is_zero() { current_state } else { ThreadState::Sleeping };
+            let due = delays.delivery(now + sleep, state_before_delivery);
+            self.held = Some((due, message));
+            return;
         }
     }
 

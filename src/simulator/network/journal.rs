@@ -157,14 +157,17 @@ impl Journal {
 
     /// Records a message if there is space, and returns its slot. `has_client` is whether either end is a client.
     pub(super) fn record(&mut self, has_client: bool, make_record: impl FnOnce() -> MessageRecord) -> Option<Slot> {
-        let quota = if has_client { &mut self.clients } else { &mut self.servers };
+        let (quota, truncated_at) = if has_client {
+            (&mut self.clients, &mut self.truncated_at.clients)
+        } else {
+            (&mut self.servers, &mut self.truncated_at.servers)
+        };
         if quota.full {
             return None;
         }
         let record = make_record();
         if !quota.try_reserve(record.body.len()) {
-            let end = if has_client { &mut self.truncated_at.clients } else { &mut self.truncated_at.servers };
-            *end = Some(record.sent);
+            *truncated_at = Some(record.sent);
             return None;
         }
 

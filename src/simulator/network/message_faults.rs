@@ -59,19 +59,19 @@ impl Network {
     pub fn plan(&mut self, link: Link, number: Option<u32>, fault: MessageFault) -> MessagePosition {
         let messages_sent = self.journal.as_ref().map_or(0, |journal| journal.count(link));
         let mut packets = self.links.packets();
-        let has_messages = messages_sent > 0;
-        let has_only_packets = !has_messages && packets.sent(link) > 0;
-        let last_number = if has_only_packets { packets.sent(link) } else { messages_sent };
-        let position = MessagePosition { link, number: number.unwrap_or(last_number.saturating_add(1)) };
+        let sent = if messages_sent > 0 { messages_sent } else { packets.sent(link) };
+        let position = MessagePosition { link, number: number.unwrap_or(sent.saturating_add(1)) };
 
-        // Until a link has carried a message, either kind of traffic may follow, so the fault is planned for both. The
-        // exception is a number that comes from the count of packets, which says nothing about messages.
-        let is_packet_number = number.is_none() && has_only_packets;
-        if !is_packet_number {
-            add(self.faults.planned.entry(position).or_default(), fault, self.faults.combines);
-        }
-        if !has_messages {
-            packets.plan(position, fault, self.faults.combines);
+        let combines = self.faults.combines;
+        if messages_sent > 0 {
+            add(self.faults.planned.entry(position).or_default(), fault, combines);
+        } else if number.is_none() && sent > 0 {
+            // The position comes from the count of packets, so it identifies no message.
+            packets.plan(position, fault, combines);
+        } else {
+            // Either messages or packets may follow, so the fault is planned for both.
+            add(self.faults.planned.entry(position).or_default(), fault, combines);
+            packets.plan(position, fault, combines);
         }
         position
     }

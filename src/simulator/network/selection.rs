@@ -34,6 +34,15 @@ struct LinkSelections {
     active: Vec<(usize, Selection)>,
 }
 
+impl LinkSelections {
+    /// Activates the selections whose periods have begun by `now`, and removes those whose periods have ended.
+    fn advance_to(&mut self, now: Time) {
+        let begun = self.pending.partition_point(|(_, selection)| selection.from <= now);
+        self.active.extend(self.pending.drain(..begun));
+        self.active.retain(|(_, selection)| selection.until.is_none_or(|until| now < until));
+    }
+}
+
 /// The selections of a network.
 #[derive(Debug, Default)]
 pub(super) struct Selections {
@@ -69,26 +78,23 @@ impl Selections {
         if self.links.is_empty() {
             return;
         }
-        let Some(LinkSelections { pending, active }) = self.links.get_mut(&link) else { return };
+        let Some(on_link) = self.links.get_mut(&link) else { return };
+        on_link.advance_to(now);
 
-        let begun = pending.partition_point(|(_, selection)| selection.from <= now);
-        active.extend(pending.drain(..begun));
-        active.retain(|(_, selection)| selection.until.is_none_or(|until| now < until));
-
-        for (number, selection) in active.iter_mut() {
-            if selection.kind != kind {
-                continue;
-            }
-            selection.nth -= 1;
-            if selection.nth == 0 {
-                self.matched[*number] = true;
-                let occurs_in_healthy_test =
-                    matches!(selection.fault, MessageFault::Delayed(_) | MessageFault::Stale(_));
-                self.has_new_fault |= !occurs_in_healthy_test;
-                faults.push(selection.fault);
+        for (_, selection) in &mut on_link.active {
+            if selection.kind == kind {
+                selection.nth -= 1;
             }
         }
-        active.retain(|(_, selection)| selection.nth > 0);
+
+        for (number, finished) in on_link.active.extract_if(.., |(_, selection)| selection.nth == 0) {
+            self.matched[number] = true;
+            faults.push(finished.fault);
+            // Varying latencies and stale reads also occur in a test without faults.
+            if !matches!(finished.fault, MessageFault::Delayed(_) | MessageFault::Stale(_)) {
+                self.has_new_fault = true;
+            }
+        }
     }
 }
 

@@ -85,25 +85,25 @@ pub(super) fn steps(
 
     let mut steps_by_id = Vec::new();
     for (link, series) in &setup {
-        for (index, message) in series.iter().enumerate() {
-            for &fault in &message.faults {
-                let selector = MessageSelector::by_position(index);
-                steps_by_id.push((message.id, selector.into_step(*link, fault, nodes)));
-            }
+        for (index, fault) in indexed_faults(series) {
+            let selector = MessageSelector::by_position(index);
+            steps_by_id.push((series[index].id, selector.into_step(*link, fault, nodes)));
         }
     }
-
     for ((link, kind), series) in &timed {
-        for (index, message) in series.iter().enumerate() {
-            for &fault in &message.faults {
-                let selector = MessageSelector::by_type(kind, series, index, style, operation_times);
-                steps_by_id.push((message.id, selector.into_step(*link, fault, nodes)));
-            }
+        for (index, fault) in indexed_faults(series) {
+            let selector = MessageSelector::by_type(kind, series, index, style, operation_times);
+            steps_by_id.push((series[index].id, selector.into_step(*link, fault, nodes)));
         }
     }
 
     steps_by_id.sort_by_key(|(id, _)| *id);
     steps_by_id.into_iter().map(|(_, step)| step).collect()
+}
+
+/// Returns each fault in a series with the index of its message.
+fn indexed_faults(series: &[ServerMessage]) -> impl Iterator<Item = (usize, MessageFault)> {
+    series.iter().enumerate().flat_map(|(index, message)| message.faults.iter().map(move |&fault| (index, fault)))
 }
 
 /// Sorts the run's messages between servers into their series. Omits those of the checks after the history.

@@ -72,16 +72,17 @@ fn children_to_read(folder: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Parses a file that is either a corpus or a single test.
 fn parse(path: &Path, content: String) -> Result<Vec<NamedTest>, String> {
-    let corpus_entries = corpus::parse(path, &content);
-    // A corpus that a user has started has no header.
-    let has_entries = corpus_entries.as_ref().is_ok_and(|entries| !entries.is_empty());
-    if content.starts_with(corpus::HEADER) || has_entries {
-        return corpus_entries?.into_iter().map(test_of_entry).collect();
+    // A corpus that was written by hand may lack the header, and is recognized by its valid entries instead.
+    let has_corpus_header = content.starts_with(corpus::HEADER);
+    match corpus::parse(path, &content) {
+        Ok(entries) if has_corpus_header || !entries.is_empty() => entries.into_iter().map(test_of_entry).collect(),
+        Err(error) if has_corpus_header => Err(error),
+        Ok(_) | Err(_) => {
+            let name = path.display().to_string();
+            let test = SavedTest::parse(content).map_err(|reason| format!("{name}: {reason}"))?;
+            Ok(vec![NamedTest { name, test }])
+        }
     }
-
-    let name = path.display().to_string();
-    let test = SavedTest::parse(content).map_err(|reason| format!("{name}: {reason}"))?;
-    Ok(vec![NamedTest { name, test }])
 }
 
 fn test_of_entry(CorpusEntry { place, test, .. }: CorpusEntry) -> Result<NamedTest, String> {

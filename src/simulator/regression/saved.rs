@@ -79,14 +79,19 @@ impl RegressionTest {
             self.needs.iter().find_map(|need| if let Need::Limits(limits) = need { Some(*limits) } else { None });
         let mut config = TestConfig { seed, limits: saved_limits.or(self.config.limits), ..self.config.clone() };
 
-        // The seeds are consecutive. The first run after the repetitions rotates the nodes by one place, and so on.
-        let run_index = seed.wrapping_sub(self.config.seed);
-        if let Some(rotation_index) = run_index.checked_sub(self.repetitions.into())
-            && let Ok(distance) = usize::try_from(rotation_index + 1)
-        {
+        if let Some(distance) = self.rotation_distance(seed) {
             config.scenario = config.scenario.rotated(&config.nodes, distance);
         }
         config
+    }
+
+    /// Returns the number of places by which the run with this seed rotates the nodes, or `None` for a repetition.
+    ///
+    /// The runs have consecutive seeds: first come the repetitions, and then the rotations by 1, 2 and more places.
+    fn rotation_distance(&self, seed: u64) -> Option<usize> {
+        let run_index = seed.wrapping_sub(self.config.seed);
+        let rotation_index = run_index.checked_sub(self.repetitions.into())?;
+        usize::try_from(rotation_index + 1).ok()
     }
 
     /// Returns the number of further runs in which each node takes the part of another. They find the bug if an edit

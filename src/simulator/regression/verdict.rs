@@ -33,16 +33,16 @@ impl RegressionTest {
     /// A failed or broken repetition decides at once. Otherwise the first pass stands for the test if enough
     /// repetitions passed, and the first undecided one if not.
     pub fn decide<T>(&self, verdicts: impl IntoIterator<Item = (RunVerdict, T)>) -> Option<RegressionResult<T>> {
-        let mut verdicts = verdicts.into_iter();
+        let mut results = (0..).zip(verdicts).map(|(index, (verdict, data))| self.result_of_run(index, verdict, data));
         let mut passed = 0;
         let mut first_passed = None;
         let mut first_undecided = None;
-        for index in 0..self.repetitions {
-            let (run_verdict, data) = verdicts.next()?;
-            let result = RegressionResult { run_verdict, seed: self.seed_of(index), data, runs: index + 1, passed };
-
+        for _ in 0..self.repetitions {
+            let result = results.next()?;
             match result.run_verdict {
-                RunVerdict::Failed(_) | RunVerdict::Undecided { is_broken: true, .. } => return Some(result),
+                RunVerdict::Failed(_) | RunVerdict::Undecided { is_broken: true, .. } => {
+                    return Some(RegressionResult { passed, ..result });
+                }
                 RunVerdict::Undecided { .. } => {
                     first_undecided.get_or_insert(result);
                 }
@@ -54,22 +54,21 @@ impl RegressionTest {
         }
 
         // The remaining runs rotate the nodes. They can fail the test, but do not count towards a pass.
-        for index in self.repetitions..self.repetitions + self.rotations() {
-            let (run_verdict, data) = verdicts.next()?;
-            if fails_in_rotation(&run_verdict) {
-                return Some(RegressionResult {
-                    run_verdict,
-                    seed: self.seed_of(index),
-                    data,
-                    runs: index + 1,
-                    passed,
-                });
+        for _ in 0..self.rotations() {
+            let result = results.next()?;
+            if fails_in_rotation(&result.run_verdict) {
+                return Some(RegressionResult { passed, ..result });
             }
         }
 
         // Every repetition passed or was undecided, so too few passes imply an undecided one.
         let deciding = if passed >= self.needed_passes() { first_passed } else { first_undecided };
         Some(RegressionResult { runs: self.repetitions, passed, ..deciding.expect("a test has at least one run") })
+    }
+
+    /// Returns the result of a test that ends with the run at `index`. The caller fills in the number of passes.
+    fn result_of_run<T>(&self, index: u32, run_verdict: RunVerdict, data: T) -> RegressionResult<T> {
+        RegressionResult { run_verdict, seed: self.seed_of(index), data, runs: index + 1, passed: 0 }
     }
 
     fn needed_passes(&self) -> u32 {

@@ -157,15 +157,13 @@ fn relabeled(action: &ScenarioAction, label: &toml::Value) -> Option<NemesisActi
     Some(NemesisAction { transition, invocation_value, effect: original.effect.clone() })
 }
 
-/// Returns the label of a fault whose operation in the history does not follow from its text.
+/// Returns the value of a step's `as` key, such as `start-partition majority`. A fault needs that key if parsing its
+/// text would not restore the name and the target that its operation has in the history.
 fn label(step: &ScenarioStep) -> Option<String> {
     let ScenarioAction::Fault(NemesisAction { transition, invocation_value, .. }) = &step.action else { return None };
-    // The parser tells the kinds of partition apart only by their separator. Any other fault follows from its text.
-    let fault = transition.fault();
-    let parsed_partition = if step.text.contains('>') { Fault::OneWay } else { Fault::Partition };
-    let parses_as_other_fault = fault.cuts() && fault != parsed_partition;
     let has_target = transition.is_start() && !invocation_value.is_nil();
-    if !parses_as_other_fault && !has_target {
+    let needs_label = has_target || parses_as_other_fault(&step.text, transition.fault());
+    if !needs_label {
         return None;
     }
 
@@ -173,6 +171,13 @@ fn label(step: &ScenarioStep) -> Option<String> {
         Some(target) => Some(format!("{} {target}", transition.name())),
         None => Some(transition.name().to_owned()),
     }
+}
+
+/// Returns whether the parser would take the text of `fault` for another fault. That happens only to partitions, whose
+/// kinds it tells apart by nothing but their separator.
+fn parses_as_other_fault(text: &str, fault: Fault) -> bool {
+    let parsed_partition = if text.contains('>') { Fault::OneWay } else { Fault::Partition };
+    fault.cuts() && fault != parsed_partition
 }
 
 /// The kinds of file that have steps.
@@ -415,19 +420,21 @@ impl Scenario {
     pub fn parse(text: &str, nodes: &[String]) -> Result<ParsedScenario, ScenarioError> {
         let mut reader = Reader::default();
         let scenario = reader.read_all(text, nodes)?;
-        // If the file has no steps, a misspelled key is a more useful error than their absence.
-        if scenario.plan().is_some() || scenario.is_empty() {
+
+        if scenario.is_empty() {
+            // A misspelled key is a more useful error than the absence of steps.
             reader.deny_ignored_keys()?;
+            // In version 1, a run's `cause.toml` had no steps if the failure needed no fault.
+            if text.starts_with(CAUSE_HEADER) {
+                return Ok(ParsedScenario { scenario, warning: Some(ScenarioError::NoSteps.to_string()) });
+            }
+            return Err(ScenarioError::NoSteps);
         }
 
-        if !scenario.is_empty() {
-            Ok(ParsedScenario { scenario, warning: reader.ignored_keys_warning() })
-        } else if text.starts_with(CAUSE_HEADER) {
-            // In version 1, a run's `cause.toml` had no steps if the failure needed no fault.
-            Ok(ParsedScenario { scenario, warning: Some(ScenarioError::NoSteps.to_string()) })
-        } else {
-            Err(ScenarioError::NoSteps)
+        if scenario.plan().is_some() {
+            reader.deny_ignored_keys()?;
         }
+        Ok(ParsedScenario { scenario, warning: reader.ignored_keys_warning() })
     }
 
     /// Parses the steps of a regression test. It may have none, and no key is ignored.

@@ -4,8 +4,10 @@ use super::{Scenario, ScenarioAction, ScenarioStep};
 use crate::network::Link;
 
 impl ScenarioAction {
-    /// Returns the action for a cluster of `count` nodes, where `new_index` renumbers the nodes and the services.
-    /// Another node inherits the operations of a node without an index, and a fault without a victim is `None`.
+    /// Returns the action for a cluster of `count` nodes. `new_index` maps the old index of a node or a service to its
+    /// new one, or to `None` if it was removed.
+    ///
+    /// Returns `None` for a fault that has lost all its victims, and for a message whose link has lost an end.
     pub fn renumbered(&self, count: usize, new_index: &dyn Fn(usize) -> Option<usize>) -> Option<Self> {
         let mut action = self.clone();
         match &mut action {
@@ -15,6 +17,7 @@ impl ScenarioAction {
                 *receiver = new_index(*receiver)?;
             }
             Self::Invoke { node, .. } | Self::Send { node, .. } | Self::Preempt { node, .. } => {
+                // If the node was removed, one of the remaining nodes takes over its step.
                 *node = new_index(*node).unwrap_or(*node % count);
             }
             Self::Aimed(_) | Self::Loss(_) | Self::Turn { .. } | Self::Wait => {}

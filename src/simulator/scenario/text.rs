@@ -71,10 +71,18 @@ fn message_choice(choice: &MessageChoice) -> String {
 /// Formats the start or the end of a fault as its command and its arguments.
 fn fault(action: &NemesisAction, nodes: &[String]) -> String {
     let commands = action.transition.fault().spec().commands;
-    let arguments = match &action.effect {
-        FaultEffect::End => return commands.end.to_owned(),
-        FaultEffect::EndOn(hosts) => return format!("{} {}", commands.end, host_names(hosts, nodes)),
+    if matches!(action.effect, FaultEffect::End) {
+        return commands.end.to_owned();
+    }
+    let command = if matches!(action.effect, FaultEffect::EndOn(_)) { commands.end } else { commands.start };
+    format!("{command} {}", fault_arguments(&action.effect, nodes))
+}
 
+/// Formats the hosts, the links and the amounts of an effect.
+fn fault_arguments(effect: &FaultEffect, nodes: &[String]) -> String {
+    match effect {
+        FaultEffect::End => String::new(),
+        FaultEffect::EndOn(hosts) => host_names(hosts, nodes),
         FaultEffect::Partition(links) | FaultEffect::Hold(links) => partition(links, nodes),
         FaultEffect::Lag(links, lag) => format!("{} by {}", partition(links, nodes), format_duration(*lag)),
         FaultEffect::Kill(victims) | FaultEffect::Pause(victims) | FaultEffect::Disk(_, victims) => {
@@ -87,8 +95,7 @@ fn fault(action: &NemesisAction, nodes: &[String]) -> String {
             let rate = format_skew(Skew { faster_ppm: *faster_ppm, ..Skew::default() });
             format!("{} {rate} -{}", nodes[*node], format_duration(*back))
         }
-    };
-    format!("{} {arguments}", commands.start)
+    }
 }
 
 /// Joins the parts of a list of victims. The empty list is `none`.

@@ -98,20 +98,24 @@ fn canonical_key(text: &str) -> String {
 impl Operation {
     /// Applies the operation to a key's current value. Returns the value to store, if any, and the reply.
     pub(super) fn apply(&self, current: Option<&JsonText>, flag: CreateFlag) -> (Option<JsonText>, Reply) {
-        match (self, current) {
-            (Self::Write(value), _) => (Some(value.clone()), Reply::Done("write_ok")),
-            (Self::Read, Some(value)) => (None, Reply::Value(value.clone())),
-            (Self::Cas { from, to, .. }, Some(value)) if value.same(from) => (Some(to.clone()), Reply::Done("cas_ok")),
-            (Self::Cas { from, .. }, Some(value)) => {
-                let text = format!("current value {} is not {}", value.quoted(), from.quoted());
-                (None, Reply::Error(ErrorCode::PRECONDITION_FAILED, text))
-            }
-            (Self::Cas { to, create: true, .. }, None) if flag == CreateFlag::Honored => {
-                (Some(to.clone()), Reply::Done("cas_ok"))
-            }
-            (Self::Read | Self::Cas { .. } | Self::Timestamp, _) => {
-                (None, Reply::Error(ErrorCode::KEY_DOES_NOT_EXIST, "key does not exist".into()))
-            }
+        let missing_key = || Reply::Error(ErrorCode::KEY_DOES_NOT_EXIST, "key does not exist".into());
+        match self {
+            Self::Write(value) => (Some(value.clone()), Reply::Done("write_ok")),
+            Self::Read => match current {
+                Some(value) => (None, Reply::Value(value.clone())),
+                None => (None, missing_key()),
+            },
+            Self::Cas { from, to, create } => match current {
+                Some(value) if value.same(from) => (Some(to.clone()), Reply::Done("cas_ok")),
+                Some(value) => {
+                    let text = format!("current value {} is not {}", value.quoted(), from.quoted());
+                    (None, Reply::Error(ErrorCode::PRECONDITION_FAILED, text))
+                }
+                None if *create && flag == CreateFlag::Honored => (Some(to.clone()), Reply::Done("cas_ok")),
+                None => (None, missing_key()),
+            },
+            // `Services` never passes a request for a timestamp to a key-value store.
+            Self::Timestamp => (None, missing_key()),
         }
     }
 }

@@ -116,28 +116,26 @@ impl ErrorPolicy {
         answer.validate(|members| schema.violation(members)).map_err(|reason| self.failure(f, reason))
     }
 
-    /// Returns the outcome to record for the operation `f`, which did not succeed for this reason.
+    /// Returns the outcome to record for the operation `f`, which did not succeed for this reason. A policy that maps
+    /// errors records a timeout or an error reply as an ordinary failure. Everything else is recorded as an exception.
     fn failure(&self, f: &str, reason: FailureReason) -> OperationFailure {
         match &reason {
-            FailureReason::Malformed { fault, .. } => {
-                let data = Value::record([("fault", Value::str(fault.to_string()))]);
-                exception(&format!("Malformed RPC response. It cannot be used: {fault}."), Some(data), reason)
-            }
             FailureReason::Timeout(_) if self.maps_errors => {
                 self.mapped_failure(f, Value::keyword("net-timeout"), reason)
             }
+            FailureReason::Error { code, text } if self.maps_errors => {
+                let error = Value::Vector(vec![Value::keyword(error_name(*code)), text.clone()]);
+                self.mapped_failure(f, error, reason)
+            }
+
             FailureReason::Timeout(_) => exception("Client read timeout", None, reason),
             FailureReason::Error { code, text } => {
-                let name = code.and_then(standard_error).map_or("unknown", |error| error.name);
-                if self.maps_errors {
-                    let error = Value::Vector(vec![Value::keyword(name), text.clone()]);
-                    return self.mapped_failure(f, error, reason);
-                }
-                let message = match text.as_str() {
-                    Some(text) => format!("RPC error {name}: {text}"),
-                    None => format!("RPC error {name}"),
-                };
-                exception(&message, None, reason)
+                let detail = text.as_str().map(|text| format!(": {text}")).unwrap_or_default();
+                exception(&format!("RPC error {}{detail}", error_name(*code)), None, reason)
+            }
+            FailureReason::Malformed { fault, .. } => {
+                let data = Value::record([("fault", Value::str(fault.to_string()))]);
+                exception(&format!("Malformed RPC response. It cannot be used: {fault}."), Some(data), reason)
             }
         }
     }
@@ -195,24 +193,25 @@ impl Schema {
             return Some(fault);
         }
 
-        for (key, value) in members {
-            let is_valid = match &**key {
-                "type" => continue,
-                "in_reply_to" | "msg_id" => is_integer(value),
-                key => {
-                    let Some((_, accepts)) = self.fields.iter().find(|(name, _)| *name == key) else {
-                        let instead_of = self.first_missing_field(members);
-                        return Some(SchemaFault::UnknownKey { key: quote(key), instead_of });
-                    };
-                    accepts(value)
-                }
+        for (key, value) in members.iter().filter(|(key, _)| &**key != "type") {
+            let Some(accepts) = self.validator_of(key) else {
+                let instead_of = self.first_missing_field(members);
+                return Some(SchemaFault::UnknownKey { key: quote(key), instead_of });
             };
-            if !is_valid {
+            if !accepts(value) {
                 return Some(SchemaFault::WrongValue(key.to_string()));
             }
         }
 
         self.first_missing_field(members).map(SchemaFault::MissingKey)
+    }
+
+    /// Returns the test for the value of a key other than `type`, or `None` if a reply must not have that key.
+    fn validator_of(&self, key: &str) -> Option<fn(&Value) -> bool> {
+        match key {
+            "in_reply_to" | "msg_id" => Some(is_integer),
+            _ => self.fields.iter().find(|(name, _)| *name == key).map(|(_, accepts)| *accepts),
+        }
     }
 
     /// Returns the name of the first required field that a reply lacks.
@@ -252,6 +251,11 @@ pub fn is_integer(value: &Value) -> bool {
 #[must_use]
 pub fn is_list(value: &Value) -> bool {
     matches!(value, Value::Ints(_) | Value::Vector(_) | Value::Nil)
+}
+
+/// Returns the name of an error code in the history.
+fn error_name(code: Option<i64>) -> &'static str {
+    code.and_then(standard_error).map_or("unknown", |error| error.name)
 }
 
 /// Builds the failure for an unhandled exception, in the form in which Clojure prints exceptions.

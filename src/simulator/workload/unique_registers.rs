@@ -79,14 +79,15 @@ impl RegisterUpdate {
 }
 
 impl OperationMix for UniqueRegisters {
-    /// Draws an update and reserves its value. Draws a read instead if no writer is free, and sometimes by chance.
+    /// Draws a read once in [`READ_ONE_IN`] times, or if no writer is free. Otherwise draws an update.
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
-        // The first client of each node only reads, so that blocked writes do not keep a node from being read.
+        // The first `self.nodes` threads, one per node, only read, so that blocked writes cannot stop all reads.
         let free_writer = threads.round_robin_of(|thread| thread >= self.nodes);
-        let prefers_read = rng.random_ratio(1, READ_ONE_IN);
-        if !prefers_read && let Some(writer) = free_writer {
+        let wants_update = !rng.random_ratio(1, READ_ONE_IN);
+        if wants_update && let Some(writer) = free_writer {
             let key = self.draw_active_key(rng);
             let update = self.draw_update(key, rng);
+            // No later update may store the same value.
             self.avoid_values_of(&update);
             return Some((writer, update));
         }

@@ -110,12 +110,17 @@ fn availability(text: &str) -> Result<Availability, Refusal> {
 fn models(text: &str, workload: WorkloadKind) -> Result<Vec<String>, Refusal> {
     let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
     // Any known model is accepted here. `TestConfig::problems` later checks that it fits the workload.
-    let Err(problem) = WorkloadKind::check_models(None, &names) else { return Ok(names) };
+    match WorkloadKind::check_models(None, &names) {
+        Ok(()) => Ok(names),
+        Err(error) => Err(refuse_models(names, workload, error.to_string())),
+    }
+}
 
+/// Refuses the first unknown model among `names`. If the workload has models of its own, the reason lists those.
+/// Otherwise it is `default_reason`.
+fn refuse_models(names: Vec<String>, workload: WorkloadKind, default_reason: String) -> Refusal {
     let known = WorkloadKind::model_names();
     let unknown = names.into_iter().find(|name| !known.contains(&name.as_str()));
-    // A workload that has models of its own lists those instead of the models of transactions.
-    let workload_message = unknown.as_deref().and_then(|name| workload.unknown_model(name));
-    let reason = workload_message.unwrap_or_else(|| problem.to_string());
-    Err(Refusal { reason: Some(reason), unknown })
+    let reason = unknown.as_deref().and_then(|name| workload.unknown_model(name)).unwrap_or(default_reason);
+    Refusal { reason: Some(reason), unknown }
 }

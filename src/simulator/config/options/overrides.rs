@@ -171,25 +171,24 @@ impl Overrides {
         notes
     }
 
-    /// Returns the value of an option in a form that is the same on each machine that runs a part of a swarm, however
-    /// it was spelled. The value of a switch that is on is empty. Returns `None` if the option is absent or off.
+    /// Returns the value of an option in a form that depends neither on its spelling nor on the machine, so that the
+    /// parts of a swarm can be compared. A switch that is on has an empty value. An absent or unset option has none.
     pub fn canonical(&self, option: &TestOption) -> Option<String> {
         let text = self.text(option.name)?;
-        let Some(placeholder) = option.value else {
-            // An option without a placeholder is a switch.
-            return if text == "true" { Some(String::new()) } else { None };
-        };
+        let is_switch = option.value.is_none();
+        let is_path = matches!(option.value, Some("FILE" | "PROGRAM"));
 
-        // The folder of a file may differ between machines.
-        if matches!(placeholder, "FILE" | "PROGRAM") {
-            return Path::new(text).file_name().map(|name| name.display().to_string());
+        if is_switch {
+            if text == "true" { Some(String::new()) } else { None }
+        } else if is_path {
+            // The folder of a file may differ between machines.
+            Path::new(text).file_name().map(|name| name.display().to_string())
+        } else if option.name == "concurrency" {
+            // `2n` and `10` are equal only with five nodes, so the user's form is kept, without leading zeros.
+            Some(text.trim_start_matches('0').to_owned())
+        } else {
+            let shown = (option.show)(&self.test).join(" ");
+            if shown.is_empty() { None } else { Some(shown) }
         }
-        // `show` would turn a number of threads per node into the total of one cluster size, or the reverse.
-        if option.name == "concurrency" {
-            return Some(text.trim_start_matches('0').to_owned());
-        }
-
-        let shown = (option.show)(&self.test).join(" ");
-        if shown.is_empty() { None } else { Some(shown) }
     }
 }

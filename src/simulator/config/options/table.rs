@@ -79,14 +79,17 @@ impl TestConfig {
         }
         arguments.push(file.display().to_string());
 
-        // By default, `regress` runs in virtual time and takes the seed from the file.
+        // `regress` runs in virtual time by default.
         if !self.virtual_time {
             arguments.push("--real".to_owned());
         }
-        let selects_programs = |option: &TestOption| {
+
+        // The clock is chosen above, and the file supplies the seed and the scenario.
+        let is_needed = |option: &TestOption| {
             option.commands.contains(&Command::Regress) && option.group != Group::Clock && option.name != "seed"
         };
-        arguments.extend(self.words(selects_programs, None));
+        let scenario_path = None;
+        arguments.extend(self.words(is_needed, scenario_path));
         command_line("regress", &arguments)
     }
 

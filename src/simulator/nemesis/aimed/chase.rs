@@ -17,6 +17,9 @@ use crate::nemesis::{Fault, FaultEffect, NemesisAction};
 /// One in this many leaders may serve clients for an interval, so that they see the damage.
 const SPARED_ONE_IN: u32 = 6;
 
+/// Out of five leaders that are not spared, this many are cut off at once.
+const CUT_AT_ONCE_IN_FIVE: u32 = 3;
+
 /// The numbers of answers with which a leader can repair only a part of a follower's log.
 const ANSWERS: RangeInclusive<u32> = 2..=3;
 
@@ -98,18 +101,18 @@ impl Chase {
     /// Draws when a new leader is cut off: at once, after a few answers, or at the latest after an interval.
     fn on_new_leader(&mut self, leader: usize, now: Time, rng: &mut ChaCha8Rng) {
         self.next = Some(leader);
-        self.due = now + INSTANT + self.scale.interval;
-        // A spared leader serves clients for the whole interval, so that they see any damage.
-        let is_spared = rng.random_ratio(1, SPARED_ONE_IN);
-        if is_spared {
-            return;
-        }
+        let at_once = now + INSTANT;
+        let after_interval = at_once + self.scale.interval;
 
-        let is_cut_at_once = rng.random_ratio(3, 5);
-        if is_cut_at_once {
-            self.due = now + INSTANT;
+        if rng.random_ratio(1, SPARED_ONE_IN) {
+            // A spared leader serves clients for the whole interval, so that they see any damage.
+            self.due = after_interval;
+        } else if rng.random_ratio(CUT_AT_ONCE_IN_FIVE, 5) {
+            self.due = at_once;
         } else {
+            // `count_answer` brings the cut forward once the leader has had these answers.
             self.answers = Some(AllowedAnswers { kind: None, remaining: rng.random_range(ANSWERS) });
+            self.due = after_interval;
         }
     }
 

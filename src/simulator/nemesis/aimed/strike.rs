@@ -237,22 +237,27 @@ impl<'a> Strike<'a> {
     /// Kills nodes while they wait for a sync. A sync takes too little time to be hit by chance, so the disks stall
     /// until the nodes are killed.
     fn kill_during_sync(&mut self, victim: usize) {
-        let nodes = self.scale.hosts.nodes;
-        let stalls_all_others = nodes > 1 && self.rng.random_ratio(3, 4);
-        let stalled =
-            if stalls_all_others { self.choices().others(victim) } else { self.choices().group_around(victim) };
+        let stalled = self.draw_stalled_nodes(victim);
         let stall_length = self.scale.intervals(STALL_LENGTH, self.rng) + self.scale.round_trips(self.rng);
 
+        // If the nodes keep their data, one strike in three kills all of them instead of only the stalled ones.
         let kills_all = self.scale.is_durable && self.rng.random_ratio(1, 3);
-        let killed = if kills_all { (0..nodes).collect() } else { stalled.clone() };
+        let killed = if kills_all { (0..self.scale.hosts.nodes).collect() } else { stalled.clone() };
         if !killed.contains(&victim) {
             // The victim still has the data that the others lose, so it is cut off when they are killed.
             self.isolate(victim, BlockedDirections::Both, stall_length);
         }
 
         let downtime = self.draw_downtime();
+        // The stall starts at once, and the kill follows at its end.
         self.inject(Fault::Kill, FaultEffect::Kill(killed), stall_length, downtime);
         self.inject(STALL, FaultEffect::Disk(DiskFault::Stall, stalled), Duration::ZERO, stall_length);
         self.undisturbed = stall_length + self.scale.interval / 2;
+    }
+
+    /// Draws the nodes whose disks stall: three times in four all but `victim`, and otherwise a group around it.
+    fn draw_stalled_nodes(&mut self, victim: usize) -> Vec<usize> {
+        let stalls_all_others = self.scale.hosts.nodes > 1 && self.rng.random_ratio(3, 4);
+        if stalls_all_others { self.choices().others(victim) } else { self.choices().group_around(victim) }
     }
 }

@@ -84,16 +84,19 @@ impl CatchUp {
             return FinalStep::Over;
         }
 
-        let candidates =
-            (0..self.readers.len()).filter(|&thread| !self.readers[thread].has_caught_up() && threads.is_free(thread));
         let due_threads: Vec<usize> =
-            candidates.clone().filter(|&thread| self.readers[thread].due <= elapsed).collect();
-        let Some(&thread) = due_threads.choose(rng) else {
-            let next_due = candidates.map(|thread| self.readers[thread].due).min();
-            return FinalStep::Wait(next_due.map(|due| due.min(LIMIT)));
-        };
+            self.idle_readers(threads).filter(|(_, reader)| reader.due <= elapsed).map(|(thread, _)| thread).collect();
+        if let Some(&thread) = due_threads.choose(rng) {
+            let invocation = self.readers[thread].advance(&self.keys, elapsed, rng);
+            return FinalStep::Begin(thread, invocation);
+        }
 
-        let invocation = self.readers[thread].advance(&self.keys, elapsed, rng);
-        FinalStep::Begin(thread, invocation)
+        let next_due = self.idle_readers(threads).map(|(_, reader)| reader.due).min();
+        FinalStep::Wait(next_due.map(|due| due.min(LIMIT)))
+    }
+
+    /// Returns the readers that are behind and have no operation in progress, each with its thread.
+    fn idle_readers(&self, threads: &Threads) -> impl Iterator<Item = (usize, &FinalReader)> {
+        self.readers.iter().enumerate().filter(|(thread, reader)| !reader.has_caught_up() && threads.is_free(*thread))
     }
 }

@@ -105,15 +105,21 @@ fn reconcile_pairs(data: Data, ops: &mut [Op], facts: &[EntryFacts]) -> Result<(
         // Each pair is handled once, at its completion.
         let Some(invoked_at) = entry.partner.filter(|&partner| partner < position) else { continue };
         let [invocation, completion] = ops.get_disjoint_mut([invoked_at, position]).expect("a pair has two entries");
-        reconcile_marks(invocation, completion)?;
-        if WITH_ARGUMENT.contains(&&*completion.f) {
-            reconcile_argument(invocation, completion)?;
-        } else {
-            fill_missing_result(invocation, completion);
-        }
-        if reads_other_key(data, invocation, completion) {
-            return Err(bad_field(completion, FieldProblem::OtherKey));
-        }
+        reconcile_pair(data, invocation, completion)?;
+    }
+    Ok(())
+}
+
+/// Fills in the fields that only one entry of a pair has. Fails if the entries contradict each other.
+fn reconcile_pair(data: Data, invocation: &mut Op, completion: &mut Op) -> Result<(), BadField> {
+    reconcile_marks(invocation, completion)?;
+    if WITH_ARGUMENT.contains(&&*completion.f) {
+        reconcile_argument(invocation, completion)?;
+    } else {
+        fill_missing_result(invocation, completion);
+    }
+    if reads_other_key(data, invocation, completion) {
+        return Err(bad_field(completion, FieldProblem::OtherKey));
     }
     Ok(())
 }
@@ -125,9 +131,14 @@ fn check_arguments(ops: &[Op], facts: &[EntryFacts]) -> Result<(), BadField> {
         if !op.is_invocation() || !op.value.is_nil() {
             continue;
         }
-        let is_explicit_nil = entry.has_value || entry.partner.is_some_and(|completion| facts[completion].has_value);
-        let lacks_argument = WITH_ARGUMENT.contains(&&*op.f) && !is_explicit_nil;
-        if lacks_argument || op.f == "echo" {
+        if op.f == "echo" {
+            return Err(no_value(op));
+        }
+
+        // An omitted value is nil too, so only `facts` shows whether the file had one.
+        let completion_has_value = entry.partner.is_some_and(|completion| facts[completion].has_value);
+        let is_omitted = !entry.has_value && !completion_has_value;
+        if is_omitted && WITH_ARGUMENT.contains(&&*op.f) {
             return Err(no_value(op));
         }
     }
@@ -225,18 +236,23 @@ fn normalize_keys(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
     if data == Data::Counter { Ok(()) } else { normalize_keyed_values(data, ops) }
 }
 
+/// Returns whether the values have the form `[key value]`, in which some tools repeat the `:key`. A single value may
+/// look like that by chance, so all that are not nil must. Otherwise, fails if a read names a key in its value.
+fn detect_repeated_keys(ops: &[Op]) -> Result<bool, BadField> {
+    if client_ops(ops).all(|op| op.value.is_nil() || repeats_key(op)) {
+        return Ok(true);
+    }
+    // A read has no argument, so a pair in its invocation can only name a key.
+    match client_ops(ops).find(|op| op.f == "read" && op.is_invocation() && is_pair(&op.value)) {
+        Some(read) => Err(bad_field(read, FieldProblem::TwoKeys)),
+        None => Ok(false),
+    }
+}
+
 /// Rewrites the values of client operations, which must all have a `:key`. Afterwards a register's value is
 /// `[key value]`, and a set's value has no key. Fails if a read names a second key in its value.
 fn normalize_keyed_values(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
-    // Some tools repeat the `:key` in the value, as `[key value]`. A single value may look like that by chance, so all
-    // values must.
-    let values_repeat_keys = client_ops(ops).all(|op| op.value.is_nil() || repeats_key(op));
-    // A read has no argument, so a pair in its invocation can only name a key.
-    let asks_for_key = |op: &&Op| op.f == "read" && op.is_invocation() && is_pair(&op.value);
-    if !values_repeat_keys && let Some(read) = client_ops(ops).find(asks_for_key) {
-        return Err(bad_field(read, FieldProblem::TwoKeys));
-    }
-
+    let values_repeat_keys = detect_repeated_keys(ops)?;
     for op in ops.iter_mut().filter(|op| op.is_client()) {
         let value_has_key = values_repeat_keys && !op.value.is_nil();
         if data == Data::Registers && !value_has_key {
