@@ -489,14 +489,12 @@ impl Tracer {
         let stops_at_exit = is_in_logged_call || self.threads[thread].has_work_at_exit();
         let until = if stops_at_exit { Until::CallEnd } else { Until::NextEvent };
 
-        if let Resume::Return(value) = resume
-            && let Some(call) = entered
-            && let Err(error) = call.skip(tid, value)
-        {
-            return ignore_no_such_thread(error);
-        }
-        let signal = if let Resume::Signal(signal) = resume { signal } else { 0 };
-        system::resume(tid, until, signal).or_else(ignore_no_such_thread)
+        let resumed = match (resume, entered) {
+            (Resume::Return(value), Some(call)) => call.skip(tid, value).and_then(|()| system::resume(tid, until, 0)),
+            (Resume::Signal(signal), _) => system::resume(tid, until, signal),
+            (Resume::Continue, _) | (Resume::Return(_), None) => system::resume(tid, until, 0),
+        };
+        resumed.or_else(ignore_no_such_thread)
     }
 
     /// Makes a thread ready. Returns the call in which it was parked, if any.

@@ -79,6 +79,16 @@ fn read_to_buffers(open: &OpenFile, offset: u64, memory: &Memory, buffers: &[Tra
     Ok(count)
 }
 
+/// Replaces the stand-ins in a program's memory with the original requests.
+fn restore_requests(requests: &[SubmittedRequest], memory: &Memory) -> io::Result<()> {
+    for request in requests {
+        if let Some(Request(original)) = &request.simulated {
+            memory.write(request.address, original)?;
+        }
+    }
+    Ok(())
+}
+
 impl Tracer {
     /// Handles `io_submit`. The kernel gets a stand-in for each valid request on a private file, and
     /// [`Tracer::finish_submission`] carries out the original.
@@ -135,11 +145,7 @@ impl Tracer {
     ) -> io::Result<bool> {
         let Thread { process, node, .. } = self.threads[thread];
         let memory = &self.processes[process].memory;
-        for request in requests {
-            if let Some(Request(original)) = &request.simulated {
-                memory.write(request.address, original)?;
-            }
-        }
+        restore_requests(requests, memory)?;
 
         // Each stand-in has completed at once, so the events are in the order of the requests.
         let mut events = events_since(*ring, memory).into_iter();
@@ -150,6 +156,7 @@ impl Tracer {
                 self.nodes[node].disk.aio.real.insert((process, ring.address));
                 continue;
             };
+
             let event = events.find(|event| event.request == Some(*address));
             let open = self.open_file(thread, request.fd())?;
             let (Some(event), Some(open)) = (event, open) else {
@@ -159,7 +166,9 @@ impl Tracer {
                      without --virtual-time"
                 )));
             };
-            changes_disk |= open.name.is_some() && !matches!(request.operation(), READ | READ_VECTOR);
+
+            let is_read = matches!(request.operation(), READ | READ_VECTOR);
+            changes_disk |= open.is_on_disk() && !is_read;
             self.complete_aio_request(thread, request, &open, *ring, event.slot)?;
         }
         Ok(changes_disk)
@@ -199,7 +208,7 @@ impl Tracer {
         let buffers = request.buffers(memory).ok_or(Errno::FAULT)?;
         let offset = request.offset();
         // Disk faults affect only the files in the node's folder.
-        let is_on_disk = open.name.is_some();
+        let is_on_disk = open.is_on_disk();
 
         match request.operation() {
             FSYNC | FDATASYNC if is_on_disk => Ok((0, Some(disk.try_sync(open.scope())?))),
@@ -293,8 +302,7 @@ impl Tracer {
         let syncs = self.nodes[node].disk.aio.take_syncs_if(is_delivered);
         if !syncs.is_empty() {
             self.sample_sync_delay(thread);
-            let is_on_disk = true;
-            self.follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(syncs)));
+            self.queue_disk_work(thread, DiskWork::Sync(syncs));
         }
         Ok(Decision::Return(slots.len().cast_signed() as i64))
     }

@@ -49,16 +49,20 @@ impl Tracer {
 
         let state = &mut self.processes[process];
         let ClockTable::Mapping(table_address) = state.clock_table else { return Ok(()) };
-        let Ok(page) = u64::try_from(result) else { return Ok(()) };
+        let Ok(page) = u64::try_from(result) else {
+            // The `mmap` has failed, so the process keeps reading the clock without a budget.
+            return Ok(());
+        };
         let Some(patches) = &*PATCHES else { return Ok(()) };
 
         let vdso_start = table_address - patches.table;
         state.memory.write(vdso_start + patches.read_clock, &budgeted(page))?;
         if let Some(get_cpu) = patches.get_cpu {
             // `getcpu` uses the budget too, so it jumps to its own entry in the new code.
-            let from = i32::try_from(get_cpu).map_err(io::Error::other)?;
-            let to = i32::try_from(patches.read_clock + GET_CPU).map_err(io::Error::other)?;
-            state.memory.write(vdso_start + get_cpu, &Function::ReadClock.code(from, to))?;
+            let old_entry = i32::try_from(get_cpu).map_err(io::Error::other)?;
+            let new_entry = i32::try_from(patches.read_clock + GET_CPU).map_err(io::Error::other)?;
+            let jump = Function::ReadClock.code(old_entry, new_entry);
+            state.memory.write(vdso_start + get_cpu, &jump)?;
         }
         self.move_time_table(process, ClockTable::Counted(page))
     }

@@ -67,23 +67,24 @@ impl Tracer {
         self.log = None;
     }
 
-    /// Shows a stop to the log. If the stop exists only for the log, resumes the thread and returns true.
+    /// Records the entry or exit of a call in the log. If the thread has stopped only for the log, resumes the thread
+    /// and returns true.
     pub(super) fn absorb_stop(&mut self, thread: ThreadId, status: c_int) -> io::Result<bool> {
         let Some(log) = &mut self.log else { return Ok(false) };
-        let is_for_log = match (status, log.entered.get_mut(&thread)) {
-            (TRAPPED, _) => match self.log_entry(thread) {
+        let is_for_log = match status {
+            TRAPPED => match self.log_entry(thread) {
                 Ok(is_for_log) => is_for_log,
-                Err(error) => {
-                    ignore_no_such_thread(error)?;
-                    false
-                }
+                // The thread may have been killed while it was stopped.
+                Err(error) => return ignore_no_such_thread(error).map(|()| false),
             },
-            (EXIT_STOP, Some(entered)) => {
+            EXIT_STOP => {
+                let Some(entered) = log.entered.get_mut(&thread) else { return Ok(false) };
                 entered.has_ended = true;
                 !self.threads[thread].has_work_at_exit()
             }
             _ => false,
         };
+
         if is_for_log {
             self.resume(thread, Resume::Continue)?;
         }
@@ -125,17 +126,8 @@ impl Tracer {
 
     /// Logs the end of a thread's call, if it is in one. `exit` holds its registers, unless the call never returns.
     pub(super) fn log_return(&mut self, thread: ThreadId, exit: Option<&Call>) {
-        let Thread { node, process, .. } = self.threads[thread];
-        let Some(log) = &mut self.log else { return };
-        let Some(began) = log.entered.get(&thread).map(|entered| entered.at) else { return };
-
-        // A call that returns at once needs no separate line for its entry.
-        if began == self.now && log.unwritten.get(&node) == Some(&thread) {
-            log.unwritten.remove(&node);
-        }
-        self.write_unfinished(node);
-
-        let Some(mut entered) = self.log.as_mut().and_then(|log| log.entered.remove(&thread)) else { return };
+        let process = self.threads[thread].process;
+        let Some(mut entered) = self.take_entered(thread) else { return };
         let result = match exit {
             // The tracer has run a call of its own instead, and the thread makes this one again.
             Some(exit) if exit.is_restart_of(&entered.call) => return,
@@ -146,9 +138,23 @@ impl Tracer {
             }
             None => "?".to_owned(),
         };
-        let took = self.now.since(began);
+
+        let took = self.now.since(entered.at);
         let suffix = if took.is_zero() { String::new() } else { format!(" <{:.6}>", took.as_secs_f64()) };
         self.write_line(thread, &format!("{} = {result}{suffix}", entered.text()));
+    }
+
+    /// Removes and returns the call that a thread is in. First writes the node's pending line, which may need it.
+    fn take_entered(&mut self, thread: ThreadId) -> Option<Entered> {
+        let node = self.threads[thread].node;
+        let log = self.log.as_mut()?;
+        // A call that returns at once needs no separate line for its entry.
+        let returns_at_once = log.entered.get(&thread)?.at == self.now;
+        if returns_at_once && log.unwritten.get(&node) == Some(&thread) {
+            log.unwritten.remove(&node);
+        }
+        self.write_unfinished(node);
+        self.log.as_mut()?.entered.remove(&thread)
     }
 
     /// Writes the line of the call that a node has entered last, if it has none yet.

@@ -252,11 +252,16 @@ impl Tracer {
         }
         self.processes[process].table = table;
 
-        // The budget, if there is one, lies directly before the table, so one write updates both.
-        let with_budget =
-            [budget.unwrap_or(0).cast_unsigned(), table[0], table[1], table[2], table[3]].map(u64::to_ne_bytes);
-        let words = if budget.is_some() { &with_budget[..] } else { &with_budget[1..] };
-        match self.processes[process].memory.write(address, words.as_flattened()) {
+        let memory = &self.processes[process].memory;
+        let written = match budget {
+            // The budget lies directly before the table, so one write updates both.
+            Some(budget) => {
+                let words = [budget.cast_unsigned(), table[0], table[1], table[2], table[3]];
+                memory.write(address, words.map(u64::to_ne_bytes).as_flattened())
+            }
+            None => memory.write(address, table.map(u64::to_ne_bytes).as_flattened()),
+        };
+        match written {
             // The process has been killed. A later wait reports its exit.
             Err(error) if error.kind() == io::ErrorKind::WriteZero || error.raw_os_error() == Some(libc::EIO) => Ok(()),
             written => written,

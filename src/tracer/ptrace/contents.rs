@@ -142,18 +142,19 @@ impl Dirty {
         Ok(())
     }
 
-    /// Updates a range in the copy of a mapped file, and returns the pages that the copy had there.
+    /// Rereads a range of a mapped file into the recorded copy, and returns the pages that the copy had there. Returns
+    /// `None` if the file is not mapped. Fails if the copy grows beyond [`MAX_BYTES`].
     fn refresh(&mut self, range: &Range<u64>) -> io::Result<Option<Pages>> {
         let Some(recorded) = &mut self.recorded else { return Ok(None) };
         let range = whole_pages(range);
-        let pages: Vec<_> = recorded.range(range.clone()).map(|(page, _)| *page).collect();
-        let former = pages.iter().filter_map(|page| recorded.remove_entry(page)).collect();
+        let offsets: Vec<_> = recorded.range(range.clone()).map(|(offset, _)| *offset).collect();
+        let removed = offsets.iter().filter_map(|offset| recorded.remove_entry(offset)).collect();
+
         recorded.extend(read_pages(&self.file, &range)?);
         if recorded.len() as u64 * PAGE > MAX_BYTES {
-            Err(io::ErrorKind::FileTooLarge.into())
-        } else {
-            Ok(Some(former))
+            return Err(io::ErrorKind::FileTooLarge.into());
         }
+        Ok(Some(removed))
     }
 
     /// Completes the record of a system call that has changed a range.
@@ -291,8 +292,10 @@ impl Contents {
         self.serial
     }
 
-    /// Adds a file unless it is recorded already. `name` is its path within the node's folder, if it is there.
-    /// Returns the file's ID and length.
+    /// Starts recording a file, or updates its `name`, which is its path within the node's folder. Evicts a file if
+    /// that makes more than [`MAX_FILES`].
+    ///
+    /// Returns the file's ID and length even if it cannot be recorded, and `None` if its status is unreadable.
     fn add(&mut self, file: &File, name: Option<&Path>) -> Option<(FileId, u64)> {
         let status = file.metadata().ok()?;
         let id = FileId::of(&status);

@@ -19,18 +19,16 @@ impl Core {
         let current = sched_getcpu();
         let is_allowed = |core| before.is_some_and(|affinity| affinity.is_set(core));
         let others = (0..CpuSet::MAX_CPU).filter(|core| *core != current && is_allowed(*core));
-        let mut candidates = std::iter::once(current).chain(others);
-        let (core, claim) = match candidates.find_map(|core| Some((core, claim(core)?))) {
-            Some((core, claim)) => (core, Some(claim)),
-            // All cores are claimed, so this tracer shares one.
-            None => (current, None),
-        };
+        let first_free = std::iter::once(current).chain(others).find_map(|core| Some((core, claim(core)?)));
+        let (free_core, claim_guard) = first_free.unzip();
+        // If all cores are claimed, this tracer shares its current one.
+        let core = free_core.unwrap_or(current);
 
         let mut affinity = CpuSet::new();
         affinity.set(core);
         // Pinning only saves time, so a failure is ignored.
         sched_setaffinity(None, &affinity).ok();
-        Self { before, _claim: claim }
+        Self { before, _claim: claim_guard }
     }
 }
 

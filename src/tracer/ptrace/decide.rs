@@ -6,7 +6,9 @@ use rustix::io::Errno;
 
 use super::Tracer;
 use super::memory::VALID_NANOS;
-use super::process::{Decision, OnTimeout, Parked, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
+use super::process::{
+    Decision, OnTimeout, Parked, Process, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
+};
 use super::registers::Call;
 use super::syscalls::{self, Support};
 use super::waits::clear_poll_events;
@@ -19,6 +21,11 @@ const WNOHANG: u64 = 1;
 const WEXITED: u64 = 4;
 const P_PID: u64 = 1;
 pub(super) const P_PIDFD: u64 = 3;
+
+/// Returns whether an ended process has been reaped. A zombie still has its folder in `/proc`.
+pub(super) fn is_reaped(pid: libc::pid_t) -> bool {
+    matches!(std::fs::exists(format!("/proc/{pid}")), Ok(false))
+}
 
 impl Tracer {
     /// Decides how to handle the system call that a thread is about to enter.
@@ -120,13 +127,14 @@ impl Tracer {
         let node = self.processes[process].node;
         let mut found = Children::None;
         for child in self.nodes[node].processes.clone() {
-            let other = &self.processes[child];
-            if other.parent != Some(process) || wanted.is_some_and(|wanted| other.pid != wanted) {
+            let Process { pid, parent, state, .. } = self.processes[child];
+            let is_awaited = parent == Some(process) && wanted.is_none_or(|wanted| pid == wanted);
+            if !is_awaited {
                 continue;
             }
-            match other.state {
+            match state {
                 // If the parent ignores `SIGCHLD`, the kernel reaps the child immediately.
-                ProcessState::Zombie(status) if !std::fs::exists(format!("/proc/{}", other.pid)).unwrap_or(true) => {
+                ProcessState::Zombie(status) if is_reaped(pid) => {
                     self.forget_process(child, status);
                 }
                 ProcessState::Zombie(_) => return Children::Ended,
@@ -195,21 +203,19 @@ impl Tracer {
 
     /// Times out the call of a parked thread.
     pub(super) fn expire(&mut self, thread: ThreadId) -> io::Result<()> {
-        if let ThreadState::Parked(Parked { waiting: Waiting::Connection(connection), .. }) = self.threads[thread].state
-        {
+        let Thread { process, node, .. } = self.threads[thread];
+        let ThreadState::Parked(parked) = &self.threads[thread].state else { return Ok(()) };
+        let Parked { call, on_timeout, .. } = *parked;
+        if let Waiting::Connection(connection) = parked.waiting {
             self.stop_waiting_for(connection);
         }
-        let Thread { process, node, state: ThreadState::Parked(Parked { call, on_timeout, .. }), .. } =
-            self.threads[thread]
-        else {
-            return Ok(());
-        };
 
-        // The kernel will skip the call, so the tracer writes the outputs of a timeout itself.
+        // Unless the kernel runs the call, the tracer writes the outputs of a timeout itself.
         let memory = &self.processes[process].memory;
         let resume = match on_timeout {
             OnTimeout::Run => return self.let_run(thread).map(drop),
             OnTimeout::Return(value) => Resume::Return(value),
+            // The same write has already succeeded at the entry of the call, so its errors are ignored.
             OnTimeout::ReturnTime => Resume::Return(self.write_time(thread, &call).ok().flatten().unwrap_or_default()),
             OnTimeout::NoEvents { entries, count } => {
                 clear_poll_events(memory, entries, count)?;

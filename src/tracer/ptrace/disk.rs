@@ -55,6 +55,15 @@ pub(super) struct Demand {
     pub(super) syncs: bool,
 }
 
+/// How a write reaches the disk.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct WriteMode {
+    /// Whether the write is durable when it returns.
+    pub(super) syncs: bool,
+    /// Whether the file was opened with `O_DIRECT`.
+    pub(super) is_direct: bool,
+}
+
 /// The part of the disk that a sync concerns.
 #[derive(Debug, Clone)]
 pub(super) enum Scope {
@@ -192,19 +201,15 @@ impl Disk {
     }
 
     /// Applies the fault to a write that has space up to `space_end`. Returns the offset at which the write must end.
-    pub(super) fn admit_write(
-        &mut self,
-        range: &Range<u64>,
-        space_end: u64,
-        syncs: bool,
-        is_direct: bool,
-    ) -> Result<u64, Errno> {
-        let Err(error) = self.admit(Demand { grows: range.end > space_end, syncs }) else { return Ok(range.end) };
+    pub(super) fn admit_write(&mut self, range: &Range<u64>, space_end: u64, mode: WriteMode) -> Result<u64, Errno> {
+        let demand = Demand { grows: range.end > space_end, syncs: mode.syncs };
+        let Err(error) = self.admit(demand) else { return Ok(range.end) };
+
         // A full disk may have room for a part of one write. All later writes fail.
         if !self.has_room {
             return Err(error);
         }
-        let end = short_end(range, space_end, is_direct, &mut self.rng).ok_or(error)?;
+        let end = short_end(range, space_end, mode.is_direct, &mut self.rng).ok_or(error)?;
         self.has_room = false;
         Ok(end)
     }
@@ -303,7 +308,7 @@ mod tests {
         let outcome = |seed| {
             let mut disk = Disk::new(ChaCha8Rng::seed_from_u64(seed));
             disk.set_fault(Some(DiskFault::Full));
-            [(); 2].map(|()| disk.admit_write(&(0..2 * PAGE), 0, false, false).ok())
+            [(); 2].map(|()| disk.admit_write(&(0..2 * PAGE), 0, WriteMode { syncs: false, is_direct: false }).ok())
         };
         assert_eq!((0..100).map(outcome).collect::<BTreeSet<_>>(), [[None, None], [Some(PAGE), None]].into());
     }

@@ -62,7 +62,7 @@ impl Tracer {
             // `fsync` and `fdatasync`.
             (_, [fd, ..]) => {
                 let Some(open) = self.open_file(thread, fd)? else { return Ok(None) };
-                Ok(Some(SyncTarget { scope: open.scope(), is_on_disk: open.name.is_some() }))
+                Ok(Some(SyncTarget { scope: open.scope(), is_on_disk: open.is_on_disk() }))
             }
         }
     }
@@ -72,7 +72,7 @@ impl Tracer {
     pub(super) fn write_back_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let node = self.threads[thread].node;
         let [fd, ..] = call.arguments;
-        let is_on_disk = self.open_file(thread, fd)?.is_some_and(|open| open.name.is_some());
+        let is_on_disk = self.open_file(thread, fd)?.is_some_and(|open| open.is_on_disk());
         if !is_on_disk {
             return Ok(Decision::Pass);
         }

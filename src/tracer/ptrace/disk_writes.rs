@@ -13,7 +13,7 @@ use rustix::io::Errno;
 
 use super::Tracer;
 use super::contents::WHOLE_FILE;
-use super::disk::{AdmittedWrite, Demand, Sync};
+use super::disk::{AdmittedWrite, Demand, Sync, WriteMode};
 use super::disks::OpenFile;
 use super::file_calls::{DiskWork, FollowUp, Subject, Touch};
 use super::memory::{MAX_TRANSFER, TraceeBuffer};
@@ -138,9 +138,10 @@ impl Tracer {
         let disk = &mut self.nodes[node].disk;
 
         // Faults affect only the node's folder.
-        if request.count > 0 && open.name.is_some() {
+        if request.count > 0 && open.is_on_disk() {
             let space_end = self.inodes.end_of_space(&open.status, range.start);
-            range.end = disk.admit_write(&range, space_end, syncs, open.flags.contains(OFlags::DIRECT))?;
+            let mode = WriteMode { syncs, is_direct: open.flags.contains(OFlags::DIRECT) };
+            range.end = disk.admit_write(&range, space_end, mode)?;
         }
 
         // All private files are recorded, because they may be moved into that folder.
@@ -220,26 +221,45 @@ impl Tracer {
             Ok(write) => write,
             Err(error) => return Ok(Decision::failure(error)),
         };
-        if !self.nodes[node].disk.is_simulated() && options == NO_OPTIONS {
+
+        if write.count() < request.count {
+            return self.write_partially(thread, open, &buffers, request, write);
+        }
+        if self.nodes[node].disk.is_simulated() || options != NO_OPTIONS {
+            self.record_write_at_exit(thread, open, write);
+        } else {
             // Assuming that a plain write succeeds saves a stop at its exit.
             self.finish_write(node, write, request.count);
-            return Ok(Decision::Pass);
+        }
+        Ok(Decision::Pass)
+    }
+
+    /// Writes the part of a request that fits on a full disk, in place of the kernel, which would write all of it.
+    fn write_partially(
+        &mut self,
+        thread: ThreadId,
+        open: &OpenFile,
+        buffers: &[TraceeBuffer],
+        request: WriteRequest,
+        write: AdmittedWrite,
+    ) -> io::Result<Decision> {
+        if let Err(error) = self.write_for(thread, &open.file, buffers, &write.range) {
+            return Ok(Decision::failure(error));
+        }
+        // Only a write without an explicit offset moves the file's position.
+        if request.offset.is_none() {
+            (&open.file).seek(SeekFrom::Start(write.range.end))?;
         }
 
-        let decision = if write.count() < request.count {
-            // Only a part fits on the disk, so the tracer writes that part in place of the kernel.
-            if let Err(error) = self.write_for(thread, &open.file, &buffers, &write.range) {
-                return Ok(Decision::failure(error));
-            }
-            if request.offset.is_none() {
-                (&open.file).seek(SeekFrom::Start(write.range.end))?;
-            }
-            Decision::Return(write.count().cast_signed())
-        } else {
-            Decision::Pass
-        };
-        self.follow_up(thread, self.disk_follow_up(node, open.name.is_some(), DiskWork::Write(write)));
-        Ok(decision)
+        let written = write.count();
+        self.record_write_at_exit(thread, open, write);
+        Ok(Decision::Return(written.cast_signed()))
+    }
+
+    /// Arranges for a write to be recorded when its call returns.
+    fn record_write_at_exit(&mut self, thread: ThreadId, open: &OpenFile, write: AdmittedWrite) {
+        let follow_up = self.disk_follow_up(self.threads[thread].node, open.is_on_disk(), DiskWork::Write(write));
+        self.follow_up(thread, follow_up);
     }
 
     /// Handles `ftruncate`, `fallocate`, and the requests of `ioctl` that clone blocks.
@@ -251,21 +271,8 @@ impl Tracer {
             return Ok(Decision::Pass);
         }
 
-        let BlockChange { replaced, allocation, grows } = match (call.number, call.arguments) {
-            (libc::SYS_ftruncate, [_, length, ..]) => {
-                BlockChange { replaced: length..u64::MAX, allocation: Allocation::Resize(length), grows: false }
-            }
-            (libc::SYS_fallocate, [_, mode, offset, length, ..]) => {
-                // The kernel rejects these arguments, whatever the state of the disk.
-                if offset.cast_signed() < 0 || length.cast_signed() <= 0 {
-                    return Ok(Decision::Pass);
-                }
-                self.effect_of_fallocate(&open, mode as i32, offset..offset.saturating_add(length))
-            }
-            _ => {
-                let range = self.cloned_range(thread, call)?;
-                BlockChange { replaced: range.clone(), allocation: Allocation::Write(range), grows: true }
-            }
+        let Some(BlockChange { replaced, allocation, grows }) = self.block_change(thread, call, &open)? else {
+            return Ok(Decision::Pass);
         };
 
         let decision = match self.prepare_reshape(node, &open.file, open.name.as_deref(), replaced, grows) {
@@ -275,6 +282,27 @@ impl Tracer {
         let touch = Touch::Contents(allocation, open.status.len());
         self.touch_on_success(thread, vec![(Subject::Known(Box::new(open.status)), touch)]);
         Ok(decision)
+    }
+
+    /// Decodes a call that [`Tracer::resize_call`] handles. Returns `None` if the kernel will reject its arguments.
+    fn block_change(&mut self, thread: ThreadId, call: &Call, open: &OpenFile) -> io::Result<Option<BlockChange>> {
+        let change = match (call.number, call.arguments) {
+            (libc::SYS_ftruncate, [_, length, ..]) => {
+                BlockChange { replaced: length..u64::MAX, allocation: Allocation::Resize(length), grows: false }
+            }
+            (libc::SYS_fallocate, [_, mode, offset, length, ..]) => {
+                if offset.cast_signed() < 0 || length.cast_signed() <= 0 {
+                    return Ok(None);
+                }
+                self.effect_of_fallocate(open, mode as i32, offset..offset.saturating_add(length))
+            }
+            // The call is an `ioctl` that clones blocks.
+            _ => {
+                let range = self.cloned_range(thread, call)?;
+                BlockChange { replaced: range.clone(), allocation: Allocation::Write(range), grows: true }
+            }
+        };
+        Ok(Some(change))
     }
 
     /// Returns the effect of `fallocate` with this mode on a range of a file.

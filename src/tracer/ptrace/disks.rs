@@ -31,6 +31,13 @@ pub(super) struct OpenFile {
     pub(super) flags: OFlags,
 }
 
+impl OpenFile {
+    /// Returns whether the file is in the node's folder, where disk faults apply.
+    pub(super) const fn is_on_disk(&self) -> bool {
+        self.name.is_some()
+    }
+}
+
 /// Lists the regular files below a folder, each with its relative path. A file with several names gets the one that
 /// sorts first. Unreadable entries are skipped.
 fn list_files(root: &Path) -> BTreeMap<FileId, PathBuf> {
@@ -208,7 +215,6 @@ impl Tracer {
 
     /// Like [`Tracer::open_file`], for a caller that already has a duplicate of the file descriptor.
     pub(super) fn examine_file(&self, thread: ThreadId, fd: u64, file: File) -> io::Result<Option<OpenFile>> {
-        let Thread { process, node, .. } = self.threads[thread];
         let status = file.metadata()?;
         let flags = fcntl_getfl(&file)?;
         let is_file_or_folder = status.is_file() || status.is_dir();
@@ -216,24 +222,30 @@ impl Tracer {
             return Ok(None);
         }
 
-        // A program usually writes and syncs one file many times in a row, so the paths of its last file are cached if
-        // that has only one name. Any call with a path may rename the file, and therefore changes the key.
+        let KnownFile { private, name, .. } = self.paths_of_open_file(thread, fd, &status);
+        Ok(Some(OpenFile { file, status, private, name, flags }))
+    }
+
+    /// Returns the paths of an open file. A program usually writes and syncs one file many times in a row, so the paths
+    /// of its last file are cached if that has only one name.
+    fn paths_of_open_file(&self, thread: ThreadId, fd: u64, status: &Metadata) -> KnownFile {
+        let Thread { process, node, .. } = self.threads[thread];
         let process = &self.processes[process];
-        let key = KnownFileKey { fd, file: FileId::of(&status), path_calls: self.path_calls };
+        // Any call with a path may rename the file, and therefore changes the key.
+        let key = KnownFileKey { fd, file: FileId::of(status), path_calls: self.path_calls };
         let known = match process.last_file.take() {
             Some(cached) if cached.key == key => cached,
             _ => {
                 let private = process.path_of(fd as i32).and_then(|path| self.sandbox.private(node, &path));
-                let name = private.as_ref().and_then(|private| self.name_on_disk(node, private, &status));
+                let name = private.as_ref().and_then(|private| self.name_on_disk(node, private, status));
                 KnownFile { key, private, name }
             }
         };
-        let private = known.private.clone();
-        let name = known.name.clone();
+
         if status.nlink() == 1 {
-            process.last_file.replace(Some(known));
+            process.last_file.replace(Some(known.clone()));
         }
-        Ok(Some(OpenFile { file, status, private, name, flags }))
+        known
     }
 
     /// Returns the decision for a read that fails because of a disk fault, or `None` if the read can proceed.
@@ -245,7 +257,7 @@ impl Tracer {
     pub(super) fn failed_read_of(&mut self, thread: ThreadId, fd: u64) -> io::Result<Option<Decision>> {
         let node = self.threads[thread].node;
         let fails = self.nodes[node].disk.fault == Some(DiskFault::Error)
-            && self.open_file(thread, fd)?.is_some_and(|open| open.name.is_some());
+            && self.open_file(thread, fd)?.is_some_and(|open| open.is_on_disk());
         if !fails {
             return Ok(None);
         }
@@ -262,37 +274,54 @@ impl Tracer {
         is_needed.then_some(FollowUp::Disk(DiskCall { work, stalls }))
     }
 
+    /// Leaves `work` on the node's folder to be done when a thread's call returns.
+    pub(super) fn queue_disk_work(&mut self, thread: ThreadId, work: DiskWork) {
+        let is_on_disk = true;
+        self.follow_up(thread, self.disk_follow_up(self.threads[thread].node, is_on_disk, work));
+    }
+
     /// Finishes a call on the disk that has returned `result`. Returns `None` if the thread has to wait.
     pub(super) fn finish_disk_call(
         &mut self,
         thread: ThreadId,
-        DiskCall { work, mut stalls }: DiskCall,
+        call: DiskCall,
         result: i64,
         resume: Resume,
     ) -> io::Result<Option<Resume>> {
-        let node = self.threads[thread].node;
-        let disk = &mut self.nodes[node].disk;
-        match (work, u64::try_from(result)) {
-            (DiskWork::Submit(submission), count) => {
-                // A submission stalls only if one of the accepted requests has changed the disk.
-                stalls = self.finish_submission(thread, &submission, count.unwrap_or(0))?;
+        let count = u64::try_from(result).ok();
+        let may_stall = if let DiskWork::Submit(submission) = &call.work {
+            // A submission stalls only if one of the accepted requests has changed the disk.
+            self.finish_submission(thread, submission, count.unwrap_or(0))?
+        } else {
+            if let Some(count) = count {
+                self.record_disk_work(thread, call.work, count);
             }
-            (DiskWork::Write(write), Ok(count)) => {
-                if let Some(sync) = self.finish_write(node, write, count) {
-                    self.nodes[node].disk.syncing.push((thread, sync));
-                }
-            }
-            (DiskWork::Reshape(Some(before)), Ok(_)) => disk.contents().expect("it was recorded").on_reshape(before),
-            (DiskWork::Sync(syncs), Ok(_)) => disk.syncing.extend(syncs.into_iter().map(|sync| (thread, sync))),
-            // The call has failed, or has nothing to record.
-            (DiskWork::Write(_) | DiskWork::Reshape(_) | DiskWork::Sync(_), _) => {}
-        }
+            call.stalls
+        };
 
-        if stalls && self.nodes[node].disk.is_stalled() {
+        if may_stall && self.nodes[self.threads[thread].node].disk.is_stalled() {
             self.hold_on_stalled_disk(thread, resume);
             return Ok(None);
         }
         Ok(Some(resume))
+    }
+
+    /// Records the effect of a call that has succeeded. For a write, `count` is the number of bytes written.
+    fn record_disk_work(&mut self, thread: ThreadId, work: DiskWork, count: u64) {
+        let node = self.threads[thread].node;
+        match work {
+            DiskWork::Write(write) => {
+                if let Some(sync) = self.finish_write(node, write, count) {
+                    self.nodes[node].disk.syncing.push((thread, sync));
+                }
+            }
+            DiskWork::Reshape(Some(before)) => {
+                let contents = self.nodes[node].disk.contents().expect("`before` came from the disk's cache");
+                contents.on_reshape(before);
+            }
+            DiskWork::Sync(syncs) => self.nodes[node].disk.syncing.extend(syncs.into_iter().map(|sync| (thread, sync))),
+            DiskWork::Reshape(None) | DiskWork::Submit(_) => {}
+        }
     }
 
     /// Keeps a thread out of the schedule until its disk stops stalling. The stall replaces the delay of its call.

@@ -94,18 +94,25 @@ impl Tracer {
         Ok(self.hold_for_delay(thread, resume))
     }
 
-    /// Does the work for the exit of a call that the kernel is going to skip, if possible, to save a stop.
+    /// Tries to finish a skipped call at its entry, which saves the stop at its exit. Returns `None` if the thread has
+    /// to wait.
     fn finish_skipped_call(&mut self, thread: ThreadId, result: i64) -> io::Result<Option<Resume>> {
         let state = &self.threads[thread];
-        // Only delays and follow-ups on the disk can do without the registers at the call's exit.
-        let has_only_disk_work =
-            matches!(state.file_call, None | Some(FileCall { original: None, follow_up: Some(FollowUp::Disk(_)), .. }));
-        let needs_registers = state.at_exit.is_some() || self.log.is_some() || !has_only_disk_work;
-        if needs_registers || !state.has_work_at_exit() {
+        if !state.has_work_at_exit() {
             return Ok(Some(Resume::Continue));
         }
-        // A stop that would preempt the thread has to happen.
-        if !self.count_saved_stop(thread) {
+
+        // All work except for delays and follow-ups on the disk needs the registers at the call's exit.
+        let file_call_needs_registers = match state.file_call {
+            None | Some(FileCall { original: None, follow_up: Some(FollowUp::Disk(_)), .. }) => false,
+            Some(_) => true,
+        };
+        if file_call_needs_registers || state.at_exit.is_some() || self.log.is_some() {
+            return Ok(Some(Resume::Continue));
+        }
+        // The stop cannot be saved if it would preempt the thread.
+        let is_stop_saved = self.count_saved_stop(thread);
+        if !is_stop_saved {
             return Ok(Some(Resume::Continue));
         }
 
@@ -158,7 +165,7 @@ impl Tracer {
         let Thread { tid, node, .. } = self.threads[thread];
         match decision {
             Decision::Pass => {
-                self.enter(thread, call, None)?;
+                self.pass_to_kernel(thread, call, None)?;
                 Ok(Some(Resume::Continue))
             }
             Decision::Return(value) => {
@@ -406,7 +413,7 @@ impl Tracer {
         let Thread { tid, process, .. } = self.threads[thread];
         let status = system::event_message(tid)?;
         let exits_alone = libc::WIFEXITED(status as i32) && Call::read(tid)?.number == libc::SYS_exit;
-        let Process { pid, .. } = self.processes[process];
+
         // The robust futexes have to be released before the thread resumes, while its memory still exists.
         if exits_alone {
             self.release_robust_futexes(thread);
@@ -417,19 +424,22 @@ impl Tracer {
         system::resume(tid, Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
 
         let has_other_threads = self.processes[process].threads.iter().any(|other| *other != thread);
-        if exits_alone && has_other_threads {
-            // The thread group leader cannot be reaped until all other threads have exited.
-            if tid != pid {
-                reap(tid)?;
-                self.by_tid.remove(&tid);
-            }
-            self.processes[process].threads.retain(|other| *other != thread);
-            self.remove_thread(thread);
-            // The kernel has cleared the thread's TID futex, but cannot wake the waiters that the tracer has parked.
-            self.wake_after_exit(process);
-            return Ok(());
+        if exits_alone && has_other_threads { self.reap_thread(thread) } else { self.reap_process(process) }
+    }
+
+    /// Removes a thread that has exited while other threads of its process live on.
+    fn reap_thread(&mut self, thread: ThreadId) -> io::Result<()> {
+        let Thread { tid, process, .. } = self.threads[thread];
+        // The thread group leader cannot be reaped until all other threads have exited.
+        if tid != self.processes[process].pid {
+            reap(tid)?;
+            self.by_tid.remove(&tid);
         }
-        self.reap_process(process)
+        self.processes[process].threads.retain(|other| *other != thread);
+        self.remove_thread(thread);
+        // The kernel has cleared the thread's TID futex, but cannot wake the waiters that the tracer has parked.
+        self.wake_after_exit(process);
+        Ok(())
     }
 
     /// Waits for all threads of an exiting process to terminate.

@@ -67,6 +67,13 @@ pub(super) enum FollowUp {
     Disk(DiskCall),
 }
 
+impl FollowUp {
+    /// Returns whether the action is taken even if the call fails.
+    pub(super) const fn runs_after_failure(&self) -> bool {
+        matches!(self, Self::Remove(_) | Self::Disk(_))
+    }
+}
+
 /// A system call that writes or syncs.
 pub(super) struct DiskCall {
     pub(super) work: DiskWork,

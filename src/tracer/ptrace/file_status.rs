@@ -93,7 +93,7 @@ impl Tracer {
 
     /// Finishes the call on files from which a thread is returning, if any. Returns `None` if the thread has to wait.
     pub(super) fn finish_file_call(&mut self, thread: ThreadId, resume: Resume) -> io::Result<Option<Resume>> {
-        let Thread { tid, node, .. } = self.threads[thread];
+        let tid = self.threads[thread].tid;
         let Some(FileCall { original, follow_up, touches }) = self.threads[thread].file_call.take() else {
             return Ok(Some(resume));
         };
@@ -109,19 +109,33 @@ impl Tracer {
         }
 
         match follow_up {
-            Some(FollowUp::Remove(file)) => std::fs::remove_file(file)?,
-            Some(FollowUp::Disk(disk_call)) => return self.finish_disk_call(thread, disk_call, call.result(), resume),
-            // The follow-ups above also apply to a failed call, but those below do not.
-            _ if !has_succeeded => {}
-            Some(FollowUp::DescribeFile { private, link, buffer, is_statx }) => {
+            Some(follow_up) if has_succeeded || follow_up.runs_after_failure() => {
+                self.run_follow_up(thread, follow_up, call.result(), resume)
+            }
+            _ => Ok(Some(resume)),
+        }
+    }
+
+    /// Carries out the follow-up of a call that has returned `result`. Returns `None` if the thread has to wait.
+    fn run_follow_up(
+        &mut self,
+        thread: ThreadId,
+        follow_up: FollowUp,
+        result: i64,
+        resume: Resume,
+    ) -> io::Result<Option<Resume>> {
+        let node = self.threads[thread].node;
+        match follow_up {
+            FollowUp::Disk(disk_call) => return self.finish_disk_call(thread, disk_call, result, resume),
+            FollowUp::Remove(file) => std::fs::remove_file(file)?,
+            FollowUp::DescribeFile { private, link, buffer, is_statx } => {
                 self.correct_status(thread, &private, link.as_deref(), buffer, is_statx)?;
                 self.correct_device(thread, &private, buffer, is_statx)?;
             }
-            Some(FollowUp::DescribeVolume { buffer, kind }) => self.correct_volume(thread, buffer, kind)?,
-            Some(FollowUp::ReportLeaks(leaks)) => self.report_leaks(node, leaks),
-            Some(FollowUp::ReportInherited(path)) => self.nondeterminism.unsealed.inherited(&self.names[node], &path),
-            Some(FollowUp::RecordName(change)) => self.record_name_change(node, change),
-            None => {}
+            FollowUp::DescribeVolume { buffer, kind } => self.correct_volume(thread, buffer, kind)?,
+            FollowUp::ReportLeaks(leaks) => self.report_leaks(node, leaks),
+            FollowUp::ReportInherited(path) => self.nondeterminism.unsealed.inherited(&self.names[node], &path),
+            FollowUp::RecordName(change) => self.record_name_change(node, change),
         }
         Ok(Some(resume))
     }
@@ -136,18 +150,19 @@ impl Tracer {
         is_statx: bool,
     ) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
-        // The tracer's own files, such as those that stand in for `/proc`, are always new.
-        let mut times = [self.stamp(node); STATX_TIMES.len()];
-        if !private.starts_with(SYSTEM)
-            && let Some(file) = self.handle(private, link)
-        {
+        // The tracer's own files, such as those that stand in for `/proc`, always have the current time.
+        let file = if private.starts_with(SYSTEM) { None } else { self.handle(private, link) };
+        let times = if let Some(file) = file {
             let status = file.metadata()?;
-            times = self.settle_times(node, private, &file, &status);
+            let times = self.settle_times(node, private, &file, &status);
             if let Some(count) = self.corrected_link_count(&status) {
                 let offset = if is_statx { STATX_LINKS } else { offset_of!(libc::stat, st_nlink) as u64 };
                 self.processes[process].memory.write(buffer + offset, &count.to_le_bytes())?;
             }
-        }
+            times
+        } else {
+            [self.stamp(node); STATX_TIMES.len()]
+        };
 
         // The offsets are in the order of the times. `struct stat` lacks the last one, the creation time.
         let offsets: &[u64] = if is_statx { &STATX_TIMES } else { &STAT_TIMES };
@@ -170,12 +185,15 @@ impl Tracer {
 
     /// Gives the status of a file in `/dev/shm` the device of that folder.
     fn describe_as_memory(&self, thread: ThreadId, buffer: u64, is_statx: bool) -> io::Result<()> {
+        const MAJOR: u32 = 0;
         let memory = &self.processes[self.threads[thread].process].memory;
         if is_statx {
-            memory.write(buffer + STATX_DEVICE, [0, MEMORY_ID].map(u32::to_ne_bytes).as_flattened())?;
-            return memory.write(buffer + STATX_MOUNT, &u64::from(MEMORY_ID).to_ne_bytes());
+            memory.write(buffer + STATX_DEVICE, [MAJOR, MEMORY_ID].map(u32::to_ne_bytes).as_flattened())?;
+            memory.write(buffer + STATX_MOUNT, &u64::from(MEMORY_ID).to_ne_bytes())
+        } else {
+            let device = libc::makedev(MAJOR, MEMORY_ID);
+            memory.write(buffer + offset_of!(libc::stat, st_dev) as u64, &device.to_ne_bytes())
         }
-        memory.write(buffer + offset_of!(libc::stat, st_dev) as u64, &libc::makedev(0, MEMORY_ID).to_ne_bytes())
     }
 
     /// Replaces the type and the sizes in a `struct statfs`, unless the file system has no size, like `/proc`.

@@ -143,15 +143,21 @@ impl Tracer {
 
     /// Returns the effect of a call that changes attributes, if it has one.
     fn attribute_touch(&self, thread: ThreadId, call: &Call) -> io::Result<Option<Touch>> {
-        let memory = &self.processes[self.threads[thread].process].memory;
-        let [_, _, times, ..] = call.arguments;
-        let is_set = |offset| memory.read_pair(times.wrapping_add(offset)).map(|(_, nanos)| nanos != UTIME_OMIT);
-        let (access, modification) = match call.number {
-            libc::SYS_utimensat if times != 0 => (is_set(UTIMENS_ACCESS)?, is_set(UTIMENS_MODIFICATION)?),
-            libc::SYS_utimensat | calls::SYS_utime | calls::SYS_utimes | calls::SYS_futimesat => (true, true),
-            _ => return Ok(Some(Touch::Status)),
-        };
-        Ok((access || modification).then_some(Touch::Times { access, modification }))
+        match (call.number, call.arguments) {
+            // Only `utimensat` with explicit times can leave a time unchanged.
+            (libc::SYS_utimensat, [_, _, times, ..]) if times != 0 => {
+                let memory = &self.processes[self.threads[thread].process].memory;
+                let (_, access_nanos) = memory.read_pair(times.wrapping_add(UTIMENS_ACCESS))?;
+                let (_, modification_nanos) = memory.read_pair(times.wrapping_add(UTIMENS_MODIFICATION))?;
+                let access = access_nanos != UTIME_OMIT;
+                let modification = modification_nanos != UTIME_OMIT;
+                Ok(if access || modification { Some(Touch::Times { access, modification }) } else { None })
+            }
+            (libc::SYS_utimensat | calls::SYS_utime | calls::SYS_utimes | calls::SYS_futimesat, _) => {
+                Ok(Some(Touch::Times { access: true, modification: true }))
+            }
+            _ => Ok(Some(Touch::Status)),
+        }
     }
 
     /// Arranges for `touches` to be recorded if a thread's current call succeeds. Call this after setting a follow-up.
@@ -204,22 +210,28 @@ impl Tracer {
     pub(super) fn settle_times(&mut self, node: usize, private: &Path, file: &File, status: &Metadata) -> [Stamp; 4] {
         let now = self.stamp(node);
         let stored = (status.mtime(), status.mtime_nsec());
-        let is_real = self.is_real(stored, status);
+        let is_from_real_clock = self.is_real(stored, status);
         let inode = self.inodes.record_mut(status);
-        if is_real && inode.modified.is_none() {
+        if is_from_real_clock && inode.modified.is_none() {
             // The file has changed without a trapped call, such as through a mapping.
             inode.modify(now);
         }
 
-        // From now on, the real file holds the modification time.
+        // A pending modification time moves from the record to the real file.
         let modified = inode.modified.take().unwrap_or(stored);
+        let Inode { accessed, changed, created, .. } = *inode;
         if modified != stored {
-            // A program that watches the file does not notice a change below the overlay.
-            let below = self.sandbox.open_written(private);
-            let fd = below.as_ref().map_or(file.as_fd(), AsFd::as_fd);
-            let times = Timestamps { last_access: timespec(inode.accessed), last_modification: timespec(modified) };
-            utimensat(CWD, format!("/proc/self/fd/{}", fd.as_raw_fd()), &times, AtFlags::empty()).ok();
+            let times = Timestamps { last_access: timespec(accessed), last_modification: timespec(modified) };
+            self.try_store_times(private, file, &times);
         }
-        [inode.accessed, modified, inode.changed, inode.created]
+        [accessed, modified, changed, created]
+    }
+
+    /// Sets the real times of a private file, if the kernel allows that.
+    fn try_store_times(&self, private: &Path, file: &File, times: &Timestamps) {
+        // Bypass the overlay if possible, so that a program that watches the file gets no event.
+        let underlying = self.sandbox.open_written(private);
+        let fd = underlying.as_ref().map_or(file.as_fd(), AsFd::as_fd);
+        utimensat(CWD, format!("/proc/self/fd/{}", fd.as_raw_fd()), times, AtFlags::empty()).ok();
     }
 }

@@ -60,22 +60,25 @@ fn shared_key(line: &str, node: usize, address: u64) -> Option<FutexKey> {
 }
 
 impl Tracer {
-    /// Handles `futex`. A wait whose deadline has already passed counts as an empty poll.
+    /// Handles `futex`.
     pub(super) fn futex(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, virtual_tid, .. } = self.threads[thread];
         let caller = Caller { process, thread, tid: virtual_tid.cast_unsigned() };
         let memory = ProcessMemory { id: process, process: &self.processes[process] };
-        let (waiter, timeout) = match self.futexes.call(caller, call.arguments, &memory)? {
+        match self.futexes.call(caller, call.arguments, &memory)? {
             FutexOutcome::Return(result, woken) => {
                 for waiter in &woken {
                     self.show_wake(thread, *waiter);
                 }
                 self.wake_waiters(woken);
-                return Ok(Decision::Return(result));
+                Ok(Decision::Return(result))
             }
-            FutexOutcome::Wait(waiter, timeout) => (waiter, timeout),
-        };
+            FutexOutcome::Wait(waiter, timeout) => self.wait_on_futex(thread, waiter, timeout),
+        }
+    }
 
+    /// Parks a thread on a futex. A wait whose deadline has already passed counts as an empty poll.
+    fn wait_on_futex(&mut self, thread: ThreadId, waiter: Waiter, timeout: FutexTimeout) -> io::Result<Decision> {
         let due = match timeout {
             FutexTimeout::Never => None,
             FutexTimeout::After(address) => self.read_relative_time(thread, address)?,

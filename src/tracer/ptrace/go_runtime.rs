@@ -43,18 +43,11 @@ impl Tracer {
     /// Steps a thread over the breakpoint, and parks the thread if it keeps looping.
     pub(super) fn on_sweeper_round(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let Thread { tid, process, node, .. } = self.threads[thread];
-        let (address, former) = self.processes[process].sweeper.expect("the thread has hit the breakpoint");
+        let (address, original_code) = self.processes[process].sweeper.expect("the thread has hit the breakpoint");
         let call = Call::read_outside_call(tid)?;
         call.jump(tid, address)?;
 
-        // Restore the original instruction for one step. The two writes fail only if the process has been killed, which
-        // the wait reports.
-        self.processes[process].memory.write(address, &former).ok();
-        self.threads[thread].state = ThreadState::Running;
-        system::resume(tid, Until::NextInstruction, 0)?;
-        let status = self.wait_for(thread)?;
-        self.processes[process].memory.write(address, &BREAKPOINT).ok();
-        match status {
+        match self.step_over_breakpoint(thread, address, &original_code)? {
             Some(STEPPED) => {}
             Some(other_stop) => return self.on_stop(thread, other_stop),
             None => return Ok(None),
@@ -66,5 +59,22 @@ impl Tracer {
         let due = Some(self.due(node, self.node_time(node) + sleep));
         self.park(thread, Parked { call, waiting: Waiting::Time, due, on_timeout: OnTimeout::Run, mask: None });
         Ok(None)
+    }
+
+    /// Runs the instruction that the breakpoint at `address` has replaced, and returns the thread's next wait status.
+    fn step_over_breakpoint(
+        &mut self,
+        thread: ThreadId,
+        address: u64,
+        original_code: &[u8],
+    ) -> io::Result<Option<i32>> {
+        let Thread { tid, process, .. } = self.threads[thread];
+        // The two writes fail only if the process has been killed, which the wait reports.
+        self.processes[process].memory.write(address, original_code).ok();
+        self.threads[thread].state = ThreadState::Running;
+        system::resume(tid, Until::NextInstruction, 0)?;
+        let status = self.wait_for(thread)?;
+        self.processes[process].memory.write(address, &BREAKPOINT).ok();
+        Ok(status)
     }
 }

@@ -71,17 +71,28 @@ impl Tracer {
     ) -> Option<Decision> {
         let [from, to] = paths else { return None };
         let changes_side = from.private.is_some() != to.private.is_some();
-        let descriptor = match &from.unnamed {
-            Some(descriptor) if changes_side => descriptor,
-            _ => return self.cross_named(thread, call, effect, [from, to]),
-        };
+        match &from.unnamed {
+            Some(descriptor) if changes_side => self.cross_unnamed(thread, call, effect, descriptor, [from, to]),
+            _ => self.cross_named(thread, call, effect, [from, to]),
+        }
+    }
 
-        // The file has no name, so it gets one in its own folder for the duration of the call.
+    /// Implements [`Tracer::cross_call`] for a file that only `descriptor`, a link in `/proc`, leads to. The file gets
+    /// a temporary name in its own folder. If that fails, returns `None`, which leaves the call to the kernel.
+    fn cross_unnamed(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        effect: Effect,
+        descriptor: &Path,
+        [from, to]: [&Resolved; 2],
+    ) -> Option<Decision> {
         let pid = self.processes[self.threads[thread].process].pid;
         let name = format!(".gloomers-link-{pid}");
         let path_in_tracee = fs::read_link(descriptor).ok()?.with_file_name(&name);
         let temporary_link = Path::new(&format!("/proc/{pid}/root")).join(path_in_tracee.strip_prefix("/").ok()?);
         linkat(CWD, descriptor, CWD, &temporary_link, AtFlags::SYMLINK_FOLLOW).ok()?;
+
         let decision = self.cross_named(thread, call, effect, [&from.sibling(&name), to]);
         self.sandbox.forget_link(&temporary_link);
         fs::remove_file(temporary_link).ok();

@@ -33,14 +33,17 @@ impl Tracer {
     pub(super) fn uname_call(&self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let host = rustix::system::uname();
-        let [system, release, version, machine] =
-            [host.sysname(), host.release(), host.version(), host.machine()].map(std::ffi::CStr::to_bytes);
-        let fields = [system, self.names[node].as_bytes(), release, version, machine, b"(none)"].map(|text| {
-            let mut field = text[..text.len().min(NAME_BYTES - 1)].to_vec();
-            field.resize(NAME_BYTES, 0);
-            field
-        });
-        self.processes[process].memory.write(call.arguments[0], &fields.concat())?;
+        let domain = b"(none)";
+        let fields = [
+            host.sysname().to_bytes(),
+            self.names[node].as_bytes(),
+            host.release().to_bytes(),
+            host.version().to_bytes(),
+            host.machine().to_bytes(),
+            domain,
+        ];
+        let [buffer, ..] = call.arguments;
+        self.processes[process].memory.write(buffer, &fields.map(utsname_field).concat())?;
         Ok(Decision::Return(0))
     }
 
@@ -119,6 +122,13 @@ impl Tracer {
         memory.write(address, &encode_ifreq(interface, &value))?;
         Ok(Decision::Return(0))
     }
+}
+
+/// Cuts or pads a text to a field of `struct utsname`, which ends with a NUL.
+fn utsname_field(text: &[u8]) -> Vec<u8> {
+    let mut field = text[..text.len().min(NAME_BYTES - 1)].to_vec();
+    field.resize(NAME_BYTES, 0);
+    field
 }
 
 /// Answers `SIOCGIFCONF` in the `struct ifconf` at `address`. Without a buffer, the program only learns the length.

@@ -18,19 +18,20 @@ impl Tracer {
     /// Returns whether a call writes to the node's stderr or loads the time zone, which loggers do for their first
     /// timestamp. Remembers whether the thread has opened a time zone, so that its next reads are recognized too.
     pub(super) fn is_logging(&mut self, thread: ThreadId, call: &Call) -> bool {
-        let Thread { process, is_loading_time_zone, .. } = self.threads[thread];
-        let process = &self.processes[process];
-        let fd = call.arguments[0] as i32;
-        let path = match call.number {
-            libc::SYS_openat => {
-                let [_, path_pointer, ..] = call.arguments;
-                process.memory.read_path(path_pointer).ok()
+        let process = &self.processes[self.threads[thread].process];
+        match (call.number, call.arguments) {
+            (libc::SYS_openat, [_, path_pointer, ..]) => {
+                let opens_time_zone = process.memory.read_path(path_pointer).is_ok_and(|path| is_time_zone(&path));
+                self.threads[thread].is_loading_time_zone = opens_time_zone;
+                opens_time_zone
             }
-            libc::SYS_read if is_loading_time_zone => process.path_of(fd),
-            number => return WRITES.contains(&number) && self.is_stderr(thread, fd),
-        };
-        self.threads[thread].is_loading_time_zone = path.is_some_and(|path| is_time_zone(&path));
-        self.threads[thread].is_loading_time_zone
+            (libc::SYS_read, [fd, ..]) if self.threads[thread].is_loading_time_zone => {
+                let reads_time_zone = process.path_of(fd as i32).is_some_and(|path| is_time_zone(&path));
+                self.threads[thread].is_loading_time_zone = reads_time_zone;
+                reads_time_zone
+            }
+            (number, [fd, ..]) => WRITES.contains(&number) && self.is_stderr(thread, fd as i32),
+        }
     }
 
     /// Returns whether one of a thread's file descriptors refers to the pipe that is its node's stderr.

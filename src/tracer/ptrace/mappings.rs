@@ -128,16 +128,25 @@ impl Tracer {
         }
     }
 
-    /// Notes if a node has a writable mapping that escapes its current disk fault.
+    /// Records a file that a node has mapped for writing during a disk fault, which cannot affect such writes. The
+    /// run's warning names only one file, so the first by name is kept.
     pub(super) fn note_writable_mappings(&mut self, node: usize) {
         let state = &self.nodes[node];
-        if affects_writes(state.disk.fault) && state.disk.mapped_during_fault.is_none() {
-            let living =
-                state.processes.iter().filter(|process| self.processes[**process].state == ProcessState::Alive);
-            let mappings = living.flat_map(|process| self.mappings(*process, &(0..u64::MAX)));
-            let files = mappings.filter(|it| it.is_writable).filter_map(|it| self.mapped_file(node, &it));
-            self.nodes[node].disk.mapped_during_fault = files.map(|(_, name)| name).min();
+        if !affects_writes(state.disk.fault) || state.disk.mapped_during_fault.is_some() {
+            return;
         }
+
+        let all_addresses = 0..u64::MAX;
+        let first_name = state
+            .processes
+            .iter()
+            .filter(|process| self.processes[**process].state == ProcessState::Alive)
+            .flat_map(|process| self.mappings(*process, &all_addresses))
+            .filter(|mapping| mapping.is_writable)
+            .filter_map(|mapping| self.mapped_file(node, &mapping))
+            .map(|(_, name)| name)
+            .min();
+        self.nodes[node].disk.mapped_during_fault = first_name;
     }
 
     /// Returns what `msync` covers, and whether a part of it is in the node's folder. Returns `None` if the memory has

@@ -53,8 +53,10 @@ pub(super) struct Message {
     header: Option<u64>,
     /// The address of the peer's name, or 0.
     name_address: u64,
-    /// The length of that name for a send, and the address of the length for a receive.
+    /// The length of that name. Only a send uses it.
     name_length: u64,
+    /// The address at which a receive stores the length of that name.
+    name_length_address: u64,
     /// The address and length of each buffer.
     buffers: Vec<(u64, usize)>,
     /// The address and length of the buffer for control messages.
@@ -73,20 +75,14 @@ impl Message {
             return Err(Errno::MSGSIZE);
         }
 
-        let (name_address, name_length) = if sends {
-            // Like the kernel, ignore an empty name and cut one that is too long.
-            match padded_name_length as u32 {
-                0 => (0, 0),
-                length => (name, u64::from(length).min(MAX_NAME_BYTES as u64)),
-            }
-        } else {
-            // A receive writes the length back, so it keeps the address of the field.
-            (name, header + MSGHDR_NAMELEN)
-        };
+        // Like the kernel, a send ignores an empty name and cuts one that is too long.
+        let name_length = u64::from(padded_name_length as u32).min(MAX_NAME_BYTES as u64);
+        let name_address = if sends && name_length == 0 { 0 } else { name };
         Ok(Self {
             header: Some(header),
             name_address,
             name_length,
+            name_length_address: header + MSGHDR_NAMELEN,
             buffers: read_vector(memory, vector, buffer_count)?,
             control_address,
             control_length: control_length as usize,
@@ -150,7 +146,7 @@ impl Message {
     /// Writes the sender's name, the control messages and the flags of a received message.
     pub(super) fn describe(&self, memory: &Memory, name: &[u8], controls: &[Control], flags: i32) -> Result<(), Errno> {
         if self.name_address != 0 {
-            write_name(memory, name, self.name_address, self.name_length)?;
+            write_name(memory, name, self.name_address, self.name_length_address)?;
         }
         let Some(header) = self.header else { return Ok(()) };
 
@@ -194,7 +190,13 @@ fn read_messages(call: &Call, memory: &Memory, sends: bool) -> Result<(Vec<Messa
             Ok((vec![Message::with_buffer(buffer, length)], 0))
         }
         (libc::SYS_recvfrom | libc::SYS_sendto, [_, buffer, length, flags, name_address, name_length]) => {
-            let message = Message { name_address, name_length, ..Message::with_buffer(buffer, length) };
+            // `sendto` passes the length of the name, and `recvfrom` passes a pointer to it.
+            let message = Message {
+                name_address,
+                name_length,
+                name_length_address: name_length,
+                ..Message::with_buffer(buffer, length)
+            };
             Ok((vec![message], flags as i32))
         }
         (libc::SYS_readv | libc::SYS_writev, [_, vector, count, ..]) => {

@@ -17,15 +17,29 @@ pub(super) struct MissingFile {
     elsewhere: PathBuf,
 }
 
+/// Returns the host's file that a program may mean by `name` in its private working directory `folder`.
+fn find_on_host(folder: &Path, name: &Path, is_relative: bool) -> Option<PathBuf> {
+    let mut candidates = Vec::new();
+    // In real time, a node runs in the temporary folder instead of `WORK`.
+    if folder == Path::new(WORK) {
+        candidates.push(std::env::temp_dir().join(name));
+    }
+    // A user may also expect a relative path to start where gloomers runs.
+    if is_relative && let Ok(current) = std::env::current_dir() {
+        candidates.push(current.join(name));
+    }
+    candidates.into_iter().find(|candidate| exists(candidate))
+}
+
 impl Tracer {
     /// Remembers a path that a node is about to look up, if its working directory lacks the file but the host has it.
     /// `path` is the absolute form of `given`. If the call `creates` the file, only its folder has to exist.
     pub(super) fn record_lookup(&mut self, node: usize, given: &Given, path: &Path, creates: bool) {
         let Some(private) = self.sandbox.private(node, path) else { return };
         let wanted = if creates { private.parent().unwrap_or(&private) } else { &private };
-        let relative_to = if given.path.is_relative() { self.sandbox.private(node, &given.folder) } else { None };
-        let folder = match &relative_to {
-            // The command of `--server` runs in the node's folder.
+        let private_base = if given.path.is_relative() { self.sandbox.private(node, &given.folder) } else { None };
+        let folder = match &private_base {
+            // The command of `--server` runs in the node's folder, and all others run in `WORK`.
             Some(base) if *base == self.sandbox.folder_of(node) => base.clone(),
             _ => PathBuf::from(WORK),
         };
@@ -34,17 +48,8 @@ impl Tracer {
             return;
         }
 
-        // In real time, a node runs in the temporary folder. A user may also expect it to run where gloomers does.
-        let mut candidates = Vec::new();
-        if folder == Path::new(WORK) {
-            candidates.push(std::env::temp_dir().join(name));
-        }
-        if relative_to.is_some()
-            && let Ok(current) = std::env::current_dir()
-        {
-            candidates.push(current.join(name));
-        }
-        if let Some(elsewhere) = candidates.into_iter().find(|it| exists(it)) {
+        let is_relative = private_base.is_some();
+        if let Some(elsewhere) = find_on_host(&folder, name, is_relative) {
             self.nodes[node].missing_file = Some(MissingFile { name: name.to_owned(), folder, elsewhere });
         }
     }

@@ -11,17 +11,21 @@ const OVERLAY_FOLDERS: &str = "lowerdir=/tmp,upperdir=tmp,workdir=overlay";
 /// The device number that the table shows for the overlay. The kernel assigns the highest minor numbers last.
 const OVERLAY_DEVICE: &str = "0:1048574";
 
-/// Returns the table with its mounts numbered from 1. A parent that is not in the table gets the ID 0.
+/// Returns the table with its mounts numbered from 1, and with a fixed device for the run's overlay.
 pub(super) fn renumbered(table: &str) -> String {
-    let ids: HashMap<&str, usize> = table.lines().filter_map(|line| line.split(' ').next()).zip(1..).collect();
-    let renumber = |line: &str| {
-        let [id, parent, device, rest] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else {
-            return format!("{line}\n");
-        };
-        let device = if rest.contains(OVERLAY_FOLDERS) { OVERLAY_DEVICE } else { device };
-        format!("{} {} {device} {rest}\n", ids[id], ids.get(parent).unwrap_or(&0))
-    };
-    table.lines().map(renumber).collect()
+    let real_ids = table.lines().filter_map(|line| line.split(' ').next());
+    let new_ids: HashMap<&str, usize> = real_ids.zip(1..).collect();
+    table.lines().map(|line| renumber_line(line, &new_ids)).collect()
+}
+
+/// Rewrites a line of the form `ID PARENT DEVICE ...`. A parent that is not in the table gets the ID 0.
+fn renumber_line(line: &str, new_ids: &HashMap<&str, usize>) -> String {
+    let fields: Vec<_> = line.splitn(4, ' ').collect();
+    let [real_id, real_parent, real_device, rest] = fields[..] else { return format!("{line}\n") };
+    let id = new_ids[real_id];
+    let parent = new_ids.get(real_parent).unwrap_or(&0);
+    let device = if rest.contains(OVERLAY_FOLDERS) { OVERLAY_DEVICE } else { real_device };
+    format!("{id} {parent} {device} {rest}\n")
 }
 
 #[cfg(test)]

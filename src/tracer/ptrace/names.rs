@@ -89,23 +89,27 @@ pub(super) struct NameChange {
     time: Time,
 }
 
+/// Saves an entry that is about to be removed, so that it can be put back. A file that cannot be linked is not saved.
+fn preserve(path: &Path, status: &fs::Metadata, sandbox: &mut Sandbox) -> Former {
+    if status.is_dir() {
+        return Former::Folder(FileId::of(status), status.permissions());
+    }
+    let private_link = sandbox.new_system_path();
+    let link = sandbox.for_tracer(&private_link);
+    match fs::hard_link(path, &link) {
+        Ok(()) => Former::File(FileId::of(status), link),
+        Err(_) => Former::Nothing,
+    }
+}
+
 impl NameChange {
     /// Prepares for a change that is about to happen. A file that it removes is kept through a hard link.
     pub(super) fn before(change: Change, time: Time, sandbox: &mut Sandbox) -> Self {
         let target = sandbox.for_tracer(change.target());
+        let removes_target = matches!(change, Change::Remove(_) | Change::Rename(..));
         let former = match fs::symlink_metadata(&target) {
-            // These changes remove no entry.
-            _ if matches!(change, Change::Create(_) | Change::Exchange(..)) => Former::Nothing,
-            Ok(found) if found.is_dir() => Former::Folder(FileId::of(&found), found.permissions()),
-            Ok(found) => {
-                let private_link = sandbox.new_system_path();
-                let link = sandbox.for_tracer(&private_link);
-                match fs::hard_link(&target, &link) {
-                    Ok(()) => Former::File(FileId::of(&found), link),
-                    Err(_) => Former::Nothing,
-                }
-            }
-            Err(_) => Former::Nothing,
+            Ok(status) if removes_target => preserve(&target, &status, sandbox),
+            _ => Former::Nothing,
         };
 
         let parent_id = |path: &Path| {

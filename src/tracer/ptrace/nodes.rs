@@ -82,11 +82,14 @@ impl Tracer {
         await_first_stop(pid)?;
         system::set_options(pid)?;
 
+        // Set this before the process is added, so that its creation counts as part of the startup.
         self.nodes[node].is_starting = true;
         self.nodes[node].missing_file = None;
         let thread = self.add_process(node, pid, None).map_err(|error| self.explain_refusal(error))?;
         let process = self.threads[thread].process;
         self.nodes[node].root = Some(process);
+
+        // The node may be restarting after a disk fault or a power failure.
         self.nodes[node].disk.has_failed = false;
         self.network.restore_power(node);
         self.nodes[node].ipc = if self.sandbox.has_namespaces() { Some(IpcNamespace::of(pid)?) } else { None };
@@ -94,6 +97,7 @@ impl Tracer {
         // Duplicating a descriptor shows at once whether the system allows `pidfd_getfd`.
         self.processes[process].descriptor(libc::STDIN_FILENO).map_err(|error| self.explain_refusal(error))?;
         self.nondeterminism.addresses_vary |= !system::has_fixed_addresses(pid);
+
         self.on_program(process)?;
         self.make_ready(thread, Resume::Continue);
         Ok(())
@@ -244,18 +248,21 @@ fn explain_refusal_of(release: &str, allows_real_time: bool, error: io::Error) -
     let reason = match error.raw_os_error() {
         Some(libc::ENOSYS) if version(release).is_some_and(|version| version < MIN_LINUX_VERSION) => {
             let (major, minor) = MIN_LINUX_VERSION;
+            let advice = if allows_real_time { "; run without --virtual-time" } else { "" };
             format!(
                 "running programs in virtual time requires Linux {major}.{minor} or later, but this system has \
-                 {release}{}",
-                if allows_real_time { "; run without --virtual-time" } else { "" }
+                 {release}{advice}"
             )
         }
-        Some(libc::EPERM | libc::EACCES | libc::EINVAL | libc::ENOSYS) => format!(
-            "this system does not allow tracing processes (ptrace, seccomp or pidfd_getfd failed: {error}). This \
-             happens in some containers, and under a debugger or strace -f. {} tracing (docker run --security-opt \
-             seccomp=unconfined)",
-            if allows_real_time { "Run without --virtual-time, or allow" } else { "Allow" }
-        ),
+        Some(libc::EPERM | libc::EACCES | libc::EINVAL | libc::ENOSYS) => {
+            let advice =
+                if allows_real_time { "Run without --virtual-time, or allow tracing" } else { "Allow tracing" };
+            format!(
+                "this system does not allow tracing processes (ptrace, seccomp or pidfd_getfd failed: {error}). This \
+                 happens in some containers, and under a debugger or strace -f. {advice} (docker run --security-opt \
+                 seccomp=unconfined)"
+            )
+        }
         _ => return error,
     };
     io::Error::other(TracingRefused(reason))

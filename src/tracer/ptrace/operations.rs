@@ -164,21 +164,17 @@ impl Tracer {
     /// Decides how an operation that cannot proceed waits. A nonblocking one counts as an empty poll, so it returns at
     /// once unless its thread keeps polling.
     fn wait_for_operation(&mut self, thread: ThreadId, operation: Operation, timeout: Option<Duration>) -> Decision {
-        let mut result = operation.result(Errno::AGAIN);
-        let max_wait = if operation.has(libc::MSG_DONTWAIT) {
+        let (max_wait, result) = if operation.has(libc::MSG_DONTWAIT) {
+            let result = operation.result(Errno::AGAIN);
             let Some(backoff) = self.threads[thread].polling.on_empty_poll(FREE_POLLS) else {
                 return Decision::Return(result);
             };
-            Some(backoff)
+            (Some(backoff), result)
         } else {
             self.reset_backoff(thread);
-            // On Linux, a TCP receive of no bytes succeeds when it times out.
-            let is_empty_receive = operation.message().length() == 0 && !operation.is_batch && !operation.sends;
-            if is_empty_receive && socket_type(&operation.file) == Ok(SocketType::STREAM) {
-                result = 0;
-            }
-            timeout
+            (timeout, result_after_timeout(&operation))
         };
+
         let due = max_wait.map(|wait| self.node_time(self.threads[thread].node) + wait);
         Decision::Park {
             waiting: Waiting::Operation(Box::new(operation)),
@@ -190,20 +186,15 @@ impl Tracer {
 
     /// Continues the operation in which a thread is parked, if any. Returns whether it made progress.
     pub(super) fn continue_operation(&mut self, thread: ThreadId) -> io::Result<bool> {
-        let ThreadState::Parked(Parked { waiting: waiting @ Waiting::Operation(_), .. }) =
-            &mut self.threads[thread].state
-        else {
-            return Ok(false);
-        };
         // Continuing needs the whole tracer, so the operation is taken out, and put back if it has to wait again.
-        let Waiting::Operation(mut operation) = std::mem::replace(waiting, Waiting::Time) else { unreachable!() };
-        let before = (operation.finished, operation.done);
+        let Some(mut operation) = take_operation(&mut self.threads[thread].state) else { return Ok(false) };
+        let progress_before = (operation.finished, operation.done);
         if let Some(result) = self.advance_parked_operation(thread, &mut operation)? {
             self.make_ready(thread, Resume::Return(result));
             return Ok(true);
         }
 
-        let has_progressed = before != (operation.finished, operation.done);
+        let has_progressed = progress_before != (operation.finished, operation.done);
         if let ThreadState::Parked(parked) = &mut self.threads[thread].state {
             if has_progressed {
                 // A timeout now returns the amount that has been transferred.
@@ -500,6 +491,25 @@ fn result_after_error(operation: &Operation, error: Errno) -> Option<i64> {
         return None;
     }
     Some(operation.result(error))
+}
+
+/// Takes the operation in which a thread is parked, if any, and leaves a placeholder.
+fn take_operation(state: &mut ThreadState) -> Option<Box<Operation>> {
+    let ThreadState::Parked(Parked { waiting: waiting @ Waiting::Operation(_), .. }) = state else { return None };
+    let Waiting::Operation(operation) = std::mem::replace(waiting, Waiting::Time) else {
+        unreachable!("the variant was checked above")
+    };
+    Some(operation)
+}
+
+/// Returns the result of a blocking operation that times out.
+fn result_after_timeout(operation: &Operation) -> i64 {
+    // On Linux, a TCP receive of no bytes succeeds when it times out.
+    let is_empty_receive = operation.message().length() == 0 && !operation.is_batch && !operation.sends;
+    if is_empty_receive && socket_type(&operation.file) == Ok(SocketType::STREAM) {
+        return 0;
+    }
+    operation.result(Errno::AGAIN)
 }
 
 /// Writes to a program's pipe as if it were nonblocking.

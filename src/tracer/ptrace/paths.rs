@@ -2,6 +2,7 @@
 //! parts of `/proc`, and a change to a file outside the run is reported.
 
 mod effects;
+mod unix_sockets;
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -24,13 +25,6 @@ use effects::writes;
 
 /// The size of the space for each redirected argument in a process's scratch memory, in bytes.
 const SLOT_BYTES: usize = 1024;
-/// The size of `sockaddr_un`, and the offset of its path.
-const UNIX_ADDRESS_BYTES: usize = 110;
-const UNIX_PATH_OFFSET: usize = 2;
-/// The bytes of `sockaddr_un` that precede its path.
-const UNIX_FAMILY: [u8; UNIX_PATH_OFFSET] = (libc::AF_UNIX as u16).to_ne_bytes();
-/// The index of the address among the arguments of `bind` and `connect`.
-const ADDRESS_ARGUMENT: usize = 1;
 
 /// A path as a program has passed it to a system call.
 pub(super) struct Given {
@@ -220,13 +214,7 @@ impl Tracer {
             Some(Replacement::Missing) => return Ok(Some(Decision::failure(Errno::NOENT))),
             Some(Replacement::Link(target)) => return self.return_link(thread, call, argument, &target).map(Some),
             Some(Replacement::Path(real)) => Some(real),
-            Some(Replacement::Contents(text)) => {
-                let private = self.sandbox.new_system_path();
-                let file = self.sandbox.for_tracer(&private);
-                fs::write(&file, text)?;
-                lookups.temporary_file = Some(file);
-                Some(self.sandbox.for_program(&private))
-            }
+            Some(Replacement::Contents(text)) => Some(self.write_temporary_file(&text, lookups)?),
             None => {
                 let redirect = self.redirect(self.threads[thread].node, &given.path, &path);
                 if is_empty { None } else { redirect }
@@ -234,6 +222,7 @@ impl Tracer {
         };
 
         let resolved = self.resolve_argument(path_call, argument, given, path, redirect);
+        // If there is an earlier path, this one is the new name of a link or a rename.
         if let Some(source) = lookups.paths.first()
             && let Some(error) = self.relink_error(thread, source, given, &resolved)
         {
@@ -245,6 +234,15 @@ impl Tracer {
         }
         lookups.paths.push(resolved);
         Ok(None)
+    }
+
+    /// Writes the contents of a simulated file to a temporary one, and returns the path by which the program opens it.
+    fn write_temporary_file(&mut self, text: &str, lookups: &mut Lookups) -> io::Result<PathBuf> {
+        let private = self.sandbox.new_system_path();
+        let file = self.sandbox.for_tracer(&private);
+        fs::write(&file, text)?;
+        lookups.temporary_file = Some(file);
+        Ok(self.sandbox.for_program(&private))
     }
 
     /// Like [`Tracer::resolve_path`], but also records the lookup, and finds the file descriptor of a removed file.
@@ -275,13 +273,18 @@ impl Tracer {
     /// tracer keeps a link to undo the removal.
     fn relink_error(&self, thread: ThreadId, source: &Resolved, given: &Given, target: &Resolved) -> Option<Errno> {
         let status = source.unnamed.as_ref()?.metadata().ok()?;
-        if self.corrected_link_count(&status) != Some(0) || self.status_of(target).is_some() {
+        let is_kept_only_by_tracer = self.corrected_link_count(&status) == Some(0);
+        // If the new name exists, the kernel refuses the call anyway.
+        if !is_kept_only_by_tracer || self.status_of(target).is_some() {
             return None;
         }
-        // The error is `ENOENT`, unless the lookup of the new name fails in another way.
-        let mut path = OsString::from(format!("/proc/{}/root", self.processes[self.threads[thread].process].pid));
-        path.push(given.folder.join(target.redirect.as_ref().unwrap_or(&given.path)));
-        rustix::fs::lstat(path).err()
+
+        // Looking up the new name as the program would gives the right error, which is usually `ENOENT`.
+        let pid = self.processes[self.threads[thread].process].pid;
+        let passed_path = target.redirect.as_ref().unwrap_or(&given.path);
+        let mut new_name = OsString::from(format!("/proc/{pid}/root"));
+        new_name.push(given.folder.join(passed_path));
+        rustix::fs::lstat(new_name).err()
     }
 
     /// Returns the path to pass to the kernel in place of `given`, whose normalized form is `normal`, if it has to be
@@ -417,52 +420,6 @@ impl Tracer {
         }
         let private = self.sandbox.private(node, real)?;
         if exists(real) { Some(self.sandbox.visible(node, &private)) } else { None }
-    }
-
-    /// Handles the path of a Unix socket in `bind` or `connect`. `bind` counts as creating a file.
-    pub(super) fn redirect_socket_path(&mut self, thread: ThreadId, call: &Call) -> io::Result<()> {
-        let [fd, address, length, ..] = call.arguments;
-        let Some(given) = self.given_socket_path(thread, address, length) else { return Ok(()) };
-        let binds = call.number == libc::SYS_bind;
-        let usage = if binds {
-            Usage { need: Some(Need::Name), follows: false, describes: false }
-        } else {
-            Usage { need: None, follows: true, describes: false }
-        };
-
-        let path = given.normalized();
-        let redirect = self.sandbox.redirected(self.threads[thread].node, &path);
-        let resolved = self.resolve_path(thread, &given, path, redirect, usage);
-        let paths = std::slice::from_ref(&resolved);
-        let leaks = if binds { self.leaks_of(Effect::Creates, paths) } else { Vec::new() };
-        let follow_up = if leaks.is_empty() { None } else { Some(FollowUp::ReportLeaks(leaks)) };
-
-        if let Some(real) = &resolved.redirect {
-            let bytes = [&UNIX_FAMILY, real.as_os_str().as_bytes()].concat();
-            let arguments = [fd, address, bytes.len() as u64, 0, 0, 0];
-            let replaced = ReplacedArgument { index: ADDRESS_ARGUMENT, bytes };
-            self.run_file_call(thread, call, &[replaced], arguments, follow_up)?;
-        } else {
-            self.follow_up(thread, follow_up);
-        }
-
-        if binds {
-            let open_flags = 0;
-            let touches = self.touches_of(thread, call, Effect::Creates, open_flags, paths)?;
-            self.touch_on_success(thread, touches);
-        }
-        Ok(())
-    }
-
-    /// Reads the path in a `sockaddr_un`. Returns `None` if the address is unreadable, abstract or of another family.
-    fn given_socket_path(&self, thread: ThreadId, address: u64, length: u64) -> Option<Given> {
-        let mut bytes = vec![0; (length as usize).min(UNIX_ADDRESS_BYTES)];
-        self.processes[self.threads[thread].process].memory.read_into(address, &mut bytes).ok()?;
-        let path = bytes.strip_prefix(&UNIX_FAMILY)?.split(|byte| *byte == 0).next()?;
-        if path.is_empty() {
-            return None;
-        }
-        self.given_in(thread, libc::AT_FDCWD, OsStr::from_bytes(path).into())
     }
 
     /// Lets a call run with `arguments`, in which those listed in `replaced` point to the given bytes instead.

@@ -127,6 +127,7 @@ impl Tracer {
         let clock = call.arguments[0] as i32;
         let Some(owner) = owner_of_clock(clock) else { return Ok(Decision::Pass) };
         let Some(real_owner) = self.real_id(self.threads[thread].node, owner) else { return Ok(Decision::Pass) };
+        // The ID of a CPU clock holds the complement of its owner's ID, above the bits for its kind.
         let real_clock = (!real_owner << CLOCK_KIND_BITS) | (clock & CLOCK_KIND_MASK);
         Ok(Decision::pass_with_argument(0, i64::from(real_clock).cast_unsigned()))
     }
@@ -221,15 +222,15 @@ impl Tracer {
     /// Handles the `fcntl` commands that involve a PID.
     pub(super) fn fcntl_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let [_, command, argument, ..] = call.arguments;
-        let returned_pid = match command as u32 {
-            F_SETOWN => return Ok(self.fcntl_set_owner(thread, argument as pid_t)),
-            F_SETOWN_EX => return self.fcntl_set_owner_ex(thread, argument),
-            F_GETOWN => PidLocation::Result,
-            F_GETOWN_EX => PidLocation::Memory(argument.wrapping_add(OWNER_PID_OFFSET)),
-            F_GETLK | F_OFD_GETLK => PidLocation::Memory(argument.wrapping_add(FLOCK_PID_OFFSET)),
-            _ => return Ok(Decision::Pass),
-        };
-        Ok(Decision::PassUntilExit(AtExit::TranslatePid(returned_pid), None))
+        let translate_at_exit = |location| Decision::PassUntilExit(AtExit::TranslatePid(location), None);
+        Ok(match command as u32 {
+            F_SETOWN => self.fcntl_set_owner(thread, argument as pid_t),
+            F_SETOWN_EX => self.fcntl_set_owner_ex(thread, argument)?,
+            F_GETOWN => translate_at_exit(PidLocation::Result),
+            F_GETOWN_EX => translate_at_exit(PidLocation::Memory(argument.wrapping_add(OWNER_PID_OFFSET))),
+            F_GETLK | F_OFD_GETLK => translate_at_exit(PidLocation::Memory(argument.wrapping_add(FLOCK_PID_OFFSET))),
+            _ => Decision::Pass,
+        })
     }
 
     /// Handles `F_SETOWN`. A negative `owner` denotes a process group, and zero removes the owner.
@@ -284,23 +285,22 @@ impl Tracer {
             if is_about_caller { Some(caller) } else { self.process_by_virtual_pid(node, target_pid as pid_t) };
         let Some(target) = target else { return Ok(Decision::failure(Errno::SRCH)) };
 
-        if call.number == libc::SYS_setpgid {
-            // Shells move their jobs into process groups, but that matters only on a terminal, so the call is skipped.
-            if target != caller || new_group != 0 {
-                return Ok(Decision::Return(0));
-            }
-            // The process may have passed its own virtual PID, which the kernel does not know. Pass zero instead, which
-            // also means the calling process.
-            return Ok(Decision::pass_with_argument(0, 0));
-        }
-
         let real_pid = rustix::process::Pid::from_raw(self.processes[target].pid);
-        let leader_pid = match call.number {
-            libc::SYS_getsid => rustix::process::getsid(real_pid),
-            _ => rustix::process::getpgid(real_pid),
-        };
-        let leader = leader_pid.ok().and_then(|pid| self.process_by_pid(node, pid.as_raw_pid()));
-        Ok(Decision::Return(leader.map_or(OUTSIDE_PID, |leader| self.processes[leader].virtual_pid).into()))
+        Ok(match call.number {
+            // The kernel does not know the caller's virtual PID, so pass zero, which also means the caller.
+            libc::SYS_setpgid if target == caller && new_group == 0 => Decision::pass_with_argument(0, 0),
+            // Shells move their jobs into process groups, but that matters only on a terminal, so the call is skipped.
+            libc::SYS_setpgid => Decision::Return(0),
+            libc::SYS_getsid => self.return_leader(node, rustix::process::getsid(real_pid).ok()),
+            // The call is `getpgid` or `getpgrp`.
+            _ => self.return_leader(node, rustix::process::getpgid(real_pid).ok()),
+        })
+    }
+
+    /// Makes a call return the virtual PID of the leader of a group or session.
+    fn return_leader(&self, node: usize, real_pid: Option<rustix::process::Pid>) -> Decision {
+        let leader = real_pid.and_then(|pid| self.process_by_pid(node, pid.as_raw_pid()));
+        Decision::Return(leader.map_or(OUTSIDE_PID, |leader| self.processes[leader].virtual_pid).into())
     }
 
     /// Returns the process on the same node that a thread's pidfd refers to.

@@ -186,8 +186,10 @@ impl Points {
     /// Picks a kind of code at random, and then a function start or an executed instruction of that kind.
     pub(super) fn pick(&self, rng: &mut ChaCha8Rng) -> Option<u64> {
         let FilePoints { starts, executed, .. } = &*self.file;
-        let weight = |(kind, weight): &(Kind, u32)| if starts[*kind as usize].is_empty() { 0 } else { *weight };
-        let &(kind, _) = WEIGHTS.choose_weighted(rng, weight).ok()?;
+        // A kind without any function cannot be picked.
+        let effective_weight =
+            |&(kind, weight): &(Kind, u32)| if starts[kind as usize].is_empty() { 0 } else { weight };
+        let &(kind, _) = WEIGHTS.choose_weighted(rng, effective_weight).ok()?;
 
         let instructions = &executed.borrow().by_kind[kind as usize];
         let picks_start = instructions.is_empty() || rng.random_ratio(1, FUNCTION_ONE_IN);

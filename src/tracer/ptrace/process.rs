@@ -90,7 +90,8 @@ pub(super) struct KnownOutputs {
     pub(super) stderr: bool,
 }
 
-/// The paths of an open file that has only one name.
+/// The paths of an open file.
+#[derive(Clone)]
 pub(super) struct KnownFile {
     pub(super) key: KnownFileKey,
     /// The private path, unless the file is the host's.
@@ -100,7 +101,7 @@ pub(super) struct KnownFile {
 }
 
 /// A [`KnownFile`] is valid for as long as these values stay the same.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(super) struct KnownFileKey {
     pub(super) fd: u64,
     pub(super) file: FileId,

@@ -140,15 +140,20 @@ impl Tracer {
     /// Replaces the real IDs in a path such as `/proc/1/task/2`, which the kernel has reported, with virtual ones.
     pub(super) fn with_virtual_ids(&self, node: usize, path: PathBuf) -> PathBuf {
         let Some(text) = path.to_str().filter(|text| text.starts_with("/proc/")) else { return path };
-        let mut parts: Vec<_> = text.split('/').map(str::to_owned).collect();
-        // The parts are "", "proc", the PID, "task" and the TID.
-        for (index, parent) in [(2, "proc"), (4, "task")] {
-            if let Some(part) = parts.get(index)
-                && parts[index - 1] == parent
-                && let Ok(real_id) = part.parse()
-            {
-                parts[index] = self.virtual_id(node, real_id).to_string();
+        let translate = |id: &mut String| {
+            if let Ok(real_id) = id.parse() {
+                *id = self.virtual_id(node, real_id).to_string();
             }
+        };
+
+        let mut parts: Vec<_> = text.split('/').map(str::to_owned).collect();
+        match parts.as_mut_slice() {
+            [_root, _proc, pid, folder, tid, ..] if folder == "task" => {
+                translate(pid);
+                translate(tid);
+            }
+            [_root, _proc, pid, ..] => translate(pid),
+            _ => {}
         }
         parts.join("/").into()
     }
@@ -187,11 +192,10 @@ impl Tracer {
 
     /// Returns the substitute for a file of a process or a thread, if its contents are simulated.
     fn simulate_process_file(&self, node: usize, path: &ProcessPath<'_>, real_path: &Path) -> Option<Replacement> {
-        let name = match *path.rest {
-            ["net", name] => return self.network_file(node, name).map(Replacement::Contents),
-            [name @ ("stat" | "status" | "statm" | "mountinfo")] => name,
-            _ => return None,
-        };
+        if let ["net", name] = *path.rest {
+            return self.network_file(node, name).map(Replacement::Contents);
+        }
+        let [name @ ("stat" | "status" | "statm" | "mountinfo")] = *path.rest else { return None };
         let process = self.process_by_virtual_pid(node, path.pid)?;
         let Ok(bytes) = fs::read(real_path) else { return Some(Replacement::Missing) };
         let real_text = String::from_utf8_lossy(&bytes);
@@ -202,7 +206,8 @@ impl Tracer {
             "stat" => self.thread_stat_file(process, virtual_tid, &real_text),
             "status" => self.thread_status_file(process, virtual_tid, &real_text),
             "statm" => format!("{} {} 0 0 0 0 0\n", pages(VIRTUAL_KIB), pages(RESIDENT_KIB)),
-            _ => mount_table::renumbered(&real_text),
+            "mountinfo" => mount_table::renumbered(&real_text),
+            _ => unreachable!("the name was checked above"),
         }))
     }
 

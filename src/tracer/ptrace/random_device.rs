@@ -27,6 +27,16 @@ fn find(file: &File) -> Option<Device> {
     Some(Device { offset: function.offset, entry: symbols.entry })
 }
 
+/// Returns the load address and the path of libstdc++, given the contents of `/proc/PID/maps`.
+fn find_library(maps: &str) -> Option<(u64, &str)> {
+    // A line has the form `START-END ... /PATH`. The first mapping of a library starts at its load address.
+    let line = maps.lines().find(|line| line.contains(LIBRARY))?;
+    let (start, _) = line.split_once('-')?;
+    let load_address = u64::from_str_radix(start, 16).ok()?;
+    let path_start = line.find('/')?;
+    Some((load_address, &line[path_start..]))
+}
+
 impl Tracer {
     /// Patches the function in a newly executed program whose entry point is loaded at `entry`.
     pub(super) fn replace_own_device(&mut self, process: ProcessId, entry: u64) {
@@ -37,12 +47,8 @@ impl Tracer {
     /// Patches the function in libstdc++, if the process has loaded that library.
     pub(super) fn replace_loaded_device(&mut self, process: ProcessId) {
         let maps = std::fs::read_to_string(format!("/proc/{}/maps", self.processes[process].pid)).unwrap_or_default();
-        // A line has the form `START-END ... /PATH`. The first mapping of a library starts at its load address.
-        if let Some(line) = maps.lines().find(|line| line.contains(LIBRARY))
-            && let Some(start) = line.split('-').next().and_then(|start| u64::from_str_radix(start, 16).ok())
-            && let Some(path_start) = line.find('/')
-        {
-            self.replace_device(process, &line[path_start..], |_| start);
+        if let Some((load_address, path)) = find_library(&maps) {
+            self.replace_device(process, path, |_| load_address);
         }
     }
 

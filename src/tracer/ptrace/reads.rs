@@ -245,12 +245,13 @@ impl Tracer {
         Ok(())
     }
 
-    /// Returns whether a thread that is about to run still can. If another thread has taken the event for which it was
-    /// woken, it is parked again, because it would block in the kernel. Otherwise its call is prepared to run.
+    /// Checks that the event for which a thread was woken is still there. If so, prepares its call and returns true.
+    /// Otherwise parks the thread again, because its call would block in the kernel.
     pub(super) fn confirm_wake(&mut self, thread: ThreadId) -> io::Result<bool> {
         let Some(parked) = self.threads[thread].woken.take() else { return Ok(true) };
+        let is_poll_outdated = self.last_polled != Some(thread);
         if let Waiting::Descriptors(wanted, _) = &parked.waiting
-            && self.last_polled != Some(thread)
+            && is_poll_outdated
             && !self.is_ready(thread, wanted)?
         {
             // A signal may have been sent while the thread was not parked.
@@ -260,7 +261,8 @@ impl Tracer {
             self.park(thread, parked);
             return Ok(false);
         }
-        self.enter(thread, &parked.call, parked.due.map(|due| due.node_time)).or_else(ignore_no_such_thread)?;
+        self.pass_to_kernel(thread, &parked.call, parked.due.map(|due| due.node_time))
+            .or_else(ignore_no_such_thread)?;
         Ok(true)
     }
 }

@@ -66,15 +66,15 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         self.forget_closed_streams(node, call);
 
-        // With power failures, every write to a file must be seen. Only a lone thread with its original stdout can do
-        // without the filter then.
         let has_power_failures = self.nodes[node].disk.cache.is_some();
         if !has_power_failures {
             return Ok(None);
         }
-        let needs_filter =
-            closes(call, STDOUT) || self.processes[process].lacks_stdout || filter::SPAWNS.contains(&call.number);
-        if needs_filter { self.trap_stdout(thread, call) } else { Ok(None) }
+
+        // Power failures need a record of every write to a file. A file may take the place of stdout once that is
+        // closed. Only a lone thread runs without the filter, so it is also installed before a spawn.
+        let may_become_file = closes(call, STDOUT) || self.processes[process].lacks_stdout;
+        if may_become_file || filter::SPAWNS.contains(&call.number) { self.trap_stdout(thread, call) } else { Ok(None) }
     }
 
     /// Records that the standard streams that a call may close or replace are no longer known to be the node's.

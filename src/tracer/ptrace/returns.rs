@@ -6,8 +6,10 @@ use libc::pid_t;
 use rustix::io::Errno;
 
 use super::Tracer;
-use super::decide::P_PIDFD;
-use super::process::{AtExit, Parked, PidLocation, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
+use super::decide::{P_PIDFD, is_reaped};
+use super::process::{
+    AtExit, Parked, PidLocation, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
+};
 use super::registers::{ArgumentChange, Call, calls};
 use super::siginfo::{self, SIGINFO, SIGNALFD_SIGINFO};
 use gossip_gloomers_runtime::time::Time;
@@ -21,35 +23,44 @@ const POINTER_ARGUMENT: usize = 1;
 const INVALID_POINTER: u64 = u64::MAX;
 
 impl Tracer {
-    /// Lets a call run in the kernel, and arranges any correction of its result. `due` is the call's deadline if it was
-    /// parked. Also keeps track of the pending signals that `epoll` has reported.
-    pub(super) fn enter(&mut self, thread: ThreadId, call: &Call, due: Option<Time>) -> io::Result<()> {
+    /// Prepares a call that the kernel is about to run. `due` is the call's deadline if it was parked.
+    pub(super) fn pass_to_kernel(&mut self, thread: ThreadId, call: &Call, due: Option<Time>) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         let reads_signals = self.nodes[node].reads_signals;
-        let at_exit = match (call.number, call.arguments) {
-            (libc::SYS_wait4 | libc::SYS_waitid, _) => return self.enter_wait(thread, call),
-            (libc::SYS_accept | libc::SYS_accept4, _) => return self.enter_accept(thread, call),
+        match (call.number, call.arguments) {
+            (libc::SYS_wait4 | libc::SYS_waitid, _) => self.enter_wait(thread, call),
+            (libc::SYS_accept | libc::SYS_accept4, _) => self.enter_accept(thread, call),
+            // `ppoll` needs no such handling, because C libraries hide its remaining timeout from the program.
+            (calls::SYS_select | libc::SYS_pselect6, _) => self.enter_select(thread, call, due),
             (calls::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2, [fd, ..]) if reads_signals => {
-                return self.on_epoll(thread, fd as i32);
+                self.on_epoll(thread, fd as i32)
+            }
+            (libc::SYS_read, [fd, ..]) if reads_signals && self.is_signalfd(process, fd as i32) => {
+                self.enter_signalfd_read(thread, call)
             }
             (libc::SYS_rt_sigtimedwait, [_, address, ..]) if address != 0 => {
-                AtExit::CorrectSiginfo { address, layout: SIGINFO }
-            }
-            (libc::SYS_read, [fd, address, ..]) if reads_signals && self.is_signalfd(process, fd as i32) => {
-                // After this read, an edge-triggered `epoll` may report the same signals again.
-                self.processes[process].reported = 0;
-                AtExit::CorrectSiginfo { address, layout: SIGNALFD_SIGINFO }
-            }
-            // `ppoll` needs no correction, because C libraries hide its remaining timeout from the program.
-            (calls::SYS_select | libc::SYS_pselect6, _) => {
-                let Some(full_timeout) = self.timeout_of(thread, call)? else { return Ok(()) };
-                AtExit::WriteRemaining { due: due.unwrap_or(full_timeout) }
+                self.pass_until_exit(thread, call, AtExit::CorrectSiginfo { address, layout: SIGINFO }, None)
             }
             // The kernel may refuse a copy only because `/tmp` is an overlay.
-            (libc::SYS_copy_file_range, _) if self.sandbox.has_namespaces() => AtExit::Copied,
-            _ => return Ok(()),
-        };
-        self.pass_until_exit(thread, call, at_exit, None)
+            (libc::SYS_copy_file_range, _) if self.sandbox.has_namespaces() => {
+                self.pass_until_exit(thread, call, AtExit::Copied, None)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets `select` or `pselect6` run, and has the remaining time corrected if the call has a timeout.
+    fn enter_select(&mut self, thread: ThreadId, call: &Call, due: Option<Time>) -> io::Result<()> {
+        let Some(full_timeout) = self.timeout_of(thread, call)? else { return Ok(()) };
+        self.pass_until_exit(thread, call, AtExit::WriteRemaining { due: due.unwrap_or(full_timeout) }, None)
+    }
+
+    /// Lets a read from a signalfd run, and has the information about its signals corrected.
+    fn enter_signalfd_read(&mut self, thread: ThreadId, call: &Call) -> io::Result<()> {
+        // After this read, an edge-triggered `epoll` may report the same signals again.
+        self.processes[self.threads[thread].process].reported = 0;
+        let [_, address, ..] = call.arguments;
+        self.pass_until_exit(thread, call, AtExit::CorrectSiginfo { address, layout: SIGNALFD_SIGINFO }, None)
     }
 
     /// Lets `wait4` or `waitid` run with the real ID of the child, and has the reported ID translated back.
@@ -85,7 +96,7 @@ impl Tracer {
         }
 
         if let ThreadState::Parked(Parked { call, due, .. }) = self.threads[thread].state {
-            self.enter(thread, &call, due.map(|due| due.node_time))?;
+            self.pass_to_kernel(thread, &call, due.map(|due| due.node_time))?;
         }
         Ok(self.make_ready(thread, Resume::Continue))
     }
@@ -167,6 +178,8 @@ impl Tracer {
         let mut result = call.result();
         match at_exit {
             AtExit::Interrupted { restarts } => return self.end_interrupted_call(thread, restarts),
+
+            // The kernel has run a call of the tracer in place of the program's, so the registers are restored.
             AtExit::Filtered => {
                 self.processes[process].traps_all_writes = result == 0;
                 self.repeat_entered_call(thread)?;
@@ -185,14 +198,17 @@ impl Tracer {
                 return Ok(None);
             }
 
+            // These actions replace the result.
             AtExit::Started(virtual_id) if result > 0 => result = virtual_id.into(),
             // Even after a failure, the memory may hold a real ID that the tracer has put there.
             AtExit::TranslatePid(place) if result >= 0 || matches!(place, PidLocation::Memory(_)) => {
                 result = self.make_virtual(thread, place, result)?;
             }
-            AtExit::Awaited { info } if result >= 0 => result = self.on_awaited(thread, info, result)?,
+            AtExit::Awaited { info: None } if result >= 0 => result = self.finish_wait4(thread, result),
             AtExit::Copied if result == -i64::from(libc::EXDEV) => result = self.on_copy_refused(thread),
 
+            // These actions keep the result.
+            AtExit::Awaited { info: Some(info) } if result >= 0 => self.finish_waitid(thread, info)?,
             AtExit::Accepted { listener, place } if result >= 0 => self.on_accepted(thread, listener, place, result),
             AtExit::CorrectSiginfo { address, layout } if result > 0 => {
                 let length = if layout.is_signalfd() { usize::try_from(result).unwrap_or(0) } else { siginfo::SIZE };
@@ -207,6 +223,7 @@ impl Tracer {
             AtExit::Note(remark) => self.on_noted_call_end(thread, remark, result),
             AtExit::AcceptedReal if result >= 0 => self.on_accepted_real(thread, result as i32),
 
+            // With any other result, there is nothing to do.
             AtExit::Started(_)
             | AtExit::Awaited { .. }
             | AtExit::CorrectSiginfo { .. }
@@ -242,33 +259,39 @@ impl Tracer {
         entered.expect("the thread is in a call").restart(tid)
     }
 
-    /// Translates the child's PID after a successful `wait4` or `waitid`, and forgets the child if the call has reaped
-    /// it. Returns the call's new result. `wait4` returns the PID, and `waitid` writes it to the `siginfo_t` at `info`.
-    fn on_awaited(&mut self, thread: ThreadId, info: Option<u64>, result: i64) -> io::Result<i64> {
-        let Thread { process, node, .. } = self.threads[thread];
-        // `waitid` accepts a null pointer, and then reports no PID.
-        if info == Some(0) {
-            return Ok(result);
-        }
-
-        let memory = &self.processes[process].memory;
-        let pid_address = info.map(|info| info + SIGINFO.sender as u64);
-        let pid = match pid_address {
-            Some(address) => memory.read_u32(address)?.cast_signed(),
-            None => pid_t::try_from(result).expect("wait4 returns a PID"),
-        };
-        let Some(child) = self.process_by_pid(node, pid) else { return Ok(result) };
+    /// Translates the child's PID that a successful `wait4` has returned.
+    fn finish_wait4(&mut self, thread: ThreadId, result: i64) -> i64 {
+        let pid = pid_t::try_from(result).expect("wait4 returns a PID");
+        let Some(child) = self.process_by_pid(self.threads[thread].node, pid) else { return result };
         let virtual_pid = self.processes[child].virtual_pid;
-        if let Some(address) = pid_address {
-            memory.write(address, &virtual_pid.to_ne_bytes())?;
+        self.forget_if_reaped(child);
+        virtual_pid.into()
+    }
+
+    /// Translates the child's PID that a successful `waitid` has written to the `siginfo_t` at `info`.
+    fn finish_waitid(&mut self, thread: ThreadId, info: u64) -> io::Result<()> {
+        // `waitid` accepts a null pointer, and then reports no PID.
+        if info == 0 {
+            return Ok(());
         }
 
-        // With `WNOWAIT`, the child remains a zombie and keeps its folder in `/proc`.
+        let Thread { process, node, .. } = self.threads[thread];
+        let memory = &self.processes[process].memory;
+        let pid_address = info + SIGINFO.sender as u64;
+        let pid = memory.read_u32(pid_address)?.cast_signed();
+        if let Some(child) = self.process_by_pid(node, pid) {
+            memory.write(pid_address, &self.processes[child].virtual_pid.to_ne_bytes())?;
+            self.forget_if_reaped(child);
+        }
+        Ok(())
+    }
+
+    /// Forgets a child that a wait has reaped. With `WNOWAIT`, the child remains a zombie.
+    fn forget_if_reaped(&mut self, child: ProcessId) {
         if let ProcessState::Zombie(status) = self.processes[child].state
-            && matches!(std::fs::exists(format!("/proc/{pid}")), Ok(false))
+            && is_reaped(self.processes[child].pid)
         {
             self.forget_process(child, status);
         }
-        Ok(if info.is_none() { virtual_pid.into() } else { result })
     }
 }

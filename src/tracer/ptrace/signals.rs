@@ -41,25 +41,40 @@ impl Tracer {
     /// Signals that the tracer has caused itself, such as those of emulated instructions, are not delivered.
     pub(super) fn on_signal(&mut self, thread: ThreadId, signal: c_int) -> io::Result<Option<Resume>> {
         match signal {
-            libc::SIGSEGV if self.emulate_cycle_counter(thread)? => return Ok(Some(Resume::Continue)),
+            libc::SIGSEGV => {
+                let was_emulated = self.emulate_cycle_counter(thread)?;
+                if was_emulated { Ok(Some(Resume::Continue)) } else { self.forward_signal(thread, signal) }
+            }
+            libc::SIGTRAP => self.on_sigtrap(thread),
             // The tracer uses `SIGSTOP` to preempt threads. It is never delivered, because a thread in a group-stop
             // could not be traced further.
             libc::SIGSTOP => {
                 self.preempt(thread)?;
-                return Ok(None);
-            }
-            libc::SIGTRAP if self.emulate_random_instruction(thread)? => return Ok(Some(Resume::Continue)),
-            libc::SIGTRAP if self.is_in_sweeper(thread)? => return self.on_sweeper_round(thread),
-            libc::SIGTRAP => {
-                if let Some(breakpoint) = self.on_trap(thread)? {
-                    return self.step(thread, breakpoint);
-                }
+                Ok(None)
             }
             // These signals could cause a group-stop too.
-            libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU => return Ok(Some(Resume::Continue)),
-            _ => {}
+            libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU => Ok(Some(Resume::Continue)),
+            _ => self.forward_signal(thread, signal),
         }
+    }
 
+    /// Handles a `SIGTRAP`. The program gets the signal only if none of the tracer's breakpoints has caused it.
+    fn on_sigtrap(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
+        let was_emulated = self.emulate_random_instruction(thread)?;
+        if was_emulated {
+            return Ok(Some(Resume::Continue));
+        }
+        if self.is_in_sweeper(thread)? {
+            return self.on_sweeper_round(thread);
+        }
+        match self.on_trap(thread)? {
+            Some(breakpoint) => self.step(thread, breakpoint),
+            None => self.forward_signal(thread, libc::SIGTRAP),
+        }
+    }
+
+    /// Delivers a signal to the program, after correcting its information and the sleep that it has interrupted.
+    fn forward_signal(&mut self, thread: ThreadId, signal: c_int) -> io::Result<Option<Resume>> {
         self.correct_delivery(thread)?;
         if let Some(interrupted) = self.threads[thread].interrupted.take() {
             self.correct_remaining_sleep(thread, &interrupted)?;
@@ -242,29 +257,20 @@ impl Tracer {
         // A signal that ends the wait may be pending already.
         self.nodes[node].signaled = true;
 
-        Ok(match call.number {
-            calls::SYS_pause => {
-                Decision::Park { waiting: Waiting::Time, due: None, on_timeout: OnTimeout::Run, mask: None }
-            }
-            libc::SYS_rt_sigsuspend => {
-                let mask = memory.read_u64(set_address)?;
-                Decision::Park { waiting: Waiting::Time, due: None, on_timeout: OnTimeout::Run, mask: Some(mask) }
-            }
-            _ => {
-                let set = memory.read_u64(set_address)?;
-                let due = self.read_relative_time(thread, timeout_address)?;
-                // With a timeout of zero, `rt_sigtimedwait` does not block in the kernel.
-                if due == Some(self.node_time(node)) {
-                    return Ok(Decision::Pass);
-                }
-                Decision::Park {
-                    waiting: Waiting::Signals(set),
-                    due,
-                    on_timeout: OnTimeout::Return(-i64::from(libc::EAGAIN)),
-                    mask: None,
-                }
-            }
-        })
+        if call.number != libc::SYS_rt_sigtimedwait {
+            // `pause` is like `rt_sigsuspend`, but keeps the thread's signal mask.
+            let mask = if call.number == calls::SYS_pause { None } else { Some(memory.read_u64(set_address)?) };
+            return Ok(Decision::Park { waiting: Waiting::Time, due: None, on_timeout: OnTimeout::Run, mask });
+        }
+
+        let set = memory.read_u64(set_address)?;
+        let due = self.read_relative_time(thread, timeout_address)?;
+        // With a timeout of zero, `rt_sigtimedwait` does not block in the kernel.
+        if due == Some(self.node_time(node)) {
+            return Ok(Decision::Pass);
+        }
+        let on_timeout = OnTimeout::Return(-i64::from(libc::EAGAIN));
+        Ok(Decision::Park { waiting: Waiting::Signals(set), due, on_timeout, mask: None })
     }
 }
 

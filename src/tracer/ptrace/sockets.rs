@@ -170,13 +170,36 @@ impl Tracer {
                 };
                 memory.write(result_address, &(count as u32).to_ne_bytes()).map_err(fault)?;
             }
-            _ => return self.simulate_option_call(thread, call, socket, id),
+            (libc::SYS_setsockopt, _) => return self.set_option_call(thread, call, socket, id),
+            // The only other call is `getsockopt`.
+            _ => return self.get_option_call(thread, call, socket, id),
         }
         Ok(Decision::Return(0))
     }
 
-    /// Carries out `setsockopt` or `getsockopt` on a simulated socket.
-    fn simulate_option_call(
+    /// Carries out `setsockopt` on a simulated socket.
+    fn set_option_call(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        socket: &OwnedFd,
+        id: SocketId,
+    ) -> Result<Decision, Errno> {
+        let [_, level, name, value_address, length, _] = call.arguments;
+        let option = (level as i32, name as i32);
+        if is_left_to_kernel(option) {
+            return Ok(Decision::Pass);
+        }
+
+        let length = usize::try_from(length as i32).map_err(|_| Errno::INVAL)?;
+        let mut value = vec![0; length.min(MAX_OPTION_BYTES)];
+        self.processes[self.threads[thread].process].memory.read_into(value_address, &mut value).map_err(fault)?;
+        self.network.set_option(id, socket, option, &value, self.now)?;
+        Ok(Decision::Return(0))
+    }
+
+    /// Carries out `getsockopt` on a simulated socket.
+    fn get_option_call(
         &mut self,
         thread: ThreadId,
         call: &Call,
@@ -184,25 +207,14 @@ impl Tracer {
         id: SocketId,
     ) -> Result<Decision, Errno> {
         let memory = &self.processes[self.threads[thread].process].memory;
-        let [_, level, name, value_address, length, _] = call.arguments;
+        let [_, level, name, value_address, length_address, _] = call.arguments;
         let option = (level as i32, name as i32);
+        let capacity = memory.read_u32(length_address).map_err(fault)? as usize;
+        let Some(mut value) = self.network.option(id, socket, option)? else { return Ok(Decision::Pass) };
 
-        if call.number == libc::SYS_setsockopt {
-            if is_left_to_kernel(option) {
-                return Ok(Decision::Pass);
-            }
-            let length = usize::try_from(length as i32).map_err(|_| Errno::INVAL)?;
-            let mut value = vec![0; length.min(MAX_OPTION_BYTES)];
-            memory.read_into(value_address, &mut value).map_err(fault)?;
-            self.network.set_option(id, socket, option, &value, self.now)?;
-        } else {
-            // In `getsockopt`, `length` points to the size of the buffer.
-            let capacity = memory.read_u32(length).map_err(fault)? as usize;
-            let Some(mut value) = self.network.option(id, socket, option)? else { return Ok(Decision::Pass) };
-            // For an option, the kernel reports the truncated length. For an address, it reports the full length.
-            value.truncate(capacity);
-            write_name(memory, &value, value_address, length)?;
-        }
+        // `write_name` reports the value's full length, but for an option the kernel reports the truncated one.
+        value.truncate(capacity);
+        write_name(memory, &value, value_address, length_address)?;
         Ok(Decision::Return(0))
     }
 

@@ -56,13 +56,19 @@ impl Tracer {
                     Call::read(tid)?.restart(tid)?;
                     system::resume(tid, Until::NextEvent, 0)?;
                 }
-                // The stop was only for the log, and the thread is running again.
-                Some(status) if self.absorb_stop(thread, status)? => {}
-                other => {
-                    // The signal is still pending, and is ignored when it arrives. The exception is a breakpoint, after
-                    // which the thread may be single-stepped, and the signal has to preempt it.
-                    self.threads[thread].has_stray_stop = other != Some(STEPPED);
-                    return Ok(Some(other.map_or(Activity::Gone, Activity::Stopped)));
+                Some(status) => {
+                    let was_only_for_log = self.absorb_stop(thread, status)?;
+                    if was_only_for_log {
+                        continue;
+                    }
+                    // `SIGSTOP` is still pending, and is ignored when it arrives. After a breakpoint, however, the
+                    // thread may be single-stepped, and the signal has to preempt it.
+                    self.threads[thread].has_stray_stop = status != STEPPED;
+                    return Ok(Some(Activity::Stopped(status)));
+                }
+                None => {
+                    self.threads[thread].has_stray_stop = true;
+                    return Ok(Some(Activity::Gone));
                 }
             }
         }

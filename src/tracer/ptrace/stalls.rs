@@ -310,7 +310,7 @@ impl Tracer {
             Activity::Stopped(status) => return Ok(Some(status)),
             Activity::Gone => {}
             Activity::Computes if may_continue => {
-                // The single steps have used CPU time too, which is not part of the computation.
+                // Move the start forward, so that the examination's own CPU time does not count as computation.
                 let sample = SchedulerSample::read(self.processes[process].pid, tid);
                 watch.computation_start = sample.map(|sample| sample.cpu_time.saturating_sub(computed));
                 self.resume(thread, Resume::Continue)?;
@@ -323,6 +323,7 @@ impl Tracer {
             }
         }
 
+        // The intervals double, but the last examination comes when the patience runs out.
         watch.next_examination = patience.min(2 * watch.next_examination);
         Ok(None)
     }

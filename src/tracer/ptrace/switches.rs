@@ -231,10 +231,13 @@ impl Tracer {
     /// Returns the bytes at an address within a process's executable, as they are without breakpoints.
     fn code_at(&self, process: ProcessId, address: u64) -> Option<u64> {
         let Process { memory, breakpoints, points, .. } = &self.processes[process];
-        // An address outside the executable has no kind.
-        points.kind_at(address)?;
+        let is_in_executable = points.kind_at(address).is_some();
+        if !is_in_executable {
+            return None;
+        }
 
         let mut code: [u8; size_of::<u64>()] = memory.read(address).ok()?;
+        // Undo each breakpoint that starts within these bytes. One that starts after them changes nothing.
         for breakpoint in breakpoints {
             let Some(offset) = breakpoint.address.checked_sub(address) else { continue };
             for (byte, former) in code.iter_mut().skip(offset as usize).zip(breakpoint.former) {
@@ -285,9 +288,12 @@ impl Tracer {
 
     /// Prepares a thread's turn. This may set a breakpoint, and may cut short another thread's extended sleep.
     pub(super) fn before_turn(&mut self, thread: ThreadId) -> io::Result<()> {
-        self.maybe_set_breakpoint(thread);
+        let Thread { process, node, .. } = self.threads[thread];
+        if !self.nodes[node].is_starting {
+            self.note_thread_count(process);
+            self.maybe_set_breakpoint(process);
+        }
 
-        let node = self.threads[thread].node;
         let node_time = self.node_time(node);
         let state = &mut self.switches.nodes[node];
         let Some((poller, requested_end)) = state.poller else { return Ok(()) };
@@ -303,19 +309,19 @@ impl Tracer {
         Ok(())
     }
 
-    /// Records whether a thread's process has several threads, and decides at random whether to set a breakpoint in it.
-    /// Does nothing while the node starts up.
-    fn maybe_set_breakpoint(&mut self, thread: ThreadId) {
-        let Thread { process, node, .. } = self.threads[thread];
-        if self.nodes[node].is_starting {
-            return;
+    /// Marks a process's node as multithreaded if the process has several threads.
+    fn note_thread_count(&mut self, process: ProcessId) {
+        let process = &self.processes[process];
+        let state = &mut self.switches.nodes[process.node];
+        if process.threads.len() > 1 && state.threads == Threads::Single {
+            state.threads = Threads::NotPreempted;
         }
+    }
 
-        let threads_so_far = &mut self.switches.nodes[node].threads;
-        if self.processes[process].threads.len() > 1 {
-            *threads_so_far = Threads::NotPreempted.max(*threads_so_far);
-        }
-        if *threads_so_far == Threads::Single || self.switches.is_fixed {
+    /// Decides at random whether to set a breakpoint in a process of a multithreaded node.
+    fn maybe_set_breakpoint(&mut self, process: ProcessId) {
+        let node = self.processes[process].node;
+        if self.switches.nodes[node].threads == Threads::Single || self.switches.is_fixed {
             return;
         }
 
@@ -395,19 +401,25 @@ impl Tracer {
         Ok(Some(breakpoint))
     }
 
-    /// Single-steps a thread that has hit a breakpoint, and then suspends it. The thread takes up to the breakpoint's
-    /// number of steps through known points. Returns how to resume the thread, or `None` if its turn has ended.
+    /// Suspends a thread that has hit a breakpoint, at once or after the breakpoint's number of steps. Returns how to
+    /// resume the thread, or `None` if its turn has ended.
     pub(super) fn step(&mut self, thread: ThreadId, breakpoint: Breakpoint) -> io::Result<Option<Resume>> {
-        let Breakpoint { mut steps, planned, .. } = breakpoint;
-        let Thread { tid, process, node, .. } = self.threads[thread];
         self.threads[thread].state = ThreadState::Running;
-        let mut before = Call::read_outside_call(tid)?;
-        // A plan names the very instruction at which to suspend the thread.
-        if planned.is_some() {
-            return Ok(self.suspend(thread, &before, planned));
+        let registers = Call::read_outside_call(self.threads[thread].tid)?;
+        // A planned breakpoint is already on the instruction at which to suspend the thread.
+        if breakpoint.planned.is_some() {
+            return Ok(self.suspend(thread, &registers, breakpoint.planned));
         }
+        self.step_then_suspend(thread, &registers, breakpoint.steps)
+    }
 
+    /// Single-steps a thread from the registers `start` through up to `steps` known points, and then suspends it.
+    /// Returns how to resume the thread if it has to run freely instead.
+    fn step_then_suspend(&mut self, thread: ThreadId, start: &Call, mut steps: u32) -> io::Result<Option<Resume>> {
+        let Thread { tid, process, node, .. } = self.threads[thread];
+        let mut before = *start;
         loop {
+            // Another breakpoint may hide the next instruction.
             self.take_breakpoint(process, before.position());
             let Process { points, memory, .. } = &self.processes[process];
             // Go's runtime is never preempted, because its other threads would spin meanwhile.

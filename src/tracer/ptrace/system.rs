@@ -111,7 +111,8 @@ pub(super) fn trace_on_spawn(command: &mut Command, filter: &'static [sock_filte
     unsafe { command.pre_exec(move || set_up_tracee(filter)) };
 }
 
-/// Runs in the child between fork and exec.
+/// Makes the current process a tracee with fixed addresses, a trapped cycle counter and this seccomp filter. Runs in
+/// the child between fork and exec.
 fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
     let length = u16::try_from(filter.len()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
     let program = sock_fprog { len: length, filter: filter.as_ptr().cast_mut() };
@@ -119,7 +120,7 @@ fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
     // SAFETY: only the last call takes a pointer. It points to `program`, which outlives the call and is only read.
     unsafe {
         check(libc::ptrace(libc::PTRACE_TRACEME))?;
-        // The program gets only stdin, stdout and stderr. This requires Linux 5.11.
+        // The program gets only stdin, stdout and stderr. This fails before Linux 5.11, which is ignored.
         libc::syscall(libc::SYS_close_range, libc::STDERR_FILENO + 1, c_int::MAX, libc::CLOSE_RANGE_CLOEXEC);
         // Some containers forbid this. The tracer detects that later with `has_fixed_addresses`.
         libc::personality(libc::ADDR_NO_RANDOMIZE as c_ulong);
@@ -266,14 +267,13 @@ pub(super) fn wait(tid: pid_t, mode: WaitMode) -> io::Result<Waited> {
     };
     let flags = libc::__WALL | libc::__WNOTHREAD | mode_flag;
     // SAFETY: the kernel writes one integer.
-    match unsafe { libc::waitpid(tid, &raw mut status, flags) } {
-        0 => Ok(Waited::Nothing),
-        changed @ 1.. => Ok(Waited::Changed(changed, status)),
-        _ => match io::Error::last_os_error() {
-            error if error.raw_os_error() == Some(libc::EINTR) => Ok(Waited::Nothing),
-            error if error.raw_os_error() == Some(libc::ECHILD) => Ok(Waited::NoChild),
-            error => Err(error),
-        },
+    let changed = unsafe { libc::waitpid(tid, &raw mut status, flags) };
+    match check(changed.into()) {
+        Ok(0) => Ok(Waited::Nothing),
+        Ok(_) => Ok(Waited::Changed(changed, status)),
+        Err(error) if error.raw_os_error() == Some(libc::EINTR) => Ok(Waited::Nothing),
+        Err(error) if error.raw_os_error() == Some(libc::ECHILD) => Ok(Waited::NoChild),
+        Err(error) => Err(error),
     }
 }
 

@@ -36,32 +36,37 @@ impl Tracer {
     }
 
     /// Notifies a program that its timer has expired.
-    fn notify(&mut self, Expired { id, timer, before: unaccepted }: Expired) -> io::Result<()> {
-        let (process, virtual_tid, signal, value) = match timer.notification {
-            Notification::Nothing => return Ok(()),
-            Notification::Readable { .. } => {
-                self.make_readable(id);
-                return Ok(());
+    fn notify(&mut self, expired: Expired) -> io::Result<()> {
+        match (expired.timer.notification, expired.id) {
+            (Notification::Nothing, _) => {}
+            (Notification::Readable { .. }, id) => self.make_readable(id),
+            (Notification::Signal { process, thread, signal, value }, TimerId::Posix(_, number)) => {
+                // While an earlier signal of the timer is pending, an expiration only counts as an overrun.
+                let is_overrun = expired.before > 0 && self.is_pending(process, signal);
+                if !is_overrun {
+                    self.timers.on_signal(expired.id, expired.before);
+                    self.send_timer_signal(process, thread, signal, SignalInfo::by_timer(number, value))?;
+                }
             }
-            Notification::Signal { process, thread, signal, value } => (process, thread, signal, value),
-        };
-
-        let info = if let TimerId::Posix(_, number) = id {
-            // While an earlier signal of the timer is pending, an expiration only counts as an overrun.
-            if unaccepted > 0 && self.is_pending(process, signal) {
-                return Ok(());
+            (Notification::Signal { process, thread, signal, .. }, _) => {
+                self.send_timer_signal(process, thread, signal, SignalInfo::by_kernel())?;
             }
-            self.timers.on_signal(id, unaccepted);
-            SignalInfo::by_timer(number, value)
-        } else {
-            SignalInfo::by_kernel()
-        };
+        }
+        Ok(())
+    }
 
-        // Without a matching thread, the signal goes to the whole process.
-        let mut threads = self.processes[process].threads.iter().map(|thread| &self.threads[*thread]);
+    /// Sends a signal to the thread with this virtual TID, or to the whole process if it has no such thread.
+    fn send_timer_signal(
+        &self,
+        process: ProcessId,
+        virtual_tid: Option<i32>,
+        signal: i32,
+        info: SignalInfo,
+    ) -> io::Result<()> {
+        let process = &self.processes[process];
+        let mut threads = process.threads.iter().map(|thread| &self.threads[*thread]);
         let tid = threads.find(|thread| Some(thread.virtual_tid) == virtual_tid).map(|thread| thread.tid);
-        let sent = system::send_signal(self.processes[process].pid, tid, signal, &info.to_send(signal));
-        sent.or_else(ignore_no_such_thread)
+        system::send_signal(process.pid, tid, signal, &info.to_send(signal)).or_else(ignore_no_such_thread)
     }
 
     /// Records that a process has accepted a POSIX timer's signal, and returns the overrun count.
@@ -77,34 +82,39 @@ impl Tracer {
 
     /// Handles `alarm`, `setitimer` and `getitimer`.
     pub(super) fn alarm_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        const REAL: u64 = libc::ITIMER_REAL as u64;
         let process = self.threads[thread].process;
-        let (which, new_address, old_address) = match (call.number, call.arguments) {
+        match (call.number, call.arguments) {
             (calls::SYS_alarm, [seconds, ..]) => return Ok(self.replace_alarm(process, seconds as u32)),
-            (libc::SYS_setitimer, [which, new, old, ..]) => (which, new, old),
-            (_, [which, current, ..]) => (which, 0, current),
-        };
-
-        // CPU-time timers are never armed, because computation takes no virtual time.
-        let memory = &self.processes[process].memory;
-        if which != libc::ITIMER_REAL as u64 {
-            if old_address != 0 {
-                memory.write(old_address, &[0; size_of::<libc::itimerval>()])?;
+            (libc::SYS_setitimer, [REAL, new_address, old_address, ..]) => {
+                self.exchange_alarm(process, new_address, old_address)?;
             }
-            return Ok(Decision::Return(0));
+            (libc::SYS_getitimer, [REAL, address, ..]) => {
+                self.write_timer_setting(process, address, &self.current_alarm(process), TimeFormat::Timeval)?;
+            }
+            // The other timers count CPU time. They always read as disarmed, because computation takes no virtual time.
+            (libc::SYS_setitimer, [_, _, address, ..]) | (libc::SYS_getitimer, [_, address, ..]) if address != 0 => {
+                self.processes[process].memory.write(address, &[0; size_of::<libc::itimerval>()])?;
+            }
+            _ => {}
         }
+        Ok(Decision::Return(0))
+    }
 
-        // Only `setitimer` accepts null pointers.
-        if old_address != 0 || call.number == libc::SYS_getitimer {
+    /// Handles `setitimer` for the real-time timer. Either pointer to a `struct itimerval` may be null.
+    fn exchange_alarm(&mut self, process: ProcessId, new_address: u64, old_address: u64) -> io::Result<()> {
+        if old_address != 0 {
             self.write_timer_setting(process, old_address, &self.current_alarm(process), TimeFormat::Timeval)?;
         }
         if new_address != 0 {
+            let memory = &self.processes[process].memory;
             let read_timeval =
                 |address| memory.read_pair(address).map(|(seconds, micros)| microseconds(seconds, micros));
             let interval = read_timeval(new_address)?;
             let delay = read_timeval(new_address + VALUE_OFFSET)?;
             self.set_alarm(process, delay, interval);
         }
-        Ok(Decision::Return(0))
+        Ok(())
     }
 
     /// Handles `alarm`, which returns the seconds that were left of the previous alarm.

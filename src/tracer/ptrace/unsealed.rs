@@ -75,10 +75,16 @@ impl Unsealed {
     /// Returns one note for each gap. It describes the first file, and lists the others.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|(gap, (node, paths))| {
-            let note = gap.describe(node, &paths[0]);
-            let others: Vec<_> = paths.iter().take(MAX_NAMED_FILES).skip(1).map(|it| it.to_string_lossy()).collect();
-            let more = if paths.len() > MAX_NAMED_FILES { " and more" } else { "" };
-            if others.is_empty() { note } else { format!("{note}. The same applies to {}{more}", others.join(", ")) }
+            let named = &paths[..paths.len().min(MAX_NAMED_FILES)];
+            let (first, others) = named.split_first().expect("a gap is recorded with a path");
+            let note = gap.describe(node, first);
+            if others.is_empty() {
+                return note;
+            }
+
+            let other_paths: Vec<_> = others.iter().map(|path| path.to_string_lossy()).collect();
+            let more = if paths.len() > named.len() { " and more" } else { "" };
+            format!("{note}. The same applies to {}{more}", other_paths.join(", "))
         })
     }
 }

@@ -7,7 +7,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::Tracer;
 use super::memory::Memory;
-use super::process::{Decision, OnTimeout, Parked, PollEvent, Thread, ThreadId, ThreadState, Waiting};
+use super::process::{Decision, OnTimeout, PollEvent, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls};
 use crate::kernel::descriptors::{self, Blocking, DescriptorKind, WaitOutcome, WakeReason};
 use crate::kernel::polling::FREE_POLLS;
@@ -65,10 +65,12 @@ impl Tracer {
     /// Handles `poll` and `ppoll`.
     pub(super) fn poll_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let [entries, count, timeout, mask_argument, ..] = call.arguments;
-        let is_plain_poll = call.number == calls::SYS_poll;
-        let due =
-            if is_plain_poll { self.after_ms(thread, timeout) } else { self.read_relative_time(thread, timeout)? };
-        let mask_address = if is_plain_poll { 0 } else { mask_argument };
+        let (due, mask_address) = if call.number == calls::SYS_poll {
+            // `poll` takes its timeout in milliseconds, and has no signal mask.
+            (self.after_ms(thread, timeout), 0)
+        } else {
+            (self.read_relative_time(thread, timeout)?, mask_argument)
+        };
 
         let process = &self.processes[self.threads[thread].process];
         let mut pollfds = vec![[0; POLLFD_BYTES]; count.min(MAX_POLLED) as usize];
@@ -98,7 +100,10 @@ impl Tracer {
         let set_bytes = count.div_ceil(u64::BITS as usize) * size_of::<u64>();
         let mut wanted = Vec::new();
         for (address, events) in [(reads, PollFlags::IN), (writes, PollFlags::OUT), (errors, PollFlags::PRI)] {
-            let mut set = vec![0; if address == 0 { 0 } else { set_bytes }];
+            if address == 0 {
+                continue;
+            }
+            let mut set = vec![0; set_bytes];
             process.memory.read_into(address, &mut set)?;
             for fd in (0..count).filter(|fd| is_in_fd_set(&set, *fd)) {
                 let fd = i32::try_from(fd).expect("the count is at most `MAX_SELECTED`");
@@ -213,16 +218,20 @@ impl Tracer {
             self.run_readable(*thread)?;
         }
 
-        // A sole reader of stdin needs no second poll before its turn. The data on stdin stays there until a thread
-        // runs, however many threads the node has.
-        if let [thread] = ready[..]
-            && let Some(Parked { waiting: Waiting::Descriptors(_, DescriptorKind::Input), .. }) =
-                self.threads[thread].woken
-            && self.untracked.is_empty()
-        {
-            self.last_polled = Some(thread);
+        if let [only_thread] = ready[..] {
+            self.keep_poll_of_stdin(only_thread);
         }
         Ok(has_continued || !ready.is_empty())
+    }
+
+    /// Saves the second poll before a thread's turn if the thread was woken to read stdin. The data stays there until
+    /// some thread runs, which only an untracked thread can do unnoticed.
+    fn keep_poll_of_stdin(&mut self, thread: ThreadId) {
+        let Some(woken) = &self.threads[thread].woken else { return };
+        let reads_stdin = matches!(woken.waiting, Waiting::Descriptors(_, DescriptorKind::Input));
+        if reads_stdin && self.untracked.is_empty() {
+            self.last_polled = Some(thread);
+        }
     }
 
     /// Returns whether a thread is parked on a file descriptor that is now ready. Polls only if that may have changed.

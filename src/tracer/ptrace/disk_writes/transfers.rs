@@ -122,7 +122,7 @@ impl Tracer {
         target: &OpenFile,
         request: WriteRequest,
     ) -> io::Result<Decision> {
-        let Thread { node, tid, .. } = self.threads[thread];
+        let Thread { node, .. } = self.threads[thread];
         if target.syncs(request.options) {
             self.sample_sync_delay(thread);
         }
@@ -131,18 +131,25 @@ impl Tracer {
             Err(error) => return Ok(Decision::failure(error)),
         };
 
-        let mut original = None;
-        if write.count() < request.count {
-            original = Some(call.arguments);
-            let mut shortened = call.arguments;
-            shortened[count_index(call)] = write.count();
-            call.replace(tid, call.number, shortened)?;
-            // If the kernel refuses the copy, the tracer makes it with these arguments.
-            self.threads[thread].entered.as_mut().expect("the thread is in a call").arguments = shortened;
-        }
+        let original = if write.count() < request.count {
+            self.shorten_transfer(thread, call, write.count())?;
+            Some(call.arguments)
+        } else {
+            None
+        };
 
-        let follow_up = self.disk_follow_up(node, target.name.is_some(), DiskWork::Write(write));
+        let follow_up = self.disk_follow_up(node, target.is_on_disk(), DiskWork::Write(write));
         self.threads[thread].file_call = Some(FileCall { original, follow_up, touches: Vec::new() });
         Ok(Decision::Pass)
+    }
+
+    /// Makes the kernel run a transfer with a lower count.
+    fn shorten_transfer(&mut self, thread: ThreadId, call: &Call, count: u64) -> io::Result<()> {
+        let mut shortened = call.arguments;
+        shortened[count_index(call)] = count;
+        call.replace(self.threads[thread].tid, call.number, shortened)?;
+        // If the kernel refuses the copy, the tracer makes it with these arguments.
+        self.threads[thread].entered.as_mut().expect("the thread is in a call").arguments = shortened;
+        Ok(())
     }
 }

@@ -16,14 +16,18 @@ use crate::ptrace::{Tracer, interfaces};
 
 impl Tracer {
     /// Handles the system calls that open, send on and receive from netlink sockets. Returns `None` for other sockets.
+    pub(in crate::ptrace) fn netlink_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
+        match call.number {
+            libc::SYS_socket => Ok(self.open_netlink_socket(self.threads[thread].node, call)),
+            _ => self.netlink_transfer(thread, call),
+        }
+    }
+
+    /// Handles a send or a receive on a routing socket. Returns `None` for other sockets.
     ///
     /// A query reaches the kernel, so that the socket becomes readable, but the kernel's reply is replaced.
-    pub(in crate::ptrace) fn netlink_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
+    fn netlink_transfer(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
         let Thread { process, node, .. } = self.threads[thread];
-        if call.number == libc::SYS_socket {
-            return Ok(self.open_netlink_socket(node, call));
-        }
-
         let Some(unanswered) = &mut self.nodes[node].netlink else { return Ok(None) };
         let process = &self.processes[process];
         let [fd, ..] = call.arguments;
@@ -31,9 +35,9 @@ impl Tracer {
         let cookie = socket_cookie(&socket)?;
         let buffer = first_buffer(call, &process.memory)?;
 
-        let is_send = matches!(call.number, libc::SYS_write | libc::SYS_sendto | libc::SYS_sendmsg);
-        if is_send {
+        if matches!(call.number, libc::SYS_write | libc::SYS_sendto | libc::SYS_sendmsg) {
             let request = process.memory.read(buffer.address)?;
+            // A node may list its interfaces, but not change them.
             if !interfaces::is_query(&request) {
                 return Ok(Some(Decision::failure(Errno::PERM)));
             }
@@ -41,10 +45,12 @@ impl Tracer {
             return Ok(Some(Decision::Pass));
         }
 
+        // The call is a receive, and gets the reply to the socket's last query.
         let Some(request) = unanswered.get(&cookie) else { return Ok(None) };
         let port = SocketAddrNetlink::try_from(getsockname(&socket)?)?.pid();
         let result = write_reply(call, &process.memory, buffer, &interfaces::reply(node, request, port))?;
-        if receive_flags(call) & libc::MSG_PEEK == 0 {
+        let consumes_reply = receive_flags(call) & libc::MSG_PEEK == 0;
+        if consumes_reply {
             unanswered.remove(&cookie);
             discard_real_reply(&socket);
         }

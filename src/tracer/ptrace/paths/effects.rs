@@ -31,27 +31,36 @@ impl Tracer {
         let last = paths.last().expect("the call has a path");
         match effect {
             Effect::Describes(buffer) => {
-                return Ok(self.describe_file(call, buffer, last.private.as_deref(), last.unnamed.clone()));
+                Ok(self.describe_file(call, buffer, last.private.as_deref(), last.unnamed.clone()))
             }
-            Effect::DescribesVolume => return Ok(Some(Self::describe_volume(call, last.private.as_deref()))),
-            Effect::ReadsLink | Effect::Other => return Ok(None),
+            Effect::DescribesVolume => Ok(Some(Self::describe_volume(call, last.private.as_deref()))),
+            Effect::ReadsLink | Effect::Other => Ok(None),
             // `O_TMPFILE` creates a file without a name, and leaves the path unchanged.
-            Effect::Opens(_) if !writes(flags) || flags & libc::O_TMPFILE == libc::O_TMPFILE => return Ok(None),
+            Effect::Opens(_) if !writes(flags) || flags & libc::O_TMPFILE == libc::O_TMPFILE => Ok(None),
             Effect::Opens(_)
             | Effect::Creates
             | Effect::Links
             | Effect::Removes
             | Effect::Renames
             | Effect::Truncates
-            | Effect::ChangesAttributes => {}
+            | Effect::ChangesAttributes => self.prepare_change(node, call, effect, flags, paths),
         }
+    }
 
-        // The call changes something. A change to a file of the host is a leak.
+    /// Implements [`Tracer::prepare_effect`] for a call that changes files. Changes to the host are reported as leaks.
+    fn prepare_change(
+        &mut self,
+        node: usize,
+        call: &Call,
+        effect: Effect,
+        flags: i32,
+        paths: &[Resolved],
+    ) -> Result<Option<FollowUp>, Errno> {
         let leaks = self.leaks_of(effect, paths);
-        match self.prepare_change(node, call, effect, flags, paths)? {
+        match self.prepare_private_change(node, call, effect, flags, paths)? {
             None if leaks.is_empty() => Ok(None),
             None => Ok(Some(FollowUp::ReportLeaks(leaks))),
-            // The node's disk needs the follow-up, so the leaks are reported even if the call then fails.
+            // A call has only one follow-up, so the leaks are reported now, although the call may still fail.
             Some(follow_up) => {
                 self.report_leaks(node, leaks);
                 Ok(Some(follow_up))
@@ -60,7 +69,7 @@ impl Tracer {
     }
 
     /// Like [`Tracer::prepare_effect`], for the part of a call that changes the run's own files.
-    fn prepare_change(
+    fn prepare_private_change(
         &mut self,
         node: usize,
         call: &Call,
@@ -73,7 +82,7 @@ impl Tracer {
         }
         let target = paths.last().expect("the call has a path");
         let Some(private) = target.private.clone() else { return Ok(None) };
-        // A change to a file that existed before the run is at most reported.
+        // A file that existed before the run needs no preparation, but changing it may deserve a warning.
         if target.is_inherited {
             if can_reach_other_runs(&target.path) {
                 return Ok(Some(FollowUp::ReportInherited(target.path.clone())));
@@ -82,21 +91,22 @@ impl Tracer {
         }
 
         let is_new = !exists(&self.sandbox.for_tracer(&private));
-        let change = match effect {
-            Effect::Opens(_) if is_new && flags & libc::O_CREAT != 0 => Change::Create(private),
-            Effect::Opens(_) if !is_new && flags & libc::O_TRUNC != 0 => {
-                return self.prepare_truncation(node, &private, 0);
+        match effect {
+            Effect::Opens(_) if is_new && flags & libc::O_CREAT != 0 => {
+                self.prepare_name_change(node, Change::Create(private))
             }
+            Effect::Opens(_) if !is_new && flags & libc::O_TRUNC != 0 => self.prepare_truncation(node, &private, 0),
             Effect::Truncates => {
                 let [_, length, ..] = call.arguments;
-                return self.prepare_truncation(node, &private, length);
+                self.prepare_truncation(node, &private, length)
             }
-            Effect::Creates | Effect::Links if is_new => Change::Create(private),
-            Effect::Removes if !is_new => Change::Remove(private),
-            Effect::Renames => {
-                let Some(change) = self.change_by_rename(call, &paths[0], target, private) else { return Ok(None) };
-                change
-            }
+            Effect::Creates | Effect::Links if is_new => self.prepare_name_change(node, Change::Create(private)),
+            Effect::Removes if !is_new => self.prepare_name_change(node, Change::Remove(private)),
+            Effect::Renames => match self.change_by_rename(call, &paths[0], target, private) {
+                Some(change) => self.prepare_name_change(node, change),
+                None => Ok(None),
+            },
+            // The call is going to fail, or changes neither a name nor a length.
             Effect::Opens(_)
             | Effect::Creates
             | Effect::Links
@@ -105,9 +115,8 @@ impl Tracer {
             | Effect::Describes(_)
             | Effect::DescribesVolume
             | Effect::ReadsLink
-            | Effect::Other => return Ok(None),
-        };
-        self.prepare_name_change(node, change)
+            | Effect::Other => Ok(None),
+        }
     }
 
     /// Describes a rename to `target`, whose private path is `to`. Returns `None` if the call changes nothing, or if

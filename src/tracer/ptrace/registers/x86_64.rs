@@ -129,8 +129,8 @@ pub(in crate::ptrace) struct RandomInstruction {
 }
 
 impl RandomInstruction {
-    /// Returns the offsets in `code` at which such an instruction may start. If a match has a prefix byte, the second
-    /// offset is the alternative start in case that byte belongs to the previous instruction.
+    /// Finds the places in `code` that look like `RDRAND` or `RDSEED`, and returns the likely and the alternative start
+    /// of each. Only a match with a prefix has an alternative, because its first byte may end the previous instruction.
     pub(in crate::ptrace) fn find(code: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
         memchr::memmem::find_iter(code, &RANDOM_OPCODE).filter_map(move |offset| {
             let modrm = *code.get(offset + RANDOM_OPCODE.len())?;

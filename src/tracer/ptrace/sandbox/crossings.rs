@@ -103,20 +103,21 @@ impl HostFiles {
                 let name = entry?.file_name();
                 self.copy_tree(&from.join(&name), &to.join(&name), &origin.join(&name))?;
             }
+            // An ordinary user may not be allowed to keep the owner, so a failure is ignored.
             lchown(to, Some(status.uid()), Some(status.gid())).ok();
             return fs::set_permissions(to, status.permissions());
         }
 
         let may_be_open = self.changed.contains_key(&identity(&status));
         if !may_be_open && copy_file(from, to).is_ok() {
-            // Only root may do this, and only root's programs may have switched to that user.
+            // Keep the owner, because a program that root has started may have switched to that user.
             if rustix::process::geteuid().is_root() {
                 lchown(to, Some(status.uid()), Some(status.gid())).ok();
             }
             return Ok(());
         }
 
-        // A failed copy may have left a file behind.
+        // Fall back to a hard link. A failed copy may have left a file in its place.
         fs::remove_file(to).ok();
         self.linked.insert(identity(&status), origin.to_owned());
         fs::hard_link(from, to)

@@ -80,15 +80,17 @@ impl Sandbox {
     ///
     /// Fails if a folder cannot be made movable.
     pub(in crate::ptrace) fn allow_change(&mut self, private: &Path, need: Need) -> io::Result<()> {
-        // Only the host's files in an overlay need help.
-        let is_on_host = |first: &OsStr| exists(&Path::new(TMP).join(first));
-        if !self.has_namespaces() || !private.iter().next().is_some_and(is_on_host) {
+        // Only a path that the overlay shares with the host's `/tmp` can be hard to change.
+        let Some(top_entry) = private.iter().next() else { return Ok(()) };
+        let is_shared_with_host = self.has_namespaces() && exists(&Path::new(TMP).join(top_entry));
+        if !is_shared_with_host {
             return Ok(());
         }
 
         // The overlay would have to copy the folders above the path, so the outermost foreign one is exposed.
         let folders = private.ancestors().skip(1).filter(|folder| !folder.as_os_str().is_empty());
-        if let Some(folder) = folders.filter(|folder| self.foreign(folder).is_some()).last() {
+        let outermost_foreign = folders.filter(|folder| self.foreign(folder).is_some()).last();
+        if let Some(folder) = outermost_foreign {
             self.expose(folder);
             return Ok(());
         }
@@ -201,22 +203,27 @@ impl Sandbox {
         // Moving a folder, or anything out of it, needs the permission to write to it.
         let is_read_only = status.is_dir() && status.mode() & libc::S_IWUSR == 0;
         match fs::rename(&source, &target) {
-            Err(error) if is_read_only || error.kind() == io::ErrorKind::CrossesDevices => {}
-            renamed => return renamed,
+            Err(_) if is_read_only => {
+                fs::set_permissions(&source, Permissions::from_mode(status.mode() | libc::S_IWUSR))?;
+                self.move_entries(from, to, status.mode())
+            }
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => self.move_entries(from, to, status.mode()),
+            result => result,
         }
+    }
 
-        // The folder cannot be renamed as a whole, so its entries move to a new one.
-        if is_read_only {
-            fs::set_permissions(&source, Permissions::from_mode(status.mode() | libc::S_IWUSR))?;
-        }
+    /// Moves the entries of the folder `from` to the new folder `to`, which gets `mode`, and removes `from`.
+    fn move_entries(&mut self, from: &Path, to: &Path, mode: u32) -> io::Result<()> {
+        let [source, target] = [from, to].map(|path| self.for_tracer(path));
         fs::create_dir(&target)?;
         for entry in fs::read_dir(&source)?.collect::<io::Result<Vec<_>>>()? {
             self.move_tree(&from.join(entry.file_name()), &to.join(entry.file_name()))?;
         }
         fs::remove_dir(source)?;
 
-        // The caller still has to move the outermost folder, which is the only one directly in `SYSTEM`.
-        let extra_permission = if to.parent() == Some(SYSTEM.as_ref()) { libc::S_IWUSR } else { 0 };
-        fs::set_permissions(target, Permissions::from_mode(status.mode() | extra_permission))
+        // The outermost folder stays writable, because `make_movable` still has to move it back.
+        let is_outermost = to.parent() == Some(SYSTEM.as_ref());
+        let mode = if is_outermost { mode | libc::S_IWUSR } else { mode };
+        fs::set_permissions(target, Permissions::from_mode(mode))
     }
 }

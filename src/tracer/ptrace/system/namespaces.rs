@@ -96,15 +96,8 @@ impl Namespaces {
         unsafe { command.pre_exec(move || set_up_run(maps.as_ref(), &theirs)) };
         let failure = command.spawn().expect_err("the child ends before it executes a program");
 
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(HANDLES.len()))];
-        let mut control = RecvAncillaryBuffer::new(&mut space);
-        let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
         // If the child has sent nothing, its own error says why.
-        recvmsg(&ours, &mut [IoSliceMut::new(&mut [0])], &mut control, flags).map_err(|_| failure)?;
-        let handles = match control.drain().next() {
-            Some(RecvAncillaryMessage::ScmRights(handles)) => handles.collect(),
-            _ => Vec::new(),
-        };
+        let handles = receive_handles(&ours).map_err(|_| failure)?;
         // The kernel drops the handles for which this process has no free file descriptor.
         let [user, mounts, overlay] = handles.try_into().map_err(|_| io::Error::from_raw_os_error(libc::EMFILE))?;
         Ok(Self { user: needs_user.then_some(user), mounts, overlay })
@@ -188,6 +181,18 @@ fn send_handles(tracer: &UnixDatagram) -> io::Result<()> {
     control.push(SendAncillaryMessage::ScmRights(&handles));
     sendmsg(tracer, &[IoSlice::new(&[0])], &mut control, SendFlags::empty())?;
     Ok(())
+}
+
+/// Receives the handles that [`send_handles`] has sent. Fails instead of waiting if there is no message.
+fn receive_handles(child: &UnixDatagram) -> io::Result<Vec<OwnedFd>> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(HANDLES.len()))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
+    recvmsg(child, &mut [IoSliceMut::new(&mut [0])], &mut control, flags)?;
+    match control.drain().next() {
+        Some(RecvAncillaryMessage::ScmRights(handles)) => Ok(handles.collect()),
+        _ => Ok(Vec::new()),
+    }
 }
 
 /// Enters the `existing` namespaces, and creates the `new` ones.
