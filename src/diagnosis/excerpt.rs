@@ -66,35 +66,56 @@ struct FocusedPart {
 /// twice, as a duplicate or as an offset and a message.
 fn best_matches(json: &Json, key: Option<&str>, value: Option<&str>) -> Vec<FocusedPart> {
     let parts = parts(json);
-    let scores: Vec<_> = parts.iter().map(|part| match_score(json, *part, key, value)).collect();
-    let best_score = scores.iter().copied().max().unwrap_or_default();
-    if best_score == 0 {
+    let qualities: Vec<_> = parts.iter().map(|part| match_quality(json, *part, key, value)).collect();
+    let best = qualities.iter().copied().max().unwrap_or(MatchQuality::Unrelated);
+    if best == MatchQuality::Unrelated {
         return Vec::new();
     }
 
-    let mut best_indices = (0..parts.len()).filter(|&index| scores[index] == best_score);
-    let first_and_last = [best_indices.next(), best_indices.next_back()];
+    let mut best_indices: Vec<_> = (0..parts.len()).filter(|&index| qualities[index] == best).collect();
+    if let [first, .., last] = best_indices[..] {
+        best_indices = vec![first, last];
+    }
+
     let mut focused = Vec::new();
-    for index in first_and_last.into_iter().flatten() {
+    for index in best_indices {
         // Within the data of the key, only the value remains to be found.
-        let remaining_key = key.filter(|key| !parts[index].belongs_to(json, key));
-        let focus = Focus::Item { key: remaining_key.map(str::to_owned), value: value.map(str::to_owned) };
+        let is_key_found = key.is_some_and(|key| parts[index].belongs_to(json, key));
+        let remaining_key = if is_key_found { None } else { key.map(str::to_owned) };
+        let focus = Focus::Item { key: remaining_key, value: value.map(str::to_owned) };
         focused.push(FocusedPart { index, focus });
     }
     focused
 }
 
-/// Returns how many of `key` and `value` a part of `parent` has. If there is a key, the value counts only within its
-/// data.
-fn match_score(parent: &Json, part: JsonPart<'_>, key: Option<&str>, value: Option<&str>) -> u8 {
-    match (key, value) {
-        (Some(key), _) if part.belongs_to(parent, key) => 1 + match_score(parent, part, None, value),
-        (None, Some(value)) if is_scalar(part.value, value) => 1,
-        _ => {
-            let children = parts(part.value).into_iter();
-            children.map(|child| match_score(part.value, child, key, value)).max().unwrap_or_default()
-        }
+/// How well a part matches a [`Focus::Item`], from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum MatchQuality {
+    Unrelated,
+    HasKey,
+    /// The part has the value, within the data of the key if the focus names one.
+    HasValue,
+}
+
+/// Searches a part of `parent` for the data of `key`, and that data for `value`. Without a key, the value may be
+/// anywhere in the part.
+fn match_quality(parent: &Json, part: JsonPart<'_>, key: Option<&str>, value: Option<&str>) -> MatchQuality {
+    let has_value = || value.is_some_and(|text| contains_scalar(part.value, text));
+    let Some(key) = key else {
+        return if has_value() { MatchQuality::HasValue } else { MatchQuality::Unrelated };
+    };
+    if part.belongs_to(parent, key) {
+        return if has_value() { MatchQuality::HasValue } else { MatchQuality::HasKey };
     }
+
+    // The data of the key may be nested deeper.
+    let children = parts(part.value).into_iter();
+    children.map(|child| match_quality(part.value, child, Some(key), value)).max().unwrap_or(MatchQuality::Unrelated)
+}
+
+/// Returns whether the string or the number with this text occurs at any depth of `json`.
+fn contains_scalar(json: &Json, text: &str) -> bool {
+    is_scalar(json, text) || parts(json).iter().any(|part| contains_scalar(part.value, text))
 }
 
 /// Returns the first part of `json` that differs from its counterpart in `other`.

@@ -143,9 +143,8 @@ impl PathStats {
         }
     }
 
-    /// Records a number from a message. `newest` is the largest value that clients had sent by then, and `was_received`
-    /// returns whether the sender had received the number.
-    fn add_number(&mut self, message_index: usize, number: u64, newest: u64, was_received: impl FnOnce() -> bool) {
+    /// Records whether a number is close to `newest`, the largest value that clients had sent by then.
+    fn judge_recency(&mut self, number: u64, newest: u64) {
         // A number cannot visibly lag while the clients' values are still small.
         if newest >= MIN_JUDGED_VALUE {
             self.judged += 1;
@@ -153,7 +152,11 @@ impl PathStats {
                 self.recent += 1;
             }
         }
+    }
 
+    /// Records a number from a message. `was_received` returns whether the sender had received the number, and is
+    /// called only for the number's first occurrence at this path.
+    fn add_number(&mut self, message_index: usize, number: u64, was_received: impl FnOnce() -> bool) {
         // A second number in the same message shows that the path holds a list.
         if let Some((previous_index, previous_number)) = self.latest
             && previous_index == message_index
@@ -285,7 +288,8 @@ fn path_statistics<'a>(
                 return;
             };
             let was_received = || client_values.was_received(&record.src, number, record.sent);
-            stats.add_number(message_index, number, newest, was_received);
+            stats.add_number(message_index, number, was_received);
+            stats.judge_recency(number, newest);
 
             // If the number may be a value, the receiver can pass it on in later messages.
             if stats.is_plausible()

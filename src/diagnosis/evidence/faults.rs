@@ -64,26 +64,26 @@ impl PartitionSpan {
         }
     }
 
-    /// Returns the two sides, ordered by their first nodes, if the partition splits the cluster cleanly in two.
+    /// Returns the two sides if the partition splits the cluster cleanly in two. The first node's side comes first.
     fn sides(&self) -> Option<[Vec<&str>; 2]> {
-        // In a clean split, the senders that any one node refuses are the side far from it.
-        let (_, far_senders) = self.refused.iter().find(|(_, senders)| !senders.is_empty())?;
-        let is_far = |node: &str| far_senders.iter().any(|sender| sender == node);
+        // In a clean split, the first node refuses exactly the nodes of the second side.
+        let (_, refused_by_first) = self.refused.first()?;
+        let is_on_first_side = |node: &str| refused_by_first.iter().all(|sender| sender != node);
         let nodes = self.refused.iter().map(|(node, _)| node.as_str());
-        let (far, near): (Vec<_>, Vec<_>) = nodes.clone().partition(|node| is_far(node));
+        let (first_side, second_side): (Vec<_>, Vec<_>) = nodes.partition(|node| is_on_first_side(node));
+        if second_side.is_empty() {
+            return None;
+        }
 
         for (node, senders) in &self.refused {
-            let other_side = if is_far(node) { &near } else { &far };
+            let other_side = if is_on_first_side(node) { &second_side } else { &first_side };
             let refuses_exactly_other_side =
                 senders.len() == other_side.len() && senders.iter().all(|sender| other_side.contains(&sender.as_str()));
             if !refuses_exactly_other_side {
                 return None;
             }
         }
-
-        let mut sides = [far, near];
-        sides.sort_by_key(|side| nodes.clone().position(|node| side.contains(&node)));
-        Some(sides)
+        Some([first_side, second_side])
     }
 }
 

@@ -52,17 +52,24 @@ fn parse_nested_json(value: &mut Json) {
 }
 
 /// Path suffixes for an array within an array. It is treated as a tuple, whose first four elements each get a path.
-const TUPLE: [&str; 4] = ["[0]", "[1]", "[2]", "[3]"];
+const TUPLE_SUFFIXES: [&str; 4] = ["[0]", "[1]", "[2]", "[3]"];
 
-/// Visits every scalar in a message body that may be a value.
-pub(super) fn visit_scalars(roles: &Roles, keying: Keying, record: &MessageRecord, visit: &mut dyn FnMut(&Scalar<'_>)) {
-    let Ok(Json::Object(mut fields)) = serde_json::from_str(&record.body) else { return };
+/// Parses the fields of a body, apart from its envelope. Returns `None` if the body is not a JSON object.
+fn payload_fields(body: &str) -> Option<Map<String, Json>> {
+    let Ok(Json::Object(mut fields)) = serde_json::from_str(body) else { return None };
     fields.retain(|name, _| !ENVELOPE.contains(&name.as_str()));
     fields.values_mut().for_each(parse_nested_json);
+    Some(fields)
+}
 
+/// Visits every scalar in a message body that may be a value. Paths start with `type.field`.
+pub(super) fn visit_scalars(roles: &Roles, keying: Keying, record: &MessageRecord, visit: &mut dyn FnMut(&Scalar<'_>)) {
+    let Some(fields) = payload_fields(&record.body) else { return };
     let message_type = record.header.kind.as_deref().unwrap_or("?");
     let involves_service = record.involves_service();
     let role_of = |name: &str| roles.get(involves_service, message_type, name);
+
+    // Any field may hold the key of another field, so all keys come into scope before the first visit.
     let mut walk = Walk { keying, keys_in_scope: Vec::new(), visit };
     let key_indices = walk.push_sibling_keys(fields.iter().map(|(name, value)| (value, role_of(name))));
     for ((name, value), key_index) in fields.iter().zip(key_indices) {
@@ -150,10 +157,14 @@ impl Walk<'_> {
         });
     }
 
-    /// Visits the elements at `path[]`. An array within an array is a tuple, whose first elements each get a path.
+    /// Visits the elements of an array at `path[]`. An array within an array is treated as a tuple, whose first
+    /// elements are visited at `path[0]`, `path[1]` and so on.
     fn visit_array(&mut self, path: &str, elements: &[Json], role: Option<Role>) {
-        let role_of = |index| role?.of_element(index);
+        // The end of the path names the parent: `.*` is a member with a numeric name, and `[…]` is another array.
         let is_under_numeric_name = path.ends_with('*');
+        let is_tuple = path.ends_with(']');
+
+        let role_of = |index| role?.of_element(index);
         let key_indices = if is_under_numeric_name {
             // In `{"9": [1, 4, 8]}`, the numbers are values of key 9, not keys for each other.
             vec![None; elements.len()]
@@ -161,10 +172,9 @@ impl Walk<'_> {
             self.push_sibling_keys(elements.iter().enumerate().map(|(index, element)| (element, role_of(index))))
         };
 
-        let is_tuple = path.ends_with(']');
         let shared_path = format!("{path}[]");
         for (index, element) in elements.iter().enumerate() {
-            let element_path = match TUPLE.get(index) {
+            let element_path = match TUPLE_SUFFIXES.get(index) {
                 Some(suffix) if is_tuple => &format!("{path}{suffix}"),
                 Some(_) | None => &shared_path,
             };
