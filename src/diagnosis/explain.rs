@@ -507,10 +507,7 @@ impl ExplainedAnomalies {
             return None;
         }
         Some(match evidence.workload_data() {
-            Data::Nothing => Self::explain_first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {
-                let steps = requests::explain_operation(evidence, wrong.reply_index?)?.steps;
-                Some(Explanation::new(Topic::WrongEcho, wrong.sentence(), steps))
-            }),
+            Data::Nothing => Self::from_echoes(evidence, report.downcast_ref()?),
             Data::Ids => ids::explain_anomalies(evidence, report.downcast_ref()?),
             Data::Set => sets::explain_anomalies(evidence, report.downcast_ref()?),
             Data::Counter => counters::explain_anomalies(evidence, report.downcast_ref()?),
@@ -518,6 +515,15 @@ impl ExplainedAnomalies {
             Data::Registers => registers::explain_anomalies(evidence, report.downcast_ref()?),
             Data::Lists | Data::Versions => transactions::explain_anomalies(evidence, report.downcast_ref()?),
             Data::Opaque => return None,
+        })
+    }
+
+    /// Explains each wrong echo reply with the steps of its operation.
+    fn from_echoes(evidence: &Evidence<'_>, report: &EchoReport) -> Self {
+        let EchoReport(wrong_echoes) = report;
+        Self::explain_first(wrong_echoes, |wrong| {
+            let steps = requests::explain_operation(evidence, wrong.reply_index?)?.steps;
+            Some(Explanation::new(Topic::WrongEcho, wrong.sentence(), steps))
         })
     }
 

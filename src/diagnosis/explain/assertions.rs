@@ -4,7 +4,7 @@ use crate::evidence::Evidence;
 use crate::evidence::run_info::LocatedViolation;
 use crate::explain::crashes::last_input_steps;
 use crate::explain::{
-    Explanation, ExplanationStep, ObservedSymptom, Place, Site, SiteEvent, StepFact, Topic, hosts, sort_by_time,
+    Explanation, ExplanationStep, ObservedSymptom, Site, SiteEvent, StepFact, Topic, hosts, sort_by_time,
 };
 use crate::words::seconds;
 use gossip_gloomers_simulator::cluster::assertions::Violation;
@@ -17,20 +17,23 @@ pub fn violated_assertions(evidence: &Evidence<'_>) -> Vec<Explanation> {
     evidence.setting.violations.iter().map(|violation| explain(evidence, violation)).collect()
 }
 
-fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &LocatedViolation) -> Explanation {
-    let Violation { assertion, host, time_us, details, other_hosts, .. } = violation;
+/// Shows the events that led up to a violation, and the source line and the details of its assertion, if known.
+fn explain(evidence: &Evidence<'_>, located: &LocatedViolation) -> Explanation {
+    let Violation { assertion, host, time_us, details, other_hosts, .. } = &located.violation;
     let mut steps = steps_before_violation(evidence, host, *time_us);
     let fact = StepFact::AssertionViolated { node: host.clone(), others: other_hosts.clone() };
     steps.push(fact.step().at(*time_us).on(host));
 
-    let site = |place: &Place| Site { event: SiteEvent::Asserted { node: host.clone() }, places: vec![place.clone()] };
     let title = format!("{host} violated {assertion} at {}", seconds(*time_us));
-    Explanation {
-        sites: place.iter().map(site).collect(),
-        listing: details.iter().map(|details| format!("details: {details}")).collect(),
-        symptom: ObservedSymptom::Assertion(assertion.clone()),
-        ..Explanation::new(Topic::Assertion, title, steps)
+    let mut explanation = Explanation::new(Topic::Assertion, title, steps);
+    explanation.symptom = ObservedSymptom::Assertion(assertion.clone());
+    if let Some(place) = &located.place {
+        explanation.sites.push(Site { event: SiteEvent::Asserted { node: host.clone() }, places: vec![place.clone()] });
     }
+    if let Some(details) = details {
+        explanation.listing.push(format!("details: {details}"));
+    }
+    explanation
 }
 
 /// Returns the steps that precede a violation: the latest partition, the latest kill or pause, the fault of the host's

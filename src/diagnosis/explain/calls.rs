@@ -11,6 +11,7 @@ use crate::evidence::bodies::TracedItem;
 use crate::evidence::{ClientOp, Evidence, RecordExt as _, is_service};
 use crate::excerpt::{Focus, excerpt};
 use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, ServiceCall, StepFact};
+use crate::words::not_shown;
 
 /// The error code for a missing key (protocol §2.3).
 const NO_SUCH_KEY: u64 = 20;
@@ -19,7 +20,7 @@ const NO_SUCH_KEY: u64 = 20;
 const PRECONDITION_FAILED: u64 = 22;
 
 /// The maximum number of findings in an explanation.
-pub(super) const MAX_FINDINGS: usize = 3;
+const MAX_FINDINGS: usize = 3;
 
 /// The maximum number of characters quoted from a value, which may be an entire database.
 const MAX_VALUE_CHARS: usize = 60;
@@ -111,6 +112,19 @@ struct KeyHistory<'a> {
     versions: Vec<KvVersion<'a>>,
     /// For each value, the index of the last version with that value.
     last_index: HashMap<&'a Json, usize>,
+}
+
+impl<'a> KeyHistory<'a> {
+    fn push(&mut self, version: KvVersion<'a>) {
+        self.last_index.insert(version.value, self.versions.len());
+        self.versions.push(version);
+    }
+
+    /// Returns the version that last replaced `value`, or `None` if the value is current or was never written.
+    fn successor_of(&self, value: &Json) -> Option<&KvVersion<'a>> {
+        let index = self.last_index.get(value)?;
+        self.versions.get(index + 1)
+    }
 }
 
 /// A problem in the calls to a service that may explain a wrong result.
@@ -267,7 +281,8 @@ pub(super) fn find_problems(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Ve
                 problems.extend(stale_read(call, history));
                 last_reads.insert(key_on_node, call);
             }
-            // seq-kv may order a cas that changes nothing at an earlier point in time. The first one creates the key.
+            // A cas from a value to itself adds no version to an existing key, because seq-kv may have applied it to
+            // an older state.
             CallKind::Swap { from, to } if from == to && !history.versions.is_empty() => {}
             CallKind::Refused(_) => {}
             CallKind::Write(value) | CallKind::Swap { to: value, .. } => {
@@ -276,8 +291,7 @@ pub(super) fn find_problems(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Ve
                     let last_read = last_reads.get(&key_on_node).copied();
                     problems.extend(KeyOverwrite { old, new, must_grow }.find_problem(evidence, last_read));
                 }
-                history.last_index.insert(value, history.versions.len());
-                history.versions.push(new);
+                history.push(new);
             }
         }
     }
@@ -349,7 +363,8 @@ pub(super) fn never_stored(
 /// Returns a problem if the key already had a newer version than the one that a read returned.
 fn stale_read(read: &KvCall<'_>, history: &KeyHistory<'_>) -> Option<CallProblem> {
     let newer = match &read.value {
-        Some(value) => history.versions.get(history.last_index.get(value)? + 1)?,
+        Some(value) => history.successor_of(value)?,
+        // The read found the key missing, so any version is newer.
         None => history.versions.first()?,
     };
 
@@ -485,14 +500,23 @@ impl KeyOverwrite<'_> {
     }
 }
 
+/// Returns the steps of the first problems, and a step that counts any others.
+pub(super) fn problem_steps(problems: &[CallProblem]) -> Vec<ExplanationStep> {
+    let mut steps: Vec<_> = problems.iter().take(MAX_FINDINGS).map(|problem| problem.step.clone()).collect();
+    steps.extend(not_shown(problems.len(), MAX_FINDINGS, "suspicious service call").map(ExplanationStep::remark));
+    steps
+}
+
 /// Returns one hint for each kind of problem, in the order of [`FindingKind`].
 pub(super) fn hints(problems: &[CallProblem]) -> Vec<Hint> {
     let mut counts: BTreeMap<FindingKind, usize> = BTreeMap::new();
     for problem in problems {
         *counts.entry(problem.kind).or_default() += 1;
     }
-    // The other kinds of faulty write may lower a number too, which would make the count of decreases too low.
-    if problems.iter().any(|it| !it.is_stale() && it.kind != FindingKind::Decrease) {
+    // A write counts as a decrease only if it has no more specific problem. If any write has one, the count of
+    // decreases may be too low, so it is omitted.
+    let has_specific_write_problem = problems.iter().any(|it| !it.is_stale() && it.kind != FindingKind::Decrease);
+    if has_specific_write_problem {
         counts.remove(&FindingKind::Decrease);
     }
 

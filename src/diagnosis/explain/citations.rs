@@ -36,37 +36,48 @@ impl Explanation {
 
 /// Returns the messages, operations and incidents that a step names.
 fn step_citations(step: &ExplanationStep) -> Vec<Citation> {
-    let cite_message = |&id: &u64| {
-        if let Claim::Sent { to, fate: Some(Fate::Ignored) } = &step.claim {
-            Citation::IgnoredMessage { id, to: to.clone() }
-        } else {
-            Citation::Message(id)
-        }
-    };
+    let mut citations = Vec::new();
     // A step may have every retry of a message, but its sentence lists only the first ones.
-    let mut citations: Vec<_> = step.messages.iter().take(MAX_LISTED).map(cite_message).collect();
+    for &id in step.messages.iter().take(MAX_LISTED) {
+        if let Claim::Sent { to, fate: Some(Fate::Ignored) } = &step.claim {
+            citations.push(Citation::IgnoredMessage { id, to: to.clone() });
+        } else {
+            citations.push(Citation::Message(id));
+        }
+    }
     citations.extend(step.op.map(Citation::Operation));
 
-    let cite_incident =
-        |host: Option<&String>| step.time_us.map(|time_us| Citation::Incident { host: host.cloned(), time_us });
-    match step.fact() {
-        None if step.claim == Claim::Outage => citations.extend(cite_incident(step.node.as_ref())),
-        Some(StepFact::Partition { cut }) => citations.push(Citation::Incident { host: None, time_us: cut.from_us }),
-        Some(
-            StepFact::DiskFault { node, .. }
-            | StepFact::ClockBack { node, .. }
-            | StepFact::InvalidOutput { node, .. }
-            | StepFact::MutedBeforeAnswer { node, .. },
-        ) => citations.extend(cite_incident(Some(node))),
-        Some(StepFact::FactReported { report, .. }) => citations.push(Citation::Fact(report.clone())),
-        Some(StepFact::SocketPeers { op, .. }) => citations.push(Citation::Operation(*op)),
-        Some(StepFact::Deliveries { failed, .. }) => citations.extend(failed.iter().take(MAX_LISTED).map(cite_message)),
-        Some(StepFact::Received { from, .. }) => {
-            citations.extend(from.iter().take(MAX_LISTED).map(|it| Citation::Message(it.message)));
-        }
-        _ => {}
+    if let Some(fact) = step.fact() {
+        citations.extend(fact_citations(fact, step.time_us));
+    }
+    if step.claim == Claim::Outage
+        && let Some(time_us) = step.time_us
+    {
+        citations.push(Citation::Incident { host: step.node.clone(), time_us });
     }
     citations
+}
+
+/// Returns the events that a fact names. `step_us` is the time of the step that states the fact.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other facts add nothing to the citations of their step")]
+fn fact_citations(fact: &StepFact, step_us: Option<i64>) -> Vec<Citation> {
+    match fact {
+        StepFact::Partition { cut } => vec![Citation::Incident { host: None, time_us: cut.from_us }],
+        StepFact::DiskFault { node, .. }
+        | StepFact::ClockBack { node, .. }
+        | StepFact::InvalidOutput { node, .. }
+        | StepFact::MutedBeforeAnswer { node, .. } => match step_us {
+            Some(time_us) => vec![Citation::Incident { host: Some(node.clone()), time_us }],
+            None => Vec::new(),
+        },
+        StepFact::FactReported { report, .. } => vec![Citation::Fact(report.clone())],
+        StepFact::SocketPeers { op, .. } => vec![Citation::Operation(*op)],
+        StepFact::Deliveries { failed, .. } => failed.iter().take(MAX_LISTED).copied().map(Citation::Message).collect(),
+        StepFact::Received { from, .. } => {
+            from.iter().take(MAX_LISTED).map(|it| Citation::Message(it.message)).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Returns the messages, operations and incidents that a hint names.

@@ -38,18 +38,19 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     let StableElement { value: slowest, latency_ms } = stable.last()?;
     let latency_us = ms_to_us(*latency_ms);
 
-    // The journal of a long run is truncated, so skip values that may still have been spreading when it ended.
     let truncated_us = evidence.journal.truncated_at().servers.map(|end| evidence.us(end));
-    let added_by_us = truncated_us.map_or(i64::MAX, |end_us| end_us - latency_us);
+    let added_by_us = match truncated_us {
+        // A value that was added later may still have been spreading when the journal was truncated.
+        Some(end_us) => end_us - latency_us,
+        None => i64::MAX,
+    };
     let values = slowest_values(evidence, &stable, added_by_us);
     let traced = trace_elements(evidence, &values);
     let journeys: Vec<_> = traced.iter().map(|it| &it.journey).collect();
 
     let mut steps = Vec::new();
-    // The delay is broken down only for the value in the title, which may have been skipped.
-    if values.first() == Some(slowest)
-        && let Some(journey) = journeys.first()
-    {
+    let is_slowest_traced = values.first() == Some(slowest);
+    if is_slowest_traced && let Some(journey) = journeys.first() {
         steps.extend(delay_breakdown(evidence, journey));
     }
     steps.push(frequent_types(evidence, truncated_us));

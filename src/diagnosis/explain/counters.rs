@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use gossip_gloomers_checker::check::counter::CounterReport;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Value as Json;
 
 use crate::evidence::{ClientOp, Evidence, OpTime as _, RecordExt as _};
@@ -15,7 +16,7 @@ use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, StepFact, Topic, calls,
     outcome_step,
 };
-use crate::words::{counted, not_shown};
+use crate::words::counted;
 
 /// Explains one wrong final read for each distinct value.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &CounterReport) -> ExplainedAnomalies {
@@ -45,6 +46,13 @@ struct AcknowledgedAdd<'a> {
     delta: i64,
 }
 
+impl AcknowledgedAdd<'_> {
+    /// Returns whether the add would move a sum of `from` in the direction of `to`.
+    fn moves_toward(self, from: i64, to: i64) -> bool {
+        self.delta.cmp(&0) == to.cmp(&from)
+    }
+}
+
 fn acknowledged_adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = AcknowledgedAdd<'a>> + use<'a> {
     evidence
         .operations()
@@ -64,16 +72,14 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], run_problems: &[CallPr
     if problems.is_empty() && value < total {
         steps.extend(first_dropped(evidence));
     }
-    steps.extend(problems.iter().take(calls::MAX_FINDINGS).map(|problem| problem.step.clone()));
-    let omitted = not_shown(problems.len(), calls::MAX_FINDINGS, "suspicious service call");
-    steps.extend(omitted.map(ExplanationStep::remark));
+    steps.extend(calls::problem_steps(&problems));
     steps.extend(final_read_steps(evidence));
 
     let hints = wrong_sum_hints(evidence, calls, &problems, read, total);
     let title = format!("{node}'s final read returned {value}, but the acknowledged adds total {total}");
     let mut explanation = Explanation { hints, ..Explanation::new(Topic::WrongSum, title, steps) };
-    // The loss of a positive add makes the read too low, and the loss of a negative one makes it too high.
-    let may_have_lost_add = acknowledged_adds(evidence).any(|add| add.delta.cmp(&0) == total.cmp(&value));
+
+    let may_have_lost_add = acknowledged_adds(evidence).any(|add| add.moves_toward(value, total));
     if may_have_lost_add {
         super::hosts::mention_kill_without_disk(evidence, &mut explanation);
     }
@@ -148,14 +154,18 @@ fn problems_behind(
     let is_low_even_if_fresh = has_only_increments
         && missed_amount(earlier_calls, &replies).is_some_and(|missed| value.saturating_add(missed) < total);
     // A truncated journal does not show which read was the last.
-    let stale_reads_count = !is_low_even_if_fresh && !evidence.is_truncated();
+    let may_blame_stale_reads = !is_low_even_if_fresh && !evidence.is_truncated();
 
-    let is_relevant = |problem: &&CallProblem| match replies.get(&problem.key) {
-        Some(reply) if problem.is_stale() => stale_reads_count && problem.step.messages.contains(&reply.message_id),
-        Some(_) => true,
-        None => false,
-    };
-    problems.iter().filter(is_relevant).cloned().collect()
+    let mut relevant = Vec::new();
+    for problem in problems {
+        let Some(last_reply) = replies.get(&problem.key) else { continue };
+        let is_faulty_write = !problem.is_stale();
+        let is_about_last_read = problem.step.messages.contains(&last_reply.message_id);
+        if is_faulty_write || (may_blame_stale_reads && is_about_last_read) {
+            relevant.push(problem.clone());
+        }
+    }
+    relevant
 }
 
 /// Returns the last reply for each service key that the node of a final read had read. If one key held the very sum
@@ -177,12 +187,14 @@ fn replies_behind<'c>(
 /// Returns by how much the newest values of the keys exceed those in the `replies`. A missing key counts as zero.
 /// Returns `None` if a value is not an integer, or on overflow.
 fn missed_amount(calls: &[KvCall<'_>], replies: &HashMap<&Json, ServiceReadReply<'_>>) -> Option<i64> {
-    let number = |value: Option<&Json>| value.map_or(Some(0), Json::as_i64);
-    replies.iter().try_fold(0_i64, |sum, (key, reply)| {
-        let newest = calls.iter().rev().filter(|call| call.key == **key).find_map(KvCall::stored);
-        let missed = number(newest)?.checked_sub(number(reply.value)?)?;
-        sum.checked_add(missed)
-    })
+    let integer_or_zero = |value: Option<&Json>| value.map_or(Some(0), Json::as_i64);
+    let missed_on_key = |key: &Json, returned: Option<&Json>| {
+        let last_stored = calls.iter().rev().filter(|call| call.key == *key).find_map(KvCall::stored);
+        let newest = integer_or_zero(last_stored)?;
+        newest.checked_sub(integer_or_zero(returned)?)
+    };
+
+    replies.iter().try_fold(0_i64, |total, (key, reply)| total.checked_add(missed_on_key(key, reply.value)?))
 }
 
 /// Returns a step for the first message that a node sent during an acknowledged add and that was dropped, with the
@@ -190,13 +202,20 @@ fn missed_amount(calls: &[KvCall<'_>], replies: &HashMap<&Json, ServiceReadReply
 fn first_dropped(evidence: &Evidence<'_>) -> Option<ExplanationStep> {
     let adds: Vec<_> =
         acknowledged_adds(evidence).map(|add| (evidence.node_of(add.op.invocation), add.op.span_us())).collect();
-    let is_adding = |sender: &str, us| adds.iter().any(|(node, span_us)| *node == sender && span_us.contains(&us));
+    let was_sent_during_add = |message: &&MessageRecord| {
+        let sent_us = evidence.us(message.sent);
+        adds.iter().any(|(node, span_us)| *node == &*message.src && span_us.contains(&sent_us))
+    };
 
     let mut dropped = evidence.server_messages().filter(|it| it.is_dropped() && !it.header.is_reply());
-    let first = dropped.find(|it| is_adding(&it.src, evidence.us(it.sent)))?;
-    let suffix = match dropped.filter(|it| it.kind() == first.kind()).count() {
-        0 => String::new(),
-        later => format!(". {} of this type did not arrive either", counted(later, "later message")),
+    let first = dropped.find(was_sent_during_add)?;
+    // The iterator resumes after `first`.
+    let later_count = dropped.filter(|it| it.kind() == first.kind()).count();
+
+    let suffix = if later_count == 0 {
+        String::new()
+    } else {
+        format!(". {} of this type did not arrive either", counted(later_count, "later message"))
     };
     Some(message_step_with_suffix(evidence, first, &suffix))
 }
@@ -249,11 +268,9 @@ fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read_value: i64,
         return None;
     }
 
-    // Doubling a positive add makes the read too high, and doubling a negative one makes it too low.
-    let error_sign = read_value.cmp(&total);
     let may_forward = evidence.has_messages_between_nodes();
     let DoubledAdd { add, first, second } = acknowledged_adds(evidence)
-        .filter(|add| add.delta != 0 && add.delta.cmp(&0) == error_sign)
+        .filter(|add| add.delta != 0 && add.moves_toward(total, read_value))
         .filter_map(|add| DoubledAdd::find(evidence, calls, add))
         .take(MAX_EXPLAINED)
         .find(|suspect| suspect.is_unambiguous(evidence, may_forward))?;

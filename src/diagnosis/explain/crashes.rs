@@ -105,6 +105,25 @@ fn inputs_before_crash(evidence: &Evidence<'_>, crash: &CrashRecord) -> Vec<Expl
     inputs
 }
 
+/// Returns the last requests that a node sent to other servers before its crash, oldest first. If a request was
+/// retried, only its last attempt is included.
+fn recent_requests<'a>(evidence: &Evidence<'a>, crash: &CrashRecord) -> Vec<&'a MessageRecord> {
+    // A node with a dead thread can still send after its crash.
+    let before_crash = evidence.sent_by(&crash.node).filter(|it| it.sent <= crash.at);
+    let newest_first = before_crash.filter(|it| evidence.is_between_servers(it) && it.is_request()).rev();
+
+    let mut seen = HashSet::new();
+    let mut requests = Vec::new();
+    for request in newest_first.take(MAX_REQUESTS) {
+        let is_last_attempt = seen.insert((&request.dest, request.content()));
+        if is_last_attempt {
+            requests.push(request);
+        }
+    }
+    requests.reverse();
+    requests
+}
+
 /// Returns the oldest of a crashed node's recent requests that had no reply. If the node `has_recent_input`, which may
 /// explain the crash, a request counts only if it or its reply was dropped.
 fn unanswered_request<'a>(
@@ -112,20 +131,10 @@ fn unanswered_request<'a>(
     crash: &CrashRecord,
     has_recent_input: bool,
 ) -> Option<&'a MessageRecord> {
-    // A node with a dead thread can still send after its crash.
-    let requests = evidence
-        .sent_by(&crash.node)
-        .filter(|it| evidence.is_between_servers(it) && it.sent <= crash.at && it.is_request());
-
-    // If a request was retried, only the last attempt counts.
-    let mut newest_first: Vec<_> = requests.rev().take(MAX_REQUESTS).collect();
-    let mut seen = HashSet::new();
-    newest_first.retain(|&request| seen.insert((&request.dest, request.content())));
-
-    newest_first.into_iter().rfind(|request| {
+    recent_requests(evidence, crash).into_iter().find(|request| {
         let reply = evidence.reply_to(request);
         let is_lost = request.is_dropped() || reply.is_some_and(MessageRecord::is_dropped);
-        let is_pending = reply.is_none_or(|it| it.arrivals().all(|at| at > crash.at));
+        let is_pending = reply.is_none_or(|it| it.arrivals().all(|arrival| arrival > crash.at));
         is_lost || (is_pending && !has_recent_input)
     })
 }

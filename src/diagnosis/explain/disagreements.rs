@@ -24,23 +24,32 @@ const MIN_OBSERVED_US: i64 = 5_000_000;
 /// nodes' data.
 #[must_use]
 pub fn disagreement(evidence: &Evidence<'_>, check: &str, why: &str) -> Option<Explanation> {
-    let mut explanation = Explanation::new(Topic::FailedCheck, why.to_owned(), Vec::new());
     if check == Check::FinalReads.name() {
-        let ComparedReads { reads, difference } = compare_final_reads(evidence)?;
-        explanation.focus.extend(difference.map(|value| Focus::item(None, Some(&Value::Int(value)))));
-        explanation.steps = quote_operations(evidence, reads, &explanation.focus);
-        return Some(explanation);
+        explain_final_reads(evidence, why)
+    } else if check == Check::Converged.name() {
+        Some(explain_divergence(evidence, why))
+    } else {
+        None
     }
-    if check != Check::Converged.name() {
-        return None;
-    }
+}
 
+/// Quotes the final reads that were compared, with the focus on a number in which they differ.
+fn explain_final_reads(evidence: &Evidence<'_>, why: &str) -> Option<Explanation> {
+    let ComparedReads { reads, difference } = compare_final_reads(evidence)?;
+    let focus = Vec::from_iter(difference.map(|value| Focus::item(None, Some(&Value::Int(value)))));
+    let steps = quote_operations(evidence, reads, &focus);
+    Some(Explanation { focus, ..Explanation::new(Topic::FailedCheck, why.to_owned(), steps) })
+}
+
+/// Traces the write that one replica lacks. If no such write is found, the explanation has only its title.
+fn explain_divergence(evidence: &Evidence<'_>, why: &str) -> Explanation {
+    let mut explanation = Explanation::new(Topic::FailedCheck, why.to_owned(), Vec::new());
     if let Some(write) = UnreplicatedWrite::find(evidence) {
         explanation.key = Some(write.key.to_json());
         explanation.value = Some(write.value.to_json());
         explanation.steps = write.steps(evidence);
     }
-    Some(explanation)
+    explanation
 }
 
 struct ComparedReads<'a> {

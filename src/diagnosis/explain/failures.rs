@@ -26,13 +26,13 @@ pub(super) struct FailedOperations {
 
 /// The operations that have the same name and ended with the same error.
 struct FailureGroup<'a> {
-    /// The completion of the first operation.
-    first: &'a Op,
+    /// The completion of the operation with the `malformed_reply`, or else of the first operation.
+    example: &'a Op,
     error: String,
     count: usize,
     /// Whether these failures make one of Maelstrom's checks fail.
     is_decisive: bool,
-    /// The description of the first operation's reply, if that was the first of the run to break its schema.
+    /// The description of the example's reply, if that was the first of the run to break its schema.
     malformed_reply: Option<&'a str>,
 }
 
@@ -72,8 +72,8 @@ fn most_telling<'a>(evidence: &Evidence<'_>, mut groups: Vec<FailureGroup<'a>>) 
     // An error that a correct node may return says little if operations of the same name also got another one.
     if !must_all_succeed {
         let names_with_unusual_error: HashSet<_> =
-            groups.iter().filter(|it| !is_ordinary(&it.error)).map(|it| &it.first.f).collect();
-        groups.retain(|it| !is_ordinary(&it.error) || !names_with_unusual_error.contains(&it.first.f));
+            groups.iter().filter(|it| !is_ordinary(&it.error)).map(|it| &it.example.f).collect();
+        groups.retain(|it| !is_ordinary(&it.error) || !names_with_unusual_error.contains(&it.example.f));
     }
 
     // The groups that fail a check come first, so that the limit never drops them in favor of others.
@@ -98,10 +98,11 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
             continue;
         }
 
-        let position = *positions.entry((&*end.f, error.clone())).or_insert_with(|| {
-            groups.push(FailureGroup { first: end, error, count: 0, is_decisive, malformed_reply: None });
-            groups.len() - 1
-        });
+        let position = *positions.entry((&*end.f, error.clone())).or_insert(groups.len());
+        let is_new_group = position == groups.len();
+        if is_new_group {
+            groups.push(FailureGroup { example: end, error, count: 0, is_decisive, malformed_reply: None });
+        }
         let group = &mut groups[position];
         group.count += 1;
 
@@ -109,7 +110,7 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
         if let Some(reply) = &evidence.setting.malformed_reply
             && reply.operation == operation.invocation.index
         {
-            group.first = end;
+            group.example = end;
             group.malformed_reply = Some(&reply.description);
         }
     }
@@ -118,14 +119,14 @@ fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<Failu
 
 impl FailureGroup<'_> {
     fn explain(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> Option<Explanation> {
-        let mut explanation = explain_operation(evidence, self.first.index)?;
+        let mut explanation = explain_operation(evidence, self.example.index)?;
         explanation.symptom =
-            ObservedSymptom::FailedOperation { f: self.first.f.to_string(), error: self.error.clone() };
+            ObservedSymptom::FailedOperation { f: self.example.f.to_string(), error: self.error.clone() };
         if let Some(description) = self.malformed_reply {
             explanation.topic = Topic::MalformedReply;
             description.clone_into(&mut explanation.title);
             // The last step would repeat the title.
-            explanation.steps.retain(|step| step.op != Some(self.first.index));
+            explanation.steps.retain(|step| step.op != Some(self.example.index));
         } else if self.count > 1 {
             explanation.title = self.title(evidence, stats);
         }
@@ -134,7 +135,7 @@ impl FailureGroup<'_> {
 
     /// Returns the title of a group with several operations.
     fn title(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> String {
-        let Self { first: Op { f, .. }, error, count, .. } = self;
+        let Self { example: Op { f, .. }, error, count, .. } = self;
         let invoked = evidence.operations_named(f).count();
         let has_other_failures = count + stats.by_f[&**f].ok < invoked;
         if *count == invoked {

@@ -97,7 +97,7 @@ impl StoredHeader {
             missing_from_ns: [clients.map(Time::as_nanos), servers.map(Time::as_nanos)],
             muted: journal.mutes().iter().map(StoredMute::new).collect(),
             died: journal.crashes().iter().map(StoredCrash::new).collect(),
-            stderr: journal.stderr().iter().map(StoredStderr::new).collect(),
+            stderr: journal.stderr().iter().map(|(node, stderr)| StoredStderr::new(node, stderr)).collect(),
             step_effects: journal.step_effects.clone(),
             requests: journal.requests.clone(),
         }
@@ -133,12 +133,19 @@ struct StoredStderr {
 }
 
 impl StoredStderr {
-    fn new((node, Stderr { text, times, printed_before, left, traces }): &(Rc<str>, Stderr)) -> Self {
-        let before = std::iter::once(&Time::ZERO).chain(times);
+    fn new(node: &str, stderr: &Stderr) -> Self {
+        let Stderr { text, times, printed_before, left, traces } = stderr;
+        let mut previous_ns = 0;
+        let mut after_ns = Vec::with_capacity(times.len());
+        for time in times {
+            after_ns.push(time.as_nanos() - previous_ns);
+            previous_ns = time.as_nanos();
+        }
+
         Self {
-            node: node.to_string(),
+            node: node.to_owned(),
             text: text.clone(),
-            after_ns: times.iter().zip(before).map(|(at, before)| at.as_nanos() - before.as_nanos()).collect(),
+            after_ns,
             printed_before: printed_before.clone(),
             left: *left,
             traces: traces.iter().map(|(at, lines)| (at.as_nanos(), lines.clone())).collect(),

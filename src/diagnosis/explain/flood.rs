@@ -41,6 +41,15 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
     Some(Explanation::new(Topic::Flood, title, example_steps(evidence, &flood.messages)))
 }
 
+/// Returns the messages from nodes to servers that may make up a flood. Replies are usually just a result of the
+/// flood, so they are included only if they far outnumber the requests.
+fn flood_candidates<'a>(evidence: &Evidence<'a>) -> Vec<&'a MessageRecord> {
+    let sent: Vec<_> = evidence.server_messages().filter(|record| evidence.is_node(&record.src)).collect();
+    let requests: Vec<_> = sent.iter().copied().filter(|record| !record.header.is_reply()).collect();
+    let reply_count = sent.len() - requests.len();
+    if reply_count > MAX_REPLIES_PER_REQUEST * requests.len() { sent } else { requests }
+}
+
 /// The messages that make up a flood.
 struct FloodMessages<'a> {
     /// The copies of `repeated_body` if there is one, and otherwise all messages of the type. Never empty.
@@ -54,15 +63,11 @@ struct FloodMessages<'a> {
 impl<'a> FloodMessages<'a> {
     /// Finds the type that the nodes sent most often, and narrows it to one body if that has enough copies.
     fn find(evidence: &Evidence<'a>) -> Option<Self> {
-        let sent: Vec<_> = evidence.server_messages().filter(|record| evidence.is_node(&record.src)).collect();
-        let requests: Vec<_> = sent.iter().copied().filter(|record| !record.header.is_reply()).collect();
-        let reply_count = sent.len() - requests.len();
-        let candidates = if reply_count > MAX_REPLIES_PER_REQUEST * requests.len() { sent } else { requests };
-
-        let (message_type, messages) = most_common(&candidates, MessageRecord::kind)?;
+        let (message_type, messages) = most_common(&flood_candidates(evidence), MessageRecord::kind)?;
         let type_count = messages.len();
-        let ((body, has_long_list), copies) = most_common(&messages, |it| (it.content(), it.array.is_some()))?;
+
         // The content of a message omits its long list, so messages with such lists may differ.
+        let ((body, has_long_list), copies) = most_common(&messages, |it| (it.content(), it.array.is_some()))?;
         if has_long_list || copies.len() < MIN_COPIES {
             return Some(Self { messages, repeated_body: None, message_type, type_count });
         }

@@ -30,19 +30,22 @@ impl Explanation {
         kept
     }
 
-    /// Returns the explanation without the messages that may belong to other requests, if it shows where the node
-    /// waits. The unusual events keep those that the node may be waiting for.
+    /// Removes the steps about messages that may belong to concurrent requests, provided that a site shows where the
+    /// node waits. A message that the node may be waiting for still appears among the unusual events.
     #[must_use]
     pub fn without_unrelated_messages(mut self) -> Self {
-        let is_caveat = |step: &ExplanationStep| matches!(step.fact(), Some(StepFact::ConcurrentRequests { .. }));
-        let is_silence = |step: &ExplanationStep| matches!(step.fact(), Some(StepFact::NeverAnswered { .. }));
         let shows_wait = self.sites.iter().any(|site| matches!(site.event, SiteEvent::Waiting { .. }));
-        // The messages lie between these two steps.
-        if shows_wait
-            && let Some(start) = self.steps.iter().position(is_caveat)
-            && let Some(count) = self.steps[start..].iter().position(is_silence)
+        if !shows_wait {
+            return self;
+        }
+
+        // The list of messages opens with the remark on concurrent requests, and ends before the missing reply.
+        let opens_list = |step: &ExplanationStep| matches!(step.fact(), Some(StepFact::ConcurrentRequests { .. }));
+        let follows_list = |step: &ExplanationStep| matches!(step.fact(), Some(StepFact::NeverAnswered { .. }));
+        if let Some(start) = self.steps.iter().position(opens_list)
+            && let Some(length) = self.steps[start..].iter().position(follows_list)
         {
-            self.steps.drain(start..start + count);
+            self.steps.drain(start..start + length);
         }
         self
     }
@@ -67,23 +70,25 @@ impl Explanation {
         main
     }
 
-    /// Returns the sites that point at the bug. If there are none and no event has a place, returns the next best site.
-    fn telling_sites(&self) -> Vec<&Site> {
+    /// Returns the sites that have a place and may be related to the bug, most promising first.
+    fn candidate_sites(&self) -> Vec<&Site> {
         // A reply to a client is usually further from the bug than other messages are.
-        let mut steps: Vec<_> = self.steps.iter().collect();
-        steps.sort_by_key(|step| step.op.is_some());
-        let mut sites: Vec<_> = self.sites.iter().chain(steps.iter().flat_map(|step| &step.sites)).collect();
-        sites.retain(|site| !site.places.is_empty() && !self.is_innocent(site));
+        let (client_steps, other_steps): (Vec<_>, Vec<_>) = self.steps.iter().partition(|step| step.op.is_some());
+        let step_sites = other_steps.into_iter().chain(client_steps).flat_map(|step| &step.sites);
+        self.sites.iter().chain(step_sites).filter(|site| !site.places.is_empty() && !self.is_innocent(site)).collect()
+    }
 
-        // A wait, a crash or the message of a hint points at the bug. Any other message is only a last resort.
-        let hinted = self.hints.first().map(Hint::messages).unwrap_or_default();
-        let is_telling = |site: &&Site| site.message().is_none_or(|id| hinted.contains(&id));
-        if sites.iter().any(is_telling) {
-            sites.retain(is_telling);
-        } else if self.events.iter().any(|event| event.place.is_some()) {
-            sites.clear();
-        } else {
-            sites.truncate(1);
+    /// Returns the sites that point at the bug: those of the first hint's messages, and those that are not about a
+    /// message, such as a wait or a crash.
+    fn telling_sites(&self) -> Vec<&Site> {
+        let candidates = self.candidate_sites();
+        let hinted_messages = self.hints.first().map(Hint::messages).unwrap_or_default();
+        let is_telling = |site: &&Site| site.message().is_none_or(|id| hinted_messages.contains(&id));
+        let mut sites: Vec<_> = candidates.iter().copied().filter(is_telling).collect();
+
+        // Fall back on another message if the reader would otherwise get no source line at all.
+        if sites.is_empty() && self.events.iter().all(|event| event.place.is_none()) {
+            sites.extend(candidates.first());
         }
         sites
     }

@@ -41,7 +41,7 @@ pub(super) fn fault_steps(
 }
 
 /// Returns the interval from the earliest to the latest step, or `None` if no step has a time.
-fn time_span<'s>(steps: impl Iterator<Item = &'s ExplanationStep> + Clone) -> Option<RangeInclusive<i64>> {
+pub(super) fn time_span<'s>(steps: impl Iterator<Item = &'s ExplanationStep> + Clone) -> Option<RangeInclusive<i64>> {
     let times = steps.filter_map(|step| step.time_us);
     Some(times.clone().min()?..=times.max()?)
 }
@@ -81,29 +81,35 @@ pub(super) fn mention_kill_without_disk(evidence: &Evidence<'_>, explanation: &m
 /// Returns the kill that best explains the loss of a write, which is the explanation's first operation. Kills of nodes
 /// that the steps name are preferred, then kills after the write, and then the closest in time.
 fn closest_kill<'e>(evidence: &'e Evidence<'_>, explanation: &Explanation) -> Option<&'e Outage> {
-    let Explanation { topic, steps, .. } = explanation;
-    let mut operation_steps = steps.iter().filter(|step| step.op.is_some());
-    let (write_us, end_us) = time_span(operation_steps.clone())?.into_inner();
-    let writer = operation_steps.next()?.node.as_ref();
-    let is_named = |node: &String| steps.iter().any(|step| step.node.as_ref() == Some(node));
-
-    let may_explain_loss = |kill: &&Outage| {
-        let follows_write = kill.from_us >= write_us;
-        if *topic == Topic::Anomaly("lost") {
-            // The journey of a value names every node that had it. An earlier kill erased no copy of the value, but
-            // its writer may have forgotten where to send it.
-            is_named(&kill.node) && (follows_write || writer == Some(&kill.node))
-        } else if *topic == Topic::NotLinearizable {
-            // A write replaces the whole value of a register, so only a later kill can erase it.
-            follows_write
-        } else {
-            true
-        }
-    };
+    let operation_steps = explanation.steps.iter().filter(|step| step.op.is_some());
+    let (write_us, end_us) = time_span(operation_steps)?.into_inner();
 
     let nodes = evidence.setting.nodes.iter();
-    nodes
-        .flat_map(|node| evidence.faults().kills_overlapping(node, i64::MIN, end_us))
-        .filter(may_explain_loss)
-        .min_by_key(|kill| (!is_named(&kill.node), kill.from_us < write_us, kill.from_us.abs_diff(write_us)))
+    let kills = nodes.flat_map(|node| evidence.faults().kills_overlapping(node, i64::MIN, end_us));
+    kills.filter(|kill| may_explain_loss(explanation, kill, write_us)).min_by_key(|kill| {
+        let is_bystander = !names_node(explanation, &kill.node);
+        let precedes_write = kill.from_us < write_us;
+        (is_bystander, precedes_write, kill.from_us.abs_diff(write_us))
+    })
+}
+
+/// Returns whether a kill may have caused the loss of the explanation's first operation, a write at `write_us`.
+fn may_explain_loss(explanation: &Explanation, kill: &Outage, write_us: i64) -> bool {
+    let follows_write = kill.from_us >= write_us;
+    if explanation.topic == Topic::Anomaly("lost") {
+        let write_step = explanation.steps.iter().find(|step| step.op.is_some());
+        let is_writer_killed = write_step.is_some_and(|step| step.node.as_ref() == Some(&kill.node));
+        // The steps name every node that had the value. A kill before the write erased no copy, but it may have made
+        // the writer forget where to send the value.
+        is_writer_killed || (follows_write && names_node(explanation, &kill.node))
+    } else if explanation.topic == Topic::NotLinearizable {
+        // A write replaces the whole value of a register, so only a later kill can erase it.
+        follows_write
+    } else {
+        true
+    }
+}
+
+fn names_node(explanation: &Explanation, node: &str) -> bool {
+    explanation.steps.iter().any(|step| step.node.as_deref() == Some(node))
 }

@@ -32,10 +32,10 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &UniqueIdsRepor
     let float_hint = as_floats(evidence);
     ExplainedAnomalies::explain_first(&report.duplicated, |(id, _)| {
         let mut explanation = explain(evidence, &calls, &problems, id);
-        // Rounding to floats can also give all nodes the same IDs, so its hint precedes that one. Any other hint
-        // accounts for the duplicate by itself.
-        if matches!(explanation.hints[..], [] | [Hint::SameIdsOnEachNode { .. }]) {
-            explanation.hints.splice(..0, float_hint.clone());
+        // Equal IDs on all nodes may be a result of rounding to floats, so that hint does not establish the cause.
+        let is_cause_unknown = matches!(explanation.hints[..], [] | [Hint::SameIdsOnEachNode { .. }]);
+        if is_cause_unknown && let Some(hint) = &float_hint {
+            explanation.hints.insert(0, hint.clone());
         }
         Some(explanation)
     })
@@ -59,29 +59,36 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], run_problems: &[CallPr
 
     let name = id.to_json();
     let title = format!("ID {name} was generated {} on {}", times(completions.len()), list(&nodes));
-    let steps = generation_steps(evidence, &completions, &name);
-    let mut explanation = Explanation { value: Some(name), ..Explanation::new(Topic::DuplicateId, title, steps) };
-    let [first, second, ..] = completions[..] else { return explanation };
+    let mut steps = generation_steps(evidence, &completions, &name);
+    let mut hints = Vec::new();
+    if let [first, second, ..] = completions[..] {
+        if let Some(kill) = kill_before_repetition(evidence, &completions) {
+            // The kill goes between the steps of `first` and `second`.
+            steps.insert(1, ExplanationStep::outage(evidence, kill));
+            hints.extend(repeated_after_restart(evidence, kill));
+        }
 
-    if nodes.len() == 1
-        && let Some(kill) = evidence.faults().kill_of(evidence.node_of(first), first.time_us(), second.time_us())
-    {
-        // The kill goes between the steps of the first two operations.
-        explanation.steps.insert(1, ExplanationStep::outage(evidence, kill));
-        explanation.hints.extend(repeated_after_restart(evidence, kill));
+        let problems = calls::problems_during(evidence, calls, run_problems, &ops);
+        steps.extend(problems.first().map(|problem| problem.step.clone()));
+        hints.extend(calls::hints(&problems));
+        hints.extend(ops.iter().find_map(|op| after_failed_cas(evidence, calls, *op)));
+
+        // A pattern in the IDs is mentioned only if no event of the run accounts for the duplicate.
+        if hints.is_empty() {
+            hints.extend(clock_based(evidence, first, second).or_else(|| same_sequence(evidence, first, second)));
+        }
     }
+    Explanation { value: Some(name), hints, ..Explanation::new(Topic::DuplicateId, title, steps) }
+}
 
-    let problems = calls::problems_during(evidence, calls, run_problems, &ops);
-    explanation.steps.extend(problems.first().map(|problem| problem.step.clone()));
-    explanation.hints.extend(calls::hints(&problems));
-    explanation.hints.extend(ops.iter().find_map(|op| after_failed_cas(evidence, calls, *op)));
-
-    // A pattern in the IDs is mentioned only if no event of the run accounts for the duplicate.
-    if explanation.hints.is_empty() {
-        let pattern = clock_based(evidence, first, second).or_else(|| same_sequence(evidence, first, second));
-        explanation.hints.extend(pattern);
+/// If a single node generated all copies of an ID, returns a kill of that node between the first two.
+fn kill_before_repetition<'e>(evidence: &'e Evidence<'_>, completions: &[&Op]) -> Option<&'e Outage> {
+    let [first, second, ..] = completions else { return None };
+    let node = evidence.node_of(first);
+    if completions.iter().any(|end| evidence.node_of(end) != node) {
+        return None;
     }
-    explanation
+    evidence.faults().kill_of(node, first.time_us(), second.time_us())
 }
 
 /// Lists the first operations that returned an ID, each with the previous ID of its node.

@@ -54,7 +54,7 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &KafkaReport) -
         return ExplainedAnomalies::default();
     }
     findings.sort_by_key(|it| (it.anomaly.is_allowed(), it.rank));
-    let decisive = findings.iter().take(MAX_EXPLAINED).filter(|it| !it.anomaly.is_allowed()).count();
+    let decisive_count = findings.iter().take(MAX_EXPLAINED).filter(|it| !it.anomaly.is_allowed()).count();
 
     let calls = calls::reconstruct(evidence);
     let problems = calls::find_problems(evidence, &calls);
@@ -62,9 +62,11 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &KafkaReport) -
     attach_journeys(&index, &mut findings);
     let mut cases = ExplainedAnomalies::explain_first(findings, |it| it.explain(&index, &calls, &problems));
 
-    // Wrong commits precede the allowed anomalies, because only they fail a test with `--strict`.
-    cases.explanations.splice(decisive..decisive, wrong_commits(report));
-    ExplainedAnomalies { decisive, ..cases }
+    // Wrong commits fail a test with `--strict`, so they go between the decisive and the allowed anomalies.
+    let allowed = cases.explanations.split_off(decisive_count);
+    cases.explanations.extend(wrong_commits(report));
+    cases.explanations.extend(allowed);
+    ExplainedAnomalies { decisive: decisive_count, ..cases }
 }
 
 /// Returns the findings for the cases of one anomaly. Cases that name no log entry have none.
@@ -189,18 +191,23 @@ impl LogFinding<'_> {
     }
 }
 
-/// Explains the wrong replies to `list_committed_offsets`. The checker describes the first ones of each kind, in order.
-fn wrong_commits(report: &KafkaReport) -> impl Iterator<Item = Explanation> {
-    let mut remaining: Vec<_> = report.wrong_offsets.iter().collect();
-    report.paragraphs().into_iter().filter_map(move |paragraph| {
-        let position = remaining.iter().position(|it| it.anomaly().name() == paragraph.anomaly)?;
-        let wrong = remaining.remove(position);
-        Some(Explanation {
-            focus: vec![Focus::item(Some(&wrong.key), None)],
-            title_ops: wrong.forgotten.iter().map(|commit| commit.poll_index).chain([wrong.index]).collect(),
-            ..Explanation::from_paragraph(paragraph)
-        })
-    })
+/// Explains the wrong replies to `list_committed_offsets` for which the checker's report has a paragraph.
+fn wrong_commits(report: &KafkaReport) -> Vec<Explanation> {
+    let mut unexplained: Vec<_> = report.wrong_offsets.iter().collect();
+    let mut explanations = Vec::new();
+    for paragraph in report.paragraphs() {
+        // The paragraphs of an anomaly are in the same order as its wrong replies.
+        let Some(position) = unexplained.iter().position(|it| it.anomaly().name() == paragraph.anomaly) else {
+            continue;
+        };
+        let reply = unexplained.remove(position);
+
+        let mut title_ops: Vec<_> = reply.forgotten.iter().map(|commit| commit.poll_index).collect();
+        title_ops.push(reply.index);
+        let focus = vec![Focus::item(Some(&reply.key), None)];
+        explanations.push(Explanation { focus, title_ops, ..Explanation::from_paragraph(paragraph) });
+    }
+    explanations
 }
 
 /// Returns whether a poll returned another value at the offset that an entry was assigned.
@@ -243,21 +250,27 @@ fn two_owners_hint(evidence: &Evidence<'_>, sends: &[ClientOp<'_>]) -> Option<Hi
         return None;
     }
 
-    let first = local_acknowledgment(evidence, *sends.first()?)?;
-    let second = local_acknowledgment(evidence, *sends.get(1)?)?;
+    let [first_send, second_send, ..] = *sends else { return None };
+    let first = local_acknowledgment(evidence, first_send)?;
+    let second = local_acknowledgment(evidence, second_send)?;
     let offset_of = |op: &Op| sent_entries(op).next().map(|entry| entry.offset);
     if evidence.node_of(first) == evidence.node_of(second) || offset_of(first) != offset_of(second) {
         return None;
     }
 
-    // Each test for a local reply searches the journal, so only the first sends are examined.
-    let acknowledged = evidence.operations_named("send").filter(|send| send.has_succeeded());
-    let forwarded = acknowledged.take(MAX_EXPLAINED).find(|send| local_reply(evidence, *send).is_none())?;
+    let forwarded = first_forwarded_send(evidence)?;
     Some(Hint::TwoOwners {
         nodes: [first, second].map(|op| evidence.node_of(op).to_owned()),
         ops: [first.index, second.index],
         forwarded_op: forwarded.completion?.index,
     })
+}
+
+/// Finds an acknowledged send that its node did not answer locally. Only the first sends are examined, because each
+/// needs a search of the journal.
+fn first_forwarded_send<'a>(evidence: &Evidence<'a>) -> Option<ClientOp<'a>> {
+    let acknowledged = evidence.operations_named("send").filter(|send| send.has_succeeded());
+    acknowledged.take(MAX_EXPLAINED).find(|send| local_reply(evidence, *send).is_none())
 }
 
 /// Returns a hint if a poll reply skipped an entry's offset but included later offsets.

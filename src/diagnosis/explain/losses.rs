@@ -163,12 +163,22 @@ fn batch_without_value<'a>(
     journey: &Journey<'_>,
     origin: Option<&str>,
 ) -> Option<&'a MessageRecord> {
-    evidence
-        .server_messages()
-        .filter(|it| journey.first_receipt(&it.src).is_some_and(|receipt| receipt.time < it.sent))
-        .filter(|it| journey.first_receipt(&it.dest).is_none() && evidence.is_node(&it.dest))
-        .filter(|it| it.has_arrived() && type_holds_values(evidence, it))
-        .min_by_key(|it| origin != Some(&*it.src))
+    let mut first_batch = None;
+    for message in evidence.server_messages() {
+        let sender_had_value = journey.first_receipt(&message.src).is_some_and(|receipt| receipt.time < message.sent);
+        if !sender_had_value {
+            continue;
+        }
+
+        let receiver_lacks_value = journey.first_receipt(&message.dest).is_none() && evidence.is_node(&message.dest);
+        if receiver_lacks_value && message.has_arrived() && type_holds_values(evidence, message) {
+            if origin == Some(&*message.src) {
+                return Some(message);
+            }
+            first_batch = first_batch.or(Some(message));
+        }
+    }
+    first_batch
 }
 
 /// Returns a hint if a node received the value in a small batch and kept only part of the batch.
@@ -210,8 +220,15 @@ fn values_known_before(evidence: &Evidence<'_>, node: &str, receipt: FirstReceip
     received.chain(added).collect()
 }
 
-/// Returns a hint if a node received the value from another node and never returned it. The node's last `read` must
-/// have only values from its own clients, because a node that accepts other values may have had this one between reads.
+/// Returns whether a read returned a value that no client added on the read's own node.
+fn has_foreign_values(evidence: &Evidence<'_>, read: &Op) -> bool {
+    let node = evidence.node_of(read);
+    let local_invocations = evidence.invocations().filter(|op| evidence.node_of(op) == node);
+    let added_locally: HashSet<_> = local_invocations.flat_map(added_items).collect();
+    read.value.items().into_iter().flatten().any(|item| !added_locally.contains(&TracedItem::unkeyed(&item)))
+}
+
+/// Returns a hint if a node received the value from another node and never returned it. `read` is the node's last read.
 pub(super) fn never_returned(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, read: &Op) -> Option<Hint> {
     let node = evidence.node_of(read);
     let FirstReceipt { time, message } = journey.first_receipt(node)?;
@@ -220,12 +237,12 @@ pub(super) fn never_returned(evidence: &Evidence<'_>, journey: &Journey<'_>, val
         return None;
     }
 
-    let is_on_node = |op: &&Op| evidence.node_of(op) == node;
-    let added_locally: HashSet<_> = evidence.invocations().filter(is_on_node).flat_map(added_items).collect();
-    let has_foreign_values =
-        read.value.items().into_iter().flatten().any(|item| !added_locally.contains(&TracedItem::unkeyed(&item)));
-    let mut reads = evidence.successes().filter(is_on_node).filter(|op| op.f == "read");
-    if has_foreign_values || reads.any(|op| read_includes(op, value)) {
+    // A node that does accept values from its peers may have held this one between two reads.
+    if has_foreign_values(evidence, read) {
+        return None;
+    }
+    let mut reads = evidence.successes().filter(|op| op.f == "read" && evidence.node_of(op) == node);
+    if reads.any(|op| read_includes(op, value)) {
         return None;
     }
 
@@ -248,11 +265,8 @@ pub(super) fn failed_delivery_hint(
     let not_sent_step = steps.iter().find(|step| step.claim == Claim::NotSent)?;
     let attempts: Vec<_> = carriers.iter().copied().filter(|record| &*record.dest == node).collect();
     let last_us = evidence.us(attempts.last()?.sent);
-
-    let last_by_sender: HashMap<_, _> = attempts.iter().map(|attempt| (&attempt.src, attempt.sent)).collect();
     let is_any_in_flight = attempts.iter().any(|record| record.fates.is_empty());
-    let could_retry = |sender: &str, since| evidence.is_node(sender) && stuck::is_healthy(evidence, sender, since);
-    if is_any_in_flight || !last_by_sender.iter().all(|(sender, sent)| could_retry(sender, *sent)) {
+    if is_any_in_flight || !could_all_senders_retry(evidence, &attempts) {
         return None;
     }
 
@@ -264,9 +278,15 @@ pub(super) fn failed_delivery_hint(
         return None;
     }
 
-    // If a partition dropped the last attempt, the step has the time at which it healed.
+    // `Journey::step_after_failure` dates its step after the last attempt only if a partition healed at that time.
     let healed_us = not_sent_step.time_us.filter(|us| *us > last_us);
     Some(Hint::GaveUp { to: node.to_owned(), count: attempts.len(), last_us, healed_us })
+}
+
+/// Returns whether every sender is a node that stayed healthy after its last attempt.
+fn could_all_senders_retry(evidence: &Evidence<'_>, attempts: &[&MessageRecord]) -> bool {
+    let last_by_sender: HashMap<_, _> = attempts.iter().map(|attempt| (&attempt.src, attempt.sent)).collect();
+    last_by_sender.iter().all(|(sender, sent)| evidence.is_node(sender) && stuck::is_healthy(evidence, sender, *sent))
 }
 
 /// Returns the longest time between two successive attempts of one sender, or `None` if no sender retried.

@@ -14,7 +14,7 @@ use crate::explain::calls::{self, CallKind, CallProblem, KvCall};
 use crate::explain::operations::error_of;
 use crate::explain::requests::{local_reply, message_step};
 use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, StepFact, Topic, sockets};
-use crate::words::{counted, duration, not_shown, seconds};
+use crate::words::{counted, duration, seconds};
 
 /// This many cas operations are unlikely to all succeed by chance. Clients use five different values, so each
 /// cas succeeds about one time in five.
@@ -146,6 +146,8 @@ struct RegisterCase<'e, 'a> {
 }
 
 impl<'e, 'a> RegisterCase<'e, 'a> {
+    /// Collects the operations that prove a violation. A failed write that would explain the violation is included
+    /// only if the culprit's node may have learned of it.
     fn new(evidence: &'e Evidence<'a>, key: &Value, violation: &'e RegisterViolation) -> Self {
         let culprit_node = evidence.node_of(&violation.op);
         let failed_write = violation
@@ -157,6 +159,7 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
         let positions = violation.window_invocations.iter();
         let mut operations: Vec<_> = positions.map(|it| ClientOp::at_position(evidence.history, *it)).collect();
         operations.extend(failed_write);
+        // The culprit goes last, where `Self::hints` expects it.
         operations.sort_by_key(|op| (is_culprit(violation, *op), op.invocation.index));
         Self { evidence, violation, key: key.to_json(), culprit_node, operations, failed_write }
     }
@@ -167,10 +170,7 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
         problems.retain(|problem| calls::names_key(&problem.key, &self.key));
 
         let mut steps = self.operation_steps();
-        steps.extend(problems.iter().take(calls::MAX_FINDINGS).map(|problem| problem.step.clone()));
-        if let Some(omission) = not_shown(problems.len(), calls::MAX_FINDINGS, "suspicious service call") {
-            steps.push(ExplanationStep::remark(omission));
-        }
+        steps.extend(calls::problem_steps(&problems));
         if !self.violation.values.is_empty() {
             let values = self.violation.values.iter().map(Value::to_json).collect();
             steps.push(StepFact::PossibleValues { key: self.key.clone(), values }.step());
@@ -223,11 +223,14 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
         }
         let evidence = self.evidence;
         let node = evidence.node_of(operation.invocation);
+        let was_rejected = self.is_failed_write(operation);
+
         let mut meanwhile = evidence.server_messages().filter(|it| operation.span_us().contains(&evidence.us(it.sent)));
-        meanwhile.find(|message| match message.arrivals().count() {
-            0 => self.is_failed_write(operation) && &*message.dest == node,
-            1 => false,
-            _ => &*message.src == node && !message.header.is_reply(),
+        meanwhile.find(|message| {
+            let arrivals = message.arrivals().count();
+            let is_duplicated_request = arrivals > 1 && &*message.src == node && !message.header.is_reply();
+            let is_lost_input = arrivals == 0 && &*message.dest == node;
+            is_duplicated_request || (was_rejected && is_lost_input)
         })
     }
 
@@ -236,11 +239,8 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
         let rows_after_caption = &self.violation.window[1..];
         let mut relabeled = Vec::new();
         for (position, row) in self.violation.window_invocations.iter().zip(rows_after_caption) {
-            let Some((process, rest)) = row.split_once(' ') else { continue };
             let node = self.evidence.node_of(&self.evidence.history.ops()[*position]);
-            // The first gap makes up for the width of the removed label, so that the rows stay aligned.
-            let gap = " ".repeat(process.len() + 1);
-            relabeled.push(format!("{node:<4}{}", rest.replacen("  ", &gap, 1)));
+            relabeled.extend(relabel_row(row, node));
         }
         relabeled
     }
@@ -355,6 +355,15 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
 
 fn is_culprit(violation: &RegisterViolation, operation: ClientOp<'_>) -> bool {
     operation.completion.is_some_and(|completion| completion.index == violation.op.index)
+}
+
+/// Replaces the process in a row of the checker's timeline with `node`. A row has the form `PROCESS CALL  BAR`, with at
+/// least two spaces before the bar.
+fn relabel_row(row: &str, node: &str) -> Option<String> {
+    let (process, call_and_bar) = row.split_once(' ')?;
+    // Process numbers differ in width, so the gap takes up the removed width to keep the bars aligned.
+    let gap = " ".repeat(process.len() + 1);
+    Some(format!("{node:<4}{}", call_and_bar.replacen("  ", &gap, 1)))
 }
 
 /// Returns whether `node` may have learned of a write. It cannot have if the write's node contacted no other server.

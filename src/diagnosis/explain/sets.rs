@@ -65,14 +65,18 @@ fn wrong_elements(report: &SetReport) -> Vec<WrongElement<'_>> {
 
 /// Explains the first values that have an anomaly, starting with the lost ones.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAnomalies {
-    let elements = wrong_elements(report);
-    let values: Vec<_> = elements.iter().take(MAX_EXPLAINED).map(|element| element.value().clone()).collect();
-    let traced = trace_elements(evidence, &values);
-    let mut explained = ExplainedAnomalies::explain_first(elements.into_iter().enumerate(), |(index, wrong)| {
-        let element = SetElement { evidence, value: wrong.value(), subject: traced.get(index)? };
-        Some(element.explain(wrong))
-    });
+    let mut elements = wrong_elements(report);
+    let omitted = elements.len().saturating_sub(MAX_EXPLAINED);
+    elements.truncate(MAX_EXPLAINED);
 
+    let values: Vec<_> = elements.iter().map(|element| element.value().clone()).collect();
+    let traced = trace_elements(evidence, &values);
+    let mut explained = ExplainedAnomalies::explain_first(elements.into_iter().zip(&traced), |(wrong, subject)| {
+        Some(SetElement { evidence, value: wrong.value(), subject }.explain(wrong))
+    });
+    explained.omitted = omitted;
+
+    // Only the lost values decide the verdict, so they must stay ahead of the others.
     explained.decisive = report.lost.len().min(MAX_EXPLAINED);
     let (lost, others) = explained.explanations.split_at_mut(explained.decisive);
     move_hinted_first(lost);
@@ -123,6 +127,12 @@ fn with_other_json_type(read: &Op, value: &Value) -> Option<String> {
     read.value.items()?.find(|item| **item != *value && unquoted(item) == wanted).map(|item| item.to_json())
 }
 
+/// The steps and the hints that say why a read lacks a value.
+struct AbsenceCause {
+    steps: Vec<ExplanationStep>,
+    hints: Vec<Hint>,
+}
+
 /// A set element and the evidence about it.
 struct SetElement<'e, 'a> {
     evidence: &'e Evidence<'a>,
@@ -155,19 +165,21 @@ impl SetElement<'_, '_> {
         let mut lacking: Vec<_> = evidence.last_reads().into_iter().filter(|last| self.lacks(last.read)).collect();
         // The title lists the nodes in cluster order, so it is written before they are sorted.
         let title = self.missing_title(&lacking);
-        let mut explanation = Explanation::new(Topic::Anomaly(anomaly), title, Vec::from_iter(self.origin_step()));
-        explanation.value = Some(self.name());
-
         self.sort_by_receipt(&mut lacking);
-        let Some(&first_lacking) = lacking.first() else { return explanation };
-        self.add_cause(&mut explanation, first_lacking);
-        explanation.steps.extend(lacking_steps(&lacking));
 
-        explanation.hints.extend(losses::early_reply(evidence, self.subject));
-        if evidence.setting.has_ended_early() {
-            explanation.hints.retain(|hint| !hint.needs_whole_run());
+        let mut steps = Vec::from_iter(self.origin_step());
+        let mut hints = Vec::new();
+        if let Some(&LastRead { node, read }) = lacking.first() {
+            let cause = self.find_cause(node, read);
+            steps.extend(cause.steps);
+            steps.extend(lacking_steps(&lacking));
+            hints.extend(cause.hints);
+            hints.extend(losses::early_reply(evidence, self.subject));
         }
-        explanation
+        if evidence.setting.has_ended_early() {
+            hints.retain(|hint| !hint.needs_whole_run());
+        }
+        Explanation { value: Some(self.name()), hints, ..Explanation::new(Topic::Anomaly(anomaly), title, steps) }
     }
 
     fn missing_title(&self, lacking: &[LastRead<'_>]) -> String {
@@ -219,34 +231,39 @@ impl SetElement<'_, '_> {
         });
     }
 
-    /// Adds the steps and the hints that say why a read lacks the value.
-    fn add_cause(&self, explanation: &mut Explanation, LastRead { node, read }: LastRead<'_>) {
-        let Explanation { steps, hints, .. } = explanation;
+    /// Finds out why a read on `node` lacks the value.
+    fn find_cause(&self, node: &str, read: &Op) -> AbsenceCause {
         if let Some(returned) = with_other_json_type(read, self.value) {
             let fact = StepFact::WrongJsonType { node: node.to_owned(), returned, value: self.name() };
-            steps.push(fact.step().on(node));
-            return;
+            return AbsenceCause { steps: vec![fact.step().on(node)], hints: Vec::new() };
         }
 
         let evidence = self.evidence;
-        let journey = &self.subject.journey;
         let read_end_us = read.time_us();
         let read_start_us = evidence.operation(read.index).map_or(read_end_us, ClientOp::start_us);
-
         let was_received = self.receipt_us(node).is_some_and(|us| us < read_start_us);
         let may_be_encoded = !self.subject.is_traceable && evidence.has_server_messages();
+
         if was_received {
-            hints.extend(self.forgetting_hint(node, read));
-            steps.extend(journey.explain_forgotten(evidence, node, "the value", read_end_us));
+            let hints = Vec::from_iter(self.forgetting_hint(node, read));
+            let steps = self.subject.journey.explain_forgotten(evidence, node, "the value", read_end_us);
+            AbsenceCause { steps, hints }
         } else if may_be_encoded {
-            steps.extend(self.summarize_traffic(node, read_end_us));
+            AbsenceCause { steps: self.summarize_traffic(node, read_end_us), hints: Vec::new() }
         } else {
-            let delivery_steps = journey.explain_missing(evidence, node, "the value", read_end_us);
-            hints.extend(losses::failed_delivery_hint(evidence, node, &journey.carriers, &delivery_steps));
-            hints.extend(losses::not_forwarded(evidence, journey, self.acknowledging_node()));
-            steps.extend(delivery_steps);
-            steps.extend(journey.unknown_source(evidence));
+            self.delivery_failure(node, read_end_us)
         }
+    }
+
+    /// Finds out why no message had brought the value to `node` by `until_us`.
+    fn delivery_failure(&self, node: &str, until_us: i64) -> AbsenceCause {
+        let evidence = self.evidence;
+        let journey = &self.subject.journey;
+        let mut steps = journey.explain_missing(evidence, node, "the value", until_us);
+        let mut hints = Vec::from_iter(losses::failed_delivery_hint(evidence, node, &journey.carriers, &steps));
+        hints.extend(losses::not_forwarded(evidence, journey, self.acknowledging_node()));
+        steps.extend(journey.unknown_source(evidence));
+        AbsenceCause { steps, hints }
     }
 
     /// Returns the first hint that applies to a node whose read lacks a value that the node had received.

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::evidence::Evidence;
+use crate::explain::hosts::time_span;
 use crate::explain::{Claim, ExplanationStep, StepFact, sort_by_time};
 
 /// The maximum number of faults that are added to one explanation.
@@ -22,12 +23,12 @@ pub(super) fn add_context(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSt
 /// Inserts the partitions and outages between the first and the last step, unless the steps have them already. Those
 /// beyond [`MAX_FAULTS`] are counted in a last step.
 pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationStep>) {
-    let times_us = steps.iter().filter_map(|step| step.time_us);
-    let (Some(from_us), Some(to_us)) = (times_us.clone().min(), times_us.max()) else { return };
-    let mut new_faults = faults_between(evidence, from_us, to_us);
+    let Some(span_us) = time_span(steps.iter()) else { return };
+    let mut new_faults = faults_between(evidence, *span_us.start(), *span_us.end());
     new_faults.retain(|fault| !steps.iter().any(|step| is_same_event(step, fault)));
 
-    // An earlier call may have counted these same faults as omitted.
+    // Some steps pass through this function twice. The new faults of the second pass are those that the first pass
+    // omitted, so the step that counted them is removed.
     let outdated_count = StepFact::OmittedFaults { count: new_faults.len() };
     steps.retain(|step| step.fact() != Some(&outdated_count));
 

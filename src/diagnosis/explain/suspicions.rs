@@ -25,6 +25,14 @@ struct SuspectNode<'a> {
     stuck_at_us: i64,
 }
 
+/// Returns the time of a node's earliest symptom: the step, a request that it never answered, or a dropped message.
+fn first_symptom_us(evidence: &Evidence<'_>, node: &str, step: &ExplanationStep) -> Option<i64> {
+    let first_unanswered_us = evidence.client_backlog(node).arrivals.first().map(|arrival| evidence.us(*arrival));
+    let first_dropped = evidence.server_messages().find(|it| &*it.src == node && it.is_dropped());
+    let first_dropped_us = first_dropped.map(|it| evidence.us(it.sent));
+    [step.time_us, first_unanswered_us, first_dropped_us].into_iter().flatten().min()
+}
+
 impl Explanation {
     /// Returns the nodes that this explanation shows as hanging, as leaving a request unanswered, or as sending a
     /// message that was dropped. Nodes that were killed or paused in the meantime are left out.
@@ -52,14 +60,12 @@ impl Explanation {
         suspect: &SuspectNode<'_>,
     ) -> Option<Suspicion> {
         let SuspectNode { node, stuck_at_us } = *suspect;
-        // The trouble with an operation starts at its invocation, which is the first step.
-        let trouble_us = if self.topic == Topic::NoSuccess { self.steps[0].time_us } else { step.time_us };
-        let first_unanswered_us = evidence.client_backlog(node).arrivals.first().map(|arrival| evidence.us(*arrival));
-        let first_dropped_us =
-            evidence.server_messages().find(|it| &*it.src == node && it.is_dropped()).map(|it| evidence.us(it.sent));
-        let healthy_until_us = [trouble_us, first_unanswered_us, first_dropped_us].into_iter().flatten().min()?;
+        // A failed operation is dated by its invocation, which is the first step.
+        let symptom_step = if self.topic == Topic::NoSuccess { &self.steps[0] } else { step };
+        let healthy_until_us = first_symptom_us(evidence, node, symptom_step)?;
 
-        if evidence.faults().has_outage(node, trouble_us.unwrap_or(healthy_until_us), stuck_at_us) {
+        let step_us = symptom_step.time_us.unwrap_or(healthy_until_us);
+        if evidence.faults().has_outage(node, step_us, stuck_at_us) {
             return None;
         }
         Some(Suspicion { node: node.to_owned(), healthy_until_us, stuck_at_us })

@@ -61,23 +61,27 @@ impl Explanation {
         self.topic.is_unsuccessful() && self.steps.first().is_some_and(is_invocation)
     }
 
-    /// Returns the steps, with those unusual events among them that no step reports.
+    /// Merges the unusual events into the steps by time. An event is skipped if a step already cites its message.
     fn steps_with_events(&self) -> Vec<ExplanationStep> {
         let mut steps = self.steps.clone();
-        // No event may come between the title and the example that it introduces.
-        let first_free = usize::from(self.introduces_example());
+        // If the title introduces the first step, that step is set aside, so that no event can precede it.
+        let example = if self.introduces_example() { Some(steps.remove(0)) } else { None };
+
         for event in &self.events {
             let is_reported = event.message.is_some_and(|id| self.steps.iter().any(|step| step.messages.contains(&id)));
             if is_reported {
                 continue;
             }
 
-            let next_step = (first_free..steps.len()).find(|index| follows_event(&steps[*index], event.time_us));
-            let position = next_step.unwrap_or(steps.len());
+            let position = steps.iter().position(|step| follows_event(step, event.time_us)).unwrap_or(steps.len());
             steps.insert(position, ExplanationStep::remark(event.sentence.clone()).at(event.time_us));
             if let Some(place) = &event.place {
                 steps.insert(position + 1, ExplanationStep::remark(format!("at {}", place.abbreviated())));
             }
+        }
+
+        if let Some(example) = example {
+            steps.insert(0, example);
         }
         steps
     }
@@ -105,18 +109,15 @@ impl Explanation {
     /// the source code and the unusual events do not count.
     #[must_use]
     pub fn lines(&self, max_lines: usize) -> Vec<ReportLine> {
-        // No site may come between the title and the example that it introduces.
-        let (leading_sites, trailing_sites): (&[Site], &[Site]) =
-            if self.introduces_example() { (&[], &self.sites) } else { (&self.sites, &[]) };
         let steps = self.steps_with_events();
         let event_lines = steps.len() - self.steps.len();
 
-        let mut entries = self.title_and_hints(leading_sites);
+        let mut entries = self.title_and_hints();
         entries.extend(step_entries(steps.iter().filter(|step| !self.is_in_hint(step))));
         omit_middle(&mut entries, max_lines.saturating_add(event_lines));
 
         let mut lines = expand_sites(entries);
-        lines.extend(self.closing_lines(trailing_sites));
+        lines.extend(self.closing_lines());
 
         // Sentences quote types, keys and values from the nodes, which may contain control characters.
         for line in &mut lines {
@@ -127,7 +128,10 @@ impl Explanation {
         lines
     }
 
-    fn title_and_hints<'a>(&self, title_sites: &'a [Site]) -> Vec<LineWithSites<'a>> {
+    /// Returns the title with the explanation's sites, and the hints.
+    fn title_and_hints(&self) -> Vec<LineWithSites<'_>> {
+        // No site may come between the title and the example that it introduces. `closing_lines` shows them instead.
+        let title_sites: &[Site] = if self.introduces_example() { &[] } else { &self.sites };
         let title = both_ends(&format!("{}: {}", self.topic.label(), self.title), MAX_CHARS);
         let mut entries = vec![LineWithSites { line: ReportLine::Title(title), sites: title_sites }];
         entries.extend(self.hints.iter().map(|hint| hint_entry(hint, "")));
@@ -135,9 +139,13 @@ impl Explanation {
         entries
     }
 
-    /// Returns the lines after the steps: the `sites`, the reason for missing ones, the listing and the command.
-    fn closing_lines(&self, sites: &[Site]) -> Vec<ReportLine> {
-        let mut lines: Vec<_> = sites.iter().flat_map(Site::lines).map(|text| indented(&text)).collect();
+    /// Returns the lines after the steps: any sites that could not follow the title, the reason for missing sites, the
+    /// listing and the command.
+    fn closing_lines(&self) -> Vec<ReportLine> {
+        let mut lines = Vec::new();
+        if self.introduces_example() {
+            lines.extend(self.sites.iter().flat_map(Site::lines).map(|text| indented(&text)));
+        }
         lines.extend(self.missing_sites.iter().map(|reason| indented(&format!("No source lines: {reason}."))));
         lines.extend(self.listing.iter().map(|row| indented(row)));
         if let Some(command) = &self.command {

@@ -3,8 +3,7 @@
 use crate::evidence::Evidence;
 use crate::explain::{Claim, Explanation, ExplanationStep, Hint, StepFact};
 
-/// Adds a hint if a node acts in the explanation that has had no `topology` since its restart. The hint replaces the
-/// other accounts of the node's silence.
+/// Adds a leading hint if a step shows an action of a node that was restarted and got no new `topology` message.
 pub(super) fn add_hint(evidence: &Evidence<'_>, explanation: &mut Explanation) {
     let has_peers = evidence.setting.nodes.len() > 1;
     let is_all_traffic_known = evidence.journal.is_complete() && !evidence.has_socket_data();
@@ -12,9 +11,12 @@ pub(super) fn add_hint(evidence: &Evidence<'_>, explanation: &mut Explanation) {
         return;
     }
 
-    let mut actions =
-        explanation.steps.iter().filter(|step| !matches!(step.claim, Claim::Lacks | Claim::NotSent | Claim::Outage));
-    let Some(hint) = actions.find_map(|step| hint_for_step(evidence, step)) else { return };
+    let is_action = |step: &&ExplanationStep| !matches!(step.claim, Claim::Lacks | Claim::NotSent | Claim::Outage);
+    let Some(hint) = explanation.steps.iter().filter(is_action).find_map(|step| hint_for_step(evidence, step)) else {
+        return;
+    };
+
+    // The hint says why the node sent nothing, so the vaguer remarks on that silence are removed.
     explanation.steps.retain(|step| !matches!(step.fact(), Some(StepFact::LossNotTraceable)));
     explanation.hints.retain(|other| !matches!(other, Hint::NoCommunication { .. }));
     explanation.hints.insert(0, hint);

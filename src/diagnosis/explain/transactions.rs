@@ -42,11 +42,7 @@ struct ReportedTxnCase<'r> {
 /// Explains the first of the reported cases, starting with those that decide Maelstrom's verdict.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAnomalies {
     let cases = ordered_cases(report);
-    let decisive = match cases.iter().filter(|it| report.is_decisive(it.anomaly)).count() {
-        // The extended checks may report Maelstrom's anomaly under another name.
-        0 if report.verdict() != Verdict::True => cases.len(),
-        count => count,
-    };
+    let decisive_count = count_decisive(report, &cases);
 
     let calls = calls::reconstruct(evidence);
     let problems = calls::find_problems(evidence, &calls);
@@ -56,7 +52,14 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &TxnReport) -> 
         add_causes(evidence, &mut explanation, reported.case, &traced, &calls, &problems);
         Some(explanation)
     });
-    ExplainedAnomalies { decisive: decisive.min(explained.decisive), ..explained }
+    ExplainedAnomalies { decisive: decisive_count.min(explained.explanations.len()), ..explained }
+}
+
+/// Counts the cases that decide Maelstrom's verdict. If the history did not pass although no case is decisive, all
+/// cases count, because the extended checks may report Maelstrom's anomaly under another name.
+fn count_decisive(report: &TxnReport, cases: &[ReportedTxnCase<'_>]) -> usize {
+    let count = cases.iter().filter(|it| report.is_decisive(it.anomaly)).count();
+    if count == 0 && report.verdict() != Verdict::True { cases.len() } else { count }
 }
 
 /// Returns the cases that can be explained, starting with the decisive ones. Every anomaly's first case comes before
@@ -393,6 +396,8 @@ struct IntermediateTxnRead<'r> {
     last: KeyedWrite,
 }
 
+/// Pairs a dirty read with its writer's last write to the same key. Returns `None` if the case is no dirty read, or if
+/// the writer did not commit.
 fn intermediate_read(case: &TxnCase) -> Option<IntermediateTxnRead<'_>> {
     let TxnCase::Read { fault: ReadAnomaly::Dirty { writer, .. }, .. } = case else { return None };
     if writer.kind != OpKind::Ok {
@@ -414,11 +419,17 @@ fn writes_to_trace(case: &TxnCase) -> Vec<KeyedWrite> {
 /// the transaction's last write.
 fn partial_transaction_hint(evidence: &Evidence<'_>, traced: &TracedWrites<'_>, case: &TxnCase) -> Option<Hint> {
     let IntermediateTxnRead { reader, seen, last } = intermediate_read(case)?;
+    let saw_final_value = seen.value.to_json() == last.value.to_json();
+    if saw_final_value {
+        return None;
+    }
+
     let node = evidence.node_of(reader);
     let seen_receipt = traced.receipt_from_peer(evidence, &seen, node)?;
     let last_receipt = traced.receipt_from_peer(evidence, &last, node)?;
-    let is_in_order = (seen_receipt.time, seen_receipt.message.id) <= (last_receipt.time, last_receipt.message.id);
-    if !is_in_order || seen.value.to_json() == last.value.to_json() {
+    // Within one instant, the message IDs give the order.
+    let was_overtaken = (last_receipt.time, last_receipt.message.id) < (seen_receipt.time, seen_receipt.message.id);
+    if was_overtaken {
         return None;
     }
 

@@ -30,14 +30,16 @@ pub(super) fn undecided(evidence: &Evidence<'_>, error: &CheckError) -> Option<E
         return None;
     }
 
-    let (operations, focus) = if let CheckError::Impossible { ops, key, value, .. } = error {
-        let key = key.as_ref().and_then(|text| json::value(text).ok());
-        let value = value.as_ref().and_then(|text| json::value(text).ok());
-        let cited = ops.iter().filter_map(|index| evidence.operation(*index)).collect();
-        (cited, vec![Focus::item(key.as_ref(), value.as_ref())])
-    } else {
-        (samples(evidence), Vec::new())
+    let CheckError::Impossible { ops, key, value, .. } = error else {
+        // Without a list of the contradicting operations, quote samples from the history.
+        let steps = quote_operations(evidence, samples(evidence), &[]);
+        return Some(Explanation::new(Topic::Impossible, error.to_string(), steps));
     };
+
+    let key = key.as_ref().and_then(|text| json::value(text).ok());
+    let value = value.as_ref().and_then(|text| json::value(text).ok());
+    let focus = vec![Focus::item(key.as_ref(), value.as_ref())];
+    let operations = ops.iter().filter_map(|index| evidence.operation(*index)).collect();
     let steps = quote_operations(evidence, operations, &focus);
     Some(Explanation { focus, ..Explanation::new(Topic::Impossible, error.to_string(), steps) })
 }

@@ -67,8 +67,10 @@ enum Oddity {
     Unanswered,
 }
 
-/// Returns the unusual events for a finding, most relevant first. `ranked` has the messages of a small plan, and is
-/// empty for any other run.
+/// Returns the unusual events for a finding, most relevant first.
+///
+/// If the run replays a small fault plan, `ranked` has its messages by relevance, and those are searched. Otherwise
+/// `ranked` is empty, and only the messages that the finding cites are searched.
 pub(crate) fn unusual_events<'a>(
     evidence: &Evidence<'a>,
     finding: &Explanation,
@@ -78,23 +80,30 @@ pub(crate) fn unusual_events<'a>(
     if finding.topic == Topic::Flood {
         return Vec::new();
     }
+
+    let is_small_plan = !ranked.is_empty();
+    let search = EventSearch { evidence, finding, cited: cited_messages(evidence, finding), is_small_plan };
+    let candidates = if is_small_plan { ranked } else { &search.cited };
+    let mut message_events = search.message_events(candidates).into_iter();
+    let mut log_events = search.log_events().into_iter();
+
+    // The first event of each source leads, so that a series of messages cannot displace a node's own warning.
+    let mut events = Vec::new();
+    events.extend(message_events.next());
+    events.extend(log_events.next());
+    events.extend(message_events.chain(log_events));
+    events.truncate(MAX_EVENTS);
+    events
+}
+
+fn cited_messages<'a>(evidence: &Evidence<'a>, finding: &Explanation) -> Vec<&'a MessageRecord> {
     let mut cited = Vec::new();
     for citation in finding.trace_subject().citations {
         if let Citation::Message(id) = citation {
             cited.extend(evidence.message(id));
         }
     }
-    let search = EventSearch { evidence, finding, cited, is_small_plan: !ranked.is_empty() };
-    let mut events = search.message_events(if search.is_small_plan { ranked } else { &search.cited });
-
-    // The node's own complaint comes second, so that a series of messages cannot displace it.
-    let mut logged = search.log_events().into_iter();
-    if let Some(first) = logged.next() {
-        events.insert(events.len().min(1), first);
-    }
-    events.extend(logged);
-    events.truncate(MAX_EVENTS);
-    events
+    cited
 }
 
 struct EventSearch<'a, 'run> {
@@ -248,22 +257,26 @@ impl<'run> EventSearch<'_, 'run> {
         warnings.iter().filter_map(|warning| self.warning_event(warning)).collect()
     }
 
-    fn warning_event(&self, Warning { text, first, .. }: &Warning) -> Option<UnusualEvent> {
-        let first = first.as_ref()?;
-        let journal = self.evidence.journal;
-
-        // A warning holds only the error, so its place comes from the stack trace that has this error.
-        let mut traces = journal.stderr().iter().flat_map(|(_, stderr)| &stderr.traces).map(|(_, lines)| lines);
-        let trace = traces.find(|lines| cause(lines).is_some_and(|error| quote(&error) == *text));
-        let location = trace.and_then(|lines| own_location(lines));
-
+    /// Returns an event for the first occurrence of a warning, or `None` if its time and node are unknown.
+    fn warning_event(&self, warning: &Warning) -> Option<UnusualEvent> {
+        let first = warning.first.as_ref()?;
         Some(UnusualEvent {
-            time_us: self.evidence.us(journal.zero() + first.at),
-            sentence: format!("{} logged: {text}", first.node),
+            time_us: self.evidence.us(self.evidence.journal.zero() + first.at),
+            sentence: format!("{} logged: {}", first.node, warning.text),
             message: None,
-            origin: location.map_or(EventOrigin::Unknown, |(file, line)| EventOrigin::StackTrace { file, line }),
+            origin: self.warning_origin(warning),
             place: None,
         })
+    }
+
+    /// Returns the source line of the first stack trace whose error is the text of a warning.
+    fn warning_origin(&self, warning: &Warning) -> EventOrigin {
+        let mut traces = self.evidence.journal.stderr().iter().flat_map(|(_, stderr)| &stderr.traces);
+        let trace = traces.find(|(_, lines)| cause(lines).is_some_and(|error| quote(&error) == warning.text));
+        match trace.and_then(|(_, lines)| own_location(lines)) {
+            Some((file, line)) => EventOrigin::StackTrace { file, line },
+            None => EventOrigin::Unknown,
+        }
     }
 }
 

@@ -76,21 +76,26 @@ impl<'a> Journey<'a> {
         self.not_sent(evidence, node, since_us, sentence).at(since_us)
     }
 
-    /// Returns a step claiming that the value was not sent to a node after `since_us`. Falls back to a weaker remark if
-    /// the journal cannot prove the claim.
-    fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since_us: i64, sentence: String) -> ExplanationStep {
-        let known_types: Vec<_> = self.carriers_to(node).map(MessageRecord::kind).collect();
+    /// Returns a step with the sentence `full_claim`, which says that the value was not sent to a node after
+    /// `since_us`. If the run cannot prove that claim, the step says why instead.
+    fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since_us: i64, full_claim: String) -> ExplanationStep {
         if evidence.is_truncated() {
-            StepFact::JournalIncomplete.step()
-        } else if evidence.has_other_messages(node, since_us, &known_types) {
-            let is_visible = !self.carriers.is_empty();
-            StepFact::OtherMessages { node: node.to_owned(), since_us, is_visible }.step()
-        } else if evidence.setting.has_ended_early() {
-            let sentence = format!("The test ended early, while {node} still lacked the value.");
-            ExplanationStep::new(Claim::NotSent, sentence).on(node)
-        } else {
-            ExplanationStep::new(Claim::NotSent, sentence).on(node)
+            return StepFact::JournalIncomplete.step();
         }
+
+        // A message of another type may have carried the value in a form that we cannot recognize.
+        let known_types: Vec<_> = self.carriers_to(node).map(MessageRecord::kind).collect();
+        if evidence.has_other_messages(node, since_us, &known_types) {
+            let is_visible = !self.carriers.is_empty();
+            return StepFact::OtherMessages { node: node.to_owned(), since_us, is_visible }.step();
+        }
+
+        let sentence = if evidence.setting.has_ended_early() {
+            format!("The test ended early, while {node} still lacked the value.")
+        } else {
+            full_claim
+        };
+        ExplanationStep::new(Claim::NotSent, sentence).on(node)
     }
 
     /// Reports for how long no socket data reached `node` from the value's holder. Returns `None` unless exactly one

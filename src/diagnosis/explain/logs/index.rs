@@ -26,20 +26,25 @@ pub(super) struct LogIndex<'a> {
     pub(super) nonempty_polls: usize,
 }
 
+/// Groups the operations by the key and the message of each entry that they send.
+fn sends_by_entry<'a>(evidence: &Evidence<'a>) -> HashMap<[Identity; 2], Vec<ClientOp<'a>>> {
+    let mut sends: HashMap<_, Vec<ClientOp<'a>>> = HashMap::new();
+    for operation in evidence.operations() {
+        for entry in sent_entries(operation.invocation) {
+            let senders = sends.entry([entry.key.identity(), entry.message.identity()]).or_default();
+            // An operation may send the same entry twice.
+            let is_listed = senders.last().is_some_and(|last| std::ptr::eq(last.invocation, operation.invocation));
+            if !is_listed {
+                senders.push(operation);
+            }
+        }
+    }
+    sends
+}
+
 impl<'a> LogIndex<'a> {
     /// Indexes the sends, the polls and the polled entries of a run.
     pub(super) fn new(evidence: &'a Evidence<'a>) -> Self {
-        let mut sends: HashMap<_, Vec<ClientOp<'a>>> = HashMap::new();
-        for operation in evidence.operations() {
-            for entry in sent_entries(operation.invocation) {
-                let senders = sends.entry([entry.key.identity(), entry.message.identity()]).or_default();
-                // An operation that sends an entry twice is listed once.
-                if senders.last().is_none_or(|last| !std::ptr::eq(last.invocation, operation.invocation)) {
-                    senders.push(operation);
-                }
-            }
-        }
-
         let mut polled: HashMap<_, Vec<_>> = HashMap::new();
         let mut nonempty_polls = 0;
         for entries in evidence.successes().map(polled_entries).filter(|entries| !entries.is_empty()) {
@@ -48,7 +53,7 @@ impl<'a> LogIndex<'a> {
                 polled.entry(entry.key.identity()).or_default().push(entry);
             }
         }
-        Self { evidence, sends, polled, polls: polls::by_log(evidence), nonempty_polls }
+        Self { evidence, sends: sends_by_entry(evidence), polled, polls: polls::by_log(evidence), nonempty_polls }
     }
 
     /// Returns the operations that send an entry.

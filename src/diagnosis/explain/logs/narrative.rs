@@ -185,14 +185,18 @@ impl LogNarrator<'_> {
     /// Explains why no poll returned an acknowledged entry. `furthest_poll` is given if polls moved past the entry.
     fn never_polled(&self, message: &Value, furthest_poll: Option<&Op>) -> Vec<ExplanationStep> {
         let blamed = self.blamed_poll(message);
-        // The poll that got furthest may not have asked for the entry's offset, so a blamed one is preferred.
-        let passing_poll = furthest_poll.map(|furthest| blamed.map_or(furthest, |it| it.poll.end));
+        let skipping_poll = match blamed {
+            // The furthest poll may not have asked for the entry's offset, whereas the blamed poll did.
+            Some(BlamedPoll { poll, .. }) if furthest_poll.is_some() => Some(poll.end),
+            Some(_) | None => furthest_poll,
+        };
 
         let mut steps = self.send_steps(message);
         steps.extend(self.steps_after_acknowledgment(message));
-        steps.extend(self.replication_steps(message, passing_poll));
+        steps.extend(self.replication_steps(message, skipping_poll));
         sort_by_time(&mut steps);
 
+        // The steps about the polls conclude the account, whatever their times.
         steps.extend(self.omission_steps(message, blamed, furthest_poll));
         steps.push(StepFact::InNoPoll { value: unquoted(message), polls: self.index.nonempty_polls }.step());
         steps
@@ -224,18 +228,22 @@ impl LogNarrator<'_> {
         steps
     }
 
-    /// Shows why an entry did not reach the node of a poll that passed it, or without such a poll, where it did arrive.
-    fn replication_steps(&self, message: &Value, passing_poll: Option<&Op>) -> Vec<ExplanationStep> {
+    /// Shows why an entry never reached the node on which a poll skipped it. If no poll skipped the entry, lists the
+    /// servers that received it.
+    fn replication_steps(&self, message: &Value, skipping_poll: Option<&Op>) -> Vec<ExplanationStep> {
         let evidence = self.index.evidence;
+        let Some(journey) = self.journey else {
+            let may_be_replicated = evidence.has_messages_between_nodes();
+            return if may_be_replicated { vec![StepFact::LogsNotVisible.step()] } else { Vec::new() };
+        };
+
         let phrase = value_phrase(message);
-        match (self.journey, passing_poll) {
-            (Some(journey), Some(poll)) if journey.first_receipt(evidence.node_of(poll)).is_none() => {
-                journey.explain_missing(evidence, evidence.node_of(poll), &phrase, poll.time_us())
-            }
-            (Some(journey), None) => journey.holder_steps(evidence, &phrase),
-            (None, _) if evidence.has_messages_between_nodes() => vec![StepFact::LogsNotVisible.step()],
-            _ => Vec::new(),
+        let Some(poll) = skipping_poll else { return journey.holder_steps(evidence, &phrase) };
+        let node = evidence.node_of(poll);
+        if journey.first_receipt(node).is_some() {
+            return Vec::new();
         }
+        journey.explain_missing(evidence, node, &phrase, poll.time_us())
     }
 
     /// Shows one poll that omitted an entry: the blamed one, or else the one that got furthest, or else the last one.
@@ -276,16 +284,26 @@ fn describe_activity(pair: &MessagePair, op: &Op) -> String {
     let MessagePair { key, values: [first_value, _], ops, .. } = pair;
     let polled: Vec<_> = polled_entries(op).into_iter().filter(|entry| entry.key == *key).collect();
     if polled.is_empty() {
-        let sent: Vec<_> = sent_entries(op).filter(|it| it.key == *key).map(|it| unquoted(&it.message)).collect();
-        return if sent.is_empty() {
-            "polled nothing from this log".to_owned()
-        } else {
-            format!("sent {}", list(sent))
-        };
+        return describe_sends(op, key);
     }
 
     // A long list is truncated when printed, so if one poll has both values, the list starts at the first of them.
-    let start = if ops.len() == 1 { polled.iter().position(|it| it.message == *first_value).unwrap_or(0) } else { 0 };
-    let entries = list(polled[start..].iter().map(|it| format!("{} (offset {})", unquoted(&it.message), it.offset)));
-    if start > 0 { format!("polled earlier entries, then {entries}") } else { format!("polled {entries}") }
+    let has_both_values = ops.len() == 1;
+    if has_both_values
+        && let Some(start) = polled.iter().position(|entry| entry.message == *first_value)
+        && start > 0
+    {
+        return format!("polled earlier entries, then {}", list_entries(&polled[start..]));
+    }
+    format!("polled {}", list_entries(&polled))
+}
+
+/// Describes an operation that polled nothing from the log `key` by the messages that it sent there, if any.
+fn describe_sends(op: &Op, key: &Value) -> String {
+    let sent: Vec<_> = sent_entries(op).filter(|it| it.key == *key).map(|it| unquoted(&it.message)).collect();
+    if sent.is_empty() { "polled nothing from this log".to_owned() } else { format!("sent {}", list(sent)) }
+}
+
+fn list_entries(entries: &[PolledEntry<'_>]) -> String {
+    list(entries.iter().map(|entry| format!("{} (offset {})", unquoted(&entry.message), entry.offset)))
 }
