@@ -32,15 +32,11 @@ pub struct FinishedTest<'a> {
 }
 
 impl<'a> FinishedTest<'a> {
-    /// Wraps the outcome of a test, and adds remarks on the nodes that stayed silent or logged a problem.
+    /// Wraps the outcome of a test. Unless a node crashed, adds remarks on the nodes to it.
     pub fn new(config: &'a TestConfig, mut outcome: Outcome) -> Self {
         let setting = setting(config, &outcome);
         if outcome.crashes.is_empty() {
-            let silent = silent_nodes(&Evidence::new(&setting, outcome.recorded_history(), &outcome.journal));
-            outcome.extended.remarks.extend(silent.into_iter().map(Remark::Reported));
-            if !outcome.extended.remarks.iter().any(Remark::explains_complaints) {
-                outcome.extended.remarks.extend(noteworthy(&outcome.journal).map(Remark::Logged));
-            }
+            add_node_remarks(&mut outcome, &setting);
         }
         Self { config, outcome, setting }
     }
@@ -66,6 +62,18 @@ impl<'a> FinishedTest<'a> {
     /// Returns whether the user or the caller stopped the test.
     fn was_stopped(&self) -> bool {
         self.outcome.aborted_by.as_ref().is_some_and(is_requested)
+    }
+}
+
+/// Adds remarks on the nodes that stayed silent or logged a problem.
+fn add_node_remarks(outcome: &mut Outcome, setting: &RunInfo) {
+    let silent = silent_nodes(&Evidence::new(setting, outcome.recorded_history(), &outcome.journal));
+    let remarks = &mut outcome.extended.remarks;
+    remarks.extend(silent.into_iter().map(Remark::Reported));
+
+    // Even a correct program logs errors if its disk is faulty.
+    if !remarks.iter().any(Remark::explains_complaints) {
+        remarks.extend(noteworthy(&outcome.journal).map(Remark::Logged));
     }
 }
 
@@ -133,21 +141,19 @@ fn locate_by_replay(
 pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     let _activity = Activity::begin("explaining the result");
     let evidence = test.evidence();
-    let has_passed = judgement.assessment().is_some_and(Assessment::is_valid);
-    let is_invalid = judgement.verdict() == Verdict::False;
-    if has_passed {
-        return Diagnosis { has_failed: is_invalid, ..Diagnosis::default() };
+    if judgement.assessment().is_some_and(Assessment::is_valid) {
+        return Diagnosis::default();
     }
 
     let mut findings = explain(test, &evidence, judgement);
     // A stopped test has failed only if its partial history is already invalid.
     if test.was_stopped() {
-        return Diagnosis { has_failed: is_invalid, findings, trace: Vec::new() };
+        return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, trace: Vec::new() };
     }
 
     let trace = ShortTrace::new(&evidence, findings.trace_subject());
-    let lines = rows(&trace, &evidence, &Locations::default());
-    if findings.first().is_some_and(|first| needs_story(test, first.topic, lines.len())) {
+    let trace_rows = rows(&trace, &evidence, &Locations::default());
+    if findings.first().is_some_and(|first| needs_story(test, first.topic, trace_rows.len())) {
         findings.story = Story::for_subject(&evidence, &findings.trace_subject());
     }
 
@@ -155,7 +161,7 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     let is_small_plan = test.config.scenario.plan().is_some() && findings.story.is_none();
     let ranked = if is_small_plan { trace.ranked_messages() } else { Vec::new() };
     findings.add_events(&evidence, &ranked);
-    Diagnosis { has_failed: true, findings, trace: lines }
+    Diagnosis { has_failed: true, findings, trace: trace_rows }
 }
 
 /// The subject of a failure, as far as it decides about a story.

@@ -90,22 +90,16 @@ impl Findings {
     /// the checkers' reports, if the history was checked.
     pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, is_strict: bool) -> Self {
         let added = AddedFindings::of(results.map_or(&[], |results| &results.added));
+        let report = results.map(|results| &*results.workload);
         let ExplainedAnomalies { explanations, omitted, decisive, strict, .. } =
-            ExplainedAnomalies::explain(evidence, results.map(|results| &*results.workload), added);
+            ExplainedAnomalies::explain(evidence, report, added);
+
         // The explanations are sorted: those that decide the verdict lead, and the strict findings follow.
         let failing = if is_strict { decisive + strict } else { decisive };
-
-        let is_invalid_anyway =
-            results.is_some_and(|it| ExplainedAnomalies::is_invalid_despite_crash(evidence, &*it.workload));
-        let crashes = count_crashes(&explanations);
-        let is_cut_short = crashes > 0 && !evidence.setting.has_slow_flood;
-        let important = if is_cut_short && !is_invalid_anyway {
-            // Every other finding may be a consequence, but a violated assertion or fact may be the cause.
-            crashes + evidence.setting.violations.len() + evidence.setting.fact_violations.len()
-        } else if failing > 0 {
-            failing.min(explanations.len())
-        } else {
-            explanations.len()
+        let important = match count_crash_findings(evidence, report, &explanations) {
+            Some(count) => count,
+            None if failing > 0 => failing.min(explanations.len()),
+            None => explanations.len(),
         };
         Self { explanations, omitted, important, ..Self::default() }
     }
@@ -120,14 +114,16 @@ impl Findings {
         Self { important: explanations.len(), explanations, omitted, ..Self::default() }
     }
 
-    /// Explains a history for which no message journal is available.
+    /// Explains a history for which no message journal is available. The anomalies that decide the verdict come first.
     pub fn of_history(results: &Results) -> Self {
-        let AddedFindings { paragraphs, omitted } = AddedFindings::of(&results.added);
+        let added = AddedFindings::of(&results.added);
         let violations = [results.workload.violations(), results.workload.requested_violations()].concat();
         let is_decisive = |it: &Paragraph| violations.iter().any(|violation| violation.anomaly.name() == it.anomaly);
         let (decisive, others): (Vec<_>, Vec<_>) = results.workload.paragraphs().into_iter().partition(is_decisive);
-        let paragraphs = decisive.into_iter().chain(paragraphs).chain(others);
-        Self { omitted, ..paragraphs.map(Explanation::from_paragraph).collect::<Vec<_>>().into() }
+
+        let paragraphs = decisive.into_iter().chain(added.paragraphs).chain(others);
+        let explanations: Vec<_> = paragraphs.map(Explanation::from_paragraph).collect();
+        Self { omitted: added.omitted, ..Self::from(explanations) }
     }
 
     /// Returns the explanation that a report shows first. A node's failure is preferred, as it may cause the others.
@@ -232,20 +228,13 @@ impl Findings {
     /// Such operations explain neither a missed requirement, nor why replicas or final reads differ.
     fn lead_with_checks(&mut self, evidence: &Evidence<'_>, failures: &[CheckFailure<'_>]) {
         let disagreements: Vec<_> = failures.iter().map(|it| disagreement(evidence, it.name, &it.reason)).collect();
-        let only_data_differs = disagreements.iter().all(Option::is_some);
+        let need_own_explanations = disagreements.iter().all(Option::is_some) || are_requirements(failures);
         let has_relevant_finding = self.explanations.iter().any(|it| !is_incidental(it.topic, failures));
-        if has_relevant_finding && !only_data_differs && !are_requirements(failures) {
+        if has_relevant_finding && !need_own_explanations {
             return;
         }
 
-        let added = failures.iter().zip(disagreements).map(|(failure, disagreement)| {
-            let reason = failure.reason.clone();
-            if failure.check().is_some_and(|check| check.row().subject == Subject::Cluster) {
-                Explanation::new(Topic::FailedCheck, reason, Vec::new())
-            } else {
-                disagreement.unwrap_or_else(|| failed_check(evidence, reason))
-            }
-        });
+        let added = failures.iter().zip(disagreements).map(|(failure, found)| explain_check(evidence, failure, found));
         self.explanations.splice(..0, added);
 
         // The operations that did not succeed move to the end, where a short report omits them.
@@ -305,20 +294,20 @@ impl Findings {
 
         let topic = finding.as_ref().map(|it| it.topic);
         let others = self.secondary_findings();
-        let mut context = Vec::new();
-        // This counts the explanations of the full test that get a whole paragraph.
-        let mut shown = usize::from(finding.is_some() && self.of_minimal_test.is_none());
-        if let Some(cause) = self.explanations.iter().find(|it| it.topic.is_cause()) {
-            context.extend(self.cause_paragraph(cause, topic));
-            context.extend(other_titles(topic, others, "in the full test, "));
-            shown += 1;
-        } else if timeline.is_empty() {
-            context.extend(other_paragraphs(finding.as_ref(), &others));
-            shown += others.len();
-        } else {
-            context.extend(other_titles(topic, others, ""));
-        }
+        let cause = self.explanations.iter().find(|it| it.topic.is_cause());
+        let (mut context, context_paragraphs) = match cause {
+            Some(cause) => {
+                let mut lines = self.cause_paragraph(cause, topic);
+                lines.extend(other_titles(topic, others, "in the full test, "));
+                (lines, 1)
+            }
+            None if timeline.is_empty() => (other_paragraphs(finding.as_ref(), &others), others.len()),
+            None => (other_titles(topic, others, ""), 0),
+        };
 
+        // An explanation of the full test counts as hidden unless it got a whole paragraph.
+        let is_finding_from_full_test = finding.is_some() && self.of_minimal_test.is_none();
+        let shown = context_paragraphs + usize::from(is_finding_from_full_test);
         let hidden = self.explanations.len() + self.omitted - shown;
         if hidden > 0 {
             context.extend([ReportLine::Blank, ReportLine::Title(self.advice_to_see(hidden, run))]);
@@ -446,6 +435,36 @@ fn is_incidental(topic: Topic, failed: &[CheckFailure<'_>]) -> bool {
     let is_history_invalid = checks.any(|it| matches!(it.row().subject, Subject::History | Subject::Requested));
     let is_warning = !is_history_invalid && matches!(topic, Topic::Anomaly(_) | Topic::Vanished);
     is_warning || matches!(topic, Topic::Cost | Topic::Exception)
+}
+
+/// If crashes may have caused the other findings, counts the crashes and the violated assertions and facts, which may
+/// in turn have caused the crashes. Otherwise returns `None`.
+fn count_crash_findings(
+    evidence: &Evidence<'_>,
+    report: Option<&dyn CheckReport>,
+    explanations: &[Explanation],
+) -> Option<usize> {
+    let is_invalid_anyway = report.is_some_and(|it| ExplainedAnomalies::is_invalid_despite_crash(evidence, it));
+    let crashes = count_crashes(explanations);
+    if crashes == 0 || is_invalid_anyway || evidence.setting.has_slow_flood {
+        return None;
+    }
+    Some(crashes + evidence.setting.violations.len() + evidence.setting.fact_violations.len())
+}
+
+/// Explains a failed check by the `disagreement` of the nodes' data, if there is one. A check of the whole cluster is
+/// described by its reason alone.
+fn explain_check(
+    evidence: &Evidence<'_>,
+    failure: &CheckFailure<'_>,
+    disagreement: Option<Explanation>,
+) -> Explanation {
+    let reason = failure.reason.clone();
+    if failure.check().is_some_and(|check| check.row().subject == Subject::Cluster) {
+        Explanation::new(Topic::FailedCheck, reason, Vec::new())
+    } else {
+        disagreement.unwrap_or_else(|| failed_check(evidence, reason))
+    }
 }
 
 /// Formats one title, starting with `scope`, for each further topic. Failed and refused operations are left out.

@@ -222,7 +222,7 @@ impl Locations {
         suspicions: &[Suspicion],
         hinted: &[u64],
     ) -> Vec<Site> {
-        let stack_trace = explanation.quoted_stderr().and_then(|(node, lines)| Some((node, own_location(&lines)?)));
+        let stack_trace = QuotedTraceEnd::of(explanation);
         let first_node = explanation.steps.first().and_then(|step| step.node.as_ref());
 
         self.matching(|site| match &site.event {
@@ -233,10 +233,7 @@ impl Locations {
             SiteEvent::Waiting { node, time_us, .. } => {
                 suspicions.iter().any(|it| it.node == *node && it.stuck_at_us == *time_us)
             }
-            SiteEvent::Failed { node } => {
-                let Some((failed_node, (file, line))) = &stack_trace else { return false };
-                failed_node == node && site.places.iter().any(|it| file.ends_with(&it.file) && it.line == *line)
-            }
+            SiteEvent::Failed { node } => stack_trace.as_ref().is_some_and(|end| end.is_among(node, &site.places)),
             SiteEvent::Exited { node } => explanation.topic == Topic::Crashed && first_node == Some(node),
             SiteEvent::Reported { fact, .. } => {
                 matches!(&explanation.symptom, ObservedSymptom::Fact(name) if name == fact)
@@ -265,6 +262,26 @@ impl Locations {
 fn has_incidents(evidence: &Evidence<'_>) -> bool {
     let journal = evidence.journal;
     !journal.crashes().is_empty() || !journal.mutes().is_empty() || !evidence.setting.fact_violations.is_empty()
+}
+
+/// The line of the user's code at which the stack trace that an explanation quotes ends.
+struct QuotedTraceEnd<'a> {
+    node: &'a str,
+    file: String,
+    line: u32,
+}
+
+impl<'a> QuotedTraceEnd<'a> {
+    fn of(explanation: &'a Explanation) -> Option<Self> {
+        let (node, stderr) = explanation.quoted_stderr()?;
+        let (file, line) = own_location(&stderr)?;
+        Some(Self { node, file, line })
+    }
+
+    /// Returns whether the trace is from this node and ends at one of the `places`, whose paths may be relative.
+    fn is_among(&self, node: &str, places: &[Place]) -> bool {
+        self.node == node && places.iter().any(|place| self.file.ends_with(&place.file) && place.line == self.line)
+    }
 }
 
 /// Creates the recorder of the stacks behind these messages and suspicions, a hanging client and the violated facts.

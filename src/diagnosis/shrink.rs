@@ -81,6 +81,23 @@ pub struct Shrunk {
     pub alternatives: Vec<CostedTest>,
 }
 
+impl Shrunk {
+    /// Returns the result of a finished search that began with `operations_before` operations.
+    fn from_search(search: Search<'_>, operations_before: usize, latency_threshold: Option<LatencyThreshold>) -> Self {
+        let is_halved = search.operations() <= operations_before / 2;
+        let is_reduced = is_halved || search.operations() <= edits::SMALL;
+        let Search { best, alternatives, trials, .. } = search;
+        Self {
+            minimal: best,
+            latency_threshold,
+            early_stop: trials.early_stop,
+            runs: trials.runs,
+            is_reduced,
+            alternatives,
+        }
+    }
+}
+
 /// Returns whether a test can be replayed exactly, or may be once it has only one processor.
 pub fn can_shrink(FinishedTest { config, outcome, .. }: &FinishedTest<'_>) -> bool {
     let may_become_exact = config.processors > 1 && !outcome.extended.is_exact;
@@ -137,35 +154,28 @@ impl ShrinkStart {
         let try_variant = |variant: &TestConfig, max_work| tester.try_variant(variant, max_work);
         let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
 
-        // A run that cannot be replayed is no starting point, but it may become one on a single processor.
-        let is_inexact = config.virtual_time && !is_reproducible;
-        if is_inexact && !search.restart_on_one_processor(&config).ok()? {
-            return None;
+        // The search must start from a run that can be replayed. With a single processor, the test may yield one.
+        if config.virtual_time && !is_reproducible {
+            let still_fails = search.restart_on_one_processor(&config).ok()?;
+            if !still_fails {
+                return None;
+            }
         }
+
         let operations_before = search.operations();
         let gains_before = search.gains;
-
         let latency_threshold = run_search(&mut search, &config).ok()?;
 
-        // The recorded plan repeats a run only in virtual time. Even there it may lack a statistical failure, because a
-        // plan is judged more leniently if it has very few operations of a type.
-        let needs_failing_variant = !config.virtual_time || rules.is_statistical;
-        if needs_failing_variant && search.gains == gains_before {
+        // If no variant failed, the result is the recorded plan, which has never run. It may pass in real time, or if
+        // the failure is statistical, because a plan with very few operations of a type is judged more leniently.
+        let has_failing_variant = search.gains != gains_before;
+        let recording_may_pass = !config.virtual_time || rules.is_statistical;
+        if recording_may_pass && !has_failing_variant {
             return None;
         }
 
         search.settle_idle_steps();
-        let is_halved = search.operations() <= operations_before / 2;
-        let is_reduced = is_halved || search.operations() <= edits::SMALL;
-        let Search { best, alternatives, trials, .. } = search;
-        Some(Shrunk {
-            minimal: best,
-            latency_threshold,
-            early_stop: trials.early_stop,
-            runs: trials.runs,
-            is_reduced,
-            alternatives,
-        })
+        Some(Shrunk::from_search(search, operations_before, latency_threshold))
     }
 }
 
@@ -254,24 +264,30 @@ impl VariantTester<'_> {
 
     /// Extracts the data of a run that has the wanted kind of failure, unless its explanation shows another bug.
     fn reproduction(&self, test: &FinishedTest<'_>, judgement: &Judgement) -> Option<Reproduction> {
-        let is_real_time = !test.config.virtual_time;
         let finding = self.goal.explain(test, judgement)?;
-        // The explanation of a hang depends on how many requests follow it, and real time has no runs to spare on that.
-        let accepts_any_hang = is_real_time && self.goal.kind.is_of(&[Check::Progress]);
-        if !accepts_any_hang && !self.goal.is_shown_by(&finding) {
-            return None;
-        }
-        if !self.rules.allows_late_violation && is_late_violation(&finding, test) {
+        if !self.shows_original_bug(test, &finding) {
             return None;
         }
 
         let source = if test.config.scenario.plan().is_some() { PlanSource::Variant } else { PlanSource::Recording };
         let mut reproduction = Reproduction::from_run(test, &finding, judgement.failure(), source);
-        if is_real_time {
-            // This saves the regression test a slow run.
+        if !test.config.virtual_time {
+            // Runs in real time are slow, so the regression test takes its target from this run and not from a new one.
             reproduction.target = RegressionTarget::from_run(test, judgement, Some(&self.goal.kind));
         }
         Some(reproduction)
+    }
+
+    /// Returns whether the `finding` of a variant counts as the bug of the original run.
+    fn shows_original_bug(&self, test: &FinishedTest<'_>, finding: &Explanation) -> bool {
+        // The same hang is explained differently depending on how many requests follow it. A search in real time has
+        // too few runs to find a variant with the original explanation, so it accepts any hang.
+        let is_real_time_hang = !test.config.virtual_time && self.goal.kind.is_of(&[Check::Progress]);
+        let matches_goal = is_real_time_hang || self.goal.is_shown_by(finding);
+
+        // A violation during the checks after the test counts only if the original one was that late too.
+        let is_in_time = self.rules.allows_late_violation || !is_late_violation(finding, test);
+        matches_goal && is_in_time
     }
 }
 

@@ -11,6 +11,12 @@ pub fn default_threads() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
+/// Applies `work` to all items, with as many threads as items, and returns the results in item order.
+pub(crate) fn map_all_at_once<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let never_over = || false;
+    parallel_map(items.len(), items.iter(), &never_over, |item| Some(work(item)))
+}
+
 /// Applies `work` to the items in parallel and returns the results in item order.
 ///
 /// No new item is started once `is_over` returns true. The results always cover a prefix of the items, which ends

@@ -5,20 +5,26 @@ use gossip_gloomers_simulator::cluster::assertions::{Location, Violation};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
 
 use super::sources::Sources;
-use crate::explain::LocatedViolation;
+use crate::explain::{LocatedViolation, Place};
 
 /// Returns the violations of a test, each with its place.
 pub fn violations(config: &TestConfig, outcome: &Outcome) -> Vec<LocatedViolation> {
     let Some(assertions) = &outcome.extended.assertions else { return Vec::new() };
     let mut sources = Sources::new(&config.executables());
-    let locate = |violation: &Violation| {
-        let place = violation.location.clone().map(|Location { file, line, function }| {
-            let file = absolute(&file, &violation.assertion.message, &mut sources).unwrap_or(file);
-            sources.place(&Frame { file: file.into(), line, function: function.unwrap_or_default().into() })
-        });
-        LocatedViolation { violation: violation.clone(), place }
-    };
-    assertions.violations.iter().map(locate).collect()
+    let mut located = Vec::new();
+    for violation in &assertions.violations {
+        let place = reported_place(violation, &mut sources);
+        located.push(LocatedViolation { violation: violation.clone(), place });
+    }
+    located
+}
+
+/// Looks up the source line of a violated assertion, if the SDK reported one.
+fn reported_place(violation: &Violation, sources: &mut Sources) -> Option<Place> {
+    let Location { file, line, function } = violation.location.clone()?;
+    let path = absolute(&file, &violation.assertion.message, sources).unwrap_or(file);
+    let frame = Frame { file: path.into(), line, function: function.unwrap_or_default().into() };
+    Some(sources.place(&frame))
 }
 
 /// Resolves a path against the current folder. The SDKs for Rust and C++ report paths that start from the folder of the

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use gossip_gloomers_inspector::Stack;
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::cluster::facts::{FactReport, MAX_LINE_BYTES, fingerprint};
+use gossip_gloomers_simulator::cluster::facts::{MAX_LINE_BYTES, fingerprint};
 use gossip_gloomers_simulator::cluster::probe::Stop;
 
 use super::sources::Sources;
@@ -35,17 +35,17 @@ impl ReportSearch {
         let hosts = evidence.setting.hosts();
         let mut wanted = Vec::new();
         for violation in evidence.setting.fact_violations.iter().take(count) {
-            for (index, FactReport { host, time_us, line, location, .. }) in
-                violation.distinct_reports().iter().enumerate()
-            {
-                if location.is_some() {
+            for (index, report) in violation.distinct_reports().iter().enumerate() {
+                if report.location.is_some() {
                     continue;
                 }
+                let event =
+                    SiteEvent::Reported { node: report.host.clone(), fact: violation.kind(), is_first: index == 0 };
                 wanted.push(Wanted {
-                    host: hosts.iter().position(|name| name == host).expect("only hosts report facts"),
-                    until: evidence.latest_report_time(*time_us),
-                    line_hash: *line,
-                    event: SiteEvent::Reported { node: host.clone(), fact: violation.kind(), is_first: index == 0 },
+                    host: hosts.iter().position(|name| *name == report.host).expect("only hosts report facts"),
+                    until: evidence.latest_report_time(report.time_us),
+                    line_hash: report.line,
+                    event,
                     stack: Stack::new(),
                 });
             }

@@ -36,14 +36,20 @@ pub(super) fn add_flood_site(
     }
 }
 
+/// Returns the lines that build a message of this type, in those `programs` that are scripts.
 fn places_of_type(message_type: &str, programs: &[PathBuf], sources: &mut Sources) -> Vec<Place> {
     let mut places = Vec::new();
     for path in programs.iter().filter_map(|program| program.canonicalize().ok()) {
         let file = path.to_string_lossy();
         let Some(script) = sources.text(&file).filter(|text| text.starts_with("#!")) else { continue };
-        let lines = (1..).zip(script.lines()).filter(|(_, line)| sets_type(line, message_type));
-        let numbers: Vec<u32> = lines.map(|(number, _)| number).collect();
-        places.extend(numbers.into_iter().map(|number| sources.place_at(&file, number)));
+
+        let mut line_numbers = Vec::new();
+        for (number, line) in (1..).zip(script.lines()) {
+            if sets_type(line, message_type) {
+                line_numbers.push(number);
+            }
+        }
+        places.extend(line_numbers.into_iter().map(|number| sources.place_at(&file, number)));
     }
     places
 }

@@ -120,18 +120,22 @@ impl<'a> Origins<'a> {
         MessageOrigin::Sent(frames)
     }
 
-    /// Looks for the origin in the thread that woke the writer, whose own `stack` does not show it for this `reason`.
-    fn origin_by_waker(&self, stack: &'a Stack, waker_stack: &'a Stack, reason: NoOrigin) -> MessageOrigin<'a> {
-        let wakers = self.wakers.rarest(waker_stack, MAX_PLACES);
-        let waker = wakers.first().copied();
-        // A waker is the origin if it serves only this type of message. That needs a sample with several types, or else
-        // it may be a thread that passes on all input.
-        let serves_one_type = waker.is_some_and(|frame| self.wakers.type_count(frame) == 1);
+    /// Looks for a message's origin in the thread that woke its writer. `reason` says why `writer_stack` lacks it.
+    fn origin_by_waker(&self, writer_stack: &'a Stack, waker_stack: &'a Stack, reason: NoOrigin) -> MessageOrigin<'a> {
+        let waker_frames = self.wakers.rarest(waker_stack, MAX_PLACES);
+        let best_frame = waker_frames.first().copied();
+
+        // The frame is the origin if only this type of message passes through it. A sample with a single type cannot
+        // show that, because the waker may just forward all input.
+        let serves_one_type = best_frame.is_some_and(|frame| self.wakers.type_count(frame) == 1);
         if serves_one_type && self.wakers.has_several_types() {
-            return MessageOrigin::Woken(wakers);
+            return MessageOrigin::Woken(waker_frames);
         }
-        let frames = self.writers.rarest(stack, MAX_SHARED_PLACES);
-        MessageOrigin::Unknown { reason, waker: if frames.is_empty() { None } else { waker }, frames }
+
+        // The waker is then reported only as an addition to the writer's own frames.
+        let frames = self.writers.rarest(writer_stack, MAX_SHARED_PLACES);
+        let waker = if frames.is_empty() { None } else { best_frame };
+        MessageOrigin::Unknown { reason, frames, waker }
     }
 
     fn is_initializer(&self, stack: &Stack) -> bool {

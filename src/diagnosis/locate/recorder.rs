@@ -313,16 +313,21 @@ fn use_send_sites(writes: &mut [Option<Write>], bytes: &[u8], sites: &SendSites)
     }
 }
 
-/// Moves the waker of each write that ends no line to the write that ends its line, unless that has its own. Each write
-/// comes with its offset in `bytes`. `unfinished` holds the waker in between, also from one call to the next.
-fn carry_wakers(writes: &mut [(usize, Write)], bytes: &[u8], unfinished: &mut Stack) {
-    let ends: Vec<_> = writes.iter().skip(1).map(|(offset, _)| *offset).chain([bytes.len()]).collect();
-    for ((start, write), end) in writes.iter_mut().zip(ends) {
-        if write.waker.is_empty() {
-            write.waker = std::mem::take(unfinished);
+/// If a line is written in pieces, moves its latest waker to the write that ends the line.
+///
+/// Each write comes with its offset in `bytes`. `carried` holds the waker of an unfinished line, also between calls.
+fn carry_wakers(writes: &mut [(usize, Write)], bytes: &[u8], carried: &mut Stack) {
+    let mut writes = writes.iter_mut().peekable();
+    while let Some((start, write)) = writes.next() {
+        if !write.waker.is_empty() {
+            *carried = std::mem::take(&mut write.waker);
         }
+
+        let end = writes.peek().map_or(bytes.len(), |(next_start, _)| *next_start);
         let ends_line = bytes.get(*start..end).is_none_or(|written| written.contains(&b'\n'));
-        *unfinished = if ends_line { Stack::new() } else { std::mem::take(&mut write.waker) };
+        if ends_line {
+            write.waker = std::mem::take(carried);
+        }
     }
 }
 

@@ -49,24 +49,24 @@ pub(super) fn routine_replies(evidence: &Evidence<'_>, explanation: &Explanation
     routine
 }
 
-/// Returns the messages from nodes that the explanations name, or whose IDs are in `traced`.
+/// Returns up to [`MAX_MESSAGES`] messages from nodes that the explanations name, or whose IDs are in `traced`.
 pub(super) fn named<'a>(
     evidence: &Evidence<'a>,
     explanations: &[Explanation],
     traced: &[u64],
 ) -> Vec<&'a MessageRecord> {
-    // The IDs are collected in order of priority, because only the first `MAX_MESSAGES` are kept.
-    let mut ids = traced.to_vec();
-    for event in explanations.iter().flat_map(|it| &it.events) {
-        if let EventOrigin::Message(id) = event.origin {
-            ids.push(id);
-        }
-    }
-    let cited = explanations.iter().flat_map(|Explanation { hints, steps, .. }| {
-        hints.iter().flat_map(Hint::messages).chain(steps.iter().flat_map(|step| of_step(evidence, step)))
+    let in_events = explanations.iter().flat_map(|it| &it.events).filter_map(|event| match event.origin {
+        EventOrigin::Message(id) => Some(id),
+        EventOrigin::StackTrace { .. } | EventOrigin::Unknown => None,
     });
-    let ids: HashSet<u64> = ids.into_iter().chain(cited).take(MAX_MESSAGES).collect();
+    let cited = explanations.iter().flat_map(|explanation| {
+        let in_hints = explanation.hints.iter().flat_map(Hint::messages);
+        let in_steps = explanation.steps.iter().flat_map(|step| of_step(evidence, step));
+        in_hints.chain(in_steps)
+    });
 
+    let by_priority = traced.iter().copied().chain(in_events).chain(cited);
+    let ids: HashSet<u64> = by_priority.take(MAX_MESSAGES).collect();
     let records = evidence.journal.records().iter();
     records.filter(|record| ids.contains(&record.id) && moment(evidence, record).is_some()).collect()
 }

@@ -140,17 +140,23 @@ fn short_name(function: &str) -> String {
     truncate_chars(name.strip_prefix("main.").unwrap_or(name), MAX_FUNCTION_CHARS)
 }
 
-/// Reads a source file. A relative path is not read, because the folder that it starts from is unknown.
+/// Reads a source file, unless it has changed since the program was `compiled`, so that its lines may have moved.
+/// A relative path is not read, because the folder that it starts from is unknown.
 fn read(path: &Path, compiled: Option<SystemTime>) -> Option<String> {
-    let file = fs::metadata(path).ok()?;
-    if !path.is_absolute() || !file.is_file() || file.len() > MAX_FILE_BYTES {
+    let metadata = fs::metadata(path).ok()?;
+    if !path.is_absolute() || !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
         return None;
     }
 
+    // A script is loaded when it runs, so its age does not matter.
     let is_script = path.extension().is_some_and(|extension| SCRIPTS.iter().any(|script| extension == *script));
-    let is_current =
-        is_script || compiled.is_none_or(|compiled| file.modified().is_ok_and(|changed| changed <= compiled));
-    if is_current { text_file::read(path).ok() } else { None }
+    if !is_script
+        && let Some(compiled) = compiled
+        && metadata.modified().ok()? > compiled
+    {
+        return None;
+    }
+    text_file::read(path).ok()
 }
 
 #[cfg(test)]

@@ -28,14 +28,19 @@ struct Snapshots {
 }
 
 impl Snapshots {
-    fn of(evidence: &Evidence<'_>, Suspicion { node, healthy_until_us, stuck_at_us }: &Suspicion) -> Self {
-        let node = evidence.node_index(node).expect("only nodes are suspected");
-        let at = |us: i64| Moment { time: evidence.time(us), node };
-        let earlier = (stuck_at_us - CONFIRMATION_US).max(healthy_until_us.midpoint(*stuck_at_us));
+    /// Chooses the moments: the end of each third of the node's healthy time, and two at which the node is stuck.
+    fn of(evidence: &Evidence<'_>, suspicion: &Suspicion) -> Self {
+        let Suspicion { healthy_until_us, stuck_at_us, .. } = *suspicion;
+        let node = evidence.node_index(&suspicion.node).expect("only nodes are suspected");
+        let moment_at = |us: i64| Moment { time: evidence.time(us), node };
+
+        // The earlier snapshot goes back at most halfway to the time at which the node was still healthy.
+        let halfway_us = healthy_until_us.midpoint(stuck_at_us);
+        let earlier_us = (stuck_at_us - CONFIRMATION_US).max(halfway_us);
         Self {
-            healthy: [1, 2, 3].map(|third| at(healthy_until_us * third / 3)),
-            earlier: at(earlier),
-            stuck: at(*stuck_at_us),
+            healthy: [1, 2, 3].map(|third| moment_at(healthy_until_us * third / 3)),
+            earlier: moment_at(earlier_us),
+            stuck: moment_at(stuck_at_us),
         }
     }
 }

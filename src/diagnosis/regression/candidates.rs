@@ -23,16 +23,20 @@ pub(super) fn of_plan(minimal: &TestConfig) -> Vec<TestConfig> {
     plans
 }
 
-/// Returns the forms of the test that failed, each with an estimate of its work. With another seed, such a test has
-/// other operations and faults. It can therefore find a bug that needs many attempts, or a fault aimed at the leader.
+/// Returns the whole failed test as a candidate, preceded by a shorter form if it is long and has no nemesis or steps.
+/// `work` is the work of its run.
+///
+/// Unlike a plan, such a test has other operations and faults with each seed. It can therefore find a bug that needs
+/// many attempts, or a fault aimed at the leader.
 pub(super) fn of_whole_test(original: &TestConfig, work: u64) -> Vec<CostedTest> {
-    // Only a plan notices that a step has missed its message.
+    // Outside a plan, a required step that matches no message goes unnoticed, so the test could pass by mistake.
     if original.scenario.plan().is_none() && needs_message(original) {
         return Vec::new();
     }
 
     let whole = CostedTest { config: portable(original), work };
-    let is_long = original.rate * original.time_limit.as_secs_f64() > 2.0 * SHORT_TEST_OPERATIONS;
+    let operations = original.rate * original.time_limit.as_secs_f64();
+    let is_long = operations > 2.0 * SHORT_TEST_OPERATIONS;
     if is_long && original.nemesis.is_empty() && original.scenario.is_empty() {
         vec![shortened(&whole), whole]
     } else {

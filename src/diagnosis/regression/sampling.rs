@@ -2,7 +2,7 @@
 
 use crate::limits::Cost;
 use crate::trials::SearchAborted;
-use crate::workers::parallel_map;
+use crate::workers::map_all_at_once;
 
 /// The first candidate that has failed this often is chosen.
 const WANTED_HITS: u32 = 5;
@@ -143,16 +143,19 @@ pub(super) fn sample_at_once(
     contenders: &mut [Contender],
     run: impl Fn(usize, u32) -> Option<SampledRun> + Sync,
 ) -> Result<Option<usize>, SearchAborted> {
-    let indices = 0..contenders.len().min(MAX_AT_ONCE);
-    let trials: Vec<_> = indices.flat_map(|index| (0..WANTED_HITS).map(move |number| (index, number))).collect();
-    let results = parallel_map(trials.len(), trials.iter(), &|| false, |&(index, number)| Some(run(index, number)));
+    let mut trials = Vec::new();
+    for index in 0..contenders.len().min(MAX_AT_ONCE) {
+        trials.extend((0..WANTED_HITS).map(|run_number| (index, run_number)));
+    }
+
+    let results = map_all_at_once(&trials, |&(index, run_number)| run(index, run_number));
     for ((index, _), result) in trials.into_iter().zip(results) {
         contenders[index].tally.record(&result.ok_or(SearchAborted)?);
     }
 
     // The candidate that failed most often needs the fewest repetitions.
-    let reliable = contenders.iter().enumerate().filter_map(|(index, it)| Some((it.tally.repetitions()?, index)));
-    Ok(reliable.min().map(|(_, index)| index))
+    let reliable = contenders.iter().enumerate().filter_map(|(index, it)| Some((index, it.tally.repetitions()?)));
+    Ok(reliable.min_by_key(|(_, repetitions)| *repetitions).map(|(index, _)| index))
 }
 
 #[cfg(test)]

@@ -35,20 +35,25 @@ pub(super) fn with_one_processor(test: &TestConfig) -> TestConfig {
     TestConfig { processors: 1, ..with_steps(test, steps.cloned()) }
 }
 
-/// Returns variants without jitter, most of them with simultaneous operations, and then one with the least jitter.
+/// Returns variants without jitter, followed by one with the least jitter. Without jitter, operations overlap only if
+/// they start at the same instant, so most variants move some operations together.
 pub(super) fn with_less_jitter(test: &TestConfig, facts: &[OperationFacts]) -> Vec<TestConfig> {
-    let mut variants = vec![test.clone(), times::with_overlaps_aligned(test, facts)];
-    if facts.len() <= SMALL {
+    let operation_count = facts.len();
+    let mut timings = vec![test.clone(), times::with_overlaps_aligned(test, facts)];
+    if operation_count <= SMALL {
         let all_at_once = times::at_one_instant(test, 0);
-        let last_two_at_once = times::at_one_instant(test, facts.len().saturating_sub(2));
-        variants.extend([
+        let last_two_at_once = times::at_one_instant(test, operation_count.saturating_sub(2));
+        timings.extend([
             hosts::with_own_clients(&all_at_once),
             without_faults(&all_at_once),
             all_at_once,
             last_two_at_once,
         ]);
     }
-    variants.iter().map(steady).chain([changed(test, |test| test.jitter = Jitter::Quiet)]).collect()
+
+    let mut variants: Vec<_> = timings.iter().map(steady).collect();
+    variants.push(TestConfig { jitter: Jitter::Quiet, ..test.clone() });
+    variants
 }
 
 /// Returns variants without jitter in which one of the `messages` is so late that the next operations overtake it. In

@@ -60,33 +60,38 @@ pub(super) fn operations(test: &TestConfig) -> impl Iterator<Item = &ScenarioSte
     test.scenario.steps().iter().filter(|step| step.action.is_operation())
 }
 
-/// Returns the test with these steps, apart from those that end a fault that is not active.
+/// Returns the test with a plan of these steps, apart from those that end a fault that is not active. Of the old plan's
+/// settings, only `has_fresh_reads` is kept.
 pub(super) fn with_steps(test: &TestConfig, steps: impl IntoIterator<Item = ScenarioStep>) -> TestConfig {
-    let sorted = Scenario::of(steps);
-    let has_disk_faults = sorted.steps().iter().any(|step| step.action.fault().is_some_and(Fault::is_of_disks));
+    let kept = without_needless_ends(&Scenario::of(steps));
+    let has_fresh_reads = test.scenario.plan().is_some_and(|plan| plan.has_fresh_reads);
+    let settings = PlanSettings { has_fresh_reads, ..PlanSettings::default() };
+    TestConfig { scenario: Scenario::plan_of(kept, settings), ..test.clone() }
+}
+
+/// Returns the steps of a scenario, apart from those that end a fault that is not active.
+fn without_needless_ends(scenario: &Scenario) -> Vec<ScenarioStep> {
+    let has_disk_faults = scenario.steps().iter().any(|step| step.action.fault().is_some_and(Fault::is_of_disks));
 
     let mut active = ActiveFaults::default();
     let mut kept = Vec::new();
-    for step in sorted.steps() {
-        if let ScenarioAction::Fault(action) = &step.action {
-            let has_effect = match action.transition {
-                FaultTransition::Begins(_) => true,
-                // A restart also starts the nodes that exited after a disk error.
-                FaultTransition::Ends(Fault::Kill) if has_disk_faults => true,
-                FaultTransition::Ends(_) => active.has_any_ended_by(action),
-            };
-            active.apply(action);
-            if !has_effect {
-                continue;
-            }
+    for step in scenario.steps() {
+        let ScenarioAction::Fault(action) = &step.action else {
+            kept.push(step.clone());
+            continue;
+        };
+        let has_effect = match action.transition {
+            FaultTransition::Begins(_) => true,
+            // A restart also starts the nodes that exited after a disk error.
+            FaultTransition::Ends(Fault::Kill) if has_disk_faults => true,
+            FaultTransition::Ends(_) => active.has_any_ended_by(action),
+        };
+        if has_effect {
+            kept.push(step.clone());
         }
-        kept.push(step.clone());
+        active.apply(action);
     }
-
-    let has_fresh_reads = test.scenario.plan().is_some_and(|plan| plan.has_fresh_reads);
-    let settings = PlanSettings { has_fresh_reads, ..PlanSettings::default() };
-    let scenario = Scenario::plan_of(kept, settings);
-    TestConfig { scenario, ..test.clone() }
+    kept
 }
 
 /// Returns the test without the details that a recorded plan needs only to repeat the nemesis's entries in the history.
@@ -133,10 +138,20 @@ pub(super) fn map_actions(
     nodes: &[String],
     mut change: impl FnMut(&ScenarioAction) -> Option<ScenarioAction>,
 ) -> TestConfig {
-    let step = |step: &ScenarioStep| {
-        Some(ScenarioStep { until: step.until, ..ScenarioStep::of(step.at, change(&step.action)?, nodes) })
-    };
-    TestConfig { nodes: nodes.to_vec(), ..with_steps(test, test.scenario.steps().iter().filter_map(step)) }
+    map_indexed_actions(test, nodes, |_, action| change(action))
+}
+
+/// Like [`map_actions`], but `change` also receives the index of the step.
+pub(super) fn map_indexed_actions(
+    test: &TestConfig,
+    nodes: &[String],
+    mut change: impl FnMut(usize, &ScenarioAction) -> Option<ScenarioAction>,
+) -> TestConfig {
+    let steps = test.scenario.steps().iter().enumerate().filter_map(|(index, step)| {
+        let action = change(index, &step.action)?;
+        Some(ScenarioStep { until: step.until, ..ScenarioStep::of(step.at, action, nodes) })
+    });
+    TestConfig { nodes: nodes.to_vec(), ..with_steps(test, steps) }
 }
 
 /// Returns a copy of the test after `change`.

@@ -37,24 +37,25 @@ impl ShrinkGoal {
     ) -> Option<(Self, Explanation)> {
         let failures = failures_by_kind(&test.outcome, judgement);
         let leading = explain(test, &test.evidence(), judgement).first().cloned();
-        let failed_kind = wanted.or_else(|| reported_kind(&failures, leading.as_ref(), test));
-        let kind = match failed_kind {
-            Some(kind) => kind.clone(),
-            None => undecided_kind(leading.as_ref()?, judgement)?,
+        let (kind, is_doubt) = match wanted.or_else(|| reported_kind(&failures, leading.as_ref(), test)) {
+            Some(kind) => (kind.clone(), false),
+            // No check failed, but one may be undecided because of the nodes.
+            None => (undecided_kind(leading.as_ref()?, judgement)?, true),
         };
         // No smaller test can show a failure that is judged over the whole run.
         if kind.needs(Premise::WholeRun) {
             return None;
         }
 
+        // The report's leading explanation describes the kind if the kind was derived from it or has no competitor.
         // A stalled majority has an explanation of its own, whatever the report starts with.
-        let follows_report = wanted.is_none() && !kind.is_of(&[Check::Majority]);
-        let must_lead_report = follows_report || is_only_finding(&kind, &failures, &test.outcome);
+        let is_from_report = wanted.is_none() && !kind.is_of(&[Check::Majority]);
+        let must_lead_report = is_from_report || is_only_finding(&kind, &failures, &test.outcome);
         let shown = if must_lead_report { leading? } else { explain_kind(&kind, test, judgement)? };
 
         let goal = Self {
             kind,
-            is_doubt: failed_kind.is_none(),
+            is_doubt,
             must_lead_report,
             has_crash: judgement.assessment().is_none(),
             topic: shown.topic,
@@ -107,19 +108,21 @@ impl ShrinkGoal {
     }
 }
 
-/// Returns the kind of failure that best matches the `first` explanation of a report: the kind that it names, or else
+/// Returns the kind of failure that best matches the `leading` explanation of a report: the kind that it names, or else
 /// one of a related check, or else the first kind.
 fn reported_kind<'a>(
     failures: &'a [(FailureKind, Failure)],
-    first: Option<&Explanation>,
+    leading: Option<&Explanation>,
     test: &FinishedTest<'_>,
 ) -> Option<&'a FailureKind> {
-    let mut kinds = failures.iter().map(|(kind, _)| kind);
-    let Some(first) = first else { return kinds.next() };
+    let (first_kind, _) = failures.first()?;
+    let Some(leading) = leading else { return Some(first_kind) };
 
-    let related: Vec<_> = kinds.clone().filter(|kind| is_about(first.topic, kind)).collect();
-    let named = related.iter().find(|kind| names(first, kind, test));
-    named.or(related.first()).copied().or(kinds.next())
+    let related: Vec<_> = failures.iter().map(|(kind, _)| kind).filter(|kind| is_about(leading.topic, kind)).collect();
+    if let Some(named) = related.iter().find(|kind| names_kind(leading, kind, test)) {
+        return Some(named);
+    }
+    Some(related.first().copied().unwrap_or(first_kind))
 }
 
 /// Returns whether no other finding can precede this kind in the report on a run with these `failures`.
@@ -147,7 +150,7 @@ fn explain_kind(kind: &FailureKind, test: &FinishedTest<'_>, judgement: &Judgeme
         // Single operations that did not succeed are incidental to such a stall.
         related.retain(|it| !it.topic.is_unsuccessful());
     }
-    let best = related.iter().find(|it| names(it, kind, test)).or(related.first());
+    let best = related.iter().find(|it| names_kind(it, kind, test)).or(related.first());
     Some(best.cloned().unwrap_or_else(|| failed_check(&evidence, description)))
 }
 
@@ -191,8 +194,10 @@ const fn bug_of(hint: &Hint) -> Discriminant<Hint> {
 }
 
 /// Returns whether an explanation is about exactly this kind, and not only about its check.
-fn names(Explanation { topic, symptom, steps, .. }: &Explanation, kind: &FailureKind, test: &FinishedTest<'_>) -> bool {
+fn names_kind(explanation: &Explanation, kind: &FailureKind, test: &FinishedTest<'_>) -> bool {
+    let Explanation { topic, symptom, steps, .. } = explanation;
     if *topic == Topic::Crashed {
+        // All crashes share one topic, so the kind is derived from the crash of the explanation's node.
         let node = steps.first().and_then(|step| step.node.as_ref());
         let Some(crash) = test.outcome.crashes.iter().find(|crash| Some(&crash.node) == node) else { return false };
         return Failure::of_crashes(std::slice::from_ref(crash)).is_some_and(|failure| failure.kinds.contains(kind));
@@ -211,7 +216,7 @@ fn names(Explanation { topic, symptom, steps, .. }: &Explanation, kind: &Failure
 
 /// Returns whether a topic can explain why the check of a kind failed.
 fn is_about(topic: Topic, kind: &FailureKind) -> bool {
-    kind.is_of(match topic {
+    let checks: &[Check] = match topic {
         Topic::Crashed => return kind.source() == KindSource::Crash || *kind == FailureKind::of_late_crash(),
         Topic::Client => &[Check::Completed],
         Topic::Flood => &[Check::Completed, Check::Flood],
@@ -237,5 +242,6 @@ fn is_about(topic: Topic, kind: &FailureKind) -> bool {
         | Topic::Cost
         | Topic::Unreached
         | Topic::Cause { .. } => &[],
-    })
+    };
+    kind.is_of(checks)
 }

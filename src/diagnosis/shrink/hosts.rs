@@ -6,7 +6,7 @@ use gossip_gloomers_simulator::nemesis::{FaultEffect, NemesisAction};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 
-use super::edits::{Class, map_actions, operations};
+use super::edits::{Class, map_actions, map_indexed_actions, operations};
 
 /// The cluster sizes up to which every size is tried, and up to which every single node is tried for an edit.
 const SMALL_CLUSTER: usize = 5;
@@ -117,52 +117,63 @@ pub(super) fn count_victims(test: &TestConfig) -> usize {
 /// Returns the variants in which one fault other than a partition spares one of its several victims.
 pub(super) fn with_fewer_victims(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
     let hosts = test.hosts().len();
-    let faults = test.scenario.steps().iter().filter(|step| Class::of(step) == Class::Fault);
-    faults.flat_map(move |step| (0..hosts).rev().filter_map(move |host| with_spared_host(test, &step.action, host)))
+    let faults = test.scenario.steps().iter().enumerate().filter(|(_, step)| Class::of(step) == Class::Fault);
+    faults.flat_map(move |(index, _)| (0..hosts).rev().filter_map(move |host| with_spared_host(test, index, host)))
 }
 
-/// Returns the test in which `fault`, one of its own actions, spares a host. Returns `None` for a partition, and unless
-/// the host is one of several victims.
-fn with_spared_host(test: &TestConfig, fault: &ScenarioAction, spared: usize) -> Option<TestConfig> {
-    let ScenarioAction::Fault(action) = fault else { return None };
-    let effect = action.effect.renumbered(test.nodes.len(), &|host| if host == spared { None } else { Some(host) })?;
-    let narrowed = ScenarioAction::Fault(NemesisAction { effect, ..action.clone() });
-    if narrowed == *fault || action.transition.fault().cuts() {
+/// Returns the test in which the fault of one step spares a host. Returns `None` if the fault is a partition, or if the
+/// host is not one of several victims.
+fn with_spared_host(test: &TestConfig, step_index: usize, spared: usize) -> Option<TestConfig> {
+    let ScenarioAction::Fault(original) = &test.scenario.steps()[step_index].action else { return None };
+    let unless_spared = |host| if host == spared { None } else { Some(host) };
+    let effect = original.effect.renumbered(test.nodes.len(), &unless_spared)?;
+    let narrowed = NemesisAction { effect, ..original.clone() };
+    if narrowed == *original || original.transition.fault().cuts() {
         return None;
     }
 
-    // Other steps may have an equal action, so the fault is identified by its address.
-    Some(map_actions(test, &test.nodes, |other| {
-        let replacement = if std::ptr::eq(other, fault) { &narrowed } else { other };
-        Some(replacement.clone())
+    Some(map_indexed_actions(test, &test.nodes, |index, action| {
+        Some(if index == step_index { ScenarioAction::Fault(narrowed.clone()) } else { action.clone() })
     }))
 }
 
 /// Returns the test with one client for each group of a node's operations. `group_of` maps the old client of each
 /// operation to its group. The new clients are numbered in the order of their first operations.
 fn reassigned(test: &TestConfig, mut group_of: impl FnMut(usize) -> usize) -> TestConfig {
-    let mut groups_by_node = vec![Vec::new(); test.nodes.len()];
-    let mut new_client_of_program = BTreeMap::new();
-    let assigned = map_actions(test, &test.nodes, |action| {
-        let mut action = action.clone();
-        if let ScenarioAction::Invoke { node, client, .. } = &mut action {
-            let group = group_of(client.unwrap_or_default());
-            *client = Some(position_or_push(&mut groups_by_node[*node], group));
-        } else if let ScenarioAction::Turn { client, .. } = &mut action {
-            // Client programs belong to no node, so they all share the first list.
-            let new_client = position_or_push(&mut groups_by_node[0], group_of(*client));
-            // A program's faults follow its first turn.
-            new_client_of_program.entry(*client).or_insert(new_client);
-            *client = new_client;
-        }
-        Some(action)
-    });
+    let mut clients =
+        ClientAssignment { groups_by_node: vec![Vec::new(); test.nodes.len()], programs: BTreeMap::new() };
+    let assigned = map_actions(test, &test.nodes, |action| Some(clients.assign(action.clone(), &mut group_of)));
 
-    let mut variant = with_faults_moved(&assigned, &new_client_of_program);
-    let clients_per_node = groups_by_node.iter().map(Vec::len).max().unwrap_or_default();
+    let mut variant = with_faults_moved(&assigned, &clients.programs);
+    let clients_per_node = clients.groups_by_node.iter().map(Vec::len).max().unwrap_or_default();
     variant.concurrency = concurrency_for(test, clients_per_node.max(1));
     // With one client for each node, the steps need not name their clients.
     if variant.concurrency == test.nodes.len() { with_any_client(&variant) } else { variant }
+}
+
+/// The new clients that operations have been given so far.
+struct ClientAssignment {
+    /// The groups of operations on each node. The position of a group is its new client.
+    groups_by_node: Vec<Vec<usize>>,
+    /// For each old client program, the new client of its first turn.
+    programs: BTreeMap<usize, usize>,
+}
+
+impl ClientAssignment {
+    /// Gives an operation the client of its group, and adds that client if the group is new. Other actions stay the
+    /// same. `group_of` maps the old client to the group.
+    fn assign(&mut self, mut action: ScenarioAction, group_of: impl FnOnce(usize) -> usize) -> ScenarioAction {
+        if let ScenarioAction::Invoke { node, client, .. } = &mut action {
+            let group = group_of(client.unwrap_or_default());
+            *client = Some(position_or_push(&mut self.groups_by_node[*node], group));
+        } else if let ScenarioAction::Turn { client, .. } = &mut action {
+            // Client programs belong to no node, so they all share the first list.
+            let new_client = position_or_push(&mut self.groups_by_node[0], group_of(*client));
+            self.programs.entry(*client).or_insert(new_client);
+            *client = new_client;
+        }
+        action
+    }
 }
 
 fn position_or_push(clients: &mut Vec<usize>, client: usize) -> usize {

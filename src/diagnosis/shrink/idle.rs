@@ -47,10 +47,13 @@ fn main_phase_end(test: &TestConfig) -> Option<Duration> {
 /// Returns the test in which the steps at the `idle` indices are optional, which does not change its run. Delays become
 /// optional too, because the fix of a race often removes the delayed message.
 pub(super) fn with_optional_steps(test: &TestConfig, idle: &[usize]) -> TestConfig {
-    let mark = |(index, step): (usize, &ScenarioStep)| {
+    let mut steps = test.scenario.steps().to_vec();
+    for (index, step) in steps.iter_mut().enumerate() {
+        let is_idle = idle.binary_search(&index).is_ok();
         let is_delay = matches!(step.action, ScenarioAction::Message { message_fault: MessageFault::Delayed(_), .. });
-        ScenarioStep { is_optional: step.is_optional || is_delay || idle.binary_search(&index).is_ok(), ..step.clone() }
-    };
+        step.is_optional |= is_idle || is_delay;
+    }
+
     let settings = test.scenario.plan().cloned().expect("the test has a plan");
-    changed(test, |it| it.scenario = Scenario::plan_of(test.scenario.steps().iter().enumerate().map(mark), settings))
+    changed(test, |it| it.scenario = Scenario::plan_of(steps, settings))
 }

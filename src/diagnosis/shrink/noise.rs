@@ -72,6 +72,12 @@ pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig
     tests
 }
 
+/// Returns [`QUIET_TESTS`] tests that cycle through the `forms`, each with a seed of its own.
+fn with_new_seeds(forms: &[TestConfig]) -> impl Iterator<Item = TestConfig> {
+    let with_offsets = forms.iter().cycle().zip(SEED_OFFSET..).take(QUIET_TESTS);
+    with_offsets.map(|(form, offset)| TestConfig { seed: form.seed.wrapping_add(offset), ..form.clone() })
+}
+
 impl Search<'_> {
     /// Returns whether the best plan is still long, and has faults.
     pub(super) fn may_be_noisy(&self) -> bool {
@@ -122,16 +128,14 @@ impl Search<'_> {
     /// test. Returns whether there was one. The tests that have been run before are skipped.
     fn restart_in_quiet_test(&mut self) -> Searched<bool> {
         let forms = self.quiet.clone();
-        let with_seed =
-            |(test, offset): (&TestConfig, u64)| TestConfig { seed: test.seed.wrapping_add(offset), ..test.clone() };
-        let tests = forms.iter().cycle().zip(SEED_OFFSET..).take(QUIET_TESTS).map(with_seed);
-        if !self.restart_from(tests.clone())? {
+        if !self.restart_from(with_new_seeds(&forms))? {
             return Ok(false);
         }
 
-        // The best run has only the recorded plan. Its seed identifies the whole test, which becomes an alternative.
-        let found = tests.filter(|test| test.seed == self.best.config.seed);
-        self.alternatives.extend(found.map(|config| CostedTest { config, work: self.best.work }));
+        // The best run keeps only its recorded plan, so the test that it came from is looked up by its seed.
+        for config in with_new_seeds(&forms).filter(|test| test.seed == self.best.config.seed) {
+            self.alternatives.push(CostedTest { config, work: self.best.work });
+        }
         Ok(true)
     }
 

@@ -296,12 +296,14 @@ fn narrow_partitions(search: &mut Search<'_>) -> Searched<bool> {
         return Ok(false);
     }
 
-    // A list that stays too long is undone even if a limit has ended the search.
-    let result = search.minimize(Class::Choice);
-    if Class::Choice.count(&search.best.plan) > Class::Choice.count(&before.plan) + MAX_LOST_MESSAGES {
+    // If too many lost messages remain, the partitions are restored. That must happen even if a limit aborts
+    // `minimize`, so its error is returned only afterwards.
+    let max_choices = Class::Choice.count(&before.plan) + MAX_LOST_MESSAGES;
+    let minimized = search.minimize(Class::Choice);
+    if Class::Choice.count(&search.best.plan) > max_choices {
         search.best = before;
         search.gains = gains_before;
     }
-    result?;
+    minimized?;
     Ok(search.gains > gains_before)
 }

@@ -32,14 +32,18 @@ impl ShrinkProfile {
             return;
         }
 
-        let index = self.passes.iter().position(|(name, _)| *name == pass).unwrap_or(self.passes.len());
-        if index == self.passes.len() {
-            self.passes.push((pass, PassCounts::default()));
+        let growth = PassCounts {
+            runs: after.runs - before.runs,
+            gains: after.gains - before.gains,
+            work: after.work - before.work,
+        };
+        if let Some((_, counts)) = self.passes.iter_mut().find(|(name, _)| *name == pass) {
+            counts.runs += growth.runs;
+            counts.gains += growth.gains;
+            counts.work += growth.work;
+        } else {
+            self.passes.push((pass, growth));
         }
-        let (_, counts) = &mut self.passes[index];
-        counts.runs += after.runs - before.runs;
-        counts.gains += after.gains - before.gains;
-        counts.work += after.work - before.work;
     }
 
     pub(super) fn print_if_requested(&self) {

@@ -93,8 +93,18 @@ pub(super) enum PlanSource {
     Variant,
 }
 
+impl PlanSource {
+    /// Chooses between the test that was run and the plan that was `recorded` from the run.
+    fn choose_test(self, run: FinishedRun<'_>, recorded: TestConfig) -> TestConfig {
+        // If the failure ended the run early, it did not need the remaining operations, which the recording omits.
+        let has_ended_early = run.outcome.extended.settled_at.is_some();
+        let has_needless_end = has_ended_early && recorded.scenario.operations() < run.config.scenario.operations();
+        if self == Self::Recording || has_needless_end { recorded } else { run.config.clone() }
+    }
+}
+
 impl Reproduction {
-    /// Extracts the data from a run. `finding` is the preserved explanation.
+    /// Extracts what the search needs from a run whose failure `finding` explains.
     pub(super) fn from_run(
         finished: &FinishedTest<'_>,
         finding: &Explanation,
@@ -107,20 +117,16 @@ impl Reproduction {
         let plan = normalized(&recorded);
         let ListedPlans { listed, without_partitions } = ListedPlans::new(run, &plan);
 
-        // A run that a final failure has ended early did not need the remaining operations of its test.
-        let is_settled = outcome.extended.settled_at.is_some();
-        let has_needless_end = is_settled && recorded.scenario.operations() < config.scenario.operations();
-        let test = if source == PlanSource::Recording || has_needless_end { recorded } else { config.clone() };
-
+        let kept_test = source.choose_test(run, recorded);
         let follows_cut = finished.follows_cut(finding);
         Self {
             follows_cut,
             is_late_crash: finding.topic == Topic::Crashed && (follows_cut || outcome.has_late_crash()),
             target: None,
-            complexity: Complexity::of(&test),
-            idle_steps: idle_steps(run, &test),
-            stale_times: stale_times(run, &test),
-            config: test,
+            complexity: Complexity::of(&kept_test),
+            idle_steps: idle_steps(run, &kept_test),
+            stale_times: stale_times(run, &kept_test),
+            config: kept_test,
             failure,
             finding: finding.clone(),
             summaries: summaries(outcome, config),
@@ -136,7 +142,7 @@ impl Reproduction {
             has_indeterminate: outcome.history.client_ops().any(|(_, op)| op.kind == OpKind::Info),
             has_unexpected_errors: outcome.extended.errors.iter().any(|error| !error.is_expected),
             work: outcome.work,
-            is_settled,
+            is_settled: outcome.extended.settled_at.is_some(),
         }
     }
 }
@@ -215,7 +221,7 @@ fn stale_request_time(outcome: &Outcome, test: &TestConfig, step: &ScenarioStep)
         .find(|sent| *sent >= step.at)
 }
 
-/// Returns the facts about each operation of a run's `plan`.
+/// Returns, for each operation of a run's `plan`, when it ended and whether the `finding` cites it.
 fn operation_facts(run: FinishedRun<'_>, plan: &TestConfig, finding: &Explanation) -> Vec<OperationFacts> {
     let FinishedRun { config, outcome } = run;
     let steps: Vec<_> = operations(plan).collect();
@@ -235,15 +241,19 @@ fn operation_facts(run: FinishedRun<'_>, plan: &TestConfig, finding: &Explanatio
         }
     }
 
-    // If the finding mentions no operation, those that precede its events take their place.
+    // If the finding cites no operation, the operations that precede its events count as cited.
     if !facts.iter().any(|it| it.is_cited) {
-        for event in finding.steps.iter().flat_map(|step| cited_events(outcome, finding.topic, step)) {
-            if let Some(index) = event.preceding_operation(config, &steps) {
-                facts[index].is_cited = true;
-            }
+        for index in operations_before_events(run, &steps, finding) {
+            facts[index].is_cited = true;
         }
     }
     facts
+}
+
+/// Returns, for each event that the `finding` cites, the index of the operation that precedes it.
+fn operations_before_events(run: FinishedRun<'_>, operations: &[&ScenarioStep], finding: &Explanation) -> Vec<usize> {
+    let events = finding.steps.iter().flat_map(|step| cited_events(run.outcome, finding.topic, step));
+    events.filter_map(|event| event.preceding_operation(run.config, operations)).collect()
 }
 
 /// Returns the operations that were invoked in the main phase, in that order.

@@ -37,20 +37,30 @@ impl Search<'_> {
 
     /// Runs the passes until none of them gains anything. Returns the latency threshold, if the result has one.
     pub(super) fn shrink(&mut self) -> Searched<Option<LatencyThreshold>> {
-        // Even a correct node has too few successes if only its worst moments remain.
-        let may_remove_operations =
-            if self.rules.is_statistical { self.counted("late operations", Self::keep_late_operations)? } else { true };
+        if self.rules.is_statistical {
+            self.shrink_statistical_failure()?;
+        } else {
+            self.run_rounds()?;
+        }
+        self.run_passes(FINISH)?;
+
+        // Needless faults are removed last, because the report claims that the plan needs all remaining ones.
+        while self.run_passes(NEEDED_FAULTS)? {}
+
+        // The search for a threshold lowers the latency, which only makes a flood more expensive to run.
+        if self.rules.is_flood { Ok(None) } else { self.counted("latency threshold", Self::latency_threshold) }
+    }
+
+    /// Shrinks a test in which too few operations succeeded. Even a correct node fails such a test if only its worst
+    /// moments remain, so operations are removed only if the failure also occurs without faults.
+    fn shrink_statistical_failure(&mut self) -> Searched {
+        let may_remove_operations = self.counted("late operations", Self::keep_late_operations)?;
         if may_remove_operations {
             self.run_rounds()?;
         } else {
             self.run_passes(NEEDED_FAULTS)?;
         }
-
-        self.run_passes(FINISH)?;
-        // The report says that the plan needs all of its faults, so this comes after the other edits.
-        while self.run_passes(NEEDED_FAULTS)? {}
-        // A flood only becomes more expensive with less latency.
-        if self.rules.is_flood { Ok(None) } else { self.counted("latency threshold", Self::latency_threshold) }
+        Ok(())
     }
 
     /// Removes the steps that had no effect, even if the search has reached its limits. If the failure needs such a
@@ -86,21 +96,25 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Runs rounds until the plan resists shrinking, and then examines whether chance is the reason, which a search
-    /// does only once. Returns whether further rounds are needed.
+    /// Runs rounds until the plan resists shrinking, and then adapts the search if the plan depends on its seed.
+    /// Returns `Continue` if the caller must run further rounds, and `Break` if no round can gain anything more.
     fn run_rounds_until_chance_is_examined(&mut self) -> Searched<ControlFlow<()>> {
         loop {
             let round = self.run_passes(ROUND);
-            // Running out of work does not end the search of a noisy plan, because `reduce_noise` raises the limits.
-            if self.trials.early_stop == Some(EarlyStop::Work) && self.may_be_noisy() {
+            // A noisy plan that is out of work gets higher limits from `reduce_noise`, so the round's error is dropped.
+            let is_out_of_work = self.trials.early_stop == Some(EarlyStop::Work);
+            if is_out_of_work && self.may_be_noisy() {
                 self.reduce_noise()?;
                 return Ok(ControlFlow::Continue(()));
             }
-            let has_gained = round?;
 
+            let has_gained = round?;
             if self.resists_shrinking(has_gained) {
-                let has_adapted = self.adapt_to_chance()?;
-                return Ok(if has_adapted { ControlFlow::Continue(()) } else { self.prepare_next_round(has_gained) });
+                if self.adapt_to_chance()? {
+                    // The adapted search may gain something even if this round did not.
+                    return Ok(ControlFlow::Continue(()));
+                }
+                return Ok(self.prepare_next_round(has_gained));
             }
             if self.prepare_next_round(has_gained).is_break() {
                 return Ok(ControlFlow::Break(()));

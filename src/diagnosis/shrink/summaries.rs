@@ -27,14 +27,19 @@ pub(super) fn summaries(outcome: &Outcome, config: &TestConfig) -> Vec<String> {
 /// Describes an operation by its function, its place and its result. The value appears only once: as the argument, or
 /// as the result if a success has changed it.
 fn summarize(config: &TestConfig, operation: ClientOp<'_>) -> String {
-    let value = &operation.invocation.value;
-    let shows_argument = !value.is_nil() && operation.success().is_none_or(|end| end.value == *value);
-    let argument = if shows_argument { format!(" {}", value.to_json()) } else { String::new() };
-    let result =
-        if shows_argument && operation.has_succeeded() { String::new() } else { result_suffix(config, operation) };
-
+    let name = operation.name();
+    let argument = &operation.invocation.value;
     let place = place(config, operation.invocation);
-    truncate_chars(&format!("{}{argument} {place}{result}", operation.name()), MAX_CHARS)
+    let has_new_value = operation.success().is_some_and(|completion| completion.value != *argument);
+
+    let summary = if argument.is_nil() || has_new_value {
+        format!("{name} {place}{}", result_suffix(config, operation))
+    } else if operation.has_succeeded() {
+        format!("{name} {} {place}", argument.to_json())
+    } else {
+        format!("{name} {} {place}{}", argument.to_json(), result_suffix(config, operation))
+    };
+    truncate_chars(&summary, MAX_CHARS)
 }
 
 /// Returns `on n0`, or `by c0` for a client that is not bound to a node.

@@ -20,25 +20,27 @@ pub(crate) struct RegressionTarget {
 }
 
 impl RegressionTarget {
-    /// Returns `None` if the run has no failed check. By default, the kind is the one that the shrinker preserves.
-    pub(crate) fn from_run(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
+    /// Returns the target for the `wanted` kind of failure, or by default for the kind that the shrinker preserves.
+    /// Returns `None` if the run fails no check, even under the strict rules.
+    pub(crate) fn from_run(
+        test: &FinishedTest<'_>,
+        judgement: &Judgement,
+        wanted: Option<&FailureKind>,
+    ) -> Option<Self> {
         let FinishedTest { config, outcome, .. } = test;
-        let goal = ShrinkGoal::from_run(test, judgement, kind).map(|(goal, _)| goal);
+        let goal = ShrinkGoal::from_run(test, judgement, wanted).map(|(goal, _)| goal);
         let (kind, failure) = if let Some(goal) = &goal
             && let Some(failure) = goal.kind.find(outcome, judgement)
         {
             (goal.kind.clone(), failure)
         } else {
-            // The run may still have a failure that only the strict rules count.
-            let check =
-                judgement.assessment()?.not_passed_if_strict().into_iter().find(|it| it.verdict() == Verdict::False)?;
-            let failure = Failure::of_check(check);
-            (failure.kinds[0].clone(), failure)
+            first_strict_failure(judgement)?
         };
 
+        let verdict = RunVerdict::of(config, outcome, judgement, &[], &KnownKinds::default());
         Some(Self {
             needs: Need::of(config, outcome, &kind),
-            needs_strict: RunVerdict::of(config, outcome, judgement, &[], &KnownKinds::default()).failure().is_none(),
+            needs_strict: verdict.failure().is_none(),
             expects_flood: outcome.has_costly_flood(),
             work: outcome.work,
             goal,
@@ -46,4 +48,12 @@ impl RegressionTarget {
             failure,
         })
     }
+}
+
+/// Returns the failure of the first check that fails under the strict rules, with its first kind.
+fn first_strict_failure(judgement: &Judgement) -> Option<(FailureKind, Failure)> {
+    let not_passed = judgement.assessment()?.not_passed_if_strict();
+    let check = not_passed.into_iter().find(|it| it.verdict() == Verdict::False)?;
+    let failure = Failure::of_check(check);
+    Some((failure.kinds[0].clone(), failure))
 }

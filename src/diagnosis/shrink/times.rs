@@ -1,5 +1,7 @@
 //! Edits that move the steps of a plan in time.
 
+use std::collections::BTreeMap;
+
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::ScenarioStep;
@@ -23,7 +25,7 @@ struct StepMove {
 
 /// Returns the test with each timed step moved to the time that `new_time` returns for it, in order. A step for a
 /// single message moves with the latest timed step.
-fn moved(test: &TestConfig, mut new_time: impl FnMut(&ScenarioStep) -> Duration) -> TestConfig {
+fn with_step_times(test: &TestConfig, mut new_time: impl FnMut(&ScenarioStep) -> Duration) -> TestConfig {
     let mut latest = StepMove::default();
     let mut steps = Vec::new();
     for step in test.scenario.steps() {
@@ -39,7 +41,7 @@ fn moved(test: &TestConfig, mut new_time: impl FnMut(&ScenarioStep) -> Duration)
 /// Returns the test with the time before its first step cut to `lead`, and each later gap changed by `new_gap`.
 fn with_gaps(test: &TestConfig, lead: Duration, new_gap: impl Fn(Duration) -> Duration) -> TestConfig {
     let mut previous = None;
-    moved(test, |step| {
+    with_step_times(test, |step| {
         let at = match previous {
             Some(StepMove { from, to }) => to + new_gap(step.at.saturating_sub(from)),
             None => step.at.min(lead),
@@ -88,7 +90,7 @@ pub(super) fn with_time_for_gossip(test: &TestConfig) -> TestConfig {
 
 /// Returns variants with rounded times, roundest first.
 pub(super) fn with_round_times(test: &TestConfig) -> [TestConfig; 3] {
-    UNITS.map(|unit| moved(test, |step| nearest_multiple(step.at, unit)))
+    UNITS.map(|unit| with_step_times(test, |step| nearest_multiple(step.at, unit)))
 }
 
 fn nearest_multiple(time: Duration, unit: Duration) -> Duration {
@@ -98,25 +100,26 @@ fn nearest_multiple(time: Duration, unit: Duration) -> Duration {
 }
 
 /// Returns the test in which each operation starts at the same instant as an earlier one that it overlapped. Without
-/// jitter, operations take no time and overlap only in this way.
+/// jitter, operations take no time and overlap only in this way. `facts` has an entry for each operation.
 pub(super) fn with_overlaps_aligned(test: &TestConfig, facts: &[OperationFacts]) -> TestConfig {
-    let mut facts = facts.iter();
-    // The span of the latest operation that kept its own time.
+    let mut new_start_by_old = BTreeMap::new();
+    // The span of the latest operation that keeps its own start.
     let mut anchor = Duration::ZERO..Duration::ZERO;
-    moved(test, |step| {
-        if !step.action.is_operation() {
-            return step.at;
-        }
-        let Some(operation) = facts.next() else { return step.at };
+    for (step, operation) in operations(test).zip(facts) {
         if anchor.end <= step.at {
             anchor = step.at..operation.end;
         }
-        anchor.start
+        new_start_by_old.insert(step.at, anchor.start);
+    }
+
+    with_step_times(test, |step| match new_start_by_old.get(&step.at) {
+        Some(&new_start) if step.action.is_operation() => new_start,
+        _ => step.at,
     })
 }
 
 /// Returns the test in which all operations from the one at index `from` start at the same instant.
 pub(super) fn at_one_instant(test: &TestConfig, from: usize) -> TestConfig {
     let instant = operations(test).nth(from).map_or(Duration::MAX, |step| step.at);
-    moved(test, |step| if step.action.is_operation() { step.at.min(instant) } else { step.at })
+    with_step_times(test, |step| if step.action.is_operation() { step.at.min(instant) } else { step.at })
 }

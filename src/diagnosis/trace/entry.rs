@@ -28,11 +28,11 @@ impl<'a> WritePath<'a> {
         let invoked = evidence.time(write.start_us());
         let acknowledged = evidence.time(write.end_us());
 
-        let mut copies = evidence.carriers(evidence.value_paths(written), std::slice::from_ref(&item)).swap_remove(0);
+        let mut copies = messages_carrying(evidence, &item);
         copies.retain(|copy| (invoked..=end).contains(&copy.sent));
         keep_best_copies(&mut copies, acknowledged, end);
 
-        // The context is listed in the opposite order of the copies.
+        // Overtaken messages rank above answers. Both lists start with the copy that ranks last.
         let overtaken = copies.iter().rev().filter_map(|copy| last_overtaken(evidence, copy, end));
         let answers = copies.iter().rev().filter_map(|copy| last_answer(evidence, copy, acknowledged, end));
         let context = overtaken.chain(answers).collect();
@@ -43,6 +43,12 @@ impl<'a> WritePath<'a> {
     pub(super) fn note(&self) -> String {
         format!("mentions value {} of key {}", self.item.value, self.item.key.as_deref().unwrap_or_default())
     }
+}
+
+/// Returns the messages between servers that carry a written item, in send order.
+fn messages_carrying<'a>(evidence: &Evidence<'a>, item: &TracedItem) -> Vec<&'a MessageRecord> {
+    let mut by_item = evidence.carriers(evidence.value_paths(written), std::slice::from_ref(item));
+    by_item.pop().expect("there is one list for each item")
 }
 
 /// Sorts the copies of a write, best first, and keeps one for each receiver. The copies that were sent by the time of

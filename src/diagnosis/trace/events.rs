@@ -182,15 +182,24 @@ impl<'a> HistoryPlacer<'_, 'a> {
     /// Returns the slot for the completion at this position in the history: after the records that were sent to the
     /// client in the same instant. Returns `None` if no such record lies ahead.
     fn completion_slot(&self, client: &String, position: usize) -> Option<usize> {
-        let (completion, later_entries) = self.evidence.history.ops()[position..].split_first()?;
-        let mut rest_of_instant = later_entries.iter().take_while(|later| later.time == completion.time);
-        let invokes_again = rest_of_instant.any(|later| self.evidence.client_of(later) == Some(client));
-
+        let completion = self.evidence.history.ops().get(position)?;
         let to_client = self.wire.indices_at(self.evidence.time_of(completion), |it| *it.dest == **client);
         let mut ahead = to_client.filter(|index| *index >= self.slot);
-        // If the client invokes again at once, any record but the first may belong to its next operation.
-        let preceding_record = if invokes_again { ahead.next()? } else { ahead.next_back()? };
+
+        let preceding_record = if self.continues_at_once(client, position) {
+            // Any record but the first may belong to the client's next operation.
+            ahead.next()?
+        } else {
+            ahead.next_back()?
+        };
         Some(preceding_record + 1)
+    }
+
+    /// Returns whether the entry at this position of the history is followed by one of `client` in the same instant.
+    fn continues_at_once(&self, client: &String, position: usize) -> bool {
+        let entries = self.evidence.history.ops();
+        let mut rest_of_instant = entries[position + 1..].iter().take_while(|it| it.time == entries[position].time);
+        rest_of_instant.any(|later| self.evidence.client_of(later) == Some(client))
     }
 
     /// Advances past the request or the reply that shows the entry `op` of a built-in client. Adds an event only for a

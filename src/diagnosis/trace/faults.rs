@@ -63,21 +63,35 @@ fn explicit_ends(evidence: &Evidence<'_>) -> Vec<FaultChange> {
 /// Describes the start of a fault. Returns `None` for a fault of the kill family that did not itself kill its host.
 fn describe_start(span: &FaultSpan, has_power_loss: bool) -> Option<String> {
     let place = span.place();
-    let is_client = client_id(&place).is_some_and(|id| client_name(id) == place);
-    Some(match (span.kind, span.kind.family()) {
+    let text = match (span.kind, span.kind.family()) {
         (SpanKind::FailStop, _) => format!("{place} exits after a disk error"),
         (SpanKind::Departure, _) => format!("{place} exits, and leaves the test"),
-        (_, Family::Kill) if !span.is_kill => return None,
-        (_, Family::Kill) if !has_power_loss || is_client => format!("{place} is killed"),
-        (_, Family::Kill) if span.undone.is_empty() => format!("{place} loses power"),
-        (_, Family::Kill) => format!("{place} loses power, which undoes {}", span.undone.join(", ")),
+        (_, Family::Kill) => describe_kill(span, has_power_loss)?,
         (_, Family::Pause) => format!("{place} is paused"),
         (_, Family::Partition) if span.hosts().is_empty() => "a partition that separates no nodes starts".to_owned(),
         (_, Family::Partition) => format!("{} starts", PartitionSpan::from_span(span).name()),
-        (kind, _) => {
-            let amount = span.amount.as_ref().map(|amount| format!(" {amount}")).unwrap_or_default();
-            format!("`{}` starts on {place}{amount}", kind.name())
-        }
+        (kind, _) => match &span.amount {
+            Some(amount) => format!("`{}` starts on {place} {amount}", kind.name()),
+            None => format!("`{}` starts on {place}", kind.name()),
+        },
+    };
+    Some(text)
+}
+
+/// Describes how a fault killed its host, if it did. In a test with power loss, any host but a client loses power.
+fn describe_kill(span: &FaultSpan, has_power_loss: bool) -> Option<String> {
+    if !span.is_kill {
+        return None;
+    }
+
+    let host = span.place();
+    let is_client = client_id(&host).is_some_and(|id| client_name(id) == host);
+    Some(if is_client || !has_power_loss {
+        format!("{host} is killed")
+    } else if span.undone.is_empty() {
+        format!("{host} loses power")
+    } else {
+        format!("{host} loses power, which undoes {}", span.undone.join(", "))
     })
 }
 

@@ -52,22 +52,23 @@ struct Likeness<'a> {
     fates: Vec<&'static str>,
 }
 
-/// Returns the rows of the events, in order. `roles` has an entry for each event.
+/// Returns the rows of the events in order, with alike events sharing a row. `roles` has an entry for each event.
 pub(super) fn fold(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -> Vec<Row> {
     let mut rows = Vec::new();
     for mut group in group_alike(events, roles, folding) {
         let first = group[0];
         let role = roles[first];
-        // Final operations and transfers need no minimum of repeats. A pinned event is alone in its group.
-        let always_folds = role != FoldRole::Other || events[first].is_transfer();
-        if always_folds || group.len() >= MIN_REPEATS {
-            // The row of the final replies is that of the last one, so that it follows the causes of all.
-            let representative = if role == FoldRole::FinalReply { group.len() - 1 } else { 0 };
-            let shown = group.remove(representative);
-            rows.push(Row { shown, folded: group, role });
-        } else {
+        let is_ordinary = role == FoldRole::Other && !events[first].is_transfer();
+        if is_ordinary && group.len() < MIN_REPEATS {
+            // A few repeats of a message or a log line are easier to read in full.
             rows.extend(group.into_iter().map(|shown| Row { shown, folded: Vec::new(), role }));
+            continue;
         }
+
+        // Final replies are shown at the last one, so that their row follows every event that affected them.
+        let representative = if role == FoldRole::FinalReply { group.len() - 1 } else { 0 };
+        let shown = group.remove(representative);
+        rows.push(Row { shown, folded: group, role });
     }
     rows.sort_by_key(|row| row.shown);
     rows

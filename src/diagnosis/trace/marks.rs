@@ -71,26 +71,23 @@ impl OpMessages {
 }
 
 impl Citation {
-    /// Returns the position of the cited event, if the run recorded it.
+    /// Returns the position of the cited event, if the run recorded it. Of several matching log lines, the last counts.
     fn find(&self, evidence: &Evidence<'_>, events: &[Event<'_>]) -> Option<usize> {
         match self {
             Self::Message(id) => events.iter().position(|event| event.id() == Some(*id)),
-            Self::IgnoredMessage { id, to } => events
-                .iter()
-                .position(|event| event.message().is_some_and(|it| is_ignored(it) && it.id == *id && *it.dest == **to)),
+            Self::IgnoredMessage { id, to } => events.iter().position(|event| {
+                let Some(message) = event.message() else { return false };
+                is_ignored(message) && message.id == *id && *message.dest == **to
+            }),
             Self::Operation(index) => find_history_entry(evidence, events, *index),
             Self::Incident { host, time_us } => events.iter().position(|event| {
-                matches!(&event.kind, EventKind::Incident { hosts, .. } if hosts.first() == host.as_ref())
-                    && evidence.us(event.at) == *time_us
+                let EventKind::Incident { hosts, .. } = &event.kind else { return false };
+                hosts.first() == host.as_ref() && evidence.us(event.at) == *time_us
             }),
             Self::Log { host, quote } => {
                 events.iter().rposition(|event| event.line_of(host).is_some_and(|line| matches_quote(line, quote)))
             }
-            Self::Fact(report) => events.iter().position(|event| {
-                // A report rounds its time and the start of the history separately.
-                evidence.us(event.at).abs_diff(report.time_us) <= 1
-                    && event.line_of(&report.host).is_some_and(|line| fingerprint(line.as_bytes()) == report.line)
-            }),
+            Self::Fact(report) => events.iter().position(|event| is_line_of_report(evidence, event, report)),
         }
     }
 }
@@ -101,6 +98,13 @@ fn matches_quote(line: &str, quote: &str) -> bool {
         Some(start) => line.starts_with(start),
         None => line.trim() == quote.trim(),
     }
+}
+
+/// Returns whether an event is the log line with which a host reported a fact.
+fn is_line_of_report(evidence: &Evidence<'_>, event: &Event<'_>, report: &FactReport) -> bool {
+    // A report rounds its time and the start of the history separately, so it may be off by a microsecond.
+    let is_simultaneous = evidence.us(event.at).abs_diff(report.time_us) <= 1;
+    is_simultaneous && event.line_of(&report.host).is_some_and(|line| fingerprint(line.as_bytes()) == report.line)
 }
 
 /// Returns the position of the event that shows an entry of the history: its own event, or else the reply of a

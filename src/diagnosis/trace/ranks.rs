@@ -1,6 +1,6 @@
 //! Ranks the events of a run by how much a reader of its first explanation needs them.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -109,8 +109,9 @@ impl Ranking {
     /// may look like hundreds of others, and still be the acknowledgment that makes the node forget the request.
     fn raise_aftermaths(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>]) {
         for (request_index, request) in messages_in(events).filter(|(_, record)| evidence.is_client(&record.src)) {
-            // Only the unmarked requests of the final phase are not pinned. They share rows, and get no aftermath.
-            if self.roles[request_index] != FoldRole::Pinned {
+            // The unmarked requests of the final phase share a row, so the messages after them are not raised.
+            let has_own_row = self.roles[request_index] == FoldRole::Pinned;
+            if !has_own_row {
                 continue;
             }
             let Some(start) = request.arrivals().next() else { continue };
@@ -164,14 +165,20 @@ impl Ranking {
         }
     }
 
-    /// Raises the first messages between servers, starting with the first one of the flood's type. That is the type of
-    /// the first cited message. If none is cited, no message is skipped.
+    /// Raises and pins the first [`FLOOD_START`] messages between servers from the start of a flood. The flood starts
+    /// with the first message of the cited type, or with the very first message if none is cited.
     fn raise_flood(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], citations: &[Citation]) {
-        let messages = messages_in(events).filter(|(_, record)| evidence.is_between_servers(record));
-        let first_cited = messages.clone().find(|(_, record)| citations.contains(&Citation::Message(record.id)));
-        let flood_type = first_cited.map(|(_, record)| record.kind());
-        let start = messages.skip_while(|(_, record)| flood_type.as_ref().is_some_and(|kind| record.kind() != *kind));
-        for (index, _) in start.take(FLOOD_START) {
+        let server_messages = || messages_in(events).filter(|(_, record)| evidence.is_between_servers(record));
+        let first_cited = server_messages().find(|(_, record)| citations.contains(&Citation::Message(record.id)));
+        let messages_before_flood = match first_cited {
+            Some((_, cited)) => {
+                let flood_type = cited.kind();
+                server_messages().take_while(|(_, record)| record.kind() != flood_type).count()
+            }
+            None => 0,
+        };
+
+        for (index, _) in server_messages().skip(messages_before_flood).take(FLOOD_START) {
             self.raise_and_pin(index, Reason::NearCited, 0);
         }
     }
@@ -228,20 +235,20 @@ impl RequestAftermath<'_> {
 
     /// Returns the indices of the first messages of each link and type that reach the node from other servers.
     fn incoming(&self, evidence: &Evidence<'_>, events: &[Event<'_>]) -> Vec<usize> {
-        let mut by_arrival = BTreeMap::new();
-        for (index, message) in messages_in(events).take_while(|(_, it)| it.sent <= self.end()) {
-            if &*message.dest != self.node || evidence.is_client(&message.src) {
-                continue;
-            }
-            // A message that was under way may be delivered after the request, even at the same instant.
-            let was_under_way = message.sent < self.start;
-            let may_follow =
-                |arrival: &Time| self.contains(*arrival, index) || (was_under_way && *arrival == self.start);
-            if let Some(arrival) = message.arrivals().find(may_follow) {
-                by_arrival.insert((arrival, index), message);
-            }
-        }
-        first_of_each_kind(by_arrival.into_iter().map(|((_, index), message)| (index, message)))
+        let mut received: Vec<_> = messages_in(events)
+            .take_while(|(_, it)| it.sent <= self.end())
+            .filter(|(_, it)| &*it.dest == self.node && !evidence.is_client(&it.src))
+            .filter(|(index, it)| self.first_arrival(it, *index).is_some())
+            .collect();
+        received.sort_by_key(|(index, it)| self.first_arrival(it, *index));
+        first_of_each_kind(received.into_iter())
+    }
+
+    /// Returns the first arrival of a message during the aftermath. `index` is that of the message's event.
+    fn first_arrival(&self, message: &MessageRecord, index: usize) -> Option<Time> {
+        // A message that was under way may be delivered after the request, even at the same instant.
+        let was_under_way = message.sent < self.start;
+        message.arrivals().find(|&arrival| self.contains(arrival, index) || (was_under_way && arrival == self.start))
     }
 
     /// Returns the indices of the first messages of each link and type that the node sends to other servers.

@@ -3,6 +3,7 @@
 //! The cited events come first. The faults, the changes of role, the path of a lost write and the unusual messages then
 //! take turns to add a row, each starting with the event that is nearest to the cited ones.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -101,7 +102,8 @@ struct StoryEnd {
 
 /// Marks the events that the finding cites, and its crash if it has one. Returns the event that shows the failure.
 fn mark_failure(evidence: &Evidence<'_>, events: &mut [Event<'_>], subject: &TraceSubject) -> Option<StoryEnd> {
-    // Faults have their own rows, and a stack trace would take too many.
+    // Cited incidents stay unmarked, because a story selects its faults separately. So do cited log lines, because a
+    // whole stack trace would take too many rows.
     let mut citations = subject.citations.clone();
     citations.retain(|it| !matches!(it, Citation::Log { .. } | Citation::Incident { .. }));
     mark_cited(evidence, events, &citations);
@@ -115,10 +117,11 @@ fn mark_failure(evidence: &Evidence<'_>, events: &mut [Event<'_>], subject: &Tra
         return Some(StoryEnd { position, is_crash: true });
     }
 
-    // Without a crash, the first line stands for the stack trace.
+    // If there is no crash to show, the first cited log line is shown in place of the whole stack trace.
     let first_line = subject.citations.iter().find(|it| matches!(it, Citation::Log { .. })).cloned();
     mark_cited(evidence, events, first_line.as_slice());
-    Some(StoryEnd { position: last_symptom(evidence, events, subject)?, is_crash: false })
+    let position = last_symptom(evidence, events, subject)?;
+    Some(StoryEnd { position, is_crash: false })
 }
 
 /// Returns the position of the last marked event, or else of the last event up to the explanation's last step.
@@ -155,6 +158,13 @@ impl<'a> StoryLeads<'a> {
         }
     }
 
+    /// Returns the times near which a story looks for events: those of the `cited` positions and of the best lead.
+    fn landmarks(&self, events: &[Event<'_>], cited: &BTreeSet<usize>) -> Vec<Time> {
+        // A message that carried a lost write says more about the loss than an unanswered request does.
+        let best_lead = self.write_copies.first().or(self.unanswered.first());
+        cited.iter().chain(best_lead).map(|&position| events[position].at).collect()
+    }
+
     /// Returns the note for the event at this position, if it is a copy of the write or the first unanswered request.
     fn note(&self, evidence: &Evidence<'_>, failure: StoryEnd, position: usize) -> Option<String> {
         if self.write_copies.contains(&position) {
@@ -189,12 +199,10 @@ fn select(
     failure: StoryEnd,
     leads: &StoryLeads<'_>,
 ) -> Option<StorySelection> {
-    let cited: BTreeSet<_> = (0..events.len()).rev().filter(|it| events[*it].is_marked).take(MAX_CITED).collect();
-    // The path of a write says more about its loss than an unrelated request does.
-    let main_lead = leads.write_copies.first().or(leads.unanswered.first());
-    let landmarks = cited.iter().chain(main_lead).map(|it| events[*it].at).collect();
+    let marked = (0..events.len()).filter(|&position| events[position].is_marked);
+    let cited: BTreeSet<_> = marked.rev().take(MAX_CITED).collect();
 
-    let ranking = StoryRanking { events, nodes: &subject.nodes, landmarks };
+    let ranking = StoryRanking { events, nodes: &subject.nodes, landmarks: leads.landmarks(events, &cited) };
     let faults = ranking.faults(evidence);
     let unusual = ranking.unusual_messages(evidence, events[failure.position].at);
     let role_changes = ranking.role_changes();
@@ -202,11 +210,8 @@ fn select(
     let mut positions = cited.clone();
     positions.extend(leads.unanswered.first());
     let max_rows = if failure.is_crash { MAX_ROWS_OF_CRASH } else { MAX_ROWS };
-    take_turns(
-        &mut positions,
-        &[&faults, &leads.write_copies, &leads.write_context, &unusual, &role_changes],
-        max_rows,
-    );
+    let candidates: [&[usize]; 5] = [&faults, &leads.write_copies, &leads.write_context, &unusual, &role_changes];
+    take_turns(&mut positions, &candidates, max_rows);
     if positions == cited {
         return None;
     }
@@ -226,6 +231,25 @@ fn take_turns(chosen: &mut BTreeSet<usize>, lists: &[&[usize]], max_rows: usize)
             }
         }
     }
+}
+
+/// Returns the times at which the nemesis explicitly returned a node's clock or speed to normal.
+fn ends_of_minor_faults(evidence: &Evidence<'_>) -> BTreeSet<Time> {
+    let mut times = BTreeSet::new();
+    for (span, end) in evidence.faults().spans.ended() {
+        if matches!(span.kind.family(), Family::Skew | Family::Slow) && !end.is_implicit {
+            times.insert(evidence.journal.zero() + end.invoked.at);
+        }
+    }
+    times
+}
+
+/// A candidate for a story. Lower scores sort first, and then earlier positions.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ScoredEvent {
+    /// The event's distance from the landmarks, multiplied by its penalties.
+    score: Duration,
+    position: usize,
 }
 
 /// Orders the candidates for a story, with the most relevant first.
@@ -253,25 +277,20 @@ impl StoryRanking<'_> {
         (nearest_gap * early_penalty + MIN_DISTANCE) * unrelated_penalty
     }
 
-    /// Returns the positions of the unmarked incidents, nearest first. However, the changes of the network that still
-    /// hold at a landmark lead, and the return of a node's clock or speed to normal comes last.
+    /// Returns the positions of the unmarked incidents. The changes of the network that still hold at a landmark come
+    /// first, and the ends of minor faults come last. Within each group, the nearest incident comes first.
     fn faults(&self, evidence: &Evidence<'_>) -> Vec<usize> {
         let in_effect: Vec<_> = self.landmarks.iter().filter_map(|time| self.last_network_change(*time)).collect();
-        let mut minor_ends = BTreeSet::new();
-        for (span, end) in evidence.faults().spans.ended() {
-            if matches!(span.kind.family(), Family::Skew | Family::Slow) && !end.is_implicit {
-                minor_ends.insert(evidence.journal.zero() + end.invoked.at);
-            }
-        }
+        let minor_ends = ends_of_minor_faults(evidence);
 
-        let mut faults: Vec<_> =
-            (0..self.events.len()).filter(|it| self.events[*it].is_incident() && !self.events[*it].is_marked).collect();
-        faults.sort_by_cached_key(|&position| {
+        let incidents = self.events.iter().enumerate().filter(|(_, event)| event.is_incident() && !event.is_marked);
+        let mut positions: Vec<_> = incidents.map(|(position, _)| position).collect();
+        positions.sort_by_cached_key(|&position| {
             let is_in_effect = in_effect.contains(&position);
             let is_minor_end = minor_ends.contains(&self.events[position].at);
-            (!is_in_effect, is_minor_end, self.distance(position))
+            (Reverse(is_in_effect), is_minor_end, self.distance(position))
         });
-        faults
+        positions
     }
 
     /// Returns the position of the last incident up to this time that concerns every host.
@@ -287,26 +306,26 @@ impl StoryRanking<'_> {
         changes
     }
 
-    /// Returns the positions of the unusual messages, ordered by their distance times two quadratic penalties.
+    /// Returns the positions of the unusual messages, best first: near a landmark, rare, and of varied types.
     fn unusual_messages(&self, evidence: &Evidence<'_>, end: Time) -> Vec<usize> {
-        // A type that is frequent on its link is less telling.
         let mut ranked = Vec::new();
         for notable::UnusualMessage { position, frequency } in notable::unusual_messages(evidence, self.events, end) {
+            // A type that is frequent on its link says less about the failure.
             let frequency_penalty = frequency.ilog2().max(1).pow(2);
-            ranked.push((self.distance(position) * frequency_penalty, position));
+            ranked.push(ScoredEvent { score: self.distance(position) * frequency_penalty, position });
         }
         ranked.sort_unstable();
 
-        // In that order, each further message of a type counts less, so that one election cannot fill the story.
+        // The score of the nth best message of a type is multiplied by n squared, so that the messages of one election
+        // cannot fill the story.
         let mut counts_by_type = BTreeMap::new();
-        for (distance, position) in &mut ranked {
-            let message_type = self.events[*position].message().map(|it| &it.header.kind);
+        for candidate in &mut ranked {
+            let message_type = self.events[candidate.position].message().map(|it| &it.header.kind);
             let count = counts_by_type.entry(message_type).or_insert(0_u32);
             *count += 1;
-            let repeat_penalty = count.saturating_pow(2);
-            *distance = distance.saturating_mul(repeat_penalty);
+            candidate.score = candidate.score.saturating_mul(count.saturating_pow(2));
         }
         ranked.sort_unstable();
-        ranked.into_iter().map(|(_, position)| position).collect()
+        ranked.into_iter().map(|candidate| candidate.position).collect()
     }
 }

@@ -48,18 +48,18 @@ impl Branch {
     }
 }
 
-/// Returns the branches that never ran in a file with this text.
+/// Returns the branches that never ran in a file with this text, apart from those that handle errors.
 pub(super) fn unreached(text: &str, lines: &Lines) -> Vec<Branch> {
     let file = CoveredFile { text: text.lines().collect(), lines };
-    let numbers: Vec<_> = lines.keys().copied().filter(|number| file.has_code(*number)).collect();
+    let mut code_lines = lines.iter().filter(|(number, _)| file.has_code(**number)).peekable();
 
     let mut branches = Vec::new();
-    for mut unreached in numbers.split(|number| lines[number].has_run) {
-        while let [first, following @ ..] = unreached {
-            let count = 1 + following.iter().take_while(|number| file.continues_branch(*first, **number)).count();
-            branches.push(file.branch(*first, count));
-            unreached = &unreached[count..];
+    while let Some((&first, _)) = code_lines.find(|(_, line)| !line.has_run) {
+        let mut length = 1;
+        while code_lines.next_if(|(number, line)| !line.has_run && file.continues_branch(first, **number)).is_some() {
+            length += 1;
         }
+        branches.push(file.branch(first, length));
     }
     branches.retain(|branch| !file.is_error_handling(branch));
     branches
