@@ -256,17 +256,24 @@ pub(crate) struct Images {
 impl Images {
     /// Returns the image that a mapping belongs to. Reads the file if it is not yet cached.
     pub(crate) fn load(&mut self, process: &Process, mapping: &Mapping) -> io::Result<Loaded> {
-        // An image has several mappings. The mapping of the start of its file shows where it was loaded.
-        let is_start = |other: &&Mapping| {
-            other.path == mapping.path && other.offset == 0 && other.addresses.start <= mapping.addresses.start
-        };
-        let start = process.mappings.iter().rfind(is_start).filter(|start| start.is_file());
-        let start = start.ok_or_else(|| unexpected("the code is not part of a file"))?;
+        let first_mapping =
+            first_mapping_of_image(process, mapping).ok_or_else(|| unexpected("the code is not part of a file"))?;
+        let Mapping { path, addresses, .. } = first_mapping;
 
-        if !self.by_path.contains_key(&start.path) {
-            self.by_path.insert(start.path.clone(), Rc::new(Image::read(&process.file(&start.path))?));
-        }
-        let image = Rc::clone(&self.by_path[&start.path]);
-        Ok(Loaded { bias: start.addresses.start.wrapping_sub(image.base), image })
+        let image = if let Some(cached) = self.by_path.get(path) {
+            Rc::clone(cached)
+        } else {
+            let image = Rc::new(Image::read(&process.file(path))?);
+            self.by_path.insert(path.clone(), Rc::clone(&image));
+            image
+        };
+        Ok(Loaded { bias: addresses.start.wrapping_sub(image.base), image })
     }
+}
+
+/// Returns the first mapping of the image that `mapping` belongs to. Its address is where the image was loaded.
+fn first_mapping_of_image<'a>(process: &'a Process, mapping: &Mapping) -> Option<&'a Mapping> {
+    let mut file_starts = process.mappings.iter().filter(|other| other.path == mapping.path && other.offset == 0);
+    let nearest = file_starts.rfind(|other| other.addresses.start <= mapping.addresses.start)?;
+    if nearest.is_file() { Some(nearest) } else { None }
 }

@@ -140,7 +140,7 @@ impl Inspector {
     }
 
     /// Returns how a stopped thread passes work to the thread that it is waking, and its stack. Returns `None` if it
-    /// wakes the thread for another reason. Go's threads wake each other only to run goroutines.
+    /// wakes the thread for another reason.
     ///
     /// # Errors
     ///
@@ -149,6 +149,7 @@ impl Inspector {
         let process = Process::open(pid)?;
         let registers = Registers::from_ptrace(registers);
         Ok(match self.runtime(&process)? {
+            // Go's threads wake each other only to run goroutines, which is not a handover.
             Runtime::Go(_) => None,
             Runtime::Python(python) => {
                 handover::recognize(python.frames(&process, registers.stack_pointer())?, python::is_own)
@@ -208,10 +209,12 @@ impl Inspector {
     /// Fails if the program has no debug information.
     pub fn own_lines(&mut self, pid: i32) -> Result<Vec<(u64, Stack)>, Missing> {
         let process = Process::open(pid)?;
-        // `runtime` does not recognize an interpreter that has yet to load `libpython`.
+        // Recognize Python by its file name first. `Self::runtime` needs the symbols of `libpython`, which may not be
+        // loaded yet.
         if python::version(process.executable()?).is_some() {
             return Ok(Vec::new());
         }
+
         let program = self.images.load(&process, process.executable()?)?;
         Ok(match self.runtime(&process)? {
             Runtime::Go(go) => program.lines(|frame| go.is_own(frame)),

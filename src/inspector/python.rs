@@ -124,17 +124,18 @@ impl Python {
     /// Reads the frame of the coroutine at an address. Returns `None` unless the coroutine is suspended.
     fn suspended_frame(&self, process: &Process, coroutine: u64) -> io::Result<Option<Frame>> {
         let state_at = |address: u64| process.read(address).map(i8::from_ne_bytes);
-        match self.layout.coroutine {
-            Coroutine::Separate { frame: frame_offset, state: state_offset, suspended } => {
-                let frame = process.word(coroutine, frame_offset)?;
-                let is_suspended = frame != 0 && state_at(frame + state_offset)? == suspended;
-                if is_suspended { self.frame(process, frame) } else { Ok(None) }
+        let (frame, is_suspended) = match self.layout.coroutine {
+            // The coroutine has a pointer to its frame, which may be null. The frame holds the state.
+            Coroutine::Separate { frame: pointer_offset, state: state_offset, suspended } => {
+                let frame = process.word(coroutine, pointer_offset)?;
+                (frame, frame != 0 && state_at(frame + state_offset)? == suspended)
             }
+            // The coroutine holds both the frame and the state.
             Coroutine::Embedded { frame: frame_offset, state: state_offset } => {
-                let is_suspended = state_at(coroutine + state_offset)? == layout::FRAME_AWAITING;
-                if is_suspended { self.frame(process, coroutine + frame_offset) } else { Ok(None) }
+                (coroutine + frame_offset, state_at(coroutine + state_offset)? == layout::FRAME_AWAITING)
             }
-        }
+        };
+        if is_suspended { self.frame(process, frame) } else { Ok(None) }
     }
 
     /// Returns the addresses of the thread states, newest first.

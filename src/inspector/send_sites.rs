@@ -51,19 +51,8 @@ impl SendSites {
         let (words, _) = bytes.as_chunks();
         let (rows, _) = words.as_chunks();
 
-        let mut places = HashMap::new();
-        let mut stack_cache: HashMap<_, Stack> = HashMap::new();
-        for row in rows.iter().map(Row::parse).filter(|row| row.length > 0) {
-            let stack = stack_cache
-                .entry((row.file_name_address, row.line))
-                .or_insert_with(|| frame(process, program, &row).into_iter().collect());
-            let place = places.entry((row.checksum, row.length)).or_insert_with(|| Some(stack.clone()));
-            if place.as_ref() != Some(stack) {
-                // Several places have sent the same message, so none can be named.
-                *place = None;
-            }
-        }
-
+        let used_rows = rows.iter().map(Row::parse).filter(|row| row.length > 0);
+        let places = places_by_message(process, program, used_rows);
         if places.is_empty() { Ok(None) } else { Ok(Some(Self { places })) }
     }
 
@@ -75,6 +64,29 @@ impl SendSites {
         checksum.update(line);
         self.places.get(&(checksum.sum().into(), line.len() as u64))?.clone()
     }
+}
+
+/// Maps the checksum and length of each message to the place that sent it, or to `None` if several places did.
+fn places_by_message(
+    process: &Process,
+    program: &Loaded,
+    rows: impl Iterator<Item = Row>,
+) -> HashMap<(u64, u64), Option<Stack>> {
+    let mut places = HashMap::new();
+    // Many rows have the same source line, whose file name is read from the process only once.
+    let mut stack_cache = HashMap::new();
+    for row in rows {
+        let source_line = (row.file_name_address, row.line);
+        let stack = stack_cache.entry(source_line).or_insert_with(|| Stack::from_iter(frame(process, program, &row)));
+
+        let message = (row.checksum, row.length);
+        let place = places.entry(message).or_insert_with(|| Some(stack.clone()));
+        let is_ambiguous = place.as_ref() != Some(stack);
+        if is_ambiguous {
+            *place = None;
+        }
+    }
+    places
 }
 
 /// Returns the frame of a row, unless it is in a library or cannot be read.

@@ -38,14 +38,7 @@ pub(crate) fn frames(process: &Process, images: &mut Images, mut registers: Regi
 fn caller(process: &Process, registers: &Registers, row: &UnwindTableRow<usize>) -> Option<Registers> {
     let CfaRule::RegisterAndOffset { register, offset } = row.cfa() else { return None };
     let frame_address = registers.get(register.0)?.wrapping_add_signed(*offset);
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the enum is non-exhaustive")]
-    let restored = |number: u16| match row.register(Register(number)) {
-        // A function has no rule for the registers that it does not save.
-        RegisterRule::Undefined | RegisterRule::SameValue => registers.get(number),
-        RegisterRule::Offset(offset) => process.word(frame_address, offset.cast_unsigned()).ok(),
-        RegisterRule::Register(other) => registers.get(other.0),
-        _ => None,
-    };
+    let restored = |number| value_in_caller(process, registers, row, frame_address, number);
 
     let return_address = restored(RETURN_ADDRESS)? & ADDRESS_MASK;
     // DWARF defines the frame's address as the caller's stack pointer.
@@ -54,4 +47,24 @@ fn caller(process: &Process, registers: &Registers, row: &UnwindTableRow<usize>)
         caller.set(number, restored(number));
     }
     Some(caller)
+}
+
+/// Returns the value that the register `number` has in the caller of the frame at `frame_address`, if it is known.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the enum is non-exhaustive")]
+fn value_in_caller(
+    process: &Process,
+    registers: &Registers,
+    row: &UnwindTableRow<usize>,
+    frame_address: u64,
+    number: u16,
+) -> Option<u64> {
+    match row.register(Register(number)) {
+        // A function has no rule for the registers that it does not save.
+        RegisterRule::Undefined | RegisterRule::SameValue => registers.get(number),
+        RegisterRule::Offset(offset) => {
+            process.read(frame_address.wrapping_add_signed(offset)).map(u64::from_ne_bytes).ok()
+        }
+        RegisterRule::Register(Register(other)) => registers.get(other),
+        _ => None,
+    }
 }
