@@ -50,32 +50,38 @@ pub(crate) fn borrowed_file(borrowed: &Path, number: usize) -> BorrowedFile {
 ///
 /// # Errors
 ///
-/// Fails if a file cannot be put back. The error says where that file is.
+/// If a file cannot be put back, the others still are, and the error says where the last such file is. Fails at once if
+/// the link that records a file's origin cannot be read or removed.
 pub fn return_borrowed(folder: &Path) -> io::Result<()> {
-    let borrowed = borrowed(folder);
-    let files: Vec<_> = (0..usize::MAX)
-        .map(|number| borrowed_file(&borrowed, number))
-        .take_while(|file| file.origin_link.is_symlink())
-        .collect();
+    let borrowed_folder = borrowed(folder);
+    let files = borrowed_files(&borrowed_folder);
+    if files.is_empty() {
+        return Ok(());
+    }
 
     let mut result = Ok(());
-    // A folder that was taken later must be back before the files that were taken out of it.
+    // Undo the newest move first, so that a folder is back before the files that were taken out of it earlier.
     for BorrowedFile { path, origin_link } in files.iter().rev() {
         let origin = fs::read_link(origin_link)?;
-        match put_back(path, &origin) {
-            Ok(()) => fs::remove_file(origin_link)?,
-            Err(error) => {
-                // The remaining files are still put back.
-                let text =
-                    format!("{} could not be put back, and is now {}: {error}", origin.display(), path.display());
-                result = Err(io::Error::other(text));
-            }
+        if let Err(error) = put_back(path, &origin) {
+            let text = format!("{} could not be put back, and is now {}: {error}", origin.display(), path.display());
+            result = Err(io::Error::other(text));
+        } else {
+            fs::remove_file(origin_link)?;
         }
     }
-    if !files.is_empty() {
-        fs::remove_dir(borrowed).ok();
-    }
+
+    // The folder stays if it still holds a file.
+    fs::remove_dir(borrowed_folder).ok();
     result
+}
+
+/// Lists the borrowed files, oldest first. They are numbered from 0 without gaps.
+fn borrowed_files(borrowed_folder: &Path) -> Vec<BorrowedFile> {
+    (0..usize::MAX)
+        .map(|number| borrowed_file(borrowed_folder, number))
+        .take_while(|file| file.origin_link.is_symlink())
+        .collect()
 }
 
 /// Moves a borrowed file to `origin`, or to the first free name `origin.kept-N`. Does nothing if it is back already.
@@ -88,12 +94,13 @@ fn put_back(file: &Path, origin: &Path) -> io::Result<()> {
         fs::create_dir_all(parent)?;
     }
 
-    let mut target = origin.as_os_str().to_owned();
+    let mut target = origin.to_path_buf();
     let mut number = 0;
-    while exists(target.as_ref()) {
+    while exists(&target) {
         number += 1;
-        origin.as_os_str().clone_into(&mut target);
-        target.push(format!(".kept-{number}"));
+        let mut numbered_name = origin.as_os_str().to_owned();
+        numbered_name.push(format!(".kept-{number}"));
+        target = numbered_name.into();
     }
     fs::rename(file, target)
 }

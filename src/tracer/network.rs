@@ -505,24 +505,18 @@ impl Network {
         let socket = sender.socket.and_then(|socket| self.sockets.get(&socket));
         sender.stream.user_timeout = socket.and_then(|socket| socket.options.user_timeout());
 
-        // Data that waits for a retransmission is no packet of its own, and so gets no fault.
+        // Faults apply only to data that leaves at once. During a retransmission, new data is merely queued.
         let is_new_data = matches!(segment, Some(Segment::Bytes(_))) && !sender.stream.is_retransmitting();
         let fault = if is_new_data { self.paths.on_data(link, Protocol::Tcp) } else { PacketFault::default() };
 
-        // A peer that has lost the connection in a power failure answers with a reset instead of an acknowledgment.
-        let mut refused_at = None;
-        let mut send_packet = || match self.paths.cross_with(fault, link, now) {
-            Delivery::Arrives { after, .. } if has_peer_vanished => {
-                refused_at = Some(now + after);
-                Delivery::Arrives { after, is_acknowledged: false }
-            }
-            delivery @ (Delivery::Arrives { .. } | Delivery::Lost) => delivery,
-        };
+        let mut transmission = TcpTransmission { link, fault, has_peer_vanished, refused_at: None };
+        let mut send_packet = || transmission.send_packet(&mut self.paths, now);
         let events = match segment {
             Some(segment) => sender.stream.send(segment, now, &mut send_packet),
             None => sender.stream.retry(now, &mut send_packet),
         };
-        if let Some(at) = refused_at {
+
+        if let Some(at) = transmission.refused_at {
             self.refuse(id, opposite(from), at, now);
         }
         self.schedule_stream_events(id, from, events, now);
@@ -544,6 +538,30 @@ impl Network {
                 StreamEvent::GiveUp => self.schedule(now, Event::Reset(id, from, Errno::TIMEDOUT)),
             }
         }
+    }
+}
+
+/// The packets that one side of a connection sends at one instant.
+struct TcpTransmission {
+    link: NodeLink,
+    fault: PacketFault,
+    /// Whether the peer has lost the connection in a power failure.
+    has_peer_vanished: bool,
+    /// The time at which a packet reaches the vanished peer, which answers it with a reset.
+    refused_at: Option<Time>,
+}
+
+impl TcpTransmission {
+    /// Sends one packet over the link. If it reaches a vanished peer, it is recorded as refused and not acknowledged.
+    fn send_packet(&mut self, paths: &mut Paths, now: Time) -> Delivery {
+        let delivery = paths.cross_with(self.fault, self.link, now);
+        if self.has_peer_vanished
+            && let Delivery::Arrives { after, .. } = delivery
+        {
+            self.refused_at = Some(now + after);
+            return Delivery::Arrives { after, is_acknowledged: false };
+        }
+        delivery
     }
 }
 

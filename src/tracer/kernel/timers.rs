@@ -174,15 +174,17 @@ impl Timers {
         let mut expired = Vec::new();
         for id in due {
             let Some(mut timer) = self.get(id).filter(|timer| can_run(timer.node)) else { continue };
-            let before = timer.expired;
+            let earlier_expirations = timer.expired;
             let has_expired = timer.count_expirations(clocks.time(timer.node, now));
             self.arm(id, timer, clocks);
 
             if has_expired {
+                // Limit the rate of wake-ups, or a timer with a tiny period would stall the run.
                 self.postpone_wake_up(id, now + MIN_PERIOD);
-                expired.push(Expired { id, timer, before });
+                expired.push(Expired { id, timer, before: earlier_expirations });
             } else {
-                // Reading the timer has counted this expiration already. Time must still pass before the next wake-up.
+                // The program has read the timer, which counted this expiration already. Only make sure that the
+                // timer is not due again at this instant.
                 self.postpone_wake_up(id, now + Duration::from_nanos(1));
             }
         }

@@ -98,6 +98,9 @@ pub(crate) fn whole_pages(range: &Range<u64>) -> Range<u64> {
     range.start / PAGE * PAGE..range.end.checked_next_multiple_of(PAGE).unwrap_or(u64::MAX)
 }
 
+/// In one of this many power failures, all writes to a file reach the disk in order.
+const SINGLE_QUEUE_ONE_IN: u32 = 3;
+
 /// A file's unsynced changes.
 #[derive(Debug)]
 pub(crate) struct Unsynced {
@@ -140,15 +143,20 @@ impl Unsynced {
 
     /// Makes the changes up to `serial` durable: the writes as far as they lie in `range`, and all reshapes.
     pub(crate) fn sync(&mut self, range: &Range<u64>, serial: Serial) {
-        self.keep_reshapes(self.reshapes.partition_point(|reshape| reshape.serial <= serial));
+        // The reshapes come first, because they overwrite the durable length, which the writes then extend.
+        let synced_reshapes = self.reshapes.partition_point(|reshape| reshape.serial <= serial);
+        self.make_reshapes_durable(synced_reshapes);
 
-        // A durable reshape sets the durable length, and the synced writes can then extend it.
-        let synced = self.writes.iter().filter(|write| write.serial <= serial);
-        let ends = synced.filter_map(|write| overlap(&write.range, range)).map(|part| part.end);
-        self.durable_length = ends.fold(self.durable_length, u64::max);
-
+        for write in self.writes.iter().filter(|write| write.serial <= serial) {
+            if let Some(synced) = overlap(&write.range, range) {
+                self.durable_length = self.durable_length.max(synced.end);
+            }
+        }
         self.remove_writes(range, serial);
-        self.bytes = self.writes.iter().map(Write::bytes).chain(self.reshapes.iter().map(Reshape::bytes)).sum();
+
+        let write_bytes: u64 = self.writes.iter().map(Write::bytes).sum();
+        let reshape_bytes: u64 = self.reshapes.iter().map(Reshape::bytes).sum();
+        self.bytes = write_bytes + reshape_bytes;
     }
 
     /// Makes the older changes durable until the records take at most `limit` bytes. Returns whether that was needed.
@@ -164,7 +172,7 @@ impl Unsynced {
     }
 
     /// Makes the oldest `count` reshapes durable. The earlier writes outside their ranges can still be lost.
-    fn keep_reshapes(&mut self, count: usize) {
+    fn make_reshapes_durable(&mut self, count: usize) {
         for Reshape { serial, range, length, .. } in self.reshapes.drain(..count).collect::<Vec<_>>() {
             self.remove_writes(&range, serial);
             self.durable_length = length;
@@ -207,13 +215,13 @@ impl Unsynced {
         first.serial == last.serial && first.range.start >= self.durable_length
     }
 
-    /// Simulates a power failure. Returns the changes to undo, in that order, and the length that the file then gets.
+    /// Simulates a power failure. Returns the lost changes in the order of undoing, and the file's new length.
     pub(crate) fn lose(mut self, rng: &mut ChaCha8Rng) -> (Vec<Lost>, u64) {
         let mut lost = self.lose_reshapes(rng);
 
-        // The writes of a queue reach the disk in order. Usually each page has its own queue. That would rarely leave
-        // a prefix of all writes, so a third of the failures have a single queue.
-        let has_single_queue = rng.random_ratio(1, 3) || self.is_one_append();
+        // The writes of a queue reach the disk in order, so the failure cuts each queue off at one point. With a queue
+        // per page, the surviving writes are rarely a prefix of all writes. A single queue covers that case.
+        let has_single_queue = rng.random_ratio(1, SINGLE_QUEUE_ONE_IN) || self.is_one_append();
 
         let mut length = self.durable_length;
         for queue in disk_queues(self.writes, has_single_queue) {
@@ -248,7 +256,7 @@ impl Unsynced {
             lost.extend(later_writes.into_iter().rev().map(Lost::Write));
             lost.push(Lost::Reshape(reshape));
         }
-        self.keep_reshapes(kept);
+        self.make_reshapes_durable(kept);
         lost
     }
 }

@@ -239,23 +239,28 @@ impl Network {
         let buffer = &mut self.chunk[..limit];
         let peeked = if may_have_data { receive_available(unix_socket, buffer, RecvFlags::PEEK) } else { 0 };
 
-        // The data that arrived after `shutdown` follows the data in the Unix socket.
+        // Fill the rest of the buffer with the data that arrived after `shutdown`, which the tracer keeps.
+        let late_count = socket.late_data.len().min(limit - peeked);
         for (slot, byte) in buffer[peeked..].iter_mut().zip(&socket.late_data) {
             *slot = *byte;
         }
-        let length = limit.min(peeked + socket.late_data.len());
-        &buffer[..length]
+        &buffer[..peeked + late_count]
     }
 
-    /// Removes `count` bytes that [`Network::peek`] has returned.
+    /// Removes `count` bytes that [`Network::peek`] has returned: first from the Unix socket, and then from the late
+    /// data, which arrived after `shutdown`.
     pub(crate) fn consume(&mut self, id: SocketId, unix_socket: &OwnedFd, count: usize) {
         let socket = self.sockets.get_mut(&id).expect("the socket is registered");
-        // The data in the Unix socket comes first. Reading an empty Unix socket would clear its error.
-        let is_all_late = !socket.late_data.is_empty() && ioctl_fionread(unix_socket) == Ok(0);
-        let buffer = &mut self.chunk[..count];
-        let received = if is_all_late { 0 } else { receive_available(unix_socket, buffer, RecvFlags::empty()) };
-        let late_count = socket.late_data.len().min(count - received);
-        socket.late_data.drain(..late_count);
+        let has_only_late_data = !socket.late_data.is_empty() && ioctl_fionread(unix_socket) == Ok(0);
+        let from_unix_socket = if has_only_late_data {
+            // Do not read the empty Unix socket, because that would clear its error.
+            0
+        } else {
+            receive_available(unix_socket, &mut self.chunk[..count], RecvFlags::empty())
+        };
+
+        let from_late_data = socket.late_data.len().min(count - from_unix_socket);
+        socket.late_data.drain(..from_late_data);
     }
 
     /// Returns how many bytes a program may pass to [`Network::send`], which is 0 if its buffer is full. To keep the
@@ -362,9 +367,10 @@ impl Network {
         let socket = &self.sockets[&id];
         if let SocketState::Established(connection, side) = socket.state {
             let has_sent_fin = socket.is_write_shut;
-            let waiting = &self.connections[&connection].sides[side].arrived;
-            let loses_data =
-                close_kind == CloseKind::WithUnreadData || !socket.late_data.is_empty() || !waiting.is_empty();
+            let undelivered = &self.connections[&connection].sides[side].arrived;
+            let tracer_holds_data = !socket.late_data.is_empty() || !undelivered.is_empty();
+            let loses_data = close_kind == CloseKind::WithUnreadData || tracer_holds_data;
+
             if loses_data || socket.options.resets_on_close() {
                 self.abort(connection, side, now);
             } else {
@@ -487,17 +493,19 @@ impl Network {
     }
 
     /// Ends one side of a connection, and removes the connection once both sides have ended.
-    pub(super) fn end(&mut self, id: ConnectionId, side: usize, end: End) {
-        let side = self.side_mut(id, side);
-        side.socket = None;
-        side.end = Some(end);
+    pub(super) fn end(&mut self, id: ConnectionId, side: usize, reason: End) {
+        let ending_side = self.side_mut(id, side);
+        ending_side.socket = None;
+        ending_side.end = Some(reason);
         // Only an orderly close still delivers the remaining data.
-        if end != End::Finished {
-            side.stream.abandon();
-            side.unsent.clear();
-            side.arrived.clear();
+        if reason != End::Finished {
+            ending_side.stream.abandon();
+            ending_side.unsent.clear();
+            ending_side.arrived.clear();
         }
-        if self.connections[&id].sides.iter().all(|side| side.end.is_some()) {
+
+        let has_peer_ended = self.connections[&id].sides[opposite(side)].end.is_some();
+        if has_peer_ended {
             self.connections.remove(&id);
         }
     }

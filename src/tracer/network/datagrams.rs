@@ -259,12 +259,15 @@ impl Network {
         self.effects.nodes.insert(node);
         let socket = self.socket_mut(id);
 
-        let queue_refusals = if datagram.to.is_ipv4() { QUEUE_V4_REFUSALS } else { QUEUE_V6_REFUSALS };
-        if socket.options.is_on(queue_refusals) {
-            socket.mailbox.push(datagram, MailboxQueue::Refused, &socket.options);
-        } else if socket.is_idle() {
-            // Without that option, only a connected socket learns of a refusal.
+        let queue_option = if datagram.to.is_ipv4() { QUEUE_V4_REFUSALS } else { QUEUE_V6_REFUSALS };
+        let queues_refusals = socket.options.is_on(queue_option);
+        // An unconnected socket learns of refusals only if it has asked to queue them.
+        if socket.is_idle() && !queues_refusals {
             return;
+        }
+
+        if queues_refusals {
+            socket.mailbox.push(datagram, MailboxQueue::Refused, &socket.options);
         }
         socket.error = Some(Errno::CONNREFUSED);
         if let Some(unix_socket) = socket.location.as_ref().and_then(find) {

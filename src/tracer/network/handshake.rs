@@ -135,7 +135,8 @@ impl Network {
     pub(crate) fn disconnect(&mut self, id: SocketId, unix_socket: &OwnedFd, now: Time) {
         let former = std::mem::replace(&mut self.socket_mut(id).state, SocketState::Idle);
         // An idle socket keeps the port that it has bound, and a closed one has released its ephemeral port already.
-        if !matches!(former, SocketState::Idle | SocketState::Closed) {
+        let was_active = !matches!(former, SocketState::Idle | SocketState::Closed);
+        if was_active {
             self.release_ephemeral_port(id);
         }
         match former {
@@ -152,7 +153,7 @@ impl Network {
             }
         }
 
-        // The hang-up comes after the error, which it shows as `POLLERR`.
+        // The error must be set by now, because `hang_up` raises `POLLERR` only for a socket that has one.
         self.socket_mut(id).hang_up(Some(unix_socket));
         self.make_idle(id);
     }
@@ -263,9 +264,6 @@ impl Network {
     }
 
     /// Ends a client's handshake with the server's reply to its SYN, or with a timeout.
-    ///
-    /// A blocking `connect` returns a failure itself, which leaves its socket idle. After a handshake in the
-    /// background, the socket hangs up instead, and keeps the error for the program to fetch.
     pub(super) fn on_syn_reply(
         &mut self,
         connection: ConnectionId,
@@ -282,21 +280,36 @@ impl Network {
             return;
         };
 
-        // A blocking `connect` gets its endpoint only on success, so that its socket stays usable after a failure.
-        let is_blocking = self.sockets[&id].endpoint.is_none();
-        let outcome = if is_blocking && reply.is_ok() { self.attach(id, &unix_socket) } else { reply };
         self.effects.nodes.insert(node);
+        self.complete_connect(id, &unix_socket, connection, reply, now);
+    }
+
+    /// Reports the outcome of a handshake to the client's `connect`, and puts its socket into the matching state.
+    fn complete_connect(
+        &mut self,
+        id: SocketId,
+        unix_socket: &OwnedFd,
+        connection: ConnectionId,
+        reply: Result<(), Errno>,
+        now: Time,
+    ) {
+        // A nonblocking `connect` attaches the endpoint when it starts. A blocking one attaches it only on success, so
+        // that its socket stays usable after a failure.
+        let is_blocking = self.sockets[&id].endpoint.is_none();
+        let outcome = if is_blocking && reply.is_ok() { self.attach(id, unix_socket) } else { reply };
         self.effects.completed_connects.push((id, connection, outcome));
 
         match outcome {
-            Ok(()) => self.establish_client(id, &unix_socket, connection, now),
+            Ok(()) => self.establish_client(id, unix_socket, connection, now),
             Err(error) => {
                 self.connections.remove(&connection);
                 self.release_ephemeral_port(id);
                 if is_blocking {
+                    // The call itself returns the error.
                     self.make_idle(id);
                 } else {
-                    self.close(id, Some(error), Some(&unix_socket));
+                    // The socket hangs up, and keeps the error for the program to fetch.
+                    self.close(id, Some(error), Some(unix_socket));
                 }
             }
         }
@@ -329,6 +342,20 @@ impl Network {
     /// Creates the server's socket for an established connection, and adds it to the accept queue.
     pub(super) fn enqueue_for_accept(&mut self, connection: ConnectionId, now: Time) -> Result<(), Errno> {
         let listener = self.listener_for(connection).ok_or(Errno::CONNREFUSED)?;
+        let id = self.create_server_socket(listener, connection)?;
+        self.side_mut(connection, SERVER).socket = Some(id);
+        // If the client has lost power since its last packet, the server's keepalive must start now.
+        self.start_keepalive(connection, SERVER, now);
+
+        self.unaccepted.insert(id, self.connections[&connection].sides[CLIENT].address);
+        if let SocketState::Listening { queue, .. } = &mut self.socket_mut(listener).state {
+            queue.push_back(id);
+        }
+        self.watch(id)
+    }
+
+    /// Registers the server's socket of a connection. It inherits the options of `listener`, and shares its port.
+    fn create_server_socket(&mut self, listener: SocketId, connection: ConnectionId) -> Result<SocketId, Errno> {
         let Socket { node, family, ref options, ref name, requested, .. } = self.sockets[&listener];
         // Connecting makes the Unix listener readable, and gives the program a socket to accept.
         let endpoint = local_socket(SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
@@ -346,15 +373,7 @@ impl Network {
         });
         self.hold_port(id, local.port());
         self.sockets[&id].size_buffers(None);
-        self.side_mut(connection, SERVER).socket = Some(id);
-        // The client may have lost power since it sent the last packet of the handshake.
-        self.start_keepalive(connection, SERVER, now);
-
-        self.unaccepted.insert(id, self.connections[&connection].sides[CLIENT].address);
-        if let SocketState::Listening { queue, .. } = &mut self.socket_mut(listener).state {
-            queue.push_back(id);
-        }
-        self.watch(id)
+        Ok(id)
     }
 
     /// Registers the socket that a program has accepted from `listener`. Returns the peer's encoded address.

@@ -91,12 +91,19 @@ impl Network {
 
     /// Makes the packets of the released links due, ahead of all packets that arrive later.
     pub(super) fn release_held_packets(&mut self, now: Time) {
-        let released = self.held.iter_mut().filter(|(link, _)| !self.paths.links.is_held(link.from, link.to));
-        for HeldPacket { key, arrival, transfer } in released.flat_map(|(_, packets)| packets.drain(..)) {
-            if let Some(transfer) = transfer.and_then(|index| self.transfers.get_mut(index)) {
-                transfer.fate = TransferOutcome::Arrives(now);
+        for (link, packets) in &mut self.held {
+            if self.paths.links.is_held(link.from, link.to) {
+                continue;
             }
-            self.events.insert(key, arrival);
+            for HeldPacket { key, arrival, transfer: transfer_index } in packets.drain(..) {
+                if let Some(index) = transfer_index
+                    && let Some(transfer) = self.transfers.get_mut(index)
+                {
+                    transfer.fate = TransferOutcome::Arrives(now);
+                }
+                // The key has the original time of arrival, so the packet is due at once and keeps its order.
+                self.events.insert(key, arrival);
+            }
         }
         self.held.retain(|_, packets| !packets.is_empty());
     }

@@ -103,8 +103,15 @@ impl Datagram {
             controls.push((SOL_SOCKET, libc::SCM_TIMESTAMPNS, timestamp(wall_time.subsec_nanos())));
         }
 
+        self.add_ip_controls(options, &mut controls);
+        controls
+    }
+
+    /// Adds the control messages about the datagram's IP header that the options ask for.
+    fn add_ip_controls(&self, options: &Options, controls: &mut Vec<Control>) {
         let destination = self.to.ip();
         let interface = if destination.is_loopback() { LOOPBACK_INDEX } else { LINK_INDEX };
+        // This option also covers IPv4 datagrams, whose address it reports as IPv4-mapped.
         if options.is_on((IPPROTO_IPV6, libc::IPV6_RECVPKTINFO)) {
             let in6_pktinfo = [&as_v6(destination).octets()[..], &interface.to_ne_bytes()].concat();
             controls.push((IPPROTO_IPV6, libc::IPV6_PKTINFO, in6_pktinfo));
@@ -125,7 +132,6 @@ impl Datagram {
         } else if options.is_on((IPPROTO_IPV6, libc::IPV6_RECVHOPLIMIT)) {
             controls.push((IPPROTO_IPV6, libc::IPV6_HOPLIMIT, DEFAULT_TTL.to_ne_bytes().to_vec()));
         }
-        controls
     }
 
     /// Returns the control message that reports the datagram's refusal: a `sock_extended_err` for the ICMP message

@@ -166,7 +166,7 @@ fn decode_integer(level: i32, value: &[u8]) -> Result<i32, Errno> {
     }
 }
 
-fn encode_integer(integer: i32) -> Vec<u8> {
+pub(super) fn encode_integer(integer: i32) -> Vec<u8> {
     integer.to_ne_bytes().to_vec()
 }
 
@@ -277,14 +277,19 @@ impl Options {
 
     /// Returns the value of a timeout option, or `None` if calls wait indefinitely.
     pub(crate) fn timeout(&self, option: OptionName) -> Option<Duration> {
+        /// A longer timeout, which is more than a century, never expires.
+        const MAX_SECONDS: i64 = u32::MAX as i64;
+
         let (seconds, micros) = timeval(self.0.get(&option)?)?;
-        if seconds == 0 && micros == 0 {
+        let is_disabled = seconds == 0 && micros == 0;
+        if is_disabled || seconds > MAX_SECONDS {
             return None;
         }
-        // A negative timeout makes calls fail at once, and one of more than a century never expires.
-        let Ok(seconds) = u64::try_from(seconds) else { return Some(Duration::ZERO) };
-        let seconds = u32::try_from(seconds).ok()?;
-        Some(Duration::from_secs(seconds.into()) + Duration::from_micros(micros.unsigned_abs()))
+        if seconds < 0 {
+            // A negative timeout makes calls fail at once.
+            return Some(Duration::ZERO);
+        }
+        Some(Duration::from_secs(seconds.unsigned_abs()) + Duration::from_micros(micros.unsigned_abs()))
     }
 
     /// Returns the value or the default of an integer option of TCP.

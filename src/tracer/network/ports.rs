@@ -112,18 +112,32 @@ impl Network {
     }
 
     /// Returns the open sockets that hold a port and satisfy `is_wanted`. Closed sockets are removed on the way.
-    fn holders(&mut self, protocol: Protocol, port: u16, is_wanted: impl Fn(&Self, &Socket) -> bool) -> Vec<SocketId> {
+    fn prune_and_list_holders(
+        &mut self,
+        protocol: Protocol,
+        port: u16,
+        is_wanted: impl Fn(&Self, &Socket) -> bool,
+    ) -> Vec<SocketId> {
         let ports = match protocol {
             Protocol::Tcp => &self.tcp_ports,
             Protocol::Udp => &self.udp_ports,
         };
-        let held = ports.held.range((port, 0)..=(port, SocketId::MAX));
-        let wanted = held.map(|(_, id)| *id).filter(|id| is_wanted(self, &self.sockets[id]));
 
-        // A connection outlives its socket until the tracer has sent the remaining data.
-        let is_connected = |socket: &Socket| matches!(socket.state, SocketState::Established(..));
-        let (open, closed): (Vec<_>, Vec<_>) =
-            wanted.partition(|id| is_connected(&self.sockets[id]) || self.sockets[id].is_open());
+        let mut open = Vec::new();
+        let mut closed = Vec::new();
+        for &(_, id) in ports.held.range((port, 0)..=(port, SocketId::MAX)) {
+            let socket = &self.sockets[&id];
+            if !is_wanted(self, socket) {
+                continue;
+            }
+            // A connected socket counts as open even after a close, until the tracer has sent its remaining data.
+            if matches!(socket.state, SocketState::Established(..)) || socket.is_open() {
+                open.push(id);
+            } else {
+                closed.push(id);
+            }
+        }
+
         for id in closed {
             self.remove(id);
         }
@@ -136,7 +150,7 @@ impl Network {
             let ports = self.ports(protocol);
             let port = ports.next;
             ports.next = if port == LAST_EPHEMERAL { FIRST_EPHEMERAL } else { port + 1 };
-            if self.holders(protocol, port, |_, _| true).is_empty() {
+            if self.prune_and_list_holders(protocol, port, |_, _| true).is_empty() {
                 return Some(port);
             }
         }
@@ -149,7 +163,7 @@ impl Network {
             let socket = &network.sockets[&id];
             !std::ptr::eq(socket, other) && conflicts(socket, other)
         };
-        !self.holders(self.sockets[&id].protocol(), port, is_rival).is_empty()
+        !self.prune_and_list_holders(self.sockets[&id].protocol(), port, is_rival).is_empty()
     }
 
     /// Makes a socket hold `port`, whether or not it is taken.
@@ -192,7 +206,7 @@ impl Network {
 
     /// Returns the open sockets of a node that listen at `to`. A UDP socket listens as soon as it is bound.
     fn listeners(&mut self, protocol: Protocol, node: usize, to: SocketAddr) -> Vec<SocketId> {
-        self.holders(protocol, to.port(), |_, socket| {
+        self.prune_and_list_holders(protocol, to.port(), |_, socket| {
             let listens = protocol == Protocol::Udp || socket.is_listening();
             socket.node == node && listens && covers(socket, to.ip())
         })

@@ -103,9 +103,14 @@ impl Network {
     pub(super) fn probe(&mut self, id: ConnectionId, from: usize, now: Time) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let link = connection.link_from(from);
-        // A timer that has been restarted since this event was scheduled is not due yet.
-        let expired = connection.sides[from].next_probe.take_if(|timer| timer.at <= now);
-        let Some(ProbeTimer { sent, .. }) = expired else { return };
+        let sender = &mut connection.sides[from];
+        let Some(ProbeTimer { at: due, sent }) = sender.next_probe else { return };
+        if due > now {
+            // The timer has been restarted since this event was scheduled.
+            return;
+        }
+        sender.next_probe = None;
+
         let Some(keepalive) = self.keepalive_of(id, from) else { return };
         if sent >= keepalive.probes {
             self.schedule(now, Event::Reset(id, from, Errno::TIMEDOUT));
@@ -113,7 +118,7 @@ impl Network {
         }
 
         if let Delivery::Arrives { after, .. } = self.paths.cross(link, now) {
-            // The peer's machine has restarted, and no longer knows the connection.
+            // A probe arrives only if the peer's machine has restarted, so the peer no longer knows the connection.
             self.refuse(id, opposite(from), now + after, now);
         }
         self.schedule_probe(id, from, sent + 1, now);

@@ -9,7 +9,7 @@ use rustix::net::{Shutdown, shutdown};
 
 use super::connection::{SERVER, opposite};
 use super::datagrams::{QUEUE_V4_REFUSALS, QUEUE_V6_REFUSALS};
-use super::options::{OptionName, RECEIVE_BUFFER, SEND_BUFFER, V6_ONLY, has_level};
+use super::options::{OptionName, RECEIVE_BUFFER, SEND_BUFFER, V6_ONLY, encode_integer, has_level};
 use super::socket::{EntryState, Socket, SocketEntry, SocketId, SocketLocation, SocketState, Underlying};
 use super::{Family, Network, address};
 use gossip_gloomers_runtime::time::Time;
@@ -188,29 +188,31 @@ impl Network {
             return Err(if socket.family == Family::V4 { Errno::OPNOTSUPP } else { Errno::NOPROTOOPT });
         }
 
-        let number = match option {
-            (SOL_SOCKET, libc::SO_ERROR) => socket.take_error(unix_socket).map_or(0, Errno::raw_os_error),
-            (SOL_SOCKET, libc::SO_DOMAIN) => socket.family.number(),
-            (SOL_SOCKET, libc::SO_PROTOCOL) if socket.is_datagram => libc::IPPROTO_UDP,
-            (SOL_SOCKET, libc::SO_PROTOCOL) => IPPROTO_TCP,
-            (SOL_SOCKET, libc::SO_ACCEPTCONN) => socket.is_listening().into(),
+        let value = match option {
+            (SOL_SOCKET, libc::SO_ERROR) => {
+                encode_integer(socket.take_error(unix_socket).map_or(0, Errno::raw_os_error))
+            }
+            (SOL_SOCKET, libc::SO_DOMAIN) => encode_integer(socket.family.number()),
+            (SOL_SOCKET, libc::SO_PROTOCOL) if socket.is_datagram => encode_integer(libc::IPPROTO_UDP),
+            (SOL_SOCKET, libc::SO_PROTOCOL) => encode_integer(IPPROTO_TCP),
+            (SOL_SOCKET, libc::SO_ACCEPTCONN) => encode_integer(socket.is_listening().into()),
             // An IP socket has no peer credentials, whereas the Unix socket would report the tracer's.
-            (SOL_SOCKET, libc::SO_PEERCRED) => return Ok(Some(NO_CREDENTIALS.map(i32::to_ne_bytes).concat())),
+            (SOL_SOCKET, libc::SO_PEERCRED) => NO_CREDENTIALS.map(i32::to_ne_bytes).concat(),
             (IPPROTO_IP, libc::IP_MTU) | (IPPROTO_IPV6, libc::IPV6_MTU) => {
                 if !is_connected {
                     return Err(Errno::NOTCONN);
                 }
-                MTU
+                encode_integer(MTU)
             }
             (IPPROTO_TCP, libc::TCP_INFO) => {
                 let mut info = vec![0; TCP_INFO_BYTES];
                 info[TCP_INFO_STATE] = socket.tcp_state();
-                return Ok(Some(info));
+                info
             }
             _ if super::options::is_left_to_kernel(option) => return Ok(None),
-            _ => return socket.options.get(option, socket.is_datagram).map(Some),
+            _ => socket.options.get(option, socket.is_datagram)?,
         };
-        Ok(Some(number.to_ne_bytes().to_vec()))
+        Ok(Some(value))
     }
 
     /// Implements `setsockopt` for an option that is not [left to the kernel](super::is_left_to_kernel).
