@@ -487,23 +487,22 @@ impl Simulation {
             resume_unwind(panic)
         });
 
-        let error = match result {
-            Ok(mut outcome) => {
-                // Even an aborted run may have left warnings on stderr.
-                warnings.add_stderr(&outcome.journal);
-                let Some(error) = outcome.aborted_by.take() else {
-                    return Ok(Report::judge(replay, config, outcome, warnings, repeat));
-                };
-                error
-            }
-            Err(error) => error,
-        };
-
-        let is_caused_by_caller = is_requested(&error) || matches!(error, TestError::InvalidConfig(_));
-        if !is_caused_by_caller {
-            print_summary(&config, &format!("aborted: {}", judge::Failure::of_error(&error)), &warnings, &replay);
+        // Even an aborted run may have left warnings on stderr.
+        if let Ok(outcome) = &result {
+            warnings.add_stderr(&outcome.journal);
         }
-        Err(error)
+
+        match result {
+            Err(error) | Ok(Outcome { aborted_by: Some(error), .. }) => {
+                let is_caused_by_caller = is_requested(&error) || matches!(error, TestError::InvalidConfig(_));
+                if !is_caused_by_caller {
+                    let finding = format!("aborted: {}", judge::Failure::of_error(&error));
+                    print_summary(&config, &finding, &warnings, &replay);
+                }
+                Err(error)
+            }
+            Ok(outcome) => Ok(Report::judge(replay, config, outcome, warnings, repeat)),
+        }
     }
 
     /// Builds and validates the configuration.

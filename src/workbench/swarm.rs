@@ -171,10 +171,9 @@ impl Swarm {
             (None, SwarmGenerator::Classic) => {}
         }
 
-        let first_names: Vec<_> = FIRST_OPTIONS.split_whitespace().collect();
-        let later_names = options::all().map(|option| option.name).filter(|name| !first_names.contains(name));
-        for name in first_names.iter().copied().chain(later_names) {
+        for name in Self::option_names() {
             if let Some(value) = self.option_value(name) {
+                // A switch has an empty value, and must not end in a space.
                 parts.push(format!("--{name} {value}").trim_end().to_owned());
             }
         }
@@ -183,6 +182,13 @@ impl Swarm {
             parts.push(format!("-- {}", self.arguments.join(" ")).trim_end().to_owned());
         }
         parts.join(" ")
+    }
+
+    /// Returns the names of all options: [`FIRST_OPTIONS`], and then the others in the order of their table.
+    fn option_names() -> impl Iterator<Item = &'static str> {
+        let is_first = |name| FIRST_OPTIONS.split_whitespace().any(|first| first == name);
+        let other_names = options::all().map(|option| option.name).filter(move |name| !is_first(*name));
+        FIRST_OPTIONS.split_whitespace().chain(other_names)
     }
 
     /// Returns the canonical value of an option if it is set. The value of a switch is empty.

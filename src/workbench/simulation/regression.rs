@@ -85,8 +85,8 @@ impl Simulation {
 /// Performs one run of a regression test, up to its first failure of any kind. A panic counts as a crash.
 fn run(config: &TestConfig, needs: &[Need]) -> (RunVerdict, Warnings) {
     let host = HostResources { log_stderr: requested_level().is_some(), ..HostResources::default() };
-    let Captured { result, panicked, mut warnings } =
-        capture(&config.nodes, requested_level(), || execute_until(config, &host, &mut Unwatched, &|_, _| true));
+    let run_to_first_failure = || execute_until(config, &host, &mut Unwatched, &|_kind, _failure| true);
+    let Captured { result, panicked, mut warnings } = capture(&config.nodes, requested_level(), run_to_first_failure);
 
     let verdict = match result {
         Ok(Ok(outcome)) => {
@@ -95,7 +95,7 @@ fn run(config: &TestConfig, needs: &[Need]) -> (RunVerdict, Warnings) {
             RunVerdict::of(config, &outcome, &judgement, needs, &KnownKinds::default())
         }
         Ok(Err(error)) => RunVerdict::Failed(Failure::of_error(&error)),
-        Err(_) => {
+        Err(_panic_payload) => {
             let panic = CrashIdentity { error: "panic".to_owned(), place: None };
             RunVerdict::Failed(Failure::of_identities(&[panic], describe_panic(panicked)))
         }

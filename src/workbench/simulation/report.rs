@@ -85,6 +85,27 @@ impl Report {
         Some(self.second_run.get_or_init(repeat))
     }
 
+    /// Adds the warnings, and the lines on whether the seed reproduces the run. This may run the test a second time.
+    fn add_warnings_and_determinism(&self, summary: &mut ShortReport<'_>) {
+        match self.second_run() {
+            // A difference is a finding, so it precedes the warnings.
+            Some(second_run @ SecondRun::Differs(_)) => {
+                summary.second_run(second_run);
+                summary.warnings(&self.warnings);
+            }
+            Some(second_run) => {
+                summary.warnings(&self.warnings);
+                summary.second_run(second_run);
+            }
+            None => summary.warnings(&self.warnings),
+        }
+
+        let is_inexact = self.assessment.results.extended.as_ref().is_some_and(|it| !it.is_exact);
+        if self.config.has_programs() && is_inexact {
+            summary.line("determinism: the seed may not reproduce this run; the full results have the reason");
+        }
+    }
+
     /// Returns the builder calls of the simulation, as Rust source text.
     #[must_use]
     pub fn replay(&self) -> &str {
@@ -177,23 +198,7 @@ impl fmt::Display for Report {
             summary.findings(self.crash.as_ref(), &self.assessment);
         }
 
-        match self.second_run() {
-            // A difference is a finding, so it precedes the warnings.
-            Some(second_run @ SecondRun::Differs(_)) => {
-                summary.second_run(second_run);
-                summary.warnings(&self.warnings);
-            }
-            Some(second_run) => {
-                summary.warnings(&self.warnings);
-                summary.second_run(second_run);
-            }
-            None => summary.warnings(&self.warnings),
-        }
-        let is_inexact = self.assessment.results.extended.as_ref().is_some_and(|it| !it.is_exact);
-        if self.config.has_programs() && is_inexact {
-            summary.line("determinism: the seed may not reproduce this run; the full results have the reason");
-        }
-
+        self.add_warnings_and_determinism(&mut summary);
         summary.replay(&self.replay);
         if f.alternate() {
             return write!(f, "{summary}\n{}", Filter::default().apply(&pretty(&self.edn)));

@@ -57,8 +57,8 @@ impl<'a> ShortReport<'a> {
         self.lines.push(truncate_chars(&text.to_string(), MAX_QUOTE));
     }
 
-    /// Adds the crash and the checks that did not pass, the likely cause first. Only the finding that opens the report
-    /// gets the verdict's word and the checker's explanation.
+    /// Opens the report with the crash and the checks that did not pass, the likely cause first. Only the first
+    /// finding gets the verdict's word and the checker's explanation.
     pub(super) fn findings(&mut self, crash: Option<&Failure>, assessment: &Assessment) {
         let mut checks = assessment.not_passed_if_strict();
         if let Some(crash) = crash {
@@ -67,20 +67,21 @@ impl<'a> ShortReport<'a> {
             checks.retain(|it| it.check == Check::Facts);
         }
 
-        for outcome in checks.iter().take(MAX_CHECKS) {
-            let opens_report = self.lines.is_empty();
-            if !opens_report {
+        let (shown, only_named) = checks.split_at(checks.len().min(MAX_CHECKS));
+        for (index, outcome) in shown.iter().enumerate() {
+            let is_first_finding = index == 0 && crash.is_none();
+            if is_first_finding {
+                self.line(format_args!("{}: {}", opening_word(outcome), outcome.reason()));
+                if outcome.check.row().subject == Subject::History {
+                    self.explanation(outcome, &assessment.results.workload.paragraphs());
+                }
+            } else {
                 self.line(format_args!("also: {}", outcome.reason()));
-                continue;
-            }
-            self.line(format_args!("{}: {}", opening_word(outcome), outcome.reason()));
-            if outcome.check.row().subject == Subject::History {
-                self.explanation(outcome, &assessment.results.workload.paragraphs());
             }
         }
 
-        if checks.len() > MAX_CHECKS {
-            let names: Vec<_> = checks[MAX_CHECKS..].iter().map(|it| it.check.name()).collect();
+        if !only_named.is_empty() {
+            let names: Vec<_> = only_named.iter().map(|it| it.check.name()).collect();
             self.line(format_args!("also not passed: {}", names.join(", ")));
         }
     }

@@ -183,19 +183,29 @@ pub fn run_case(
     let runs = lazy_runs(test, is_canceled, |config| {
         run_once(&config, &test.needs, &replay.of_run(test, &config), known, check_timeout, is_canceled)
     });
+    outcome_to_report(test, runs)
+}
 
-    // A run with only known failures passes, but the report must still count it.
+/// Consumes `runs` until the test is decided, and returns the outcome of the deciding run. If the test passes in spite
+/// of a known failure, returns the first run with such a failure instead, so that the report counts it.
+fn outcome_to_report(
+    test: &RegressionTest,
+    runs: impl Iterator<Item = (RunVerdict, CaseOutcome)>,
+) -> Option<CaseOutcome> {
+    // `decide` drops all runs but one, so the first known failure is copied on the way in.
     let mut first_known_failure = None;
-    let runs = runs.inspect(|(verdict, outcome)| {
-        if verdict.is_pass() && outcome.failure.is_some() && first_known_failure.is_none() {
+    let remember_known_failure = |(verdict, outcome): &(RunVerdict, CaseOutcome)| {
+        let has_only_known_failures = verdict.is_pass() && outcome.failure.is_some();
+        if has_only_known_failures && first_known_failure.is_none() {
             first_known_failure = Some(outcome.clone());
         }
-    });
-    let result = test.decide(runs)?;
+    };
+    let decision = test.decide(runs.inspect(remember_known_failure))?;
 
-    match first_known_failure {
-        Some(outcome) if result.verdict() == Verdict::True => Some(outcome),
-        Some(_) | None => Some(result.data),
+    if first_known_failure.is_some() && decision.verdict() == Verdict::True {
+        first_known_failure
+    } else {
+        Some(decision.data)
     }
 }
 
@@ -208,14 +218,17 @@ fn lazy_runs<R: Send>(
 ) -> impl Iterator<Item = R> {
     let is_parallel = !test.config.virtual_time && test.repetitions != 1;
     let mut configs = test.runs();
-    let batches = std::iter::repeat_with(move || {
+    let run_next_batch = move || {
         if is_parallel {
-            parallel_map(default_jobs(), configs.by_ref().take(default_jobs()), is_canceled, &run)
+            let jobs = default_jobs();
+            let results = parallel_map(jobs, configs.by_ref().take(jobs), is_canceled, &run);
+            if results.is_empty() { None } else { Some(results) }
         } else {
-            configs.by_ref().take(1).filter_map(&run).collect()
+            let config = configs.next()?;
+            Some(vec![run(config)?])
         }
-    });
-    batches.take_while(|batch| !batch.is_empty()).flatten()
+    };
+    std::iter::from_fn(run_next_batch).flatten()
 }
 
 /// Performs one run of a test, whose command it gives to the panic hook. Returns `None` if the run was canceled.
@@ -400,15 +413,20 @@ pub(super) fn corpus_entry(outcome: &CaseOutcome, kind_index: usize, result: Opt
     }
 
     let failed = outcome.failure.as_ref().expect("the test has failed");
-    let whole_plan = outcome.plan.as_deref().expect("a failed test has its plan");
-    // With several processors, a shrunk plan may name instruction addresses, which are valid only in this build.
-    let minimal = result.map(|it| &it.shrunk.minimal).filter(|minimal| minimal.config.processors == 1);
-    let plan = minimal.map_or(whole_plan, |minimal| &minimal.config);
+    let mut plan = outcome.plan.as_deref().expect("a failed test has its plan");
+    let mut finding = failed.findings().swap_remove(kind_index).failure;
 
-    // Prefer the minimal test's description, unless the run has several kinds and it may describe the wrong one.
-    let finding = match minimal.and_then(|minimal| minimal.failure.as_ref()) {
-        Some(failure) if failed.kinds.len() == 1 => failure.to_string(),
-        Some(_) | None => failed.findings().swap_remove(kind_index).failure,
-    };
+    // A plan shrunk for several processors is not kept: it may name instruction addresses, which change with the build.
+    if let Some(ShrunkKind { shrunk, .. }) = result
+        && shrunk.minimal.config.processors == 1
+    {
+        plan = &shrunk.minimal.config;
+        // If the run has several kinds, the minimal test's failure may describe the wrong one.
+        if failed.kinds.len() == 1
+            && let Some(failure) = &shrunk.minimal.failure
+        {
+            finding = failure.to_string();
+        }
+    }
     RegressionTest { finding, needs: outcome.needs[kind_index].clone(), ..RegressionTest::single(plan.clone()) }
 }

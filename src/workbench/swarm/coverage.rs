@@ -51,14 +51,17 @@ impl Coverage {
         Self { known: known.collect(), is_truncated: assertions.is_truncated }
     }
 
-    /// Adds the coverage of other tests.
+    /// Adds the coverage of other tests. Sorts the assertions, and keeps only the first [`MAX_ASSERTIONS`].
     pub(super) fn merge(&mut self, other: Self) {
         let mut totals = BTreeMap::<Assertion, Covered>::new();
         for covered in self.known.drain(..).chain(other.known) {
             if let Some(total) = totals.get_mut(&covered.assertion) {
                 total.reached = total.reached.saturating_add(covered.reached);
                 // Keep the lowest location, so that the order of merging does not matter.
-                total.location = [total.location.take(), covered.location].into_iter().flatten().min();
+                total.location = match (total.location.take(), covered.location) {
+                    (Some(ours), Some(theirs)) => Some(ours.min(theirs)),
+                    (ours, theirs) => ours.or(theirs),
+                };
             } else {
                 totals.insert(covered.assertion.clone(), covered);
             }

@@ -40,7 +40,8 @@ impl Swarm {
         is_canceled: &IsCanceled<'_>,
     ) -> Vec<(u64, RegressionTest)> {
         let mut failed_cases: Vec<_> = cases.iter_mut().filter(|case| case.outcome.failure.is_some()).collect();
-        // The groups borrow clones, so that the cases stay mutable. A `failure_index` is valid in both lists.
+        // Group clones of the failures, because the cases are changed while the groups exist. Both lists have the same
+        // order, so a group's indices into `failures` also apply to `failed_cases`.
         let failures: Vec<_> = failed_cases.iter().filter_map(|case| case.outcome.failure.clone()).collect();
         let groups = groups::by_kind(&failures, &self.known);
         let new_kinds: Vec<_> = groups::detailed(&groups)
@@ -48,10 +49,20 @@ impl Swarm {
             .map(|group| KindCandidates::select(group, &failed_cases))
             .collect();
         let results = self.shrink_kinds(&new_kinds, &failed_cases, on_event, stops_shrinking);
+        self.store_examples(new_kinds.into_iter().zip(results), &mut failed_cases, is_canceled)
+    }
 
+    /// Stores the story and the shrunk test of each kind in the case that becomes its example. Returns the new entries
+    /// for the corpus, each with its seed.
+    fn store_examples<'a>(
+        &self,
+        kinds: impl Iterator<Item = (KindCandidates<'a>, Option<ShrunkKind>)>,
+        failed_cases: &mut [&mut FinishedCase],
+        is_canceled: &IsCanceled<'_>,
+    ) -> Vec<(u64, RegressionTest)> {
         let mut entries = Vec::new();
-        for (KindCandidates { group, members }, result) in new_kinds.into_iter().zip(results) {
-            let needs_entry = self.keeps_plans && !self.is_found_by_corpus(group, &failed_cases);
+        for (KindCandidates { group, members }, result) in kinds {
+            let needs_entry = self.keeps_plans && !self.is_found_by_corpus(group, failed_cases);
             // If no candidate was shrunk, the first and best one is the example.
             let example = members[result.as_ref().map_or(0, |it| it.candidate_index)];
             let case = &mut *failed_cases[example.failure_index];
@@ -78,14 +89,15 @@ impl Swarm {
         on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
         stops_shrinking: &IsCanceled<'_>,
     ) -> Vec<Option<ShrunkKind>> {
-        let mut results = Vec::new();
-        if self.shrinks {
-            // `parallel_map` drops all results after the first `None`, so a failed search must be wrapped in `Some`.
-            results = parallel_map(self.jobs, kinds.iter(), stops_shrinking, |candidates| {
-                on_event(SwarmEvent::Shrinking);
-                Some(self.shrink_candidates(candidates, failed_cases, stops_shrinking))
-            });
+        if !self.shrinks {
+            return kinds.iter().map(|_| None).collect();
         }
+
+        // `parallel_map` drops all results after the first `None`, so a failed search must be wrapped in `Some`.
+        let mut results = parallel_map(self.jobs, kinds.iter(), stops_shrinking, |candidates| {
+            on_event(SwarmEvent::Shrinking);
+            Some(self.shrink_candidates(candidates, failed_cases, stops_shrinking))
+        });
         // Fill in the kinds whose search never started.
         results.resize_with(kinds.len(), || None);
         results

@@ -151,7 +151,7 @@ impl Exposure {
         ))
     }
 
-    /// Returns the notes on what a pass of the swarm does not show.
+    /// Returns the caveats that apply even if the swarm passes, such as faults without an effect and warnings.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = self.takeovers.notes();
         for name in self.named.difference(&self.effective) {
@@ -166,6 +166,17 @@ impl Exposure {
             ));
         }
 
+        notes.extend(self.notes_on_warnings());
+        if self.is_real_time {
+            notes.push("Tests in real time do not look for message floods.".to_owned());
+        }
+        notes
+    }
+
+    /// Returns the notes on the warnings and the stack traces, which failed no test.
+    fn notes_on_warnings(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        // Only the report of an earlier release has `warned`. Later ones count the warnings by check.
         if let Some(seed) = self.warned.first() {
             let count = self.warned.len();
             notes.push(format!(
@@ -182,10 +193,6 @@ impl Exposure {
                 "A program printed a stack trace in {tests} of the tests, first in seed {seed}, {}",
                 one_line(text)
             ));
-        }
-
-        if self.is_real_time {
-            notes.push("Tests in real time do not look for message floods.".to_owned());
         }
         notes
     }

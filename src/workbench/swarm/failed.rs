@@ -84,9 +84,13 @@ impl FailedCase {
             .into_iter()
             .map(|(kind, it)| KindFinding::new(kind, it.aliases, it.description))
             .collect();
-        let may_be_solution = !possible_challenges(config).is_empty();
-        let extra_faults =
-            if may_be_solution { Some(extra_faults(recorded).into_iter().map(|it| it.fault).collect()) } else { None };
+
+        // The faults that go beyond the challenges matter only if the program may be the solution to a challenge.
+        let extra_fault_names = if possible_challenges(config).is_empty() {
+            None
+        } else {
+            Some(extra_faults(recorded).into_iter().map(|it| it.fault).collect())
+        };
 
         Self {
             case: SwarmCase::of(config, replay),
@@ -95,7 +99,7 @@ impl FailedCase {
             kinds,
             is_unchecked: false,
             operations: Some(outcome.history.invocation_count()),
-            extra_faults,
+            extra_faults: extra_fault_names,
             shrunk: None,
             also_shrunk: Vec::new(),
             plan: replay.shared_plan(config),

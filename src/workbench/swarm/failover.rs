@@ -55,13 +55,11 @@ impl Failover {
 }
 
 impl Swarm {
-    /// Measures the failover, unless the swarm's tests are not to be scaled.
+    /// Measures how long the cluster takes to serve again after a node is paused. Returns the default without a run if
+    /// the swarm has no use for that time.
     pub fn measure_failover(&self, is_canceled: &IsCanceled<'_>) -> Failover {
         let config = self.failover_test();
-        let is_never_scaled = self.is_real || self.challenge.is_some() || self.generator == SwarmGenerator::Classic;
-        let has_faults = self.seeds.count > 0 && self.faults.as_ref().is_none_or(|faults| !faults.is_empty());
-        let may_fail_over = self.workload.descriptor().data.may_have_leader() && config.nodes.len() > 1;
-        if is_never_scaled || !has_faults || !may_fail_over || !config.problems().is_empty() {
+        if !self.should_measure_failover(&config) {
             return Failover::default();
         }
 
@@ -74,6 +72,14 @@ impl Swarm {
             // All runs are the same until the pause, so the first one speaks for all.
             has_single_server: results.first().is_some_and(|it| it.has_single_server),
         }
+    }
+
+    /// Returns whether the swarm's tests would be scaled to a failover, and `test` is able to measure one.
+    fn should_measure_failover(&self, test: &TestConfig) -> bool {
+        let scales_tests = !self.is_real && self.challenge.is_none() && self.generator != SwarmGenerator::Classic;
+        let has_faults = self.seeds.count > 0 && self.faults.as_ref().is_none_or(|faults| !faults.is_empty());
+        let may_fail_over = self.workload.descriptor().data.may_have_leader() && test.nodes.len() > 1;
+        scales_tests && has_faults && may_fail_over && test.problems().is_empty()
     }
 
     /// Returns a test of the swarm's programs with a steady load and no fault.
@@ -124,10 +130,12 @@ fn run_with_pause(victim: &str, config: &TestConfig, is_canceled: &IsCanceled<'_
 fn has_single_server(outcome: &Outcome, paused_at: Duration) -> bool {
     let writes = outcome.requests.requests.iter().filter(|it| it.is_write && it.ended < paused_at);
     // Before the first success, a refusal may only mean that there is no leader yet.
-    let mut since_first_success = writes.skip_while(|it| !it.result.is_served());
-    let servers: BTreeSet<_> =
-        since_first_success.clone().filter(|it| it.result.is_served()).filter_map(|it| it.node).collect();
-    servers.len() == 1 && since_first_success.any(|it| it.result == RequestResult::Refused)
+    let since_first_success: Vec<_> = writes.skip_while(|it| !it.result.is_served()).collect();
+
+    let served = since_first_success.iter().filter(|it| it.result.is_served());
+    let servers: BTreeSet<_> = served.filter_map(|it| it.node).collect();
+    let has_refusal = since_first_success.iter().any(|it| it.result == RequestResult::Refused);
+    servers.len() == 1 && has_refusal
 }
 
 /// Pauses a node once the cluster serves, and ends the test once it serves again.

@@ -148,16 +148,19 @@ impl<'a> KindGroup<'a> {
         candidates.min_by_key(|(it, shrunk)| (shrunk.is_none(), it.rank())).expect("a group has a member")
     }
 
-    /// Returns the group's first line: the example's failure, after a clause on its faults that no challenge uses.
+    /// Returns the group's first line, which describes the example's failure. If the example has faults beyond those of
+    /// the challenges, the line starts with a remark such as `(needs loss, which no challenge uses)`.
     fn headline(&self) -> String {
         let (member, shrunk) = self.example();
         let Some(shrunk) = shrunk else { return member.failed.headline(&member.description) };
+
+        // If the search stopped early, it has not shown that the faults are needed.
         let verb = if shrunk.untried_faults.is_empty() { "needs" } else { "may need" };
         let needed = shrunk.extra_fault_names();
         let description = &member.description;
         let Some(clause) = extra_fault_clause(verb, &needed) else { return description.clone() };
 
-        // Another bug of the same kind may not need those faults.
+        // Name a seed that fails without those faults, because it may show another bug of the same kind.
         match self.seed_without(&needed) {
             Some(seed) => format!("({clause}; seed {seed} fails without {}) {description}", needed.join(" or ")),
             None => format!("({clause}) {description}"),
@@ -212,6 +215,15 @@ impl<'a> KindGroup<'a> {
             return None;
         }
 
+        Some(format!(
+            "{} covers every such exit, whatever its message. To set one message aside, give --known its name: {}.",
+            self.kind,
+            Self::list_messages(&counts)
+        ))
+    }
+
+    /// Lists the first [`MAX_MESSAGES`] names of crash messages, each quoted for a shell and with its number of tests.
+    fn list_messages(counts: &BTreeMap<&FailureKind, usize>) -> String {
         let mut names = Vec::new();
         for (name, count) in counts.iter().take(MAX_MESSAGES) {
             names.push(format!("{} ({})", shell_word(&name.to_string()), counted(*count, "test")));
@@ -219,11 +231,7 @@ impl<'a> KindGroup<'a> {
         if counts.len() > MAX_MESSAGES {
             names.push(format!("and {} more in --json", counts.len() - MAX_MESSAGES));
         }
-        Some(format!(
-            "{} covers every such exit, whatever its message. To set one message aside, give --known its name: {}.",
-            self.kind,
-            names.join(", ")
-        ))
+        names.join(", ")
     }
 
     /// Counts the crashed tests by their former name, which an earlier release derived from the crash's message.

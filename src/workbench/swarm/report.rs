@@ -123,11 +123,13 @@ impl SwarmReport {
         Self { build: build_checksum(&swarm.config(swarm.seeds.first)), ..Self::of(swarm, &[], false) }
     }
 
-    /// Builds the report on the tests that have run. Unless `is_complete`, the shard counts as interrupted.
+    /// Builds the report on the tests that have run. Unless `is_complete`, the shard counts as interrupted. The
+    /// build's checksum, the corpus entries and the assertions are added later.
     pub(super) fn of(swarm: &Swarm, cases: &[FinishedCase], is_complete: bool) -> Self {
         let Seeds { first, count, shard, .. } = swarm.seeds;
         let corpus: Vec<_> = swarm.corpus_cases().collect();
         let generated: Vec<_> = cases.iter().filter(|case| !corpus.contains(&case.source)).collect();
+        let outcomes = || cases.iter().map(|case| &case.outcome);
 
         let mut report = Self {
             version: Version,
@@ -143,14 +145,14 @@ impl SwarmReport {
             is_merged: false,
             tests: cases.len(),
             skipped_seeds: skipped_seeds(&swarm.seeds, cases),
-            operations: cases.iter().map(|case| case.outcome.operations).sum(),
-            succeeded: Some(cases.iter().map(|case| case.outcome.succeeded).sum()),
-            undecided: cases.iter().filter(|case| case.outcome.undecided_case.is_some()).count(),
+            operations: outcomes().map(|outcome| outcome.operations).sum(),
+            succeeded: Some(outcomes().map(|outcome| outcome.succeeded).sum()),
+            undecided: outcomes().filter(|outcome| outcome.undecided_case.is_some()).count(),
             undecided_case: UndecidedCase::first(generated.iter().filter_map(|it| it.outcome.undecided_case.clone())),
             undecided_corpus: undecided_corpus(swarm, cases),
             exposure: total_exposure(swarm, &generated),
-            inexact: cases.iter().filter(|case| case.outcome.is_inexact).count(),
-            failures: cases.iter().filter_map(|case| case.outcome.failure.clone()).collect(),
+            inexact: outcomes().filter(|outcome| outcome.is_inexact).count(),
+            failures: outcomes().filter_map(|outcome| outcome.failure.clone()).collect(),
             known: swarm.known.clone(),
             entries: Vec::new(),
             stalest: Vec::new(),
@@ -185,14 +187,18 @@ impl SwarmReport {
 
     /// Returns the name and the text of each file that a command of this report refers to.
     pub fn files(&self) -> impl Iterator<Item = (&str, &str)> {
-        let all_shrunk = || self.failures.iter().flat_map(FailedCase::all_shrunk);
-        let shrunk = all_shrunk().filter_map(|shrunk| shrunk.plan.as_deref());
+        let shrunk_cases = self.failures.iter().flat_map(FailedCase::all_shrunk);
+        let tests = shrunk_cases.filter_map(|shrunk| shrunk.regression.as_ref()?.text.as_deref());
+        let test_files = tests.map(|text| (REGRESSION_TEST, text));
+        self.plans().map(|text| (PLAN, text)).chain(test_files)
+    }
+
+    /// Returns the text of each plan that a command of this report runs.
+    fn plans(&self) -> impl Iterator<Item = &str> {
+        let shrunk = self.failures.iter().flat_map(FailedCase::all_shrunk).filter_map(|case| case.plan.as_deref());
         let undecided = self.undecided_corpus.iter().filter_map(|case| case.plan.as_deref());
         let failed = self.failures.iter().filter_map(|case| case.plan.as_deref());
-        let plans = shrunk.chain(undecided).chain(failed);
-
-        let tests = all_shrunk().filter_map(|shrunk| shrunk.regression.as_ref()?.text.as_deref());
-        plans.map(|plan| (PLAN, plan)).chain(tests.map(|test| (REGRESSION_TEST, test)))
+        shrunk.chain(undecided).chain(failed)
     }
 
     /// Sorts all lists and keeps only the worst of the valid tests.
@@ -383,6 +389,8 @@ impl SwarmReport {
     fn incomplete(&self) -> Option<String> {
         let missing_shards: Vec<_> = self.incomplete_shards().iter().map(u64::to_string).collect();
         if missing_shards.is_empty() {
+            // A shard whose share of the range is empty is complete without a test. Skipped seeds are counted only in
+            // a limited range, but an unlimited one always has seeds to run.
             let had_seeds_to_run = self.skipped_seeds.is_some() || self.seeds >= UNLIMITED;
             return if self.tests == 0 && had_seeds_to_run { Some("no test ran".to_owned()) } else { None };
         }

@@ -96,10 +96,17 @@ impl ShrunkCase {
         let config = &minimal.config;
         let plan = config.scenario.to_toml();
 
-        // The challenges concern only nodes that speak Maelstrom's protocol.
-        let faults = if config.guarantees().speaks_maelstrom { extra_faults(config) } else { Vec::new() };
-        // A search that stopped early has not shown that the failure needs these faults.
-        let (needed, untried) = if early_stop.is_none() { (faults, Vec::new()) } else { (Vec::new(), faults) };
+        let mut needed_faults = Vec::new();
+        let mut untried_faults = Vec::new();
+        // Faults beyond those of the challenges matter only for nodes that speak the challenges' protocol.
+        if config.guarantees().speaks_maelstrom {
+            if early_stop.is_none() {
+                needed_faults = extra_faults(config);
+            } else {
+                // A search that stopped early has not shown that the failure needs these faults.
+                untried_faults = extra_faults(config).into_iter().map(|it| it.fault).collect();
+            }
+        }
 
         Some(Self {
             case: SwarmCase::of(config, &replay.with_plan(&plan)),
@@ -107,8 +114,8 @@ impl ShrunkCase {
             signature: Some(signature),
             kinds,
             tries: *runs,
-            extra_faults: needed,
-            untried_faults: untried.into_iter().map(|it| it.fault).collect(),
+            extra_faults: needed_faults,
+            untried_faults,
             challenges: possible_challenges(config),
             plan: Some(plan),
             regression: Some(RegressionOffer::of(regression, replay.root(), known)),

@@ -11,16 +11,16 @@ use super::failover::Failover;
 /// The report gives advice if fewer than one in this many tests had a takeover.
 const MAX_TESTS_PER_TAKEOVER: usize = 5;
 
-/// The number of nodes that led during the main phase of one test with faults. It is 0 if that is unknown.
+/// The number of nodes that led during the main phase of one test with faults. It is `None` if that is unknown.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LeaderCounts {
-    by_roles: usize,
+    by_roles: Option<usize>,
     /// The number of nodes that acknowledged a write.
-    by_replies: usize,
+    by_replies: Option<usize>,
 }
 
 impl LeaderCounts {
-    /// Counts the leaders of a test. A count of 0 means that the test says nothing about takeovers.
+    /// Counts the leaders of a test. A test without faults or with a single node says nothing about takeovers.
     pub(super) fn of(config: &TestConfig, outcome: &Outcome) -> Self {
         if config.nemesis.is_empty() || config.nodes.len() == 1 {
             return Self::default();
@@ -29,9 +29,13 @@ impl LeaderCounts {
         let writes = requests.iter().filter(|it| it.is_write && it.result == RequestResult::Success);
         let servers: BTreeSet<_> = writes.filter_map(|it| it.node).collect();
 
-        // A test that ended early with a single leader might still have had a takeover.
         let ran_to_end = outcome.recording.main_phase_end.is_some();
-        let if_conclusive = |leaders| if leaders > 1 || ran_to_end { leaders } else { 0 };
+        let if_conclusive = |leaders| match leaders {
+            0 => None,
+            // A second leader might have taken over if the test had gone on.
+            1 if !ran_to_end => None,
+            _ => Some(leaders),
+        };
         Self { by_roles: if_conclusive(outcome.recording.leaders), by_replies: if_conclusive(servers.len()) }
     }
 }
@@ -59,9 +63,12 @@ impl Takeovers {
 
         for LeaderCounts { by_roles, by_replies } in tests {
             // If the roles are unknown and only the leader serves, the replies show who led.
-            let leaders = if by_roles == 0 && failover.has_single_server { by_replies } else { by_roles };
-            takeovers.tests += usize::from(leaders > 0);
-            takeovers.taken_over += usize::from(leaders > 1);
+            let known_leaders = if failover.has_single_server { by_roles.or(by_replies) } else { by_roles };
+            let Some(leaders) = known_leaders else { continue };
+            takeovers.tests += 1;
+            if leaders > 1 {
+                takeovers.taken_over += 1;
+            }
         }
         takeovers
     }

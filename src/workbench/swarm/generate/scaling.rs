@@ -26,26 +26,33 @@ impl Swarm {
         }
 
         let has_slow_clock = !config.seed.is_multiple_of(FAST_CLOCK_ONE_IN);
-        let usual_interval = config.nemesis_interval;
-        let scaled_interval = usual_interval * scale;
-        if self.overrides.has("time-limit") {
-            // The length is fixed, so the faults grow only as far as they fit into it.
-            let longest_that_fits = self.overrides.test.time_limit / MIN_INTERVALS;
-            config.nemesis_interval = longest_that_fits.clamp(usual_interval, scaled_interval);
-        } else if has_slow_clock && !self.overrides.has("rate") {
-            config.nemesis_interval = scaled_interval;
-            self.spread_load(config, scale);
+        let achieved_scale = if self.overrides.has("time-limit") {
+            self.lengthen_faults_within_time_limit(config, scale)
         } else {
-            // The rate stays, so the test grows only as far as its faults need.
-            config.nemesis_interval = scaled_interval;
-            config.time_limit = config.time_limit.max(self.lead_in() + scaled_interval * MIN_INTERVALS);
-        }
+            config.nemesis_interval *= scale;
+            if has_slow_clock && !self.overrides.has("rate") {
+                self.spread_load(config, scale);
+            } else {
+                // The rate stays, so the test grows only as far as its faults need.
+                config.time_limit = config.time_limit.max(self.lead_in() + config.nemesis_interval * MIN_INTERVALS);
+            }
+            scale
+        };
 
-        // The user's time limit may have kept the faults from growing by the whole scale.
-        let achieved_scale = config.nemesis_interval.as_millis() / usual_interval.as_millis();
         if has_slow_clock && achieved_scale > 1 {
-            self.slow_down_requests(config, u32::try_from(achieved_scale).expect("it is at most the whole scale"));
+            self.slow_down_requests(config, achieved_scale);
         }
+    }
+
+    /// Multiplies the interval between faults by up to `scale`, as far as the user's time limit has room for it.
+    /// Returns the achieved factor, rounded down.
+    fn lengthen_faults_within_time_limit(&self, config: &mut TestConfig, scale: u32) -> u32 {
+        let usual_interval = config.nemesis_interval;
+        let longest_that_fits = self.overrides.test.time_limit / MIN_INTERVALS;
+        config.nemesis_interval = longest_that_fits.clamp(usual_interval, usual_interval * scale);
+
+        let factor = config.nemesis_interval.as_millis() / usual_interval.as_millis();
+        u32::try_from(factor).expect("the factor is at most `scale`")
     }
 
     /// Spreads the operations after the lead-in over `factor` times as much time.

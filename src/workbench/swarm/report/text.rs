@@ -20,6 +20,23 @@ const MAX_PRINTED: usize = 10;
 /// The maximum number of rows in the table of kinds, which is about a screenful. JSON and `JUnit` have all kinds.
 pub(super) const MAX_KINDS: usize = 40;
 
+/// Writes the valid tests that are worst by one `criterion`, each with its value and its command, if there are any.
+fn write_ranking<T>(
+    f: &mut fmt::Formatter<'_>,
+    criterion: &str,
+    tests: &[Measured<T>],
+    format_value: fn(&T) -> String,
+) -> fmt::Result {
+    if !tests.is_empty() {
+        writeln!(f, "valid tests with {criterion}")?;
+    }
+    for Measured { case, value } in tests {
+        write_row(f, &format!("  seed {}", case.seed), format_value(value))?;
+        write_command(f, &case.command)?;
+    }
+    Ok(())
+}
+
 impl SwarmReport {
     /// Formats the report as Markdown: a summary table, a table of the kinds of failure, and an example of each.
     #[must_use]
@@ -141,22 +158,8 @@ impl SwarmReport {
 
     /// Writes the valid tests with the worst performance, and a blank line if there are any.
     fn write_worst_tests(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.stalest.is_empty() {
-            writeln!(f, "valid tests with the highest stable latency")?;
-        }
-        for Measured { case, value } in &self.stalest {
-            write_row(f, &format!("  seed {}", case.seed), format_args!("{value} ms"))?;
-            write_command(f, &case.command)?;
-        }
-
-        if !self.costliest.is_empty() {
-            writeln!(f, "valid tests with the most server messages per operation")?;
-        }
-        for Measured { case, value } in &self.costliest {
-            write_row(f, &format!("  seed {}", case.seed), format_args!("{value:.2}"))?;
-            write_command(f, &case.command)?;
-        }
-
+        write_ranking(f, "the highest stable latency", &self.stalest, |ms| format!("{ms} ms"))?;
+        write_ranking(f, "the most server messages per operation", &self.costliest, |count| format!("{count:.2}"))?;
         if !self.stalest.is_empty() || !self.costliest.is_empty() {
             writeln!(f)?;
         }
