@@ -143,7 +143,11 @@ fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Reje
     let given = reader.table(&arguments.table, defaults);
     reader.ranges(&given);
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
-    let options = forwarded_options(&given, &mut reader);
+    if !given.test.virtual_time {
+        for (option, _) in virtual_time_options(&given) {
+            reader.add_error(format!("--{} cannot be used with --real", option.name));
+        }
+    }
     reader.check()?;
 
     let plan = Plan {
@@ -162,7 +166,7 @@ fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Reje
         seed: given.test.seed,
         real,
         processors: if given.has("processors") { Some(given.test.processors) } else { None },
-        options,
+        options: forwarded_options(&given),
         check_timeout,
         store: arguments.common.store(),
         interrupts: None,
@@ -170,21 +174,18 @@ fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Reje
     Ok((plan, runner))
 }
 
-/// Returns the `given` options as arguments for every test, apart from the seed and the clock, which the runner sets.
-/// They all need virtual time, so with `--real` each one records an error in `reader`.
-fn forwarded_options(given: &Overrides, reader: &mut OptionReader) -> Vec<String> {
-    let mut words = Vec::new();
-    for option in options::all().filter(|option| !matches!(option.name, "seed" | "real" | "virtual-time")) {
-        let Some(text) = given.text(option.name) else { continue };
-        if !given.test.virtual_time {
-            reader.add_error(format!("--{} cannot be used with --real", option.name));
-        }
-        // Preemption slows a node down, so it applies only to a second test, in which no limits count.
-        if option.name != "processors" {
-            words.extend(option.words(text.to_owned()));
-        }
-    }
-    words
+/// Returns the `given` options that need virtual time, with their values. Only the seed and the clock do not need it.
+fn virtual_time_options(given: &Overrides) -> impl Iterator<Item = (&'static options::TestOption, &str)> {
+    options::all()
+        .filter(|option| !matches!(option.name, "seed" | "real" | "virtual-time"))
+        .filter_map(|option| Some((option, given.text(option.name)?)))
+}
+
+/// Returns the arguments that pass the `given` options on to every test. The runner itself sets the seed and the clock.
+fn forwarded_options(given: &Overrides) -> Vec<String> {
+    // Preemption slows a node down, so `--processors` applies only to a second test, in which no limits count.
+    let forwarded = virtual_time_options(given).filter(|(option, _)| option.name != "processors");
+    forwarded.flat_map(|(option, value)| option.words(value.to_owned())).collect()
 }
 
 impl Plan {
@@ -411,16 +412,14 @@ fn print_class_table(
             // Show the unfinished row while the next challenge runs.
             output.writer.flush()?;
             let run = results(challenge, submission, output)?;
-            match &run.result {
-                Err(NotRun::Interrupted) => return writeln!(output.writer),
-                Err(NotRun::Failed(why)) => {
-                    notes.push(format!("{}: {} did not finish: {why}", submission.name, challenge.name));
-                }
-                Ok(_) if run.is_met() => met += 1,
-                Ok(_) | Err(NotRun::NoProgram) => {}
+            if matches!(run.result, Err(NotRun::Interrupted)) {
+                return writeln!(output.writer);
             }
 
-            notes.extend(run.warning_lines().map(|line| format!("{}: {line}", submission.name)));
+            if run.is_met() {
+                met += 1;
+            }
+            notes.extend(class_notes(submission, &run));
             write!(output.writer, "{}", table.cell(&run.challenge, run.result_or_grade()))?;
         }
         write!(output.writer, "{}", table.end(met))?;
@@ -431,6 +430,14 @@ fn print_class_table(
         write_unused(submission, format, output)?;
     }
     Ok(())
+}
+
+/// Returns the notes on one cell of a class table: the reason why the run did not finish, or else its warnings.
+fn class_notes(submission: &Submission, run: &ChallengeRun) -> Vec<String> {
+    if let Err(NotRun::Failed(why)) = &run.result {
+        return vec![format!("{}: {} did not finish: {why}", submission.name, run.challenge.name)];
+    }
+    run.warning_lines().map(|line| format!("{}: {line}", submission.name)).collect()
 }
 
 /// Lists the files that matched no challenge, and explains how to name them.

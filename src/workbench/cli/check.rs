@@ -225,11 +225,10 @@ impl<'a> CheckPlan<'a> {
         let workload = loaded.workload;
 
         let activity = Activity::begin("checking the history");
-        // A run's files say nothing about another workload, or about another history that was put into its folder.
-        let is_unrelated_to_run = self.arguments.table.has("workload") && !source.is_from_run_of(workload);
-        let run = if is_unrelated_to_run { None } else { source.read_run() };
+        let run = self.related_run(source, workload);
         let evidence = source.evidence(&loaded.history);
         let required = self.requirements(run.as_ref(), evidence.as_ref());
+
         let mut judged = self.judge(source, &loaded, run.as_ref(), &required)?;
         judged.notes.extend(self.notes(&loaded, run.as_ref(), &required, judged.assessment.verdict));
         let edn = judged.to_edn(&source.name);
@@ -237,6 +236,13 @@ impl<'a> CheckPlan<'a> {
         let _activity = activity.then("explaining the result");
         let explained = self.explain(source, evidence.as_ref(), &judged.assessment, &required.rules);
         Ok(HistoryReport { workload, judged, edn, explained })
+    }
+
+    /// Reads the records of the run that produced a history, unless they do not apply to the `workload` to check.
+    fn related_run(&self, source: &HistorySource, workload: WorkloadKind) -> Option<RecordedRun> {
+        // A run's files say nothing about another workload, or about another history that was put into its folder.
+        let is_unrelated = self.arguments.table.has("workload") && !source.is_from_run_of(workload);
+        if is_unrelated { None } else { source.read_run() }
     }
 
     /// Reads a history, and prepares it for the checker of its workload.
@@ -286,33 +292,36 @@ impl<'a> CheckPlan<'a> {
         self.inherit(run, options)
     }
 
-    /// Adds the requirements of a history's run, except those that the arguments give themselves.
+    /// Completes `options` and the rules with the values that the check [inherits](Self::inherits) from `run`.
     fn inherit(&self, run: &RecordedRun, mut options: check::CheckerOptions) -> HistoryRequirements {
         // With only `--checker`, the history is judged as `custom`, so nothing of the run's workload applies.
-        let names_workload = self.arguments.table.has("workload");
-        if self.rules.checker.is_some() && !names_workload {
+        if self.rules.checker.is_some() && !self.arguments.table.has("workload") {
             return HistoryRequirements { options, rules: self.rules.clone() };
         }
 
-        // Naming a workload discards the run's requirements. A run with client programs is the exception, because its
-        // options also describe its system, such as whether a lock is re-entrant.
-        let has_client_programs = run.has_client_programs;
-        let follows_run = !names_workload || has_client_programs;
-        let inherits = |option| follows_run && !self.arguments.table.has(option);
-
-        if inherits("consistency-models")
+        if self.inherits(run, "consistency-models")
             && let Some(models) = &run.models
         {
             options.consistency_models.clone_from(models);
         }
-        if inherits("availability") {
+        if self.inherits(run, "availability") {
             options.availability = run.availability;
         }
 
-        let is_strict = if inherits("strict") { run.is_strict } else { self.rules.is_strict };
+        let is_strict = if self.inherits(run, "strict") { run.is_strict } else { self.rules.is_strict };
         let run_findings = if is_strict { run.findings() } else { Vec::new() };
-        let rules = StoredRules { is_strict, has_client_programs, run_findings, ..self.rules.clone() };
+        let rules =
+            StoredRules { is_strict, has_client_programs: run.has_client_programs, run_findings, ..self.rules.clone() };
         HistoryRequirements { options, rules }
+    }
+
+    /// Returns whether the check takes the value of `option` from `run`, and not from the arguments.
+    fn inherits(&self, run: &RecordedRun, option: &str) -> bool {
+        let given = &self.arguments.table;
+        // Naming a workload discards the run's requirements. A run with client programs is the exception, because its
+        // options also describe its system, such as whether a lock is re-entrant.
+        let follows_run = !given.has("workload") || run.has_client_programs;
+        follows_run && !given.has(option)
     }
 
     /// Judges a history. Fails if it is ambiguous, or if its verdict depends on an order that the user has not chosen.
@@ -403,11 +412,12 @@ impl<'a> CheckPlan<'a> {
             return SelectedFindings { context, ..SelectedFindings::default() };
         };
 
-        // Findings beyond Maelstrom's count in a strict check, and if the user has asked for their kind.
-        let counts_extended = rules.is_strict || !results.workload.requested_violations().is_empty();
-        let mut findings = Findings::of(evidence, Some(results), counts_extended);
+        // A violation of a property that the user has requested fails the check even without `--strict`.
+        let counts_strict_findings = rules.is_strict || !results.workload.requested_violations().is_empty();
+        let mut findings = Findings::of(evidence, Some(results), counts_strict_findings);
         findings.add_locations(evidence, &Locations::stored(folder));
-        findings.short_report(&[], folder)
+        let no_trace = [];
+        findings.short_report(&no_trace, folder)
     }
 
     /// Prints the report of one history, as JSON or as text.
@@ -448,9 +458,14 @@ impl<'a> CheckPlan<'a> {
         result: Result<&Assessment, &str>,
         explained: &[String],
     ) {
-        self.suites.push(Suite::of_checks(name.to_owned(), result.ok(), result.err(), explained));
-        let section = || markdown::section(&markdown::escape(name), result.ok(), result.err(), explained);
+        let assessment = result.ok();
+        let why_unchecked = result.err();
+
+        // The `JUnit` file is written once, after the last history.
+        self.suites.push(Suite::of_checks(name.to_owned(), assessment, why_unchecked, explained));
         self.write_errors.extend(json_lines::append(self.report.json_file.as_deref(), json));
+
+        let section = || markdown::section(&markdown::escape(name), assessment, why_unchecked, explained);
         self.write_errors.extend(markdown::write(self.report.markdown.as_deref(), section));
     }
 

@@ -32,35 +32,44 @@ pub(super) fn completions(arguments: &CompletionsArguments, output: &mut Output<
 /// Adds the possible values to an argument. The real parser does not declare them, because it accepts any string and
 /// validates it later with a better error message.
 fn with_values(argument: Arg) -> Arg {
-    let choices = options::named(argument.get_id().as_str()).map(|option| (option.choices)()).unwrap_or_default();
-    let hint = match argument.get_value_names().and_then(|names| names.first()).map(clap::builder::Str::as_str) {
+    if let Some(option) = options::named(argument.get_id().as_str()) {
+        let choices = (option.choices)();
+        if !choices.is_empty() {
+            return argument.value_parser(choices);
+        }
+    }
+    if !argument.get_action().takes_values() {
+        return argument;
+    }
+
+    let placeholder = argument.get_value_names().unwrap_or_default().first();
+    let hint = match placeholder.map(clap::builder::Str::as_str) {
         Some("FILE" | "FILES" | "PROGRAM" | "HISTORY" | "RUN" | "ARGUMENTS") => ValueHint::FilePath,
         Some("DIR") => ValueHint::DirPath,
         _ => ValueHint::Other,
     };
-    if !choices.is_empty() {
-        argument.value_parser(choices)
-    } else if argument.get_action().takes_values() {
-        argument.value_hint(hint)
-    } else {
-        argument
-    }
+    argument.value_hint(hint)
 }
 
 /// Patches the script to complete each fault in a list such as `partition,ki`, which `clap_complete` does not support.
 fn with_lists(shell: Shell, script: &str) -> String {
     let names = Fault::ALL.map(Fault::name).join(" ");
     match shell {
-        // Complete the text after the last comma, and keep the text before it as a prefix.
-        Shell::Bash => script.replace(
-            &format!("compgen -W \"{names}\" -- \"${{cur}}\""),
-            &format!("compgen -P \"${{cur%\"${{cur##*,}}\"}}\" -W \"{names}\" -- \"${{cur##*,}}\""),
-        ),
+        Shell::Bash => {
+            let word = r#""${cur}""#;
+            let up_to_last_comma = r#""${cur%"${cur##*,}"}""#;
+            let after_last_comma = r#""${cur##*,}""#;
+            let generated = format!(r#"compgen -W "{names}" -- {word}"#);
+            let patched = format!(r#"compgen -P {up_to_last_comma} -W "{names}" -- {after_last_comma}"#);
+            script.replace(&generated, &patched)
+        }
         Shell::Zsh => script.replace(&format!(":({names})"), &format!(":_values -s , fault {names}")),
         Shell::Fish => {
-            let generated = Fault::ALL.map(|fault| format!("{}\\t''", fault.name())).join("\n");
-            let patched = format!("(__fish_complete_list , 'string split \\\" \\\" \\\"{names}\\\"')");
-            script.replace(&format!("-a \"{generated}\""), &format!("-a \"{patched}\""))
+            // Each generated line has a name, a tab and an empty description.
+            let lines = Fault::ALL.map(|fault| format!(r"{}\t''", fault.name())).join("\n");
+            let generated = format!(r#"-a "{lines}""#);
+            let patched = format!(r#"-a "(__fish_complete_list , 'string split \" \" \"{names}\"')""#);
+            script.replace(&generated, &patched)
         }
         Shell::Elvish | Shell::PowerShell | _ => script.to_owned(),
     }

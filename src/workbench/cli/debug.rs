@@ -80,6 +80,13 @@ struct StopPoint<'a> {
     name: String,
 }
 
+/// The core files of a node.
+struct SavedNode {
+    /// A sentence that says where the replay stopped.
+    summary: String,
+    files: Vec<CoreFile>,
+}
+
 /// Writes the core files, and prints the command that opens each.
 pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::Result<u8> {
     let mut reader = OptionReader::default();
@@ -90,7 +97,7 @@ pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::
 
     let run = arguments.run.clone().unwrap_or_else(|| output.store.join("latest"));
     match save(arguments, at, &run) {
-        Ok((summary, files)) => {
+        Ok(SavedNode { summary, files }) => {
             output.print(summary)?;
             for file in &files {
                 writeln!(output.writer, "{}", one_line(&command(file)))?;
@@ -105,15 +112,15 @@ pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::
     }
 }
 
-/// Replays the run. Returns a sentence that says where the replay stopped, and the core files.
-fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<(String, Vec<CoreFile>), DebugError> {
+/// Replays the run up to the requested instant, and writes the node's core files. `at` is the parsed value of `--at`.
+fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<SavedNode, DebugError> {
     let activity = Activity::begin("reading the run");
     let folder = folder_of(run);
     let (setting, journal) = stored_run::messages(run)?;
-    let history = history(&history_file(folder.to_owned()), setting.workload)?;
+    let judged_history = history(&history_file(folder.to_owned()), setting.workload)?;
     let config = stored_run::test(folder)?;
     // Prefer the history that includes the operations after the end of the test.
-    let history = whole_history(folder, &setting)?.unwrap_or(history);
+    let history = whole_history(folder, &setting)?.unwrap_or(judged_history);
 
     let evidence = Evidence::new(&setting, &history, &journal);
     let stop = stop_point(arguments, at, &evidence).map_err(DebugError::NotFound)?;
@@ -129,7 +136,8 @@ fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<
     // The next test moves the link `latest`, which would break the printed command.
     let core_path = follow_link(folder).join(format!("{}-{}", file_name(node), stop.name));
     let files = cores::write(&config, &evidence, host_index, stop.instant, &core_path)?;
-    Ok((format!("The replay stopped {}. To inspect {node} at that instant, run:", stop.description), files))
+    let summary = format!("The replay stopped {}. To inspect {node} at that instant, run:", stop.description);
+    Ok(SavedNode { summary, files })
 }
 
 fn only_node(nodes: &[String]) -> Result<&str, DebugError> {

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use gossip_gloomers_checker::check::CheckerOptions;
+use gossip_gloomers_checker::check::{CheckReport, CheckerOptions};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_checker::quote::one_line;
@@ -291,6 +291,15 @@ fn explain_minimal_test(arguments: &ExplainArguments, folder: &Path) -> Option<F
 
 /// Checks the history again, and explains all anomalies of the run in `folder`. A checker program is not run again.
 fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Findings {
+    let report = check_again(evidence, history);
+    let results = stored_run::results(folder);
+    let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(&results));
+    findings.add_failed_checks(evidence, &stored_run::failed_checks(&results));
+    findings
+}
+
+/// Runs the workload's checker on `history`, with the options that the run's journal records.
+fn check_again(evidence: &Evidence<'_>, history: &History) -> Box<dyn CheckReport> {
     let setting = evidence.setting;
     let options = CheckerOptions {
         consistency_models: setting.models.clone(),
@@ -303,15 +312,11 @@ fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Fi
 
     let layout = Layout { nodes: &setting.nodes, concurrency: setting.concurrency };
     let layout_for_excuses = if setting.excuses_kills { Some(layout) } else { None };
-    // Unlike `history`, the evidence includes the trial operations that followed the end of the test.
+
+    // A test may end with trial operations on a majority of the nodes. Only the history in `evidence` includes them.
     let may_have_trials = setting.history_end_us.is_some() && !setting.workload.descriptor().data.has_final_state();
     let with_trials = if may_have_trials { Some(evidence.history) } else { None };
-    let report = check_with_trials(setting.workload, history, with_trials, &options, layout_for_excuses).report;
-
-    let results = stored_run::results(folder);
-    let mut findings = Findings::all(evidence, Some(&*report), AddedFindings::stored(&results));
-    findings.add_failed_checks(evidence, &stored_run::failed_checks(&results));
-    findings
+    check_with_trials(setting.workload, history, with_trials, &options, layout_for_excuses).report
 }
 
 /// Returns the question that `--value`, `--op` or `--node` asks.

@@ -4,7 +4,7 @@
 use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest, ReplayPolicy};
 use gossip_gloomers_diagnosis::{explain, locate};
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
-use gossip_gloomers_simulator::judge::{self, Judgement};
+use gossip_gloomers_simulator::judge::{self, Failure, FailureKind, Judgement};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{HostResources, Outcome, Remark, TestConfig, TestError};
 
@@ -29,7 +29,33 @@ pub(super) fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolde
 /// Runs a test and shows its progress. The nodes' logs and data go into the run folder, as do any actions that
 /// the user enters at the prompt.
 pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
-    let host = HostResources {
+    let host = host_resources(options, store, interrupts);
+    let mut progress = TestProgress::new(options).until(interrupts.catch());
+    if options.config.virtual_time {
+        progress = progress.in_virtual_time();
+    }
+
+    let announce = progress.announcer();
+    let is_plan = options.config.scenario.plan().is_some();
+    let end_or_announce = |kind: &FailureKind, failure: &Failure| {
+        // With `--until`, the test must reach the time that the user wants to inspect.
+        let ends_test = options.config.ends_at(kind) && options.until.is_none();
+        // A plan is so short that the user can wait for its report.
+        if !ends_test && !is_plan {
+            announce(failure);
+        }
+        ends_test
+    };
+    let outcome = judge::execute_until(&options.config, &host, &mut progress, &end_or_announce);
+
+    progress.note_slow_start(&options.config);
+    save_scenario(&progress, store);
+    outcome
+}
+
+/// Directs the nodes' logs and data into the run folder.
+fn host_resources<'a>(options: &TestOptions, store: &RunFolder, interrupts: &'a SignalHandlers) -> HostResources<'a> {
+    HostResources {
         logs: Some(store.node_logs()),
         data: Some(store.path("data")),
         files: Some(store.path("files")),
@@ -37,27 +63,7 @@ pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalH
         call_logs: if options.log_syscalls { Some(store.path("syscalls")) } else { None },
         interrupts: Some(interrupts),
         probe: None,
-    };
-    let mut progress = TestProgress::new(options).until(interrupts.catch());
-    if options.config.virtual_time {
-        progress = progress.in_virtual_time();
     }
-
-    let announce = progress.announcer();
-    let outcome = judge::execute_until(&options.config, &host, &mut progress, &|kind, failure| {
-        // With `--until`, the test must reach the time that the user wants to inspect.
-        let ends_early = options.config.ends_at(kind) && options.until.is_none();
-        // A plan is so short that the user can wait for its report.
-        let is_plan = options.config.scenario.plan().is_some();
-        if !ends_early && !is_plan {
-            announce(failure);
-        }
-        ends_early
-    });
-
-    progress.note_slow_start(&options.config);
-    save_scenario(&progress, store);
-    outcome
 }
 
 /// Saves the actions entered at the prompt as a scenario file in the run folder.

@@ -92,8 +92,10 @@ impl Read for InterruptibleStdin<'_> {
 /// The time of the next progress update.
 #[derive(Debug)]
 enum NextUpdate {
-    /// A time on the test's clock, in nanoseconds, or `None` before the first update. Used for tests in real time.
-    AtTestTime(Option<i64>),
+    /// The first operation of the main phase. Used for tests in real time.
+    OnFirstOperation,
+    /// A time on the test's clock, in nanoseconds. Used for the later updates of tests in real time.
+    AtTestTime(i64),
     /// An instant on the real clock. Used for tests in virtual time.
     AtInstant(Instant),
 }
@@ -115,7 +117,7 @@ impl<'a> TestProgress<'a> {
             start_time: None,
             invoked: 0,
             faults: FaultSpans::default(),
-            next_update: NextUpdate::AtTestTime(None),
+            next_update: NextUpdate::OnFirstOperation,
             crash_kinds: Vec::new(),
             inspection,
             input: BufReader::new(InterruptibleStdin(None)),
@@ -174,14 +176,19 @@ impl<'a> TestProgress<'a> {
     /// Returns whether an update is due at test time `time_ns`, and if so schedules the next one.
     fn take_due_update(&mut self, time_ns: i64) -> bool {
         let interval = if self.bar.is_some() { BAR_INTERVAL } else { LINE_INTERVAL };
+        let interval_ns = || i64::try_from(interval.as_nanos()).expect("the interval is a few seconds at most");
         match &mut self.next_update {
-            NextUpdate::AtTestTime(Some(next)) if time_ns < *next => false,
-            NextUpdate::AtTestTime(next) => {
-                let interval_ns = i64::try_from(interval.as_nanos()).expect("the interval is a few seconds at most");
-                let is_first = next.is_none();
-                *next = Some(time_ns + interval_ns);
+            NextUpdate::OnFirstOperation => {
+                self.next_update = NextUpdate::AtTestTime(time_ns + interval_ns());
                 // A bar appears at once, but the first line waits for a whole interval.
-                self.bar.is_some() || !is_first
+                self.bar.is_some()
+            }
+            NextUpdate::AtTestTime(next_ns) => {
+                let due = time_ns >= *next_ns;
+                if due {
+                    *next_ns = time_ns + interval_ns();
+                }
+                due
             }
             NextUpdate::AtInstant(next) => {
                 let now = Instant::now();
@@ -200,7 +207,7 @@ impl<'a> TestProgress<'a> {
     }
 
     const fn is_in_real_time(&self) -> bool {
-        matches!(self.next_update, NextUpdate::AtTestTime(_))
+        matches!(self.next_update, NextUpdate::OnFirstOperation | NextUpdate::AtTestTime(_))
     }
 
     /// Prints prose, wrapped.
@@ -254,6 +261,22 @@ impl<'a> TestProgress<'a> {
         }
     }
 
+    /// Tells the user if a test that is ending has never reached `--until`.
+    fn note_missed_stop(&self) {
+        if let Some(Inspection { first_stop, prompt }) = &self.inspection
+            && !prompt.has_stopped()
+        {
+            self.print(&format!("the test ended before it reached --until {}", format_duration(*first_stop)));
+        }
+    }
+
+    /// Returns whether a forced exit in the current phase must wait for the history to be saved.
+    const fn history_state(&self) -> HistoryState {
+        let has_operations = !matches!(self.phase, Phase::Starting | Phase::SettingUp);
+        // In virtual time, the seed reproduces the history.
+        if has_operations && self.is_in_real_time() { HistoryState::Unsaved } else { HistoryState::Absent }
+    }
+
     /// Describes the test up to `time_ns`, as in `50 ops, 9.8/s, 2 faults (active: kill)`.
     #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
     fn state(&self, time_ns: i64) -> String {
@@ -302,16 +325,11 @@ impl Watch for TestProgress<'_> {
             self.start_time = Some(self.began.elapsed());
         }
 
-        // No seed reproduces the operations of a test in real time, so a forced exit must wait for their history.
-        let is_irreplaceable = self.is_in_real_time() && !matches!(phase, Phase::Starting | Phase::SettingUp);
-        shutdown::set_history(if is_irreplaceable { HistoryState::Unsaved } else { HistoryState::Absent });
+        shutdown::set_history(self.history_state());
 
         self.begin_activity();
-        if phase == Phase::Ending
-            && let Some(Inspection { first_stop, prompt }) = &self.inspection
-            && !prompt.has_stopped()
-        {
-            self.print(&format!("the test ended before it reached --until {}", format_duration(*first_stop)));
+        if phase == Phase::Ending {
+            self.note_missed_stop();
         }
         self.announce_phase();
     }

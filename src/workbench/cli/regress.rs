@@ -170,22 +170,26 @@ fn why_unrunnable(config: &TestConfig) -> Option<String> {
 /// occurred.
 fn run(test: &RegressionTest, options: &RegressOptions) -> (Option<RegressionResult<()>>, BTreeSet<FailureKind>) {
     let _activity = Activity::begin("running a regression test");
-    let mut remaining = test.runs();
-    // The iterator is lazy, so no further batch starts once the test is decided.
-    let batches = iter::repeat_with(|| {
-        let configs = remaining.by_ref().take(options.jobs);
-        parallel_map(options.jobs, configs, &interrupts::is_raised, |config| run_once(test, &config, options))
-    });
-    let finished = batches.take_while(|batch| !batch.is_empty()).flatten();
 
-    // Known failures count only up to the deciding run, so that they do not depend on the size of a batch.
+    // `decide` takes no verdict after the deciding run. Collecting the known failures only from the runs that it takes
+    // makes them independent of `--jobs`.
     let mut known = BTreeSet::new();
-    let verdicts = finished.map(|repetition| {
+    let verdicts = run_lazily(test, options).map(|repetition| {
         known.extend(repetition.known);
         (repetition.verdict, ())
     });
     let result = test.decide(verdicts);
     (result, known)
+}
+
+/// Performs the runs of a test in parallel batches. A batch starts only when its first result is needed.
+fn run_lazily(test: &RegressionTest, options: &RegressOptions) -> impl Iterator<Item = JudgedRepetition> {
+    let mut remaining = test.runs();
+    let run_next_batch = move || {
+        let configs = remaining.by_ref().take(options.jobs);
+        parallel_map(options.jobs, configs, &interrupts::is_raised, |config| run_once(test, &config, options))
+    };
+    iter::repeat_with(run_next_batch).take_while(|batch| !batch.is_empty()).flatten()
 }
 
 /// The result of one run of a regression test.

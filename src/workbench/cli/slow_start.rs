@@ -24,20 +24,26 @@ pub(super) struct Timing {
 /// has a lower threshold. `search_path` is the value of `PATH`.
 pub(super) fn note(program: &Path, search_path: &OsStr, timing: Timing, threshold: Duration) -> Option<String> {
     let Timing { start, total } = timing;
-    if 2 * start <= total {
+    let is_mostly_start = 2 * start > total;
+    if !is_mostly_start {
         return None;
     }
 
-    let remedy = match shim(program, search_path) {
-        Some(shim) if start > threshold / SHIM_THRESHOLD_DIVISOR => format!(
+    let shim = shim(program, search_path);
+    let tolerated = if shim.is_some() { threshold / SHIM_THRESHOLD_DIVISOR } else { threshold };
+    if start <= tolerated {
+        return None;
+    }
+
+    let remedy = match shim {
+        Some(shim) => format!(
             "Their interpreter, {}, is a version manager's shim, which starts slowly. Put the real interpreter's \
              folder first in PATH; with pyenv, that is PATH=\"$(pyenv prefix)/bin:$PATH\".",
             one_line(&shim.to_string_lossy())
         ),
-        None if start > threshold => "If they start through a wrapper, such as `go run` or a version manager's shim, \
-                                      run the program directly. Otherwise, use fewer nodes, or fewer and longer tests."
+        None => "If they start through a wrapper, such as `go run` or a version manager's shim, \
+                 run the program directly. Otherwise, use fewer nodes, or fewer and longer tests."
             .to_owned(),
-        Some(_) | None => return None,
     };
     let [start, total] = [start, total].map(|time| time.as_secs_f64());
     Some(format!("Starting the nodes took {start:.1} s of the {total:.1} s that they ran. {remedy}"))

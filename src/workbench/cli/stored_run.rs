@@ -95,19 +95,7 @@ pub(super) fn results(folder: &Path) -> Json {
 /// Returns the name and the reason of each check that did not pass, according to a run's [`results`]. Findings that
 /// may be mere warnings are left out if the results name the check that decided the verdict.
 pub(super) fn failed_checks(results: &Json) -> Vec<CheckFailure<'_>> {
-    let mut failed = Vec::new();
-    for (name, result) in results.as_object().into_iter().flatten() {
-        let has_failed = result.get("valid").is_some_and(|valid| valid != true);
-        // The failures in our own section are its strict findings, which follow.
-        if has_failed && name != "gloomers" {
-            let reason = match result["error"].as_str() {
-                Some(error) => error.to_owned(),
-                None => format!("the {name} check did not pass"),
-            };
-            failed.push(CheckFailure { name, reason });
-        }
-    }
-
+    let mut failed = failed_sections(results);
     for finding in strict_findings(results) {
         if let Some(name) = finding["check"].as_str()
             && let Some(reason) = finding["why"].as_str()
@@ -119,6 +107,23 @@ pub(super) fn failed_checks(results: &Json) -> Vec<CheckFailure<'_>> {
     // The strict findings include warnings, which must not take the place of a check that decided the verdict.
     if let Some(decisive) = deciding_check(results).and_then(Check::named) {
         failed.retain(|failure| !may_be_warning(failure.name, decisive));
+    }
+    failed
+}
+
+/// Returns the sections of a run's [`results`] that are not valid. The `gloomers` section is skipped, because
+/// [`strict_findings`] lists its failures one by one.
+fn failed_sections(results: &Json) -> Vec<CheckFailure<'_>> {
+    let mut failed = Vec::new();
+    for (name, result) in results.as_object().into_iter().flatten() {
+        let has_failed = result.get("valid").is_some_and(|valid| valid != true);
+        if has_failed && name != "gloomers" {
+            let reason = match result["error"].as_str() {
+                Some(error) => error.to_owned(),
+                None => format!("the {name} check did not pass"),
+            };
+            failed.push(CheckFailure { name, reason });
+        }
     }
     failed
 }

@@ -161,7 +161,8 @@ fn wait_while_unsaved(name: &str, is_unsaved: impl Fn() -> bool) {
 fn exit() -> ! {
     shutdown::remove_marked();
 
-    // The test may be printing its report right now, but its reader may also have stalled. So wait only once.
+    // The test holds this lock while it prints its report. Printing blocks forever if nobody reads stdout, so the lock
+    // is tried only twice.
     let report = UNPRINTED_REPORT.try_lock().or_else(|_| {
         thread::sleep(POLL_INTERVAL);
         UNPRINTED_REPORT.try_lock()

@@ -364,6 +364,12 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
     };
     warn_about_options(&plan.swarm);
 
+    prepare_and_run(&mut plan, output)
+}
+
+/// Makes sure that the report can be written and the programs can start, measures a failover, and runs the swarm.
+/// Returns the exit status.
+fn prepare_and_run(plan: &mut SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let at_start = SwarmReport::at_start(&plan.swarm);
     if !replace_old_report(&at_start, &plan.report, output)? {
         return Ok(BROKEN);
@@ -390,7 +396,7 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
     let activity = Activity::begin("measuring how long a failover takes");
     plan.swarm.failover = plan.swarm.measure_failover(&interrupts::is_raised);
     drop(activity);
-    run(&plan, at_start.build, output)
+    run(plan, at_start.build, output)
 }
 
 /// Prints the notes on the clock, and on options that have no effect.
@@ -492,6 +498,15 @@ fn write_json(report: &SwarmReport, path: &Path, output: &mut Output<'_>) -> io:
     Ok(true)
 }
 
+/// Appends a report as Markdown, or else prints the error. Returns whether the report was written.
+fn append_markdown(report: &SwarmReport, path: &Path, output: &mut Output<'_>) -> io::Result<bool> {
+    if let Err(error) = markdown::append(path, &report.to_markdown()) {
+        output.print(format_args!("Cannot write {}: {error}", path.display()))?;
+        return Ok(false);
+    }
+    Ok(true)
+}
+
 /// Prints a report, writes it to the requested files, and returns the exit status.
 fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
     // The report's commands refer to these files in the store.
@@ -508,21 +523,19 @@ fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) ->
 
 /// Tries to write each of the requested files, and prints any errors. Returns whether all files were written.
 fn export(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<bool> {
-    let mut are_all_written = true;
-    if let Some(path) = &files.json.json_file {
-        are_all_written = write_json(report, path, output)?;
-    }
-    if let Some(path) = &files.markdown_file
-        && let Err(error) = markdown::append(path, &report.to_markdown())
-    {
-        output.print(format_args!("Cannot write {}: {error}", path.display()))?;
-        are_all_written = false;
-    }
+    let json_ok = match &files.json.json_file {
+        Some(path) => write_json(report, path, output)?,
+        None => true,
+    };
+    let markdown_ok = match &files.markdown_file {
+        Some(path) => append_markdown(report, path, output)?,
+        None => true,
+    };
     if let Some(error) = junit::write(&[report.to_suite()], files.junit.as_deref()) {
         output.print(error)?;
-        are_all_written = false;
+        return Ok(false);
     }
-    Ok(are_all_written)
+    Ok(json_ok && markdown_ok)
 }
 
 #[cfg(test)]

@@ -221,7 +221,7 @@ fn repeat_silently(options: &TestOptions, interrupts: &SignalHandlers, output: &
 
 /// Reports a difference between two runs as a broken test in the requested `JUnit` and Markdown files.
 fn export_difference(message: &str, options: &TestOptions) {
-    let suite = Suite::of_run(&options.config, None, None, Some(message), &[]);
+    let suite = Suite::of_broken_run(&options.config, message, &[]);
     let markdown = RunSummary { config: &options.config, assessment: None, broken: Some(message), explained: &[] };
     let errors =
         [junit::write(&[suite], options.report.junit.as_deref()), markdown.write(options.report.markdown.as_deref())];

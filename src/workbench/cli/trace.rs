@@ -112,9 +112,9 @@ fn rows(run: &Path, filter: &Filter) -> Result<Vec<String>, TraceError> {
     let _activity = Activity::begin("reading the run");
     let folder = folder_of(run);
     let (setting, journal) = stored_run::messages(run)?;
-    let history = history(&history_file(folder.to_owned()), setting.workload)?;
+    let judged_history = history(&history_file(folder.to_owned()), setting.workload)?;
     // Prefer the history that includes the operations after the end of the test.
-    let history = whole_history(folder, &setting)?.unwrap_or(history);
+    let history = whole_history(folder, &setting)?.unwrap_or(judged_history);
 
     let evidence = Evidence::new(&setting, &history, &journal);
     if let Some(name) = filter.hosts.iter().find(|name| !trace::has_host(&evidence, name)) {

@@ -107,18 +107,21 @@ impl RenderedVerdict {
             HistoryOrigin::EndedEarly(end) => Some(end),
             HistoryOrigin::AsInMaelstrom | HistoryOrigin::UnlikeMaelstrom => None,
         };
-        outcomes.push(outcome(Check::Completed, Verdict::from(early_end.is_none()).into()));
+        let completion_verdict = Verdict::from(early_end.is_none());
+        outcomes.push(outcome(Check::Completed, completion_verdict.into()));
 
         let verdict = workload_verdict(&outcomes);
         let mut results = results(FixedReport { verdict, ..FixedReport::default() });
         results.has_other_history = origin == HistoryOrigin::UnlikeMaelstrom;
         let assessment = Assessment::new(results, outcomes.clone(), standard, early_end);
 
+        let why_broken = if assessment.early_end.is_some() { Some("cut short") } else { None };
+        let no_explanation = [];
         Self {
             outcomes,
             maelstrom_verdict: if origin == HistoryOrigin::AsInMaelstrom { Some(verdict) } else { None },
             text: printed_verdict(&assessment),
-            suite: Suite::of_checks(String::new(), Some(&assessment), assessment.early_end.map(|_| "cut short"), &[]),
+            suite: Suite::of_checks(String::new(), Some(&assessment), why_broken, &no_explanation),
             assessment,
         }
     }

@@ -11,7 +11,7 @@ use gossip_gloomers_diagnosis::limits::EarlyStop;
 use gossip_gloomers_diagnosis::shrink::{LatencyThreshold, Reproduction, Shrunk};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::TestCommand;
-use gossip_gloomers_simulator::nemesis::{ActiveFaults, Fault, FaultTransition};
+use gossip_gloomers_simulator::nemesis::{ActiveFaults, FaultTransition, NemesisAction};
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::network::{MessageFault, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -98,10 +98,9 @@ fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
     let mut faults = Vec::new();
     for (index, step) in steps.iter().enumerate() {
         if let ScenarioAction::Fault(action) = &step.action {
-            let FaultTransition::Begins(fault) = action.transition else { continue };
-            let mut active = ActiveFaults::default();
-            active.apply(action);
-            faults.push(PlannedFault { start: step, end: ending_step(fault, active, &steps[index..]) });
+            if matches!(action.transition, FaultTransition::Begins(_)) {
+                faults.push(PlannedFault { start: step, end: ending_step(action, &steps[index..]) });
+            }
         } else if step.action.is_fault() {
             // The other kinds, such as a lost message, consist of a single step.
             faults.push(PlannedFault { start: step, end: None });
@@ -110,16 +109,20 @@ fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
     faults
 }
 
-/// Returns the first of `steps` after which `fault` is no longer `active`. Steps that end nothing are ignored, so
-/// that a later fault of the same family does not prolong this one.
-fn ending_step(fault: Fault, mut active: ActiveFaults, steps: &[ScenarioStep]) -> Option<&ScenarioStep> {
+/// Returns the first of `steps` after which the fault that `start` begins is over. Steps that end nothing are ignored,
+/// so that a later fault of the same family does not prolong this one.
+fn ending_step<'a>(start: &NemesisAction, steps: &'a [ScenarioStep]) -> Option<&'a ScenarioStep> {
+    let family = start.transition.fault().family();
+    let mut active = ActiveFaults::default();
+    active.apply(start);
+
     for step in steps {
         if let ScenarioAction::Fault(action) = &step.action
             && active.has_any_ended_by(action)
         {
             active.apply(action);
         }
-        if !active.has(fault.family()) {
+        if !active.has(family) {
             return Some(step);
         }
     }
@@ -133,17 +136,33 @@ fn random_faults(minimal: &Reproduction) -> Vec<String> {
     let has_planned_switches =
         config.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Preempt { .. }));
 
-    let candidates = [
-        (jitter != Jitter::None, "messages and system calls take a random time".to_owned()),
-        (processors > 1 && !has_planned_switches, "threads are switched in the middle of their code".to_owned()),
-        (minimal.follows_cut, "a minority is cut off after the plan".to_owned()),
-        (power_loss, "each kill is a power failure, which can undo unsynced writes".to_owned()),
-        (loss > 0.0, format!("traffic between servers is dropped with probability {loss}")),
-        (duplication > 0.0, format!("messages between servers are duplicated with probability {duplication}")),
-        (late > 0.0, format!("messages between servers are postponed with probability {late}")),
-        (latency.shape != Shape::Constant, "the latency varies at random".to_owned()),
-    ];
-    candidates.into_iter().filter(|(applies, _)| *applies).map(|(_, description)| description).collect()
+    let mut descriptions = Vec::new();
+    if jitter != Jitter::None {
+        descriptions.push("messages and system calls take a random time".to_owned());
+    }
+    if processors > 1 && !has_planned_switches {
+        descriptions.push("threads are switched in the middle of their code".to_owned());
+    }
+    if minimal.follows_cut {
+        descriptions.push("a minority is cut off after the plan".to_owned());
+    }
+    if power_loss {
+        descriptions.push("each kill is a power failure, which can undo unsynced writes".to_owned());
+    }
+
+    if loss > 0.0 {
+        descriptions.push(format!("traffic between servers is dropped with probability {loss}"));
+    }
+    if duplication > 0.0 {
+        descriptions.push(format!("messages between servers are duplicated with probability {duplication}"));
+    }
+    if late > 0.0 {
+        descriptions.push(format!("messages between servers are postponed with probability {late}"));
+    }
+    if latency.shape != Shape::Constant {
+        descriptions.push("the latency varies at random".to_owned());
+    }
+    descriptions
 }
 
 /// Returns the text of a step, with an explanation if its action is not obvious.

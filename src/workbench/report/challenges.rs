@@ -5,7 +5,6 @@ mod class;
 mod table;
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_checker::check::stats::OutcomeCounts;
 use gossip_gloomers_simulator::config::ChallengeLimits;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, RunStanding};
@@ -225,29 +224,31 @@ impl Challenge {
     /// load and network. The limits that we have set for the built-in nodes are not among them.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the published limits are whole")]
     pub fn limits_for(&self, test: &TestConfig) -> Option<ChallengeLimits> {
-        if !test.has_challenge_rules || !Self::measures(test) {
+        if !self.has_published_limits() || !test.has_challenge_rules || !self.has_same_conditions(test) {
             return None;
         }
-
-        let time_limit_s = self.value("time-limit")?.parse().ok()?;
-        let has_same_load = test.time_limit.as_secs() >= time_limit_s && test.concurrency == test.nodes.len();
-        let defaults = TestConfig::default();
-        let has_same_network = test.latency.shape == defaults.latency.shape
-            && test.delivery == defaults.delivery
-            && !test.has_faults()
-            && matches!(test.jitter, Jitter::None | Jitter::Quiet)
-            && test.processors == 1;
-        if !has_same_load || !has_same_network {
-            return None;
-        }
-
-        // Only the published limits have all three metrics, so our own limits give `None`.
         Some(ChallengeLimits {
             challenge: self.name,
             msgs_per_op: self.limits.msgs_per_op? as u32,
             median_ms: self.limits.median_ms? as u32,
             max_ms: self.limits.max_ms? as u32,
         })
+    }
+
+    /// Returns whether a test has the load and the network of this efficiency challenge.
+    fn has_same_conditions(&self, test: &TestConfig) -> bool {
+        let Some(Ok(time_limit_s)) = self.value("time-limit").map(str::parse::<u64>) else { return false };
+        let has_same_load = test.time_limit.as_secs() >= time_limit_s && test.concurrency == test.nodes.len();
+        if !Self::measures(test) || !has_same_load {
+            return false;
+        }
+
+        let defaults = TestConfig::default();
+        test.latency.shape == defaults.latency.shape
+            && test.delivery == defaults.delivery
+            && !test.has_faults()
+            && matches!(test.jitter, Jitter::None | Jitter::Quiet)
+            && test.processors == 1
     }
 
     /// Returns a note if the challenge has limits that do not apply to a test.
@@ -285,6 +286,12 @@ impl Challenge {
             && attempt.shortcoming.is_none()
             && (ok == total || !self.strict)
     }
+
+    /// Returns whether a run fell behind a rate that it had to keep. Only the built-in nodes have to, because the
+    /// published challenges do not limit throughput.
+    fn lacks_throughput(&self, assessment: &Assessment) -> bool {
+        self.strict && assessment.results.extended.as_ref().is_some_and(|it| it.throughput.shortfall().is_some())
+    }
 }
 
 impl ChallengeResult {
@@ -298,12 +305,18 @@ impl ChallengeResult {
     pub fn of(challenge: &Challenge, assessment: &Assessment) -> Self {
         let results = &assessment.results;
         let GradeReasons { grade, shown_check, shortcoming } = GradeReasons::of(challenge, assessment);
-        // The finding and the warnings do not repeat what is already shown.
-        let finding = shown_check.map(CheckOutcome::reason).filter(|reason| Some(reason) != shortcoming.as_ref());
-        let warnings =
-            assessment.strict_findings.iter().chain(&assessment.advice).filter(|it| Some(*it) != shown_check);
 
-        let counts: Vec<OutcomeCounts> = results.stats.expected_to_succeed().map(|(_, counts)| counts).collect();
+        // The table already shows the shortcoming and the finding of `shown_check`, so neither is repeated.
+        let finding = shown_check.map(CheckOutcome::reason).filter(|reason| Some(reason) != shortcoming.as_ref());
+        let advisories = assessment.strict_findings.iter().chain(&assessment.advice);
+        let warnings = advisories.filter(|outcome| Some(*outcome) != shown_check);
+
+        let mut success_count = SuccessCount { ok: 0, total: 0 };
+        for (_, counts) in results.stats.expected_to_succeed() {
+            success_count.ok += counts.ok;
+            success_count.total += counts.all();
+        }
+
         Self {
             grade,
             passes_maelstrom: results.maelstrom_verdict() == Some(Verdict::True),
@@ -311,10 +324,7 @@ impl ChallengeResult {
             warnings: warnings.map(CheckOutcome::reason).collect(),
             metrics: Metrics::of(results),
             shortcoming,
-            success_count: SuccessCount {
-                ok: counts.iter().map(|it| it.ok).sum(),
-                total: counts.iter().map(|it| it.all()).sum(),
-            },
+            success_count,
         }
     }
 }
@@ -345,20 +355,19 @@ impl<'a> GradeReasons<'a> {
 
         // If the run was cut short, the checkers' findings may be an artifact of that.
         let cut_short = assessment.not_passed_if_strict().into_iter().find(|it| it.check == Check::Completed);
-        let shown_check = cut_short.or(deciding_check);
+        if let Some(outcome) = cut_short {
+            return Self { grade, shown_check: Some(outcome), shortcoming: Some(outcome.summary()) };
+        }
 
-        // The challenges do not limit throughput, so only the built-in nodes have to keep up with the rate.
-        let is_too_slow = challenge.strict
-            && assessment.results.extended.as_ref().is_some_and(|it| it.throughput.shortfall().is_some());
-        let shortcoming = if grade == Grade::Missed || cut_short.is_some() {
-            shown_check.map(CheckOutcome::summary)
+        let shortcoming = if grade == Grade::Missed {
+            deciding_check.map(CheckOutcome::summary)
         } else if unmeasured_limit.is_some() {
             Some("the machine was too busy".to_owned())
-        } else if is_too_slow {
+        } else if challenge.lacks_throughput(assessment) {
             Some("too few operations".to_owned())
         } else {
             None
         };
-        Self { grade, shown_check, shortcoming }
+        Self { grade, shown_check: deciding_check, shortcoming }
     }
 }

@@ -53,14 +53,17 @@ fn has_virtual_options(config: &TestConfig) -> bool {
     !TestConfig { virtual_time: false, jitter, ..config.clone() }.problems().is_empty()
 }
 
-/// Returns the backlog from which a limit is in doubt: the smallest margin to the latency limit of a challenge that is
-/// met, or else the clients' timeout. `metrics` are given if the challenges' limits apply.
+/// Returns how far a node may fall behind before a client could time out, or the run could miss the latency limit of a
+/// challenge that it has met. `metrics` is `None` if the challenges' limits do not apply.
 fn tolerated_backlog(metrics: Option<Metrics>) -> Duration {
     let Some(metrics) = metrics else { return SHORTEST_TIMEOUT };
+    let met_challenges = Challenge::efficiency().filter(|challenge| metrics.meet(&challenge.limits));
+
     let mut smallest_margin = SHORTEST_TIMEOUT;
-    for Challenge { limits, .. } in Challenge::efficiency().filter(|challenge| metrics.meet(&challenge.limits)) {
-        for latency in [(limits.median_ms, metrics.median_ms), (limits.max_ms, metrics.max_ms)] {
-            let (Some(limit_ms), Some(measured_ms)) = latency else { continue };
+    for Challenge { limits, .. } in met_challenges {
+        let median = limits.median_ms.zip(metrics.median_ms);
+        let max = limits.max_ms.zip(metrics.max_ms);
+        for (limit_ms, measured_ms) in [median, max].into_iter().flatten() {
             let margin = Duration::from_secs_f64((limit_ms - measured_ms) / 1e3);
             smallest_margin = smallest_margin.min(margin);
         }

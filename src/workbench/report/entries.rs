@@ -31,23 +31,38 @@ pub(super) fn put(path: &Path, draft: &mut String, make_entry: impl FnOnce(u64) 
         retry_on_intr(|| flock(&file, FlockOperation::LockExclusive)).ok();
     }
 
-    if !draft.is_empty() {
-        let contents = fs::read(path)?;
-        if let Some(draft_start) = memchr::memmem::rfind(&contents, draft.as_bytes()) {
-            let later_entries = &contents[draft_start + draft.len()..];
-            let size_without_draft = contents.len() - draft.len();
-            *draft = make_entry(size_without_draft as u64);
-            let tail = [draft.as_bytes(), later_entries].concat();
-            return write_whole(path, || {
-                // The file is in append mode, so the write continues where the file was truncated.
-                file.set_len(draft_start as u64)?;
-                file.write_all(&tail)
-            });
-        }
-    }
+    let Some(DraftPosition { start, later_entries }) = find_draft(path, draft)? else {
+        *draft = make_entry(file.metadata()?.len());
+        return write_whole(path, || file.write_all(draft.as_bytes()));
+    };
 
-    *draft = make_entry(file.metadata()?.len());
-    write_whole(path, || file.write_all(draft.as_bytes()))
+    let size_without_draft = start + later_entries.len() as u64;
+    *draft = make_entry(size_without_draft);
+    let tail = [draft.as_bytes(), &later_entries].concat();
+    write_whole(path, || {
+        // The file is in append mode, so the write continues where the file was truncated.
+        file.set_len(start)?;
+        file.write_all(&tail)
+    })
+}
+
+/// The place of a draft in its file.
+struct DraftPosition {
+    /// The offset of the draft in bytes.
+    start: u64,
+    /// The contents of the file after the draft.
+    later_entries: Vec<u8>,
+}
+
+/// Finds the last occurrence of `draft` in a file. An empty draft is never found.
+fn find_draft(path: &Path, draft: &str) -> io::Result<Option<DraftPosition>> {
+    if draft.is_empty() {
+        return Ok(None);
+    }
+    let contents = fs::read(path)?;
+    let Some(start) = memchr::memmem::rfind(&contents, draft.as_bytes()) else { return Ok(None) };
+    let end = start + draft.len();
+    Ok(Some(DraftPosition { start: start as u64, later_entries: contents[end..].to_vec() }))
 }
 
 #[cfg(test)]

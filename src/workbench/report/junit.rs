@@ -2,7 +2,6 @@
 
 use std::fmt::{self, Write as _};
 use std::fs;
-use std::mem::take;
 use std::path::Path;
 
 use gossip_gloomers_checker::check::Verdict;
@@ -80,6 +79,11 @@ impl Suite {
         Self { seed: Some(config.seed), seconds, ..Self::of_checks(name, assessment, broken, explained) }
     }
 
+    /// Creates the suite of a run that has no verdict for this `reason`.
+    pub fn of_broken_run(config: &TestConfig, reason: &str, explained: &[String]) -> Self {
+        Self::of_run(config, None, None, Some(reason), explained)
+    }
+
     /// Like [`Self::of_run`], but without a seed or a duration. Each check becomes a case, and so does the reason why
     /// the run is `broken`. The `explained` lines appear once: in the first failed or undecided case, or as the output.
     pub fn of_checks(
@@ -88,25 +92,17 @@ impl Suite {
         broken: Option<&str>,
         explained: &[String],
     ) -> Self {
-        // The first case that did not pass takes the explanation, and leaves an empty text for the other cases.
-        let mut explanation: String = explained.iter().flat_map(|line| ["\n", line]).collect();
         let checks = assessment.map(|it| it.conclusion().cases).unwrap_or_default();
-
-        let mut cases = Vec::new();
-        for (outcome, verdict) in checks {
-            let result = match verdict {
-                Some(Verdict::True) => CaseResult::Passed,
-                Some(Verdict::Unknown) => CaseResult::Undecided(failure_details(outcome, &take(&mut explanation))),
-                Some(Verdict::False) => CaseResult::Failed(failure_details(outcome, &take(&mut explanation))),
-                None => CaseResult::Skipped(outcome.reason()),
-            };
-            cases.push(Case { name: outcome.check.name().to_owned(), result });
+        let mut cases: Vec<_> = checks.into_iter().map(|(outcome, verdict)| Case::of_check(outcome, verdict)).collect();
+        if let Some(why) = broken {
+            let details = FailureDetails { message: why.to_owned(), text: why.to_owned() };
+            cases.push(Case { name: "run".to_owned(), result: CaseResult::Undecided(details) });
         }
 
+        let explanation: String = explained.iter().flat_map(|line| ["\n", line]).collect();
         let mut output = Vec::new();
-        if let Some(why) = broken {
-            let details = FailureDetails { message: why.to_owned(), text: format!("{why}{explanation}") };
-            cases.push(Case { name: "run".to_owned(), result: CaseResult::Undecided(details) });
+        if let Some(first_failure) = cases.iter_mut().find_map(Case::failure_mut) {
+            first_failure.text.push_str(&explanation);
         } else if !explanation.is_empty() {
             output.push(explanation);
         }
@@ -137,10 +133,30 @@ impl Suite {
     }
 }
 
-/// Describes a check that did not pass. `explanation` is empty or starts with a newline.
-fn failure_details(outcome: &CheckOutcome, explanation: &str) -> FailureDetails {
+impl Case {
+    /// Converts the outcome of a check. A check without a `verdict` counts as skipped.
+    fn of_check(outcome: &CheckOutcome, verdict: Option<Verdict>) -> Self {
+        let result = match verdict {
+            Some(Verdict::True) => CaseResult::Passed,
+            Some(Verdict::Unknown) => CaseResult::Undecided(failure_details(outcome)),
+            Some(Verdict::False) => CaseResult::Failed(failure_details(outcome)),
+            None => CaseResult::Skipped(outcome.reason()),
+        };
+        Self { name: outcome.check.name().to_owned(), result }
+    }
+
+    const fn failure_mut(&mut self) -> Option<&mut FailureDetails> {
+        match &mut self.result {
+            CaseResult::Failed(details) | CaseResult::Undecided(details) => Some(details),
+            CaseResult::Passed | CaseResult::Skipped(_) => None,
+        }
+    }
+}
+
+/// Describes a check that did not pass.
+fn failure_details(outcome: &CheckOutcome) -> FailureDetails {
     let message = outcome.reason();
-    let text = format!("{message}\nSee {}.{explanation}", outcome.look_at.join(", "));
+    let text = format!("{message}\nSee {}.", outcome.look_at.join(", "));
     FailureDetails { message, text }
 }
 

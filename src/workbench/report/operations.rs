@@ -75,10 +75,10 @@ impl<'a> Operations<'a> {
         let mut names = Vec::new();
         let mut points = Vec::with_capacity(history.ops().len() / 2);
         for (invocation, completion) in history.pairs() {
+            let Process::Client(process) = invocation.process else { continue };
             let name = intern(&mut names, &invocation.f);
             let kind = completion.map_or(OpKind::Info, |op| op.kind);
             let outcome = OUTCOMES.iter().position(|outcome| *outcome == kind).expect("a completion has an outcome");
-            let Process::Client(process) = invocation.process else { continue };
 
             let start_us = time_us(invocation);
             points.push(Point {

@@ -474,13 +474,25 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
         ]);
     }
 
+    setting.extend(network_setting(config));
+    if !config.arguments.is_empty() {
+        setting.push(("node arguments", config.arguments.join(" ")));
+    }
+
+    let clock = if config.virtual_time { "virtual" } else { "real" };
+    setting.extend([("time", clock.to_owned()), ("seed", config.seed.to_string())]);
+    setting
+}
+
+/// Returns the part of the [`setting`] that describes the network and the faults.
+fn network_setting(config: &TestConfig) -> Vec<(&'static str, String)> {
     let latency = match (config.latency.mean_ms, config.latency.shape) {
         (0, _) => "none".to_owned(),
         (mean, Shape::Constant) => format!("{mean} ms"),
         (mean, Shape::Uniform) => format!("{mean} ms, uniform"),
         (mean, Shape::Exponential) => format!("{mean} ms, exponential"),
     };
-    setting.push(("latency", latency));
+    let mut setting = vec![("latency", latency)];
 
     if !config.nemesis.is_empty() {
         let faults: Vec<_> = config.nemesis.iter().copied().map(Fault::name).collect();
@@ -495,11 +507,5 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
     if config.delivery != DeliveryMode::Held {
         setting.push(("delivery", config.delivery.name().to_owned()));
     }
-    if !config.arguments.is_empty() {
-        setting.push(("node arguments", config.arguments.join(" ")));
-    }
-
-    let clock = if config.virtual_time { "virtual" } else { "real" };
-    setting.extend([("time", clock.to_owned()), ("seed", config.seed.to_string())]);
     setting
 }

@@ -33,7 +33,7 @@ pub fn print_ending(
     closing: &str,
 ) -> io::Result<()> {
     let Some(finding) = finding else {
-        // Without a finding, nothing competes for the last rows, so the folder stays next to the page.
+        // There is no finding to keep on the screen, so the paths of the folder and the page are printed together.
         let mut lines = [&context[..], timeline, next_step].concat();
         if !lines.is_empty() && !folder.is_empty() {
             lines.push(ReportLine::Blank);
@@ -47,19 +47,22 @@ pub fn print_ending(
     }
     print_lines(out, screen, timeline)?;
 
-    let last_screen = screen.or_small_terminal();
-    let last_lines = format!("{}{page}\n{closing}\n", wrap_lines(last_screen, next_step));
+    // Even piped output is wrapped for a terminal from here on, because its end is often read with `tail`.
+    let next_step = wrap_lines(screen.or_small_terminal(), next_step);
+    let last_lines = format!("{next_step}{page}\n{closing}\n");
     print_finding(out, screen, finding, &last_lines)
 }
 
 /// Prints a finding, followed by `last_lines`. If they need more than [`MAX_LAST_ROWS`] together, the details of the
 /// finding come first, so that its gist stays on the screen.
 fn print_finding(out: &mut dyn Write, screen: Screen, finding: &Explanation, last_lines: &str) -> io::Result<()> {
-    let last_screen = screen.or_small_terminal();
-    let format_ending = |finding: &Explanation| wrap_lines(last_screen, &paragraph(finding, usize::MAX)) + last_lines;
-    let fits_on_screen = |finding: &Explanation| last_screen.rows(format_ending(finding).trim_start()) <= MAX_LAST_ROWS;
+    let terminal = screen.or_small_terminal();
+    let fits_on_screen = |candidate: &Explanation| {
+        let ending = format_ending(terminal, candidate, last_lines);
+        terminal.rows(ending.trim_start()) <= MAX_LAST_ROWS
+    };
     if fits_on_screen(finding) {
-        return write!(out, "{}", format_ending(finding));
+        return write!(out, "{}", format_ending(terminal, finding, last_lines));
     }
 
     let SplitExplanation { details, gist } = finding.split(fits_on_screen);
@@ -69,7 +72,12 @@ fn print_finding(out: &mut dyn Write, screen: Screen, finding: &Explanation, las
         writeln!(out, "\ndetails of the finding below:")?;
         print_lines(out, screen, below_title)?;
     }
-    write!(out, "{}", format_ending(&gist))
+    write!(out, "{}", format_ending(terminal, &gist, last_lines))
+}
+
+/// Formats all lines of a finding, followed by `last_lines`.
+fn format_ending(screen: Screen, finding: &Explanation, last_lines: &str) -> String {
+    wrap_lines(screen, &paragraph(finding, usize::MAX)) + last_lines
 }
 
 /// Prints explanations.

@@ -135,11 +135,11 @@ fn outdated_reads(history: &History) -> Vec<(usize, Value)> {
 fn outdated_value(history: &History, reads: &[(usize, &Op)], position: usize) -> Option<Value> {
     let read = &history.ops()[position];
     let invoked_at = history.partner(position)?;
-    let mut earlier_reads =
-        reads.iter().rev().filter(|(completed_at, op)| *completed_at < invoked_at && key_of(op) == key_of(read));
+    let earlier_reads =
+        || reads.iter().filter(|(completed_at, op)| *completed_at < invoked_at && key_of(op) == key_of(read));
 
     // The value is certain if the previous read returned it too, and no write overlaps the two reads.
-    let (previous_position, previous_read) = earlier_reads.next()?;
+    let (previous_position, previous_read) = earlier_reads().next_back()?;
     if previous_read.value != read.value || !has_value(read) {
         return None;
     }
@@ -148,7 +148,7 @@ fn outdated_value(history: &History, reads: &[(usize, &Op)], position: usize) ->
         return None;
     }
 
-    let (_, older_read) = earlier_reads.find(|(_, op)| op.value != read.value && has_value(op))?;
+    let (_, older_read) = earlier_reads().rfind(|(_, op)| op.value != read.value && has_value(op))?;
     Some(older_read.value.clone())
 }
 

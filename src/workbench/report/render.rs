@@ -139,23 +139,17 @@ impl RunReport<'_> {
     /// Returns the lines that the HTML report shows next to the verdict.
     fn html_remarks(&self) -> Vec<String> {
         let early_end = early_end(self.outcome).map(|when| format!("The test ended early {when}."));
-        let mut remarks = Vec::new();
         let Some(assessment) = self.judgement.assessment() else {
-            if let Some(crashes) = &self.broken {
-                remarks.push(format!("{crashes}."));
-            }
-            remarks.extend(early_end);
-            remarks.extend(remarks_without_verdict(self.outcome));
-            return remarks;
+            let crashes = self.broken.as_ref().map(|crashes| format!("{crashes}."));
+            return [crashes, early_end].into_iter().flatten().chain(remarks_without_verdict(self.outcome)).collect();
         };
 
         let extended = assessment.results.extended.as_ref().expect("a run has extended results");
-        remarks.extend(self.broken.clone());
-        if let Some(why) = extended.throughput.shortfall() {
-            remarks.push(format!("The test was shorter than requested: {why}."));
-        }
-        remarks.extend(early_end);
+        let cut_short = self.broken.clone();
+        let shortfall =
+            extended.throughput.shortfall().map(|why| format!("The test was shorter than requested: {why}."));
 
+        let mut remarks: Vec<_> = [cut_short, shortfall, early_end].into_iter().flatten().collect();
         remarks.extend(describe_failed_checks(assessment));
         remarks.extend(advisory_findings(assessment));
         remarks.extend(self.errors());
@@ -177,30 +171,36 @@ impl RunReport<'_> {
 
     /// Prints the human-readable report, without its [`header`].
     fn print(&self, options: &ReportOptions, store: &RunFolder, out: &mut dyn Write, screen: Screen) -> io::Result<()> {
-        let Self { config, judgement, .. } = *self;
         let footer = self.footer(store, screen);
         let next_step: Vec<_> = self.next_step.iter().flat_map(NextStep::lines).collect();
-        let Some(assessment) = judgement.assessment() else {
-            // A node crashed. The judgement then has results only for an anomaly that is independent of the crash.
-            let closing = if judgement.results().is_some() {
-                "There is no verdict, but the history has an anomaly that the crash cannot have caused."
-            } else {
-                "There is no verdict: the history is not judged after a crash."
-            };
-            return print_ending(out, screen, &self.explained, &next_step, &footer, &screen.wrap(closing, 0));
-        };
+        let verdict = self.judgement.assessment().map(|assessment| assessment.verdict);
 
         let mut explained = self.explained.clone();
-        if assessment.verdict == Verdict::False && would_virtual_time_help(config) {
+        if verdict == Some(Verdict::False) && would_virtual_time_help(self.config) {
             let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
             explained.context.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
         }
 
-        if options.verbose {
+        if options.verbose && verdict.is_some() {
             print_results(out, &self.edn)?;
         }
-        let is_challenge = Challenge::measures(config) && !config.has_faults();
-        print_ending(out, screen, &explained, &next_step, &footer, &closing(assessment, is_challenge, screen))
+        print_ending(out, screen, &explained, &next_step, &footer, &self.closing_lines(screen))
+    }
+
+    /// Returns the last lines of the report, which state the verdict or the reason why there is none.
+    fn closing_lines(&self, screen: Screen) -> String {
+        if let Some(assessment) = self.judgement.assessment() {
+            let is_challenge = Challenge::measures(self.config) && !self.config.has_faults();
+            return closing(assessment, is_challenge, screen);
+        }
+
+        // A node crashed. The judgement then has results only for an anomaly that is independent of the crash.
+        let sentence = if self.judgement.results().is_some() {
+            "There is no verdict, but the history has an anomaly that the crash cannot have caused."
+        } else {
+            "There is no verdict: the history is not judged after a crash."
+        };
+        screen.wrap(sentence, 0)
     }
 }
 

@@ -286,10 +286,8 @@ impl RunFolder {
             Some(cached) => Ok(cached),
             None => page::CompressedParts::of(run),
         };
-        // Wait for the journal, because the page links to it only if it was written successfully.
-        if let Some(writing) = self.journal.take() {
-            self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-        }
+        // The page links to the journal only if that was written successfully.
+        self.wait_for_journal();
 
         let files = self.files(&run.config.hosts());
         let minimal_page = fs::read_to_string(self.path(MINIMAL_TEST).join("report.html")).ok();
@@ -298,11 +296,21 @@ impl RunFolder {
                 self.write("report.html", |file| page::write(run, &compressed, &files, minimal_page.as_deref(), file));
                 self.compressed = Some(compressed);
             }
-            Err(error) => self.record_error(error_for("write", &self.path("report.html"))(error).to_string()),
+            Err(source) => {
+                let error = RunFolderError { action: "write", path: self.path("report.html"), source };
+                self.record_error(error.to_string());
+            }
         }
 
         if !self.is_nested {
             self.add_to_index(run);
+        }
+    }
+
+    /// Joins the thread that writes the journal, and records its error.
+    fn wait_for_journal(&mut self) {
+        if let Some(writing) = self.journal.take() {
+            self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
     }
 

@@ -30,10 +30,13 @@ pub fn write(config: &TestConfig, store: &mut RunFolder) {
         return;
     }
 
-    // The scenario has a file of its own, so the arguments leave it out.
+    // If a program can no longer be found, the paths are stored as the user gave them.
     let resolved = config.resolved().unwrap_or_else(|_| config.clone());
+    // The scenario has a file of its own, so the arguments leave it out.
     let arguments = TestConfig { scenario: Scenario::default(), ..resolved }.to_arguments(None);
     store.write(FILE_NAME, |file| Ok(serde_json::to_writer(file, &TestFile { version: Version, arguments })?));
+
+    // An interactive test has already saved its scenario, together with the actions entered at the prompt.
     if !config.scenario.is_empty() && !store.path(SCENARIO).exists() {
         store.write(SCENARIO, |file| file.write_all(config.scenario.to_toml().as_bytes()));
     }

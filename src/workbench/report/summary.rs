@@ -94,6 +94,7 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
     details.secondary_findings(assessment);
     details.notes(facts);
 
+    // The verdict of a failure comes last, directly above the explanations that follow the header.
     let is_verdict_first = assessment.is_valid() || facts.cut_short.is_some();
     let header = if is_verdict_first { verdict.text + &details.text } else { details.text + &verdict.text };
     Summary { header, footer: Footer::of(facts, &files_to_look_at(assessment), screen) }
@@ -254,17 +255,22 @@ impl SummaryText {
         }
     }
 
-    /// Adds the findings that did not determine the verdict. An invalid test that ran to its end lists what the strict
-    /// checks found, and a test that is not invalid lists the checks that were set aside.
+    /// Adds the findings that did not determine the verdict.
     fn secondary_findings(&mut self, assessment: &Assessment) {
-        if assessment.verdict != Verdict::False {
-            for outcome in assessment.set_aside() {
-                self.line("set aside", &format!("{} check: {}", outcome.check.name(), outcome.brief()));
+        match assessment.verdict {
+            Verdict::True | Verdict::Unknown => {
+                for outcome in assessment.set_aside() {
+                    self.line("set aside", &format!("{} check: {}", outcome.check.name(), outcome.brief()));
+                }
             }
-        } else if assessment.early_end.is_none() {
-            let has_own_lines = |check| matches!(check, Check::Flood | Check::Converged | Check::Muted | Check::Unread);
-            for warning in assessment.strict_findings.iter().filter(|it| !has_own_lines(it.check)) {
-                self.line("also found", &warning.brief());
+            // The findings may be mere consequences of the early end.
+            Verdict::False if assessment.early_end.is_some() => {}
+            Verdict::False => {
+                let is_shown_elsewhere =
+                    |check| matches!(check, Check::Flood | Check::Converged | Check::Muted | Check::Unread);
+                for finding in assessment.strict_findings.iter().filter(|it| !is_shown_elsewhere(it.check)) {
+                    self.line("also found", &finding.brief());
+                }
             }
         }
     }
@@ -278,7 +284,12 @@ impl SummaryText {
         };
         let Conclusion { word, qualifier, .. } = assessment.conclusion();
         self.painted("verdict", &format!("{}{qualifier}", self.screen.paint(color, word)));
+        self.verdict_reasons(assessment, facts);
+        self.floods(assessment);
+    }
 
+    /// Adds the finding of each check that did not pass, and any caveat of a valid verdict.
+    fn verdict_reasons(&mut self, assessment: &Assessment, facts: &SummaryContext) {
         // The alarm above the verdict already says that the test was cut short.
         let has_alarm = |outcome: &CheckOutcome| outcome.check == Check::Completed && facts.cut_short.is_some();
         for outcome in assessment.not_passed() {
@@ -291,8 +302,11 @@ impl SummaryText {
         {
             self.line("", &caveat.why);
         }
+    }
 
-        // A flood is the likely cause of the other findings, so it is named here, before its slow explanation is ready.
+    /// Adds any flood that is not already the verdict's caveat. A flood is the likely cause of the other findings, and
+    /// takes long to explain, so the summary names it at once.
+    fn floods(&mut self, assessment: &Assessment) {
         for finding in &assessment.strict_findings {
             if finding.check == Check::Flood && assessment.caveat() != Some(finding) {
                 self.line("", &format!("also flooded: {}", finding.why));
@@ -422,12 +436,15 @@ impl SummaryText {
 
     /// Adds whether the run meets a challenge, with each metric beside its limit.
     fn challenge(&mut self, challenge: &Challenge, metrics: &Metrics, assessment: &Assessment) {
-        let comparisons = metrics.against(&challenge.limits).map(|(measured, limit, unit)| match measured {
-            Some(measured) if measured < limit => format!("{measured} < {limit}{unit}"),
-            Some(measured) => self.screen.paint(Color::Red, &format!("{measured} ≥ {limit}{unit}")),
-            None => self.screen.paint(Color::Red, &format!("? < {limit}{unit}")),
-        });
-        let mut parts: Vec<_> = comparisons.collect();
+        let mut parts = Vec::new();
+        for (measured, limit, unit) in metrics.against(&challenge.limits) {
+            let comparison = match measured {
+                Some(measured) if measured < limit => format!("{measured} < {limit}{unit}"),
+                Some(measured) => self.screen.paint(Color::Red, &format!("{measured} ≥ {limit}{unit}")),
+                None => self.screen.paint(Color::Red, &format!("? < {limit}{unit}")),
+            };
+            parts.push(comparison);
+        }
 
         // A failed check of the limits does not count here, because it may be about another challenge.
         let is_valid = assessment.caveat().is_none() && assessment.not_passed().all(|it| it.check == Check::Limits);

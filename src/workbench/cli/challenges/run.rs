@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use gossip_gloomers_checker::quote::shell_word;
+use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::{Halt, Threads};
 use gossip_gloomers_simulator::config::options::TestCommand;
@@ -101,6 +102,18 @@ impl ChallengeRun {
         self.result.as_ref().map_err(NotRun::grade)
     }
 
+    /// Returns the reason why a test to which no limits apply has failed, if it has.
+    fn failure_without_limits(&self) -> Option<&str> {
+        match &self.result {
+            Ok(ChallengeResult { grade: Grade::Met, .. }) | Err(NotRun::NoProgram | NotRun::Interrupted) => None,
+            Ok(ChallengeResult { finding, shortcoming, .. }) => {
+                let description = finding.as_deref().or(shortcoming.as_deref());
+                Some(description.expect("no limits apply, so the failure has a description"))
+            }
+            Err(NotRun::Failed(why)) => Some(why),
+        }
+    }
+
     /// Returns the findings that do not affect the grade.
     fn warnings(&self) -> &[String] {
         self.result.as_ref().map_or(&[], |result| &result.warnings)
@@ -169,18 +182,14 @@ impl ChallengeRunner {
         }
 
         let preempted = self.run_test(challenge, programs, processors, output)?;
-        let why = match &preempted.result {
-            Err(NotRun::NoProgram | NotRun::Interrupted) => return Ok(preempted),
-            Ok(ChallengeResult { grade: Grade::Met, .. }) => {
-                if preempted.threads == Threads::NotPreempted {
-                    warn(format_args!("Challenge {}: {}.", challenge.name, Remark::NoPreemptionPoint));
-                }
-                return Ok(plain);
+        if matches!(preempted.result, Err(NotRun::NoProgram | NotRun::Interrupted)) {
+            return Ok(preempted);
+        }
+        let Some(why) = preempted.failure_without_limits() else {
+            if preempted.threads == Threads::NotPreempted {
+                warn(format_args!("Challenge {}: {}.", challenge.name, Remark::NoPreemptionPoint));
             }
-            Err(NotRun::Failed(why)) => why,
-            Ok(ChallengeResult { finding, shortcoming, .. }) => {
-                finding.as_ref().or(shortcoming.as_ref()).expect("no limits apply, so the failure has a description")
-            }
+            return Ok(plain);
         };
 
         // Preemption slows the nodes, so the metrics come from the plain test. The command replays the failed test.
@@ -202,10 +211,11 @@ impl ChallengeRunner {
         processors: u32,
         output: &Output<'_>,
     ) -> io::Result<ChallengeRun> {
-        let challenge = if programs.is_some() { challenge.published() } else { *challenge };
+        let is_built_in = programs.is_none();
+        let challenge = if is_built_in { *challenge } else { challenge.published() };
         let program = programs.and_then(|programs| programs.of(&challenge));
         let words = self.words(&challenge, program, processors);
-        if programs.is_some() && program.is_none() {
+        if !is_built_in && program.is_none() {
             return Ok(self.not_started(challenge, words, NotRun::NoProgram));
         }
         let options = match self.test_options(&challenge, program, &words) {
@@ -214,10 +224,11 @@ impl ChallengeRunner {
         };
 
         let replay = self.replay(options.config.command(None));
-        // There are signal handlers exactly if the nodes are processes, whose tests also get a run folder.
-        let ChallengeTest { result, printed, threads } = match &self.interrupts {
-            None => ChallengeTest::without_report(run_without_files(&challenge, &options.config, self.check_timeout)),
-            Some(interrupts) => run_as_test(&challenge, options, interrupts, output)?,
+        let ChallengeTest { result, printed, threads } = if self.starts_processes(program) {
+            let interrupts = self.interrupts.as_ref().expect("a runner that starts processes has signal handlers");
+            run_as_test(&challenge, options, interrupts, output)?
+        } else {
+            ChallengeTest::without_report(run_without_files(&challenge, &options.config, self.check_timeout))
         };
         Ok(ChallengeRun { challenge, command: shell_line(&words), replay, result, printed, threads })
     }
@@ -378,16 +389,13 @@ fn finish_test(
     let printed_error_count = store.write_errors().len();
     let test = phases::record(&options.config, outcome, &mut store);
     let mut judgement = phases::judge(&test, &options.report);
+    // While this guard lives, Ctrl-C leaves time to save the verdict.
     let _signal_guard = supervisor::protect_results(interrupts);
-
-    // The warning is about latency limits, which do not count in the test with preemption.
-    let is_preempted = test.config.processors != 1;
-    if !is_preempted && let Some(warning) = computing::warning(test.config, &test.outcome, &judgement, "add --real") {
-        warn(format_args!("Challenge {}: {warning}", challenge.name));
-    }
+    warn_about_computing(challenge, &test, &judgement);
 
     let mut printed = render::header(&test, &judgement, &options.report, Screen::Redirected).into_bytes();
-    let report = complete(&test, &mut judgement, options, &mut store, &|_, _| {});
+    let ignore_draft = |_: &RunReport<'_>, _: &RunFolder| {};
+    let report = complete(&test, &mut judgement, options, &mut store, &ignore_draft);
     report.render(&options.report, &store, &mut printed, Screen::Redirected)?;
     for error in &store.write_errors()[printed_error_count..] {
         warn(error);
@@ -398,6 +406,15 @@ fn finish_test(
         printed: String::from_utf8_lossy(&printed).into_owned(),
         threads: test.outcome.threads,
     })
+}
+
+/// Warns if the nodes computed for so long that the latencies are in doubt.
+fn warn_about_computing(challenge: &Challenge, test: &FinishedTest<'_>, judgement: &Judgement) {
+    // Latency limits do not count in the test with preemption.
+    let is_preempted = test.config.processors != 1;
+    if !is_preempted && let Some(warning) = computing::warning(test.config, &test.outcome, judgement, "add --real") {
+        warn(format_args!("Challenge {}: {warning}", challenge.name));
+    }
 }
 
 /// Grades a finished test, unless it was interrupted or its nodes crashed.

@@ -39,7 +39,7 @@ pub(super) struct RecordedRun {
 }
 
 impl RecordedRun {
-    /// Reads the run in `folder`. `run` is the header of its journal, which also has the `crashes`.
+    /// Reads the run in `folder`. If the run has a journal, `run` and `crashes` come from that journal.
     pub(super) fn read(folder: &Path, run: Option<&RunInfo>, crashes: &[CrashRecord]) -> Self {
         let results = read_results(folder);
         let logged = logged_arguments(folder);
@@ -47,7 +47,7 @@ impl RecordedRun {
         let options = recorded_options(folder, logged, &results);
         let has_switch = |switch: &str| options.iter().any(|word| word == switch);
 
-        // Without a journal, only the command that Maelstrom logged tells the models.
+        // Without a journal, the consistency models are known only if Maelstrom logged its command.
         let models = match run {
             Some(run) => Some(run.models.clone()),
             None if has_logged_command => {
@@ -55,17 +55,15 @@ impl RecordedRun {
             }
             None => None,
         };
-        let mut availability = read_option(&options, "availability").and_then(|test| test.availability);
-        if availability.is_none() && run.is_some_and(|run| run.is_total) {
-            availability = Some(Availability::Total);
-        }
 
         // A test with client programs is always strict.
         let has_client_programs = run.is_some_and(|run| run.client_programs.is_some());
+        let is_strict = has_switch("--strict") || has_client_programs || was_decided_by_strict_check(&results);
+
         let first_crash = crashes.iter().min_by_key(|crash| crash.at);
         Self {
-            availability,
-            is_strict: has_switch("--strict") || has_client_programs || was_decided_by_strict_check(&results),
+            availability: required_availability(&options, run),
+            is_strict,
             has_client_programs,
             models,
             excuses_faults: has_switch("--excuse-faults") || run.is_some_and(|run| run.excuses_kills),
@@ -180,6 +178,14 @@ fn recorded_options(folder: &Path, logged: Option<Vec<String>>, results: &Json) 
     let arguments = stored_test::arguments(folder).ok().or(logged).unwrap_or_else(|| words_of_cause(results));
     // The words after `--` belong to the nodes.
     arguments.into_iter().take_while(|word| word != "--").collect()
+}
+
+/// Returns the availability that a run required, according to its `options` or else the header of its journal.
+fn required_availability(options: &[String], run: Option<&RunInfo>) -> Option<Availability> {
+    if let Some(availability) = read_option(options, "availability").and_then(|test| test.availability) {
+        return Some(availability);
+    }
+    if run?.is_total { Some(Availability::Total) } else { None }
 }
 
 /// Returns the default test with the value, if any, that `words` give one option. Returns `None` for an invalid value.

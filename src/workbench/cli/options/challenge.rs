@@ -27,33 +27,41 @@ pub(in crate::cli) struct WithChallenge<const COMMAND: u8> {
 }
 
 impl ChallengeArgument {
-    /// Adds the challenge's options to those of the user, except for the options that the command has `drawn`.
+    /// Uses the options of `--challenge` as defaults for the `given` ones. The `randomized` options get no default,
+    /// because the command chooses their values for each seed.
     pub(in crate::cli) fn complete<const COMMAND: u8>(
         &self,
         given: &TableArguments<COMMAND>,
         node_arguments: &[String],
-        drawn: &[&str],
+        randomized: &[&str],
         reader: &mut OptionReader,
     ) -> Result<WithChallenge<COMMAND>, Rejection> {
         let challenge = reader.value("challenge", self.challenge.as_ref(), |id| find(id, given.values("workload")));
         reader.check()?;
 
+        let Some(challenge) = challenge else {
+            return Ok(WithChallenge {
+                challenge: None,
+                table: given.clone(),
+                node_arguments: node_arguments.to_vec(),
+            });
+        };
+
         // The node options are alternatives, so any one of the user's replaces all of the challenge's.
         let has_chosen_nodes = NODE_OPTIONS.iter().any(|name| given.has(name));
         let table = given.with_defaults(|name| {
-            let is_replaced = drawn.contains(&name) || (has_chosen_nodes && NODE_OPTIONS.contains(&name));
-            if is_replaced { None } else { challenge?.value(name) }
+            let is_replaced = randomized.contains(&name) || (has_chosen_nodes && NODE_OPTIONS.contains(&name));
+            if is_replaced { None } else { challenge.value(name) }
         });
 
         // A challenge's node arguments are meant for the built-in node.
         let is_built_in = !given.has("bin") && !given.has("server");
-        let node_arguments = match challenge {
-            Some(challenge) if is_built_in && node_arguments.is_empty() => {
-                challenge.arguments.split_whitespace().map(str::to_owned).collect()
-            }
-            Some(_) | None => node_arguments.to_vec(),
+        let node_arguments = if is_built_in && node_arguments.is_empty() {
+            challenge.arguments.split_whitespace().map(str::to_owned).collect()
+        } else {
+            node_arguments.to_vec()
         };
-        Ok(WithChallenge { challenge, table, node_arguments })
+        Ok(WithChallenge { challenge: Some(challenge), table, node_arguments })
     }
 }
 

@@ -105,29 +105,9 @@ fn read_entries<'a>(
     let name = one_line(&path.display().to_string()).into_owned();
     let text = text_file::read_within(path, MAX_BYTES)
         .map_err(|error| Rejection::error(format_args!("Cannot read {name}: {error}")))?;
-    let place_of = |offset: usize| format!("{name}, line {}", text[..offset].matches('\n').count() + 1);
-    let table = DeTable::parse(&text).map_err(|error| {
-        let place = error.span().map_or(name.clone(), |span| place_of(span.start));
-        Rejection::error(format_args!("{place}: this is not valid TOML: {}", one_line(error.message())))
-    })?;
-    let mut in_file_order: Vec<_> = table.get_ref().iter().collect();
-    in_file_order.sort_by_key(|(key, _)| key.span().start);
 
     let mut file = FileKeys { program, command, folder: base_folder(path), entries: Vec::new(), unused: Vec::new() };
-    let mut errors = Vec::new();
-    for (key, value) in in_file_order {
-        let place = place_of(key.span().start);
-        if let Err(error) = file.add(key.get_ref(), value.get_ref(), &place) {
-            errors.push(format!("{place}: {error}"));
-        }
-        if errors.len() == MAX_ERRORS {
-            break;
-        }
-    }
-    if !errors.is_empty() {
-        return Err(Rejection::Errors(errors));
-    }
-
+    file.add_all(&name, &text)?;
     if !file.unused.is_empty() {
         warn(format_args!("{name}: `gloomers {}` does not use {}", command.get_name(), file.unused.join(", ")));
     }
@@ -236,6 +216,30 @@ struct FileKeys<'a> {
 }
 
 impl<'a> FileKeys<'a> {
+    /// Parses the `text` of the file `name`, and adds each key. Fails with the first [`MAX_ERRORS`] errors.
+    fn add_all(&mut self, name: &str, text: &str) -> Result<(), Rejection> {
+        let place_of = |offset: usize| format!("{name}, line {}", text[..offset].matches('\n').count() + 1);
+        let table = DeTable::parse(text).map_err(|error| {
+            let place = error.span().map_or(name.to_owned(), |span| place_of(span.start));
+            Rejection::error(format_args!("{place}: this is not valid TOML: {}", one_line(error.message())))
+        })?;
+
+        let mut in_file_order: Vec<_> = table.get_ref().iter().collect();
+        in_file_order.sort_by_key(|(key, _)| key.span().start);
+
+        let mut errors = Vec::new();
+        for (key, value) in in_file_order {
+            let place = place_of(key.span().start);
+            if let Err(error) = self.add(key.get_ref(), value.get_ref(), &place) {
+                errors.push(format!("{place}: {error}"));
+            }
+            if errors.len() == MAX_ERRORS {
+                break;
+            }
+        }
+        if errors.is_empty() { Ok(()) } else { Err(Rejection::Errors(errors)) }
+    }
+
     /// Validates a key and its value. Records them as an entry, or as unused if only other commands have the key.
     fn add(&mut self, key: &str, value: &DeValue<'_>, place: &str) -> Result<(), String> {
         self.refuse_forbidden(key)?;
@@ -313,7 +317,7 @@ impl<'a> FileKeys<'a> {
     fn resolved(&self, argument: &Arg, text: String) -> OsString {
         match placeholder(argument) {
             name if is_path(name) => self.path(&text).into(),
-            "ARGUMENT" | "ARGUMENTS" => self.existing(&text).map_or(text.into(), Into::into),
+            "ARGUMENT" | "ARGUMENTS" => self.explicit_path(&text).map_or(text.into(), Into::into),
             name if name.ends_with("COMMAND") => self.shell_command(&text).into(),
             _ => text.into(),
         }
@@ -335,7 +339,7 @@ impl<'a> FileKeys<'a> {
 
     /// Returns the absolute path for a word that starts with `./`, `../` or `~/` and names something that exists. Nodes
     /// run in folders of their own, so other words may be meant for those, or may not be paths at all.
-    fn existing(&self, word: &str) -> Option<PathBuf> {
+    fn explicit_path(&self, word: &str) -> Option<PathBuf> {
         let is_marked = ["./", "../", "~/"].iter().any(|start| word.starts_with(start));
         if !is_marked {
             return None;
@@ -344,7 +348,7 @@ impl<'a> FileKeys<'a> {
     }
 
     /// Resolves the program of a shell command if it is a relative path, and those of its arguments that
-    /// [exist](Self::existing).
+    /// are [explicit paths](Self::explicit_path).
     fn shell_command(&self, command: &str) -> String {
         let pieces: Vec<_> = command.split_inclusive(char::is_whitespace).collect();
         let program_index = pieces.iter().position(|piece| !piece.trim_end().is_empty());
@@ -352,7 +356,7 @@ impl<'a> FileKeys<'a> {
         let mut resolved = String::new();
         for (index, piece) in pieces.into_iter().enumerate() {
             let (word, whitespace) = piece.split_at(piece.trim_end().len());
-            let path = if Some(index) == program_index { self.program_path(word) } else { self.existing(word) };
+            let path = if Some(index) == program_index { self.program_path(word) } else { self.explicit_path(word) };
             match path {
                 Some(path) => resolved.push_str(&shell_word(&path.to_string_lossy())),
                 None => resolved.push_str(word),
@@ -368,9 +372,10 @@ impl<'a> FileKeys<'a> {
         let is_relative_path = word.contains('/') && Path::new(word).is_relative();
         let path = self.path(word);
         if !is_relative_path || !path.is_file() {
-            return self.existing(word);
+            return self.explicit_path(word);
         }
-        // The runner makes the program's path absolute, unless that path needs quotes.
+
+        // The runner later makes an unquoted path absolute. A path that needs quotes must be made absolute here.
         let needs_quotes = shell_word(&path.to_string_lossy()) != path.to_string_lossy();
         if needs_quotes { std::path::absolute(path).ok() } else { Some(path) }
     }

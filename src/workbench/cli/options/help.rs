@@ -78,23 +78,30 @@ pub(super) fn brief(mut command: Command, name: &str) -> Command {
         command = command.override_usage(format!("{name} [OPTIONS] [-- ARGUMENTS]"));
     }
 
+    // The arguments form one list, without headings, long texts or aliases.
     command = command.mut_args(|argument| {
         let is_hidden = argument.is_hide_set() || (shows_only_briefs && !has_brief(&argument));
         argument.hide(is_hidden).long_help(None).help_heading(None).visible_alias(None)
     });
     command = command.next_help_heading(None).disable_help_flag(true).arg(help_flag().hide(true));
+
     command = command.mut_subcommands(|subcommand| {
         let full_name = format!("{name} {}", subcommand.get_name());
         let is_hidden = subcommand.is_hide_set() || shows_only_briefs;
         brief(subcommand.hide(is_hidden), &full_name)
     });
 
+    let ending = brief_ending(&command, name);
+    command.after_help(ending).after_long_help(None).styles(STYLES).max_term_width(BRIEF_WIDTH)
+}
+
+/// Returns the last lines of `-h`, which refer to `--help`.
+fn brief_ending(command: &Command, name: &str) -> String {
     let see_more = format!("Run `{name} --help` to see everything.");
-    let ending = match command.get_after_help() {
+    match command.get_after_help() {
         Some(after_help) => format!("{}\n{see_more}", after_help.ansi()),
         None => see_more,
-    };
-    command.after_help(ending).after_long_help(None).styles(STYLES).max_term_width(BRIEF_WIDTH)
+    }
 }
 
 fn help_flag() -> Arg {

@@ -74,16 +74,24 @@ fn selected<'a>(mut command: &'a Command, words: &[OsString]) -> (&'a Command, u
     (command, depth)
 }
 
-/// Returns the help that `words` ask for. They follow `path`, which selects a subcommand.
-fn help_text(program: Command, path: &[OsString], words: &[OsString]) -> Rejection {
-    let flag = words.iter().find(|word| *word == "-h" || *word == "--help");
+/// Returns the brief or the full help of the subcommand at `command_path`, whose arguments `words` ask for help.
+fn help_text(program: Command, command_path: &[OsString], words: &[OsString]) -> Rejection {
+    let help_flag = words.iter().find(|word| *word == "-h" || *word == "--help");
+    let is_brief = help_flag.is_some_and(|flag| flag == "-h");
     let name = program.get_name().to_owned();
-    let program = if flag.is_some_and(|flag| flag == "-h") { help::brief(program, &name) } else { help::full(program) };
+    let program = if is_brief { help::brief(program, &name) } else { help::full(program) };
 
-    // clap answers `help COMMAND` and a missing command by itself. Any other request is reduced to the flag.
-    let is_help_command = flag.is_none() && words.first().is_some_and(|first| first == "help");
-    let words = if words.is_empty() || is_help_command { words } else { &["--help".into()] };
-    rejection(&matches(&program, &[path, words].concat()).expect_err("the words ask for help"))
+    // clap needs no flag to show the help for `help COMMAND` or for a missing command.
+    let is_help_command = help_flag.is_none() && words.first().is_some_and(|first| first == "help");
+    let mut request = command_path.to_vec();
+    if is_help_command {
+        request.extend_from_slice(words);
+    } else if !words.is_empty() {
+        request.push("--help".into());
+    }
+
+    let help = matches(&program, &request).expect_err("clap returns help as an error");
+    rejection(&help)
 }
 
 /// Rewrites `--rate -1` as `--rate=-1`.

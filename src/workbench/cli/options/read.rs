@@ -22,10 +22,11 @@ use crate::report::challenges::Challenge;
 
 /// Converts arguments to options, or returns all errors.
 pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, Rejection> {
-    let TestArguments { challenge, table, time, logs, .. } = arguments;
+    let TestArguments { time, logs, .. } = arguments;
     let mut reader = OptionReader::for_file(&arguments.config);
+    let randomized_options = [];
     let WithChallenge { challenge, table, node_arguments } =
-        challenge.complete(table, &arguments.arguments, &[], &mut reader)?;
+        arguments.challenge.complete(&arguments.table, &arguments.arguments, &randomized_options, &mut reader)?;
     let given = reader.table(&table, TestConfig { arguments: node_arguments, ..TestConfig::default() });
     let workload = if table.has("workload") { WorkloadChoice::Named } else { WorkloadChoice::Omitted };
     let config = configure(&given, workload, challenge);
@@ -39,16 +40,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     });
     let until = read_first_stop(time, &config, &mut reader);
 
-    reader.problems(&given, config.problems());
-    // `given` has only the valid options. After an invalid workload, it is unknown which node the user meant.
-    let is_workload_invalid = table.has("workload") && !given.has("workload");
-    if !is_workload_invalid {
-        reader.add_errors(node_errors(&config, given.test.durable));
-    }
-    reader.add_errors(inspection_errors(time, &config));
-    reader.check()?;
-    // The workload's own requirements can be checked only once all other options are valid.
-    check_workload(&given, &config, &mut reader)?;
+    validate(&given, &config, workload, time, &mut reader)?;
 
     Ok(TestOptions {
         notes: notes(arguments, &given, &config, challenge),
@@ -68,6 +60,27 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
         interactive: time.interactive,
         quiet: arguments.common.quiet,
     })
+}
+
+/// Checks that the options of a test fit together. Also fails if `reader` already has errors.
+fn validate(
+    given: &Overrides,
+    config: &TestConfig,
+    workload: WorkloadChoice,
+    time: &TimeArguments,
+    reader: &mut OptionReader,
+) -> Result<(), Rejection> {
+    reader.problems(given, config.problems());
+    // `given` has only the valid options. After an invalid workload, it is unknown which node the user meant.
+    let is_workload_invalid = matches!(workload, WorkloadChoice::Named) && !given.has("workload");
+    if !is_workload_invalid {
+        reader.add_errors(node_errors(config, given.test.durable));
+    }
+    reader.add_errors(inspection_errors(time, config));
+    reader.check()?;
+
+    // The workload's own requirements can be checked only once all other options are valid.
+    check_workload(given, config, reader)
 }
 
 /// Completes the given options with the defaults, and with the rules and limits of the challenge, if there is one.

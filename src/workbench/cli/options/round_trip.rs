@@ -85,6 +85,7 @@ fn probability() -> impl Strategy<Value = f64> {
 }
 
 prop_compose! {
+    /// Generates a test without client programs. Options that would conflict are turned off.
     fn config()(
         cluster in cluster(),
         (mean_ms, shape) in (0_u64..4, select(&[Shape::Constant, Shape::Uniform, Shape::Exponential][..])),
@@ -105,9 +106,16 @@ prop_compose! {
         } else {
             Scenario::default()
         };
+
         let can_store = cluster.subject != NodeSource::Builtin || cluster.workload.has_durable_node();
-        let is_possible = |fault: &Fault| (virtual_time || !fault.is_virtual()) && (can_store || !fault.is_of_disks());
-        let nemesis: Vec<_> = nemesis.into_iter().filter(is_possible).filter(|fault| !fault.needs_programs()).collect();
+        let is_possible = |fault: &Fault| {
+            let suits_clock = virtual_time || !fault.is_virtual();
+            let suits_storage = can_store || !fault.is_of_disks();
+            suits_clock && suits_storage && !fault.needs_programs()
+        };
+        let nemesis: Vec<_> = nemesis.into_iter().filter(is_possible).collect();
+        let has_disk_faults = nemesis.iter().any(|fault| fault.is_of_disks());
+        // The interval is not printed when there are no faults.
         let nemesis_interval = if nemesis.is_empty() { cluster.nemesis_interval } else { Duration::from_nanos(gap) };
 
         TestConfig {
@@ -122,7 +130,7 @@ prop_compose! {
             availability,
             consistency_models: models.into_iter().map(str::to_owned).collect(),
             rules: Rules { is_strict, excuses_faults, checks_progress },
-            durable: can_store && (durable || nemesis.iter().any(|fault| fault.is_of_disks())),
+            durable: can_store && (durable || has_disk_faults),
             nemesis,
             power_loss: power_loss && virtual_time,
             virtual_time,
@@ -196,13 +204,19 @@ const SETTINGS: [&str; 3] = [
 /// Returns the test of `setting` with the example of each of the `options` added, or `None` if that is not valid.
 fn with_examples(setting: &str, options: &[&TestOption]) -> Option<TestConfig> {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let example = |option: &&TestOption| {
-        let file = folder.path().join(option.name);
-        std::fs::write(&file, option.example).expect("the write succeeds");
-        option.words(if option.reads_file { file.display().to_string() } else { option.example.to_owned() })
-    };
-    let words = setting.split(' ').map(str::to_owned).chain(options.iter().flat_map(example));
-    let mut config = TestOptions::parse(words.map(Into::into)).ok()?.config;
+    let mut words: Vec<_> = setting.split(' ').map(str::to_owned).collect();
+    for option in options {
+        let value = if option.reads_file {
+            let file = folder.path().join(option.name);
+            std::fs::write(&file, option.example).expect("the write succeeds");
+            file.display().to_string()
+        } else {
+            option.example.to_owned()
+        };
+        words.extend(option.words(value));
+    }
+
+    let mut config = TestOptions::parse(words.into_iter().map(Into::into)).ok()?.config;
     // The nemesis interval is not printed when there are no faults.
     if config.nemesis.is_empty() {
         config.nemesis_interval = TestConfig::default().nemesis_interval;
@@ -213,18 +227,18 @@ fn with_examples(setting: &str, options: &[&TestOption]) -> Option<TestConfig> {
 #[test]
 fn the_example_of_every_option_changes_a_test_and_survives_printing() {
     for option in options::all() {
-        let changed =
-            |setting| with_examples(setting, &[option]).filter(|it| Some(it) != with_examples(setting, &[]).as_ref());
-        let configs: Vec<_> = SETTINGS.into_iter().filter_map(changed).collect();
-        // Without a tracer, the settings that run a program in virtual time are not valid.
-        assert!(
-            !configs.is_empty() || !crate::cli::tests::has_tracer(),
-            "the example of --{} changes no test",
-            option.name
-        );
-        for config in configs {
-            assert_eq!(read_back(&config), config, "--{}", option.name);
+        let mut changes_a_test = false;
+        for setting in SETTINGS {
+            let Some(with_option) = with_examples(setting, &[option]) else { continue };
+            let without_option = with_examples(setting, &[]);
+            if without_option.as_ref() != Some(&with_option) {
+                changes_a_test = true;
+                assert_eq!(read_back(&with_option), with_option, "--{}", option.name);
+            }
         }
+
+        // Without a tracer, the settings that run a program in virtual time are not valid.
+        assert!(changes_a_test || !crate::cli::tests::has_tracer(), "the example of --{} changes no test", option.name);
     }
 }
 

@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::config::options::{self, Command, TestOption};
 
 /// The options of the table that a command accepts, with their values as the user wrote them. `COMMAND` is a
 /// [`Command`].
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(in crate::cli) struct TableArguments<const COMMAND: u8>(BTreeMap<&'static str, Vec<String>>);
 
 impl<const COMMAND: u8> TableArguments<COMMAND> {
@@ -94,6 +94,9 @@ fn argument(option: &TestOption, command: Command) -> Arg {
         Some(_) if option.is_repeatable || is_combined(option, command) => ArgAction::Append,
         Some(_) => ArgAction::Set,
     };
+    // An argument for another program may itself be an option, as in `--client-arg --verbose`.
+    let is_program_argument = option.value == Some("ARGUMENT");
+    let is_fixed = command == Command::Swarm && option.fixed_in_swarm.is_some();
 
     let argument = Arg::new(option.name)
         .long(option.name)
@@ -101,11 +104,11 @@ fn argument(option: &TestOption, command: Command) -> Arg {
         .visible_alias(option.alias)
         .action(action)
         .value_name(option.value)
-        .allow_hyphen_values(option.value == Some("ARGUMENT"))
+        .allow_hyphen_values(is_program_argument)
         .requires_ifs(option.needs.map(|name| (ArgPredicate::IsPresent, name)))
         .conflicts_with_all(option.excludes)
         .overrides_with_all(option.opposite)
-        .hide(command == Command::Swarm && option.fixed_in_swarm.is_some())
+        .hide(is_fixed)
         .help_heading(option.group.heading());
     with_help(argument, option, command)
 }

@@ -107,6 +107,15 @@ pub(super) fn finish(lines: &[TestLine<'_>], files: &ReportFiles, output: &mut O
 
     let suite = junit_suite(lines);
     let status = status_of(suite.verdict());
+    let write_errors = export(lines, &totals, suite, files)?;
+    for error in &write_errors {
+        output.print(error)?;
+    }
+    Ok(if write_errors.is_empty() { status } else { BROKEN })
+}
+
+/// Writes the requested files. Returns an error message for each file that cannot be written.
+fn export(lines: &[TestLine<'_>], totals: &str, suite: Suite, files: &ReportFiles) -> io::Result<Vec<String>> {
     let json = serde_json::to_vec_pretty(lines)?;
     let sections: String = lines.iter().map(TestLine::to_markdown).collect();
     let summary = format!("### gloomers regress: {totals}\n{sections}");
@@ -119,10 +128,7 @@ pub(super) fn finish(lines: &[TestLine<'_>], files: &ReportFiles, output: &mut O
     }
     write_errors.extend(markdown::write(files.markdown_file.as_deref(), || summary));
     write_errors.extend(junit::write(&[suite], files.junit.as_deref()));
-    for error in &write_errors {
-        output.print(error)?;
-    }
-    Ok(if write_errors.is_empty() { status } else { BROKEN })
+    Ok(write_errors)
 }
 
 /// Returns a suite with one case for each test. Its output lists the known failures.

@@ -64,33 +64,38 @@ fn read_file(path: &Path, programs: &TestConfig, swarm: &mut Swarm) -> Result<()
 /// Adds the test of each new kind of failure, except those that `swarm` has already read from the corpus. Warns
 /// if an added test has only a single run.
 pub(super) fn add(path: &Path, swarm: &Swarm, report: &SwarmReport) -> io::Result<()> {
-    // Options that have no effect are not saved, so tests are compared by their text.
-    let mut saved: BTreeSet<_> = swarm.stored.iter().map(RegressionTest::to_toml).collect();
     // A trailing slash marks a folder that does not exist yet.
     let is_folder = path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
 
-    let mut single_runs: usize = 0;
-    for (seed, test) in &report.entries {
-        let is_new = saved.insert(test.to_toml());
-        if !is_new {
-            continue;
-        }
+    let entries = new_entries(swarm, report);
+    for (seed, test) in &entries {
         if is_folder {
             add_file(path, *seed, test)?;
         } else {
             corpus::append(path, *seed, test)?;
         }
-        if test.repetitions == 1 {
-            single_runs += 1;
-        }
     }
 
+    let single_runs = entries.iter().filter(|(_, test)| test.repetitions == 1).count();
     if single_runs > 0 {
         let failures = counted(single_runs, "failure");
         let path = path.display();
         warn(format_args!("For {failures}, {path} got only a single run, which may miss the bug after an edit."));
     }
     Ok(())
+}
+
+/// Returns the distinct tests of a report that are not yet in the corpus, each with its seed.
+fn new_entries<'a>(swarm: &Swarm, report: &'a SwarmReport) -> Vec<(u64, &'a RegressionTest)> {
+    // Options that have no effect are not saved, so tests are compared by their text.
+    let mut seen: BTreeSet<_> = swarm.stored.iter().map(RegressionTest::to_toml).collect();
+    let mut entries = Vec::new();
+    for (seed, test) in &report.entries {
+        if seen.insert(test.to_toml()) {
+            entries.push((*seed, test));
+        }
+    }
+    entries
 }
 
 /// Writes a test to a new file, whose name has the workload and the swarm's seed, and a number if it is taken.

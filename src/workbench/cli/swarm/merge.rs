@@ -1,5 +1,6 @@
 //! `gloomers swarm merge`: combines shard reports into one report.
 
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -27,15 +28,13 @@ pub(super) struct MergeArguments {
     quiet: bool,
 }
 
-/// The reason why a file cannot be merged.
+/// The reason why a shard report cannot be read.
 #[derive(Debug, thiserror::Error)]
 enum ShardFileError {
     #[error(transparent)]
     Unreadable(#[from] io::Error),
     #[error("it is not a readable report from `gloomers swarm --json`: {0}")]
     Malformed(#[from] serde_json::Error),
-    #[error(transparent)]
-    Conflict(#[from] MergeError),
 }
 
 /// Prints the merged report. If a shard is missing or was interrupted, the report says so and cannot be valid.
@@ -51,41 +50,41 @@ pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::
 
 /// Reads and merges the reports in `files`, of which there must be at least one.
 fn merge_files(files: &[PathBuf]) -> Result<SwarmReport, Rejection> {
-    let mut merged = None;
-    // A report need not have the checksum of a build. The first one that does sets the build for all later ones.
-    let mut file_with_build: Option<&Path> = None;
-    for file in files {
-        add(&mut merged, file).map_err(|error| refusal(file, &error, file_with_build))?;
-        if merged.as_ref().is_some_and(|report| report.build.is_some()) {
-            file_with_build.get_or_insert(file);
-        }
-    }
+    let (first_file, later_files) = files.split_first().expect("clap requires at least one file");
+    let mut merged = read_shard(first_file).map_err(|error| refusal(first_file, error))?;
 
-    let merged = merged.expect("clap requires at least one file");
+    // The merged report takes the checksum of its build from the first file that has one.
+    let mut build_source = first_file;
+    for file in later_files {
+        let shard = read_shard(file).map_err(|error| refusal(file, error))?;
+        if merged.build.is_none() {
+            build_source = file;
+        }
+        merged.merge(shard).map_err(|error| refusal(file, describe_conflict(&error, build_source)))?;
+    }
     Ok(SwarmReport { is_merged: true, ..merged })
 }
 
-/// Says why `file` cannot be merged. A conflict between builds also names the earlier `file_with_build`.
-fn refusal(file: &Path, error: &ShardFileError, file_with_build: Option<&Path>) -> Rejection {
-    let reason = match (error, file_with_build) {
-        (ShardFileError::Conflict(MergeError::DifferentBuild), Some(earlier)) => {
-            format!("{error} than {}; remove old reports, and give every shard one build", earlier.display())
-        }
-        _ => error.to_string(),
-    };
+/// Says why `file` cannot be merged.
+fn refusal(file: &Path, reason: impl Display) -> Rejection {
     Rejection::error(format_args!("{} cannot be merged: {reason}", file.display()))
 }
 
-/// Reads the shard report in `file` and adds it to `merged`. Warns about keys that this release does not know.
-fn add(merged: &mut Option<SwarmReport>, file: &Path) -> Result<(), ShardFileError> {
+/// Describes a conflict with the earlier reports, whose build comes from the file `build_source`.
+fn describe_conflict(error: &MergeError, build_source: &Path) -> String {
+    if matches!(error, MergeError::DifferentBuild) {
+        format!("{error} than {}; remove old reports, and give every shard one build", build_source.display())
+    } else {
+        error.to_string()
+    }
+}
+
+/// Reads the shard report in `file`. Warns about keys that this release does not know.
+fn read_shard(file: &Path) -> Result<SwarmReport, ShardFileError> {
     let text = text_file::read(file)?;
     let report: SwarmReport = serde_json::from_str(&text)?;
     if let Some(ignored) = format::unknown_keys_note(&serde_json::from_str(&text)?, &report) {
         warn(format_args!("{}: {ignored}", file.display()));
     }
-    match merged {
-        None => *merged = Some(report),
-        Some(merged) => merged.merge(report)?,
-    }
-    Ok(())
+    Ok(report)
 }

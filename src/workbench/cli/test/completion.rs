@@ -26,14 +26,17 @@ pub(in crate::cli) fn complete<'a>(
 ) -> RunReport<'a> {
     let mut drafts = Drafts::default();
     let mut diagnosis = diagnose(test, judgement);
-    let mut cause = None;
-    if diagnosis.has_failed && test.config.virtual_time && !interrupts::is_raised() {
+
+    let may_search = diagnosis.has_failed && test.config.virtual_time && !interrupts::is_raised();
+    let cause = if may_search {
         // The search may take long, so the result is saved before it starts.
-        let stored = StoredDiagnosis::write(test, judgement.verdict(), diagnosis.clone(), None, store);
+        let stored = StoredDiagnosis::without_cause(test, judgement.verdict(), diagnosis.clone(), store);
         let preliminary = RunReport::new(test, judgement, stored, &options.report, store);
         save(&preliminary, options, &mut drafts, store, on_report);
-        cause = find_cause(options, test, judgement, &diagnosis.findings, store);
-    }
+        find_cause(options, test, judgement, &diagnosis.findings, store)
+    } else {
+        None
+    };
 
     // Only the smallest test that shows the failure is replayed for its source lines.
     let has_smaller_test = cause.as_ref().is_some_and(|cause| cause.minimal.is_some());
@@ -47,7 +50,8 @@ pub(in crate::cli) fn complete<'a>(
     report
 }
 
-/// Records the `cause` in `store` and in `judgement`, and returns the report. It says so if a search found no cause.
+/// Records the `cause` in `store` and in `judgement`, and returns the report. If a search has found no cause, the
+/// report explains why there is no regression test.
 fn final_report<'a>(
     test: &'a FinishedTest<'a>,
     judgement: &'a mut Judgement,
@@ -57,12 +61,16 @@ fn final_report<'a>(
     store: &mut RunFolder,
 ) -> RunReport<'a> {
     let was_searched = test.config.virtual_time && options.experiments > 0 && !interrupts::is_raised();
-    let lacks_plan = was_searched && cause.is_none() && judgement.failure().is_some();
+    let has_search_failed = was_searched && cause.is_none() && judgement.failure().is_some();
 
-    let stored = StoredDiagnosis::write(test, judgement.verdict(), diagnosis, cause, store);
+    let stored = match cause {
+        Some(cause) => StoredDiagnosis::with_cause(test, judgement.verdict(), diagnosis, cause, store),
+        None => StoredDiagnosis::without_cause(test, judgement.verdict(), diagnosis, store),
+    };
     stored.add_cause_to(judgement);
+
     let mut report = RunReport::new(test, judgement, stored, &options.report, store);
-    if lacks_plan {
+    if has_search_failed {
         let sentence = "No regression test could be made, because no plan was found for this failure.";
         report.explained.context.extend([ReportLine::Blank, ReportLine::Title(sentence.to_owned())]);
     }

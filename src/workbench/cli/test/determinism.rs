@@ -52,19 +52,18 @@ pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>
     Ok(most_telling(differences))
 }
 
-/// Picks the first difference. If the runs already differ in the header of the messages, they diverged while the nodes
-/// were starting, and a log says more.
-fn most_telling(mut differences: Vec<FirstDifference>) -> Option<FirstDifference> {
-    let first = differences.first()?;
-    let first_log = differences.iter().position(|it| it.file.starts_with("node-logs/"));
-    let is_in_header = first.file == file::FILE_NAME && first.line == 1;
-    // The logs are compared last, so nothing else differs if a log comes first.
-    let is_only_in_logs = first_log == Some(0);
-    let picked = match first_log {
-        Some(index) if is_in_header => index,
-        Some(_) | None => 0,
-    };
-    Some(FirstDifference { is_only_in_logs, ..differences.swap_remove(picked) })
+/// Picks the difference to report, which is usually the first. The `differences` in logs must come last.
+fn most_telling(differences: Vec<FirstDifference>) -> Option<FirstDifference> {
+    let is_in_log = |difference: &FirstDifference| difference.file.starts_with("node-logs/");
+    let mut differences = differences.into_iter();
+    let first = differences.next()?;
+
+    // Runs whose journals differ in the header diverged while the nodes were starting, which a log shows better.
+    let is_in_journal_header = first.file == file::FILE_NAME && first.line == 1;
+    if is_in_journal_header && let Some(in_log) = differences.find(is_in_log) {
+        return Some(in_log);
+    }
+    Some(FirstDifference { is_only_in_logs: is_in_log(&first), ..first })
 }
 
 /// Reads a file and decompresses it if necessary. A missing file is treated as empty.

@@ -62,12 +62,7 @@ pub(super) fn find_cause(
 
     let is_smaller_test = shrunk.is_reduced && shrunk.minimal.config != options.config;
     let minimal = if is_smaller_test {
-        match run_minimal_test(&shrunk.minimal.config, &options.report, store) {
-            Some(explained) => Some(explained),
-            // After Ctrl-C, the plan is still reported. It gets an empty trace, because the full test's does not fit.
-            None if interrupts::is_raised() => Some(MinimalDiagnosis::default()),
-            None => return None,
-        }
+        Some(diagnose_minimal_test(&shrunk.minimal.config, &options.report, store)?)
     } else {
         None
     };
@@ -78,26 +73,31 @@ pub(super) fn find_cause(
     Some(FoundCause { shrunk, regression, doubled_runs: limits.doubled_runs(), minimal })
 }
 
-/// Runs the minimal test and stores it within the run's folder. Returns its findings and its trace, if it fails again
-/// before Ctrl-C. Otherwise its files are removed.
-fn run_minimal_test(config: &TestConfig, options: &ReportOptions, store: &mut RunFolder) -> Option<MinimalDiagnosis> {
+/// Runs the minimal test and stores it within the run's folder. Returns `None` if the test does not fail again.
+///
+/// After Ctrl-C, the diagnosis is empty, so that the plan is still reported, but without the trace of the full test.
+fn diagnose_minimal_test(
+    config: &TestConfig,
+    options: &ReportOptions,
+    store: &mut RunFolder,
+) -> Option<MinimalDiagnosis> {
     if interrupts::is_raised() {
-        return None;
+        return Some(MinimalDiagnosis::default());
     }
-    let options = ReportOptions { check_timeout: options.check_timeout, ..ReportOptions::default() };
-    let mut folder = store.nested(MINIMAL_TEST);
-    let explained = run_and_explain(config, &options, &mut folder);
 
-    if explained.is_some() {
+    let minimal_options = ReportOptions { check_timeout: options.check_timeout, ..ReportOptions::default() };
+    let mut folder = store.nested(MINIMAL_TEST);
+    if let Some(diagnosis) = run_and_explain(config, &minimal_options, &mut folder) {
         for error in folder.write_errors() {
             store.record_error(error.clone());
         }
-    } else {
-        // Dropping the folder waits for the thread that writes its journal.
-        drop(folder);
-        std::fs::remove_dir_all(store.path(MINIMAL_TEST)).ok();
+        return Some(diagnosis);
     }
-    explained
+
+    // Dropping the folder waits for the thread that writes the journal, which must end before the files are removed.
+    drop(folder);
+    std::fs::remove_dir_all(store.path(MINIMAL_TEST)).ok();
+    if interrupts::is_raised() { Some(MinimalDiagnosis::default()) } else { None }
 }
 
 /// Takes the minimal test through its phases in `folder`. Returns its findings and its trace, or `None` if it cannot
@@ -117,7 +117,7 @@ fn run_and_explain(config: &TestConfig, options: &ReportOptions, folder: &mut Ru
 
     phases::locate(&test, &mut diagnosis, ReplayPolicy::IfNeeded, folder);
     let trace = diagnosis.trace.clone();
-    let stored = StoredDiagnosis::write(&test, judgement.verdict(), diagnosis, None, folder);
+    let stored = StoredDiagnosis::without_cause(&test, judgement.verdict(), diagnosis, folder);
     let report = RunReport::new(&test, &judgement, stored, options, folder);
     report.write_files(folder);
     Some(MinimalDiagnosis { findings: report.findings, trace })

@@ -15,7 +15,7 @@ use gossip_gloomers_simulator::runner::{TestError, culprit};
 use crate::cli::Output;
 use crate::cli::options::TestOptions;
 use crate::exit_status::{BROKEN, INTERRUPTED};
-use crate::report::no_verdict::report_broken;
+use crate::report::no_verdict::AbortedTest;
 use crate::report::store::{ERROR, RunFolder};
 
 /// Stores and reports the error that kept a test from running. Returns the exit status.
@@ -38,8 +38,12 @@ pub(super) fn report_error(
 
     let details = details(failure, &places);
     let signature = Judgement::of_error(failure).failure().map(|it| it.signature);
-    report_broken(config, report, &failure.to_string(), signature.as_ref(), &details, output.writer)?;
-    if !report.json {
+    let aborted =
+        AbortedTest { config, reason: &failure.to_string(), signature: signature.as_ref(), details: &details };
+    aborted.write_files(report);
+    if report.json {
+        writeln!(output.writer, "{}", aborted.to_json())?;
+    } else {
         print_failure(failure, &places, store, output)?;
     }
     Ok(BROKEN)
@@ -59,13 +63,10 @@ fn details(failure: &TestError, places: &[String]) -> Vec<String> {
 }
 
 /// Reports, in every requested format, why a test ended without a verdict.
-pub(super) fn report_aborted(
-    TestOptions { config, report, .. }: &TestOptions,
-    reason: &str,
-    output: &mut Output<'_>,
-) -> io::Result<()> {
-    report_broken(config, report, reason, None, &[], output.writer)?;
-    if report.json { Ok(()) } else { output.print(reason) }
+pub(super) fn report_aborted(options: &TestOptions, reason: &str, output: &mut Output<'_>) -> io::Result<()> {
+    let aborted = AbortedTest { config: &options.config, reason, signature: None, details: &[] };
+    aborted.write_files(&options.report);
+    if options.report.json { writeln!(output.writer, "{}", aborted.to_json()) } else { output.print(reason) }
 }
 
 /// Prints why a test could not be run, followed by the stderr output of the node that caused the failure and the

@@ -39,16 +39,21 @@ impl<'a> Opening<'a> {
     }
 }
 
-/// Returns the texts of nodes that have backticks, and that sentences may quote. The page shows them verbatim.
+/// Returns the pieces of the nodes' output that the report may quote and that contain backticks. The page shows these
+/// verbatim, instead of reading the backticks as markup.
 pub(super) fn verbatim_texts(findings: &Findings, journal: &Journal) -> BTreeSet<String> {
     let mut warnings = Warnings::default();
     warnings.add_stderr(journal);
-    let mut texts: BTreeSet<_> = warnings.kept.into_iter().chain(noteworthy(journal)).map(|it| it.text).collect();
+
+    let mut texts = BTreeSet::new();
+    texts.extend(warnings.kept.into_iter().map(|warning| warning.text));
+    texts.extend(noteworthy(journal).map(|warning| warning.text));
     texts.extend(journal.mutes().iter().map(|mute| mute.line.clone()));
     for (_, lines) in findings.explanations.iter().filter_map(Explanation::quoted_stderr) {
         texts.extend(cause(&lines));
         texts.extend(lines);
     }
+
     texts.retain(|text| text.contains('`'));
     texts
 }
