@@ -52,7 +52,10 @@ pub struct LogErrors {
 }
 
 impl LogErrors {
-    /// Converts the occurrences to Maelstrom's format. Unseen messages are shown as their one case, if there is any.
+    /// Converts the errors to Maelstrom's format, which is normally a map with `:count` and `:errs`.
+    ///
+    /// `Unseen` has a single case that covers all logs, and is converted without that wrapper. Returns `None` only if
+    /// that case is missing.
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other anomalies have the same format")]
     fn to_edn(&self, anomaly: LogAnomaly) -> Option<Value> {
         let cases = match anomaly {
@@ -90,7 +93,7 @@ pub fn check(history: &History) -> Result<KafkaReport, CheckError> {
     Ok(KafkaReport {
         worst_lag: lag::worst(&logs, history),
         errors: summaries.chain(sequences::check(&logs, &orders)).collect(),
-        info_causes: causes(history),
+        info_causes: info_causes(history),
         wrong_offsets: commits::check(history),
     })
 }
@@ -102,8 +105,10 @@ fn summarize(anomaly: LogAnomaly, mut cases: Vec<LogCase>) -> LogErrors {
     LogErrors { count, cases }
 }
 
-/// Keeps only the cases that the results show, in ascending order of `rank`. These are the highest ranks for skips,
-/// and the lowest otherwise. The cases of an anomaly without a limit are left as they are.
+/// Sorts `cases` by ascending `rank`, and trims them to the number that the results show for `anomaly`. A skip anomaly
+/// keeps its highest-ranked cases, and any other anomaly keeps its lowest-ranked cases.
+///
+/// Does nothing if the anomaly has no limit.
 fn select_shown<T>(anomaly: LogAnomaly, cases: &mut Vec<T>, rank: impl FnMut(&T) -> i64) {
     let Some(max_shown) = anomaly.max_shown() else { return };
     cases.sort_by_key(rank);
@@ -114,11 +119,20 @@ fn select_shown<T>(anomaly: LogAnomaly, cases: &mut Vec<T>, rank: impl FnMut(&T)
     }
 }
 
-/// Returns the distinct `:error` values of indeterminate operations.
-fn causes(history: &History) -> Vec<Value> {
+/// Returns the distinct `:error` values of the indeterminate sends, polls and transactions, in order of first
+/// appearance. A missing error counts as nil.
+fn info_causes(history: &History) -> Vec<Value> {
     let ops = history.ops().iter().filter(|op| op.kind == OpKind::Info && matches!(&*op.f, "txn" | "send" | "poll"));
     let mut seen = HashSet::new();
-    ops.map(|op| op.error.clone().unwrap_or_default()).filter(|cause| seen.insert(cause.identity())).collect()
+    let mut causes = Vec::new();
+    for op in ops {
+        let cause = op.error.clone().unwrap_or_default();
+        let is_new = seen.insert(cause.identity());
+        if is_new {
+            causes.push(cause);
+        }
+    }
+    causes
 }
 
 impl KafkaReport {
@@ -143,8 +157,10 @@ impl KafkaReport {
         self.anomalies().filter(|anomaly| !anomaly.is_allowed())
     }
 
-    /// Returns the cases of an anomaly that are worth describing. Jepsen gives each message one position in its log. If
-    /// a message appears at several offsets, it therefore finds skips and reversals that no poll made.
+    /// Returns the cases of `anomaly` that should be described to the user.
+    ///
+    /// If any message appears at several offsets, the cases about skipped or reordered messages are omitted. Jepsen
+    /// assumes that each message has one position in its log, so duplicates make it report such cases falsely.
     pub fn meaningful_cases(&self, anomaly: LogAnomaly) -> impl Iterator<Item = &LogCase> {
         let has_duplicates = self.errors.contains_key(&LogAnomaly::Duplicate);
         let cases = self.errors.get(&anomaly).into_iter().flat_map(|errors| &errors.cases);
@@ -167,7 +183,8 @@ impl KafkaReport {
         Violation { anomaly: AnomalyKind::Log(anomaly), count, sentence }
     }
 
-    /// Returns the results under the `:gloomers` key. Only wrong offsets give them a verdict of their own.
+    /// Returns the map that the results store under the `:gloomers` key. It always holds the explanations. If a node
+    /// listed a wrong committed offset, it also holds `:valid? false` and the count of each such anomaly.
     fn extended_to_edn(&self) -> Value {
         let explanations = in_words(&self.paragraphs());
         if self.wrong_offsets.is_empty() {

@@ -93,7 +93,10 @@ pub fn check_register_with(history: &History, options: &CheckerOptions) -> Resul
     check(history, &options.consistency_models, &options.budget, TxnWorkload::Register, replication)
 }
 
-/// Runs Maelstrom's checks and the extended ones. Extended anomalies are reported even if the former give up.
+/// Checks a history under Maelstrom's rules and under the extended rules.
+///
+/// If Maelstrom's rules cannot be applied to the history, their error is returned, unless the extended rules found an
+/// anomaly. The report then contains that anomaly, and Maelstrom's verdict is unknown.
 fn check(
     history: &History,
     models: &[String],
@@ -108,7 +111,7 @@ fn check(
     let input = TxnHistory { history, transactions: &transactions, workload, budget, replication };
 
     let mut extra_checks = ExtraChecks::for_models(models, workload, visibility::limits(&transactions));
-    let (extended, examined) = extended_anomalies(input, &prohibited, &extra_checks);
+    let (extended_cases, examined) = extended_anomalies(input, &prohibited, &extra_checks);
     if !examined.skipped.is_empty() {
         let keys = examined.skipped.iter().map(|key| quoted(transactions.key(*key)));
         extra_checks.caveats.push(Caveat::AmbiguousKeys(keys.collect()));
@@ -120,7 +123,7 @@ fn check(
     };
     let mut report = match maelstrom_report {
         Ok(report) => report,
-        Err(problem) if extended.is_empty() => return Err(problem),
+        Err(problem) if extended_cases.is_empty() => return Err(problem),
         Err(problem) => TxnReport::undecided(workload, &problem),
     };
     // `extend` computes the extended verdict, which depends on this field and on the adjustments below.
@@ -128,11 +131,11 @@ fn check(
 
     // Under models that allow internal anomalies, the extended rules report only the reads that miss a write of their
     // own transaction. Every model forbids those.
-    if !checks_internal(&prohibited, &extra_checks) && extended.contains_key(&Anomaly::Internal) {
+    if !checks_internal(&prohibited, &extra_checks) && extended_cases.contains_key(&Anomaly::Internal) {
         report.prepare_for_missed_own_writes();
         prohibited.insert(Anomaly::Internal);
     }
-    report.extend(extended, &prohibited, extra_checks);
+    report.extend(extended_cases, &prohibited, extra_checks);
     Ok(report)
 }
 
@@ -179,7 +182,10 @@ fn judge_register(input: TxnHistory<'_>, prohibited: &AnomalySet) -> Result<TxnR
     Ok(report)
 }
 
-/// Extends the version order of Maelstrom's `analysis`, and finds the anomalies under the extended order.
+/// Finds register anomalies with a more complete version order than Maelstrom's.
+///
+/// The first search adds process order to `analysis`, and real-time order if the models require it. If it finds no
+/// violation, a second search may add the update order, which follows from read-modify-write transactions.
 fn extended_register_anomalies(
     input: TxnHistory<'_>,
     mut analysis: RegisterAnalysis,
@@ -192,7 +198,7 @@ fn extended_register_anomalies(
     }
     let found = register_anomalies(input, &analysis, prohibited, &EXTENDED_PREFERENCE)?.found;
 
-    // Cycles through the update order are harder to explain, so they are sought only if there is no other violation.
+    // Cycles that rely on the update order are harder to explain, so any other violation takes precedence.
     let has_violation = found.keys().any(|anomaly| prohibited.contains(anomaly));
     // That order is valid only if the models forbid lost updates in real time, and each value has a single writer.
     let can_order_updates = prohibited.contains(&Anomaly::GSingleItemRealtime) && transactions.written_twice.is_none();
@@ -227,7 +233,8 @@ fn register_anomalies<'a>(
     Ok(collector)
 }
 
-/// Finds the prohibited anomalies that Maelstrom does not detect.
+/// Finds the prohibited anomalies that Maelstrom does not detect. Returns their cases, and a summary of which reads the
+/// visibility checks were able to examine.
 fn extended_anomalies(
     input: TxnHistory<'_>,
     prohibited: &AnomalySet,
@@ -237,8 +244,10 @@ fn extended_anomalies(
     steps::invented(input, &mut collector);
     steps::mismatched_replies(input, &mut collector);
     if checks_internal(prohibited, extra_checks) {
+        // Elle's check for internal anomalies applies, but it overlooks reads that follow a read of nil.
         steps::reads_after_nil(input, &mut collector);
     } else {
+        // The models allow internal anomalies in general, but a transaction must still see its own writes.
         own_writes::find(input, &mut collector);
     }
     let examined = visibility::find(input, &extra_checks.guarantees, &mut collector);
@@ -331,6 +340,7 @@ fn real_time_edges<'a>(transactions: impl Iterator<Item = (u32, &'a Txn)>) -> Ed
     }
     invocations.sort_unstable();
 
+    // The frontier is the range of `acknowledged` that needs a direct edge to the next invoked transaction.
     let mut frontier = 0..0;
     let mut edges = Edges::new();
     for (begin, txn_id) in invocations {
@@ -342,14 +352,17 @@ fn real_time_edges<'a>(transactions: impl Iterator<Item = (u32, &'a Txn)>) -> Ed
     edges
 }
 
-/// Moves `frontier` forward to the history position `now`. The frontier is the range of `acknowledged` that a new
-/// transaction directly follows: those that have completed, and do not precede another that has completed.
+/// Updates `frontier` for a transaction that is invoked at the history position `now`.
+///
+/// `acknowledged` is in completion order, and `frontier` is the range of it that needs a direct real-time edge to the
+/// new transaction. A transaction enters the range when it completes. It leaves once another transaction has both begun
+/// and completed after it.
 fn advance_frontier(frontier: &mut Range<usize>, acknowledged: &[(u32, &Txn)], now: usize) {
     while let Some((_, newest)) = acknowledged.get(frontier.end)
         && newest.end < now
     {
         frontier.end += 1;
-        // A transaction that precedes `newest` reaches all later ones through it.
+        // A transaction that ended before `newest` began needs no direct edge, because it has a path through `newest`.
         while let Some((_, oldest)) = acknowledged.get(frontier.start)
             && oldest.end < newest.begin
         {

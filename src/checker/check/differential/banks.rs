@@ -37,6 +37,7 @@ impl Bank {
 
 impl Service for Bank {
     fn request(&mut self, _: u64, rng: &mut Rng) -> (&'static str, Value) {
+        // The range of the three account numbers also serves as the range of the amount.
         let transfer = Value::record(["from", "to", "amount"].map(|field| (field, Value::Int(rng.random_range(0..3)))));
         if rng.random_bool(0.5) { ("read", Value::Nil) } else { ("transfer", transfer) }
     }

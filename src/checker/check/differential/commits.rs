@@ -82,8 +82,10 @@ impl Offsets {
         Value::record([(commits::LISTED, offset_map(listed)), (commits::NODE, Value::count(node))])
     }
 
-    /// Executes a `poll`, which commits a random offset unless the node `is_buggy`. The commit may take effect even if
-    /// it is not acknowledged.
+    /// Executes a `poll` that tries to commit a random offset. Returns the outcome and a record of that offset.
+    ///
+    /// If `is_buggy` is set, the node drops the commit even if it acknowledges it. Otherwise, an acknowledged commit
+    /// always takes effect, and an unacknowledged one does so half of the time.
     fn poll(&mut self, node: usize, is_buggy: bool, rng: &mut Rng) -> (OpKind, Value) {
         let offset = rng.random_range(0..OFFSET_COUNT);
         let is_acknowledged = rng.random_bool(SUCCESS_RATE);
@@ -209,8 +211,10 @@ fn sources<'a>(history: &'a History, assign: &OffsetCall<'_>) -> Vec<OffsetCall<
     polls
 }
 
-/// Returns whether `assign` listed a lower offset than `poll` had committed on the same node, although no commit of
-/// that lower offset can have arrived later.
+/// Returns whether `assign` shows that its node forgot the commit made by `poll`.
+///
+/// That is the case if the node acknowledged the commit and later listed a lower offset. The exception is that a commit
+/// of the lower offset may have arrived in between, which legally replaces the higher one.
 fn forgets(history: &History, assign: &OffsetCall<'_>, poll: &OffsetCall<'_>) -> bool {
     let is_higher = poll.offset(commits::ATTEMPTED).is_some_and(|offset| offset > assign.start_offset());
     let must_be_visible = poll.precedes(assign) && is_on_same_node(history, poll, assign);

@@ -143,7 +143,9 @@ struct FifoSearch {
 }
 
 impl FifoSearch {
-    /// Returns whether all acknowledged calls can finish their steps from `state` on.
+    /// Returns whether the remaining steps of all acknowledged calls can run in a legal FIFO order, starting from
+    /// `state`. Unacknowledged calls may stop after any step. The search is depth-first, and adds the states that it
+    /// tries to `visited`.
     fn has_order(&mut self, state: &FifoState) -> bool {
         let unfinished: Vec<usize> =
             (0..self.calls.len()).filter(|&index| state.steps_made[index] < self.calls[index].steps.len()).collect();

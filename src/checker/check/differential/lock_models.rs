@@ -125,7 +125,9 @@ fn token_fits(
         && current_hold.iter().filter_map(granted_token).all(|it| it == token)
 }
 
-/// Returns whether all `remaining` calls that are acknowledged up to the index `end` can follow the calls `before`.
+/// Returns whether the sequence `before` can be extended with `remaining` calls to a legal order of lock operations.
+/// The order must include every call that was acknowledged at or before the history index `end`. Other calls are
+/// optional.
 fn has_order<'a>(rules: Rules, before: &[PossibleCall<'a>], remaining: &[PossibleCall<'a>], end: u64) -> bool {
     // The next call must have been invoked before any remaining call was acknowledged.
     let acknowledged = remaining.iter().filter_map(PossibleCall::acknowledged_at);

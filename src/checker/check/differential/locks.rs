@@ -97,8 +97,8 @@ fn judge(history: &History) -> Agreement {
 
     let report = match mutex::check(history, &[], &SearchBudget::Steps) {
         Ok(report) => report,
-        // The checker refuses lock names that look like request IDs. Random releases can give that impression, but
-        // only if one of them cannot have succeeded.
+        // The checker rejects a history whose lock names look like request IDs. A generated history may be rejected
+        // only if it has a conflict, or releases a lock that no client tries to acquire.
         Err(_) if has_conflict || has_stray_release(history) => return Ok(Vec::new()),
         Err(error) => return Err(error.to_string()),
     };

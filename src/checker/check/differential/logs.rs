@@ -73,7 +73,10 @@ fn key_name(key: &Value) -> &str {
     key.as_str().expect("a key")
 }
 
-/// Describes the errors in one of the checker's cases as the oracle does.
+/// Converts one of the checker's cases to the oracle's format, with one string per error, so that they can be compared.
+///
+/// A string holds the key and the numbers that identify the error. Errors in the dependency graph are compared only by
+/// count, so their string is empty.
 fn describe(case: &LogCase) -> Vec<String> {
     match case {
         LogCase::InconsistentOffsets { key, offset, values, .. } => {

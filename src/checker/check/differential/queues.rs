@@ -98,6 +98,8 @@ fn enqueues(history: &History, message: i64) -> Vec<PossibleCall<'_>> {
 
 /// Returns the history index by which a message that was acknowledged at `enqueued_at` must have been delivered: the
 /// earliest completion of a drain that began later.
+///
+/// Returns `None` if no conclusive drain began later. The message may then still be in the queue.
 fn delivery_deadline(history: &History, enqueued_at: u64) -> Option<u64> {
     let mut drains = possible_calls(history);
     drains.retain(|call| call.is("drain") && call.acknowledgment.is_some());
@@ -120,13 +122,17 @@ fn missed_deadlines(history: &History) -> Vec<u64> {
     for message in 0..MESSAGES {
         let acknowledged = acknowledgments(&enqueues(history, message));
         let deadlines = acknowledged.into_iter().filter_map(|enqueued_at| delivery_deadline(history, enqueued_at));
-        // The deliveries account for the oldest copies.
+        // A message can be enqueued several times. If it was delivered n times, its n oldest copies count as delivered.
         missed.extend(deadlines.skip(deliveries(history, message).len()));
     }
     missed
 }
 
-/// Returns the number of missing messages that indeterminate dequeues and drains cannot have taken.
+/// Returns the number of messages that were certainly lost.
+///
+/// A message that missed its delivery deadline is not lost if a call without a reply may have taken it. Such a call
+/// must start before the deadline. A plain dequeue takes at most one message, while a drain or a batched dequeue takes
+/// any number.
 fn lost_count(history: &History) -> usize {
     let has_batches = entries(history, OpKind::Ok).any(|op| op.f == "dequeue" && op.value.items().is_some());
     let mut deadlines = missed_deadlines(history);
@@ -146,8 +152,10 @@ fn lost_count(history: &History) -> usize {
     fewest_left(&deadlines, &dequeue_starts)
 }
 
-/// Returns the fewest messages that remain after each dequeue has taken any one of them. A message is given by its
-/// deadline, and only a dequeue that starts before that deadline can take it.
+/// Tries every way of matching dequeues to messages, and returns the smallest number of messages left unmatched.
+///
+/// `deadlines` has one history index per message, and `dequeue_starts` has one per dequeue. A dequeue can take one
+/// message, provided that it starts before that message's deadline.
 fn fewest_left(deadlines: &[u64], dequeue_starts: &[u64]) -> usize {
     let Some((&start, other_starts)) = dequeue_starts.split_first() else { return deadlines.len() };
     let takeable = (0..deadlines.len()).filter(|&index| start < deadlines[index]);

@@ -123,6 +123,8 @@ impl Service for Registers {
             self.apply(register, access, rng);
         }
 
+        // Only a successful read uses this value. Moving the call into that branch would change the random draws, and
+        // with them the history of each seed.
         let seen = self.read(register, rng);
         if times_out {
             (OpKind::Info, requested.clone())
@@ -216,7 +218,7 @@ fn restricted(history: &History, invocations: &[usize]) -> History {
 
 /// Returns subsets of `invocations` to add to a counterexample: each one alone, and random subsets of several sizes.
 fn additions(invocations: &[usize], rng: &mut Rng) -> Vec<Vec<usize>> {
-    // A single hidden write is the most likely to explain the shown operations.
+    // If a counterexample is incomplete, it most likely lacks a single write, so try each operation on its own.
     let mut subsets: Vec<_> = invocations.iter().map(|&position| vec![position]).collect();
     for share in [0.0, 0.1, 0.1, 0.3, 0.3, 0.6, 0.9] {
         let mut subset = invocations.to_vec();

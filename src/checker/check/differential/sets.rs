@@ -123,21 +123,37 @@ struct OracleElement<'a> {
 }
 
 impl<'a> OracleElement<'a> {
-    /// Follows an element from its last add on, because adding an element again resets its state.
+    /// Finds the successful operations that decide the outcome of `element`. Adding an element again resets its state,
+    /// so operations that completed before its last add was invoked are ignored.
     fn new(history: &'a History, element: i64) -> Self {
         let value = Value::Int(element);
-        let last_add = history.ops().iter().rfind(|op| op.is_invocation() && op.value == value).expect("an add");
+        let invokes_add = |op: &&Op| op.is_invocation() && op.value == value;
+        let last_add = history.ops().iter().rfind(invokes_add).expect("a client tried to add the element");
 
-        let (with_element, without_element): (Vec<_>, Vec<_>) = history
-            .pairs()
-            .filter_map(|(invocation, completion)| Some((invocation, completion?)))
-            .filter(|(_, completion)| completion.kind == OpKind::Ok && completion.index >= last_add.index)
-            .partition(|(_, completion)| integers(&completion.value).contains(&element));
+        let mut known: Option<&Op> = None;
+        let mut last_present = None;
+        let mut last_absent = None;
+        for (invocation, completion) in history.pairs() {
+            let Some(completion) = completion else { continue };
+            if completion.kind != OpKind::Ok || completion.index < last_add.index {
+                continue;
+            }
 
-        // The element is known as soon as an add or a read has returned it.
-        let known = with_element.iter().map(|&(_, completion)| completion).min_by_key(|op| op.index);
-        let last_present = with_element.iter().map(|&(invocation, _)| invocation).rfind(|op| op.f == "read");
-        let last_absent = without_element.iter().map(|&(invocation, _)| invocation).rfind(|op| op.f == "read");
+            // An add completes with its element, and a read with all the elements that it saw. The earliest completion
+            // of either kind that has the element makes it known.
+            let has_element = integers(&completion.value).contains(&element);
+            if has_element && known.is_none_or(|earliest| completion.index < earliest.index) {
+                known = Some(completion);
+            }
+
+            if invocation.f == "read" {
+                if has_element {
+                    last_present = Some(invocation);
+                } else {
+                    last_absent = Some(invocation);
+                }
+            }
+        }
         Self { value, known, last_present, last_absent }
     }
 

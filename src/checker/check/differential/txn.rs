@@ -41,7 +41,9 @@ fn require_equal<T: PartialEq + std::fmt::Debug>(found: &T, expected: &T) -> Res
     if found == expected { Ok(()) } else { Err(format!("{found:?}, but the oracle found {expected:?}")) }
 }
 
-/// Compares the extended anomalies that the oracle knows, and requires any proven anomaly to fail the extended rules.
+/// Checks the results of the extended rules against the oracle. Both must agree on `changed-answer` and
+/// `invented-value`, the only extended anomalies that the oracle detects. If the history has a proven anomaly of any
+/// kind, the extended verdict must also be invalid.
 fn compare_extended(report: &TxnReport, oracle: &Naive) -> Result<(), String> {
     let mut found: BTreeSet<_> = report.extended_violations().iter().map(|it| it.anomaly.name()).collect();
     found.retain(|name| ["changed-answer", "invented-value"].contains(name));
@@ -56,8 +58,10 @@ fn compare_extended(report: &TxnReport, oracle: &Naive) -> Result<(), String> {
     Ok(())
 }
 
-/// Compares the anomalies under Maelstrom's rules. The oracle lists all cycles, so their classes are comparable only
-/// if the model forbids them all.
+/// Checks that the checker and the oracle report the same anomalies under Maelstrom's rules.
+///
+/// The oracle lists every cycle, whereas the checker reports only prohibited ones. Cycle classes are therefore compared
+/// only if `model` forbids every cycle. The oracle has no `-cycle-exists` anomalies, so they are ignored.
 fn compare_anomalies(report: &TxnReport, oracle: &Naive, model: &Model) -> Result<(), String> {
     let (cycles, others): (BTreeSet<_>, BTreeSet<_>) = report
         .violations()

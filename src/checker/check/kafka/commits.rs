@@ -175,8 +175,10 @@ impl Commits {
         commits
     }
 
-    /// Records the commits of the `poll` entry at `position` if it is a completion. An invocation matters only if it
-    /// never completed.
+    /// Processes the invocation or completion of a `poll` at the history `position`. `nodes` maps processes to nodes.
+    ///
+    /// A completion adds the commits that the poll attempted to `by_key`. The first invocation that has no completion
+    /// sets `first_unfinished`. Other invocations are ignored.
     fn record_poll(&mut self, history: &History, position: usize, nodes: &HashMap<Process, i64>) {
         let poll = &history.ops()[position];
         if poll.kind == OpKind::Invoke {
@@ -236,8 +238,11 @@ impl Listing<'_> {
         may_arrive_late || !source.is_acknowledged_before(higher.begin)
     }
 
-    /// Returns an offset above the listed one whose commit this node acknowledged and no other commit could have
-    /// replaced, along with the position of the acknowledgment.
+    /// Looks for a commit that the node has forgotten: the node acknowledged it before this listing was requested, but
+    /// then listed a lower offset. Returns the commit's offset and the history position of its acknowledgment.
+    ///
+    /// Returns `None` if there is no such commit, or if a restart or another commit can explain the lower offset.
+    /// `restarts` holds history positions in ascending order.
     fn forgotten(&self, restarts: &[usize]) -> Option<(i64, usize)> {
         let latest_higher = self
             .commits

@@ -48,8 +48,10 @@ fn has_real_time_edge(logs: &LogHistory<'_>) -> bool {
     logs.ops.iter().any(|op| op.is_txn && first_success.end < op.begin)
 }
 
-/// Returns the spans that contradict real-time order, sorted and merged. Failed sends count too, because Elle orders
-/// them after the operations that completed earlier.
+/// Returns a span for each message that a poll returned before its send was invoked. The span runs from the poll's
+/// completion to the send's invocation. The spans are sorted, and overlapping ones are merged.
+///
+/// Failed sends count too, because Elle orders them after the operations that completed earlier.
 fn spans(logs: &LogHistory<'_>) -> Vec<Span> {
     let mut spans = Vec::new();
     for (&id, readers) in &logs.readers {
@@ -74,8 +76,11 @@ fn spans(logs: &LogHistory<'_>) -> Vec<Span> {
     merged
 }
 
-/// Returns the strongly connected component of each span: the indices of the operations that are ordered after the
-/// span's start and before the span's end. The spans must be sorted and disjoint.
+/// Returns the history indices of the operations in each span's strongly connected component. The spans must be sorted
+/// and disjoint.
+///
+/// A span runs from a poll to the later send of a message that the poll returned. An operation belongs to the component
+/// if it lies on a dependency path from the start of the span to its end.
 fn components(logs: &LogHistory<'_>, spans: &[Span]) -> Vec<Vec<u64>> {
     if spans.is_empty() {
         return Vec::new();
@@ -86,7 +91,8 @@ fn components(logs: &LogHistory<'_>, spans: &[Span]) -> Vec<Vec<u64>> {
         let Some(earliest_end) = earliest_successor_end(logs, op) else { continue };
         let latest_begin = latest_predecessor_begin(logs, op);
 
-        // The operation precedes the end of every span from `first` on, and follows the start of those before `limit`.
+        // The operation has a path to the end of each span in `spans[first..]`, and a path from the start of each span
+        // in `spans[..limit]`. It belongs to the spans that are in both ranges.
         let first = spans.partition_point(|span| span.end <= earliest_end);
         let limit = spans.partition_point(|span| span.start < latest_begin);
         for component in components.get_mut(first..limit).unwrap_or_default() {

@@ -106,13 +106,18 @@ impl<'a> AppendAnalysis<'a> {
     /// Records a transaction as a reader of `list`, and keeps the list as evidence for the order of `key`.
     fn record_read(&mut self, txn_id: u32, key: u32, list: &'a [u32]) {
         let lists = &mut self.lists[key as usize];
+        // Only consecutive duplicates are skipped here. `infer_orders` removes the others.
         if !list.is_empty() && lists.last() != Some(&list) {
             lists.push(list);
         }
+        // A version of a list is identified by its last element, or by `None` if the list is empty.
         self.readers.entry((key, list.last().copied())).or_default().push(txn_id);
     }
 
-    /// Sorts the lists of each key, and takes the key's order from the longest. A repeated element counts only once.
+    /// Infers the order of each key's elements from the longest list that was read, and fills in `order` and `index`.
+    /// An element that is repeated in that list keeps its first position.
+    ///
+    /// Also sorts the `lists` of each key by length and removes duplicate lists.
     fn infer_orders(&mut self) {
         for (key, lists) in (0..).zip(&mut self.lists) {
             lists.sort_unstable_by_key(|list| (list.len(), *list));

@@ -219,7 +219,8 @@ impl<'a> ClassSearch<'a> {
             }
 
             let max_path_len = match &shortest {
-                // A path back has one vertex fewer than its cycle, and must save another one to beat this cycle.
+                // A new cycle is `from` followed by the path, and must be shorter than the best cycle so far:
+                // `1 + path.len() <= cycle.len() - 1`.
                 Some(cycle) => cycle.len() - 2,
                 None => usize::MAX,
             };
@@ -239,13 +240,16 @@ impl<'a> ClassSearch<'a> {
     /// class with a single rw edge, stops once it has [`MAX_CANDIDATES`] edges or the budget runs out.
     fn candidates(&self, budget: &SearchBudget) -> Vec<(u32, u32)> {
         let CycleClass { labels, required_label, anti_dependencies, .. } = self.class;
+        // A region is a strongly connected component of the edges that the class allows. An edge lies on a cycle if
+        // both of its ends are in the same region.
         let regions = Components::new(self.graph(), |edge| edge.label & labels != 0);
 
         let mut candidates = Vec::new();
         for vertex in 0..self.component.count() {
             for edge in self.component.out(vertex).iter().filter(|edge| edge.label == required_label) {
                 let (from, to) = match self.doubled {
-                    // A class that needs the doubled graph requires an rw edge.
+                    // Only classes that require an rw edge use the doubled graph. There, an rw edge leads from the
+                    // `after_plain` state of its source to the `after_anti` state of its target.
                     Some(_) => (after_plain(vertex), after_anti(edge.to)),
                     None => (vertex, edge.to),
                 };
@@ -263,8 +267,11 @@ impl<'a> ClassSearch<'a> {
         candidates
     }
 
-    /// Returns the component's cycle that leaves `start` and returns along `path_back`, if it is a simple cycle of the
-    /// class. The arguments are vertices of [`Self::graph`].
+    /// Joins `start` and `path_back`, which ends at `start`, into a cycle. Returns `None` if the cycle is not simple or
+    /// belongs to a different class.
+    ///
+    /// The arguments are vertices of [`Self::graph`], which may be the doubled graph. The result always consists of
+    /// vertices of the original component.
     fn close_cycle(&self, start: u32, path_back: Vec<u32>) -> Option<Vec<u32>> {
         let states = std::iter::once(start).chain(path_back);
         let cycle: Vec<u32> =

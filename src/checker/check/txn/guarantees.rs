@@ -102,7 +102,8 @@ impl ExtraChecks {
             let Some(model) = canonical(name) else { continue };
             let mut gaps = extra_checks.add_model(model, workload, limits);
             if covered_by_elle.contains(model) {
-                // The check of a stronger model closes the gaps, except that none can infer a register's version order.
+                // Elle fully checks a requested model that implies this one, so most caveats do not apply. Those about
+                // the unknown order of a register's values remain, because they affect every model.
                 gaps.retain(|gap| matches!(gap, ModelGap::UnorderedValues | ModelGap::RegisterOrder(_)));
             }
             extra_checks.caveats.extend(gaps.into_iter().map(|gap| Caveat::Model(name.clone(), gap)));
@@ -194,7 +195,9 @@ enum Coverage {
     Partial(ModelGap),
 }
 
-/// Returns how much of a model is checked. A model named in a gap is a stronger one, which the caveat recommends.
+/// Returns whether `model` is checked by Elle, by the extra guarantees, or only in part.
+///
+/// Some gaps carry the name of a stronger model. The caveat for the gap advises the user to check that model.
 fn coverage(model: &str, workload: TxnWorkload) -> Coverage {
     let order_gap = if workload.is_list() { ModelGap::TotalOrder } else { ModelGap::RegisterOrder };
     let gap = match model {

@@ -23,10 +23,13 @@ struct ReadAfterWrite<'a> {
     seen: &'a [u32],
 }
 
-/// Reports the reads that miss their transaction's write, unless an overwrite can explain them.
+/// Reports reads that miss an earlier write of their own transaction.
 ///
-/// A replica may overwrite the value with an earlier write of the same client, but not every time. If no transaction
-/// ever sees its write replace such a value, these reads are reported too, provided that there are no clearer cases.
+/// Such a read is an `Internal` anomaly unless another transaction can have overwritten the value in between. With
+/// replication, even an earlier write of the same client can arrive late and do that.
+///
+/// Late writes are not a plausible explanation if no client ever reads back a value that replaced its own earlier
+/// write. The reads are then reported as `IgnoredOverwrite`, but only if there is no `Internal` anomaly.
 pub(super) fn find(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     let transactions = input.transactions;
     let writers = transactions.writers();
@@ -113,7 +116,8 @@ fn reads_after_writes(transactions: &Transactions) -> Vec<ReadAfterWrite<'_>> {
     reads
 }
 
-/// Returns whether any transaction saw its write to a key that an earlier transaction of its client had written too.
+/// Returns whether one of the `reads` shows that a client can overwrite its own earlier value. That is the case if the
+/// client wrote a key in one transaction, and a later transaction wrote the key again and read the new value back.
 fn sees_any_overwrite(transactions: &Transactions, reads: &[ReadAfterWrite<'_>]) -> bool {
     let mut first_writers: BTreeMap<(Process, u32), u32> = BTreeMap::new();
     for (txn_id, transaction) in transactions.acknowledged() {

@@ -43,6 +43,7 @@ struct ExternalSteps {
 }
 
 impl ExternalSteps {
+    /// Collects the last write to each key, and the first read of each key that the transaction has not yet written.
     fn new(transactions: &Transactions, transaction: &Txn) -> Self {
         let mut external = Self::default();
         for step in &transaction.steps {
@@ -200,10 +201,11 @@ impl RegisterAnalysis {
         }
     }
 
-    /// Adds the version order that holds if no update is lost, and returns whether that added anything.
+    /// Adds to `real_time_order` the version pairs that must hold if no update is lost. Returns whether any pair was
+    /// new. Written values must be unique.
     ///
-    /// A transaction that reads a version and overwrites it creates the very next version. A chain of such updates
-    /// therefore precedes every other version that follows a part of the chain. Written values must be unique.
+    /// An update is a transaction that reads a version and overwrites it, so no other version can come between the two.
+    /// For example, if updates form the chain 1, 2, 3, and 1 is known to precede 9, then 3 also precedes 9.
     pub(super) fn add_update_order(&mut self) -> bool {
         let chain_ends = self.update_chain_ends();
         let mut inferred = Vec::new();

@@ -110,11 +110,14 @@ impl TxnReport {
         self.extended_found.insert(Anomaly::Internal, Vec::new());
     }
 
-    /// Adds the anomalies that Maelstrom does not detect, computes the extended verdict, and stores the requested
-    /// anomalies and the caveats of `extra_checks`.
+    /// Completes the report with the results of the extended rules, which detect anomalies that Maelstrom misses.
+    ///
+    /// Adds the cases in `found` and computes the extended verdict. Also stores the prohibited anomalies and the
+    /// caveats of `extra_checks` in the report.
     pub(super) fn extend(&mut self, found: CasesByAnomaly, prohibited: &AnomalySet, extra_checks: ExtraChecks) {
         for (anomaly, cases) in found {
-            // An extended entry replaces Maelstrom's entry, so it starts with Maelstrom's cases.
+            // An entry in `extended_found` hides the entry for the same anomaly in `self.found`. A new entry therefore
+            // starts as a copy of Maelstrom's cases.
             let maelstrom_cases = || self.found.get(&anomaly).cloned().unwrap_or_default();
             self.extended_found.entry(anomaly).or_insert_with(maelstrom_cases).extend(cases);
         }
@@ -136,7 +139,8 @@ impl TxnReport {
         if self.workload.is_list() {
             anomalies.extend(self.found.keys());
         }
-        // The extra checks can reach a verdict without a dependency graph.
+        // An empty dependency graph normally makes the verdict unknown. The extra checks need no graph, so it is
+        // ignored if they checked a read or found a violation.
         if self.has_checked_guarantees || !anomalies.is_disjoint(&extra_checks.prohibited) {
             anomalies.remove(&Anomaly::EmptyGraph);
         }
@@ -147,7 +151,8 @@ impl TxnReport {
             return judged;
         }
 
-        // Anomalies that only imply a prohibited cycle count if there is no other violation.
+        // No violation was found, so judge again with the `implied` anomalies prohibited too. They are indirect
+        // evidence of a prohibited cycle, and are reported only as a last resort.
         prohibited.extend(&extra_checks.implied);
         AnomalyVerdict::judge(&anomalies, &prohibited)
     }

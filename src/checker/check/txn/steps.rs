@@ -54,6 +54,9 @@ pub(super) fn dirty_reads(input: TxnHistory<'_>, collector: &mut Collector<'_>) 
 }
 
 /// Describes a read of a `value` that the operation at `writer_position` in the history wrote but did not commit.
+///
+/// `own` is set if that operation is the reader's own request. `element` is set only for lists, where the value is just
+/// one part of the result.
 fn dirty_read(input: TxnHistory<'_>, reader: &Txn, value: u32, writer_position: usize) -> ReadAnomaly {
     let writer = input.history.ops()[writer_position].clone();
     let element = if input.workload.is_list() { Some(input.transactions.value(value).clone()) } else { None };

@@ -98,7 +98,10 @@ impl TxnWorkload {
 }
 
 impl Transactions {
-    /// Parses the transactions of a history. Those that never completed come last, in invocation order.
+    /// Parses the transactions of a history in completion order. Fails if a micro-operation is malformed.
+    ///
+    /// Transactions that never completed come last, in invocation order. They count as indeterminate, and their `end`
+    /// equals their `begin`.
     pub(super) fn new(history: &History, workload: TxnWorkload) -> Result<Self, CheckError> {
         let mut parsed = Self::default();
         // The requests that await their completion, by history position.
@@ -114,6 +117,7 @@ impl Transactions {
             // A completion without an invocation begins at its own position, and has an empty request.
             let begin = history.partner(position).unwrap_or(position);
             let request = pending.remove(&begin).unwrap_or_default();
+            // The request is stored only if the reply does not match it.
             let other_request = if is_matching_reply(&request, &steps) { None } else { Some(request) };
             parsed.all.push(Txn { end: position, begin, kind: op.kind, process: op.process, other_request, steps });
         }
@@ -125,7 +129,8 @@ impl Transactions {
             parsed.all.push(Txn { end: begin, begin, kind: OpKind::Info, process, other_request: None, steps });
         }
 
-        // The writes of replies are added last, because only requests count towards `written_twice`.
+        // A mismatched reply may contain writes that were never requested. They count as attempted too, but are added
+        // last so that they cannot make a later request look like a duplicate write (`written_twice`).
         let mismatched = parsed.all.iter().filter(|transaction| transaction.other_request.is_some());
         parsed.attempted.extend(mismatched.flat_map(|transaction| writes(&transaction.steps)));
         Ok(parsed)

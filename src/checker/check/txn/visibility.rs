@@ -87,7 +87,8 @@ struct VisibilityPass<'a> {
     examined: Examined,
 }
 
-/// Adds an anomaly for each read that violates one of the guarantees.
+/// Adds an anomaly to `collector` for each read that violates one of the `guarantees`. Returns which keys had to be
+/// skipped, and whether any read of a written key was checked.
 pub(super) fn find(input: TxnHistory<'_>, guarantees: &BTreeSet<Guarantee>, collector: &mut Collector<'_>) -> Examined {
     if guarantees.is_empty() {
         return Examined::default();
@@ -190,6 +191,7 @@ impl<'a> VisibilityPass<'a> {
 
     /// Records a write. Later reads are required to see it only if its transaction was acknowledged.
     fn record_write(&mut self, process: usize, txn_id: u32, (key, value): KeyVersion) {
+        // Save the writer's vector clock, which a process inherits when it reads this version.
         if self.checks(Guarantee::Causal) {
             self.clocks.insert((key, value), Rc::clone(&self.sessions[process].clock));
         }
@@ -211,13 +213,17 @@ impl<'a> VisibilityPass<'a> {
         }
     }
 
-    /// Records the versions that a read returned, which later reads may be required to see.
+    /// Records the result of a read, so that later reads can be checked against it.
+    ///
+    /// The read becomes its session's last read of the key. Depending on the guarantees, each returned value also
+    /// advances the session's vector clock, and must be visible to transactions that begin after this one ends.
     fn record_read(&mut self, read: &Read<'a>) {
         self.sessions[read.process].last_read.insert(read.key, (read.seen, read.txn_id));
 
         for &value in read.seen {
             let version = (read.key, value);
             self.require_after_completion(read.txn_id, version);
+            // `reverted` uses this set to detect a register that returns to an earlier value.
             if !self.input.workload.is_list() {
                 self.sessions[read.process].read.insert(version);
             }
@@ -329,7 +335,10 @@ impl<'a> VisibilityPass<'a> {
         None
     }
 
-    /// Returns whether a read provably misses `value`.
+    /// Returns whether the read provably saw a state of its key that does not include the write of `value`.
+    ///
+    /// A list misses every value that it does not contain. A register misses `value` only if the returned value is
+    /// known to be older, so the answer is false if their order is unknown.
     fn misses(&self, read: &Read<'_>, value: u32) -> bool {
         if read.indices.contains_key(&value) {
             return false;
@@ -338,8 +347,9 @@ impl<'a> VisibilityPass<'a> {
             return true;
         }
 
-        // A register's result is older than `value` if it is nil, or if the writer of `value` had already observed it.
+        // An empty result is nil, the initial state, which is older than every value.
         let Some(&returned) = read.seen.first() else { return true };
+        // The returned value is older if the process that wrote `value` had read or written it before that write.
         let Some(write) = self.versions.writes.get(&(read.key, value)) else { return false };
         let observed_at = self.versions.first_seen.get(&(write.process, (read.key, returned)));
         observed_at.is_some_and(|step_number| *step_number < write.step_number)
@@ -364,12 +374,14 @@ impl<'a> VisibilityPass<'a> {
         self.last_missed(read, own_writes.iter().copied())
     }
 
-    /// Returns a value that the session's previous read saw but this read misses.
+    /// Checks monotonic reads. Returns a value that the session's previous read of the key saw but this read misses,
+    /// along with the transaction of that previous read.
     fn reverted(&self, read: &Read<'_>) -> Option<SourcedValue> {
         let session = &self.sessions[read.process];
         let (previous_result, txn_id) = *session.last_read.get(&read.key)?;
 
-        // A register that reads A, then B, then A again has gone back, whichever value is the newer one.
+        // If a session reads A, then B, then A again from a register, one of the reads went back to an older value.
+        // This rule never applies to lists, because `session.read` holds only register values.
         let was_read_before = |value: &u32| session.read.contains(&(read.key, *value));
         let has_gone_back = previous_result != read.seen && read.seen.iter().any(was_read_before);
         let value = if has_gone_back {
@@ -399,7 +411,10 @@ impl<'a> VisibilityPass<'a> {
         None
     }
 
-    /// Returns a write that the read misses although the session's clock includes it.
+    /// Returns a write that the read should have seen according to its session's vector clock, but misses.
+    ///
+    /// `clock[writer]` is the number of the latest step of the process `writer` that the session has observed. The read
+    /// must see that process's writes up to and including that step.
     fn missed_dependency(&self, read: &Read<'_>) -> Option<SourcedValue> {
         let clock = &self.sessions[read.process].clock;
         let writes_by_process = self.versions.by_key.get(&read.key)?;
@@ -416,14 +431,15 @@ impl<'a> VisibilityPass<'a> {
         let reader = self.input.transactions.txn(read.txn_id);
         let mut required = completed[..count_before(reader.begin)].iter().map(|(_, value)| *value);
 
+        // Only a register value with an acknowledged writer can be ordered against other values in real time.
         let Some(result_writer) = self.acknowledged_register_writer(read) else {
             return required.rfind(|it| self.misses(read, it.value));
         };
 
-        // The read returned one value of a register. A value that completed before the write of that result began
-        // cannot be newer than the result.
+        // Skip the values that were acknowledged or read before the write of the returned value began. They cannot be
+        // newer than the returned value.
         let mut possibly_newer = required.skip(count_before(result_writer.begin));
-        // A value whose write began after the write of the result had completed must be newer.
+        // A value is certainly newer if its write began after the write of the returned value had completed.
         let is_newer = |value: u32| self.writer(read.key, value).is_some_and(|writer| result_writer.end < writer.begin);
         possibly_newer.rfind(|it| self.misses(read, it.value) || is_newer(it.value))
     }

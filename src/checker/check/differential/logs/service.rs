@@ -112,7 +112,10 @@ impl Logs {
         if kind == OpKind::Ok { send_txn(&key, logged.to_value()) } else { requested.clone() }
     }
 
-    /// Chooses the offset of a new message, which may leave a gap. Half of a send's mistakes choose an earlier offset.
+    /// Chooses the offset of a new message, which is normally 1 or 2 past the last offset in the log.
+    ///
+    /// By mistake, it may pick any offset from 0 up to the normal one. This happens at half of `mistake_rate`, because
+    /// `stores_message` uses the other half to lose messages.
     fn next_offset(&self, key: &str, rng: &mut Rng) -> i64 {
         let last = self.contents.get(key).and_then(|log| log.last());
         let offset = last.map_or(BEFORE_FIRST_OFFSET, |it| it.offset) + one_of(rng, &[1, 1, 2]);

@@ -31,6 +31,7 @@ struct ClassRank {
     variant: usize,
 }
 
+/// Returns the position of a cycle class in `CHAINS`, or `None` if `name` is not a cycle class.
 fn rank(name: &str) -> Option<ClassRank> {
     for (chain, classes) in CHAINS.iter().enumerate() {
         for (class, variants) in classes.iter().enumerate() {

@@ -66,7 +66,9 @@ fn pair_violates(history: &OracleHistory<'_>, guarantee: &str, read: AckedMop<'_
     match guarantee {
         "read-your-writes" => other.mop.is_write && read.follows(&other) && read.misses(&other),
         "monotonic-reads" => !other.mop.is_write && read.follows(&other) && read.misses(&other),
+        // Once `other` has seen one append of a transaction, that read and all later ones must see all of them.
         "monotonic-atomic-view" => other.index <= read.index && is_fractured(history, read, other),
+        // The same holds for the reads before `other`, unless they read the same key as `other`.
         "read-atomic" => {
             let is_reread = other.index > read.index && other.mop.key == read.mop.key;
             !is_reread && is_fractured(history, read, other)

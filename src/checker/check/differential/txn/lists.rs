@@ -52,8 +52,10 @@ impl OracleHistory<'_> {
         }
     }
 
-    /// Returns whether some element is not appended by any completion, although it appears in the key's order or is the
-    /// only element that clients tried to append to that key.
+    /// Returns whether an element of `key` should have a writer, but no transaction reports appending it.
+    ///
+    /// Every element of `order` should have a writer. If the order is empty and clients tried to append exactly one
+    /// element, that element should have one.
     fn has_unwritten(&self, key: i64, order: &[i64]) -> bool {
         let mentioned = self.mentioned_writes(key);
         let elements = if order.is_empty() && mentioned.len() == 1 { &mentioned } else { order };

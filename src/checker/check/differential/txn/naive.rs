@@ -206,8 +206,11 @@ impl<'a> OracleHistory<'a> {
         failed.any(|txn| read.elements().iter().any(|&element| txn.wrote(read.key, element)))
     }
 
-    /// Returns whether a read ends with an intermediate write, other than one in its own transaction's reply. If
-    /// several requests or replies have that write, the last one in the history counts.
+    /// Returns whether the last element of a read comes from an intermediate write (G1b). A write is intermediate if
+    /// its transaction writes the same key again.
+    ///
+    /// The write may appear in several requests and replies, and is attributed to the last of them in the history. If
+    /// that is the reader's own reply, the read is legal.
     fn is_intermediate_read(&self, read: AckedMop<'_>) -> bool {
         let Some(&element) = read.mop.elements().last() else { return false };
         let has_write = |mops: &[Mop]| has_intermediate_write(mops, read.mop.key, element);

@@ -5,11 +5,13 @@ use std::collections::{BinaryHeap, VecDeque};
 use crate::check::SearchBudget;
 use crate::check::txn::graph::{Components, Edge, Graph};
 
-/// Returns the `edges` whose source is reachable from their target via `allowed` edges. Stops early once `wanted` edges
-/// are found or the deadline passes.
+/// Returns the `(from, to)` pairs in `edges` for which a path of `allowed` edges leads from `to` back to `from`.
 ///
-/// `regions` are the strongly connected components of a graph that has both `edges` and the allowed edges. A path back
-/// never leaves its region, so the search for 64 edges visits only their regions instead of the whole graph.
+/// The edges are tested in batches of 64, one per bit of a `u64`. The search stops after a batch if it has found at
+/// least `wanted` edges or the budget has run out.
+///
+/// `regions` are the strongly connected components of the graph that has both `edges` and the allowed edges. A path
+/// back never leaves its region, so the search can skip the rest of the graph.
 pub(super) fn with_path_back(
     graph: &Graph,
     edges: &[(u32, u32)],
@@ -76,8 +78,10 @@ impl Condensation {
         }
     }
 
-    /// Sets bit `i` of `reached` in the components that the target of `batch[i]` reaches, as far as they can lead to a
-    /// source in the batch. Returns the components whose bits were set.
+    /// For each edge `batch[i]`, sets bit `i` of `reached` in the components that are reachable from the edge's target.
+    /// Components that cannot lead back to the source of any edge in the batch may be skipped.
+    ///
+    /// Returns the marked components, so that the caller can clear their bits.
     fn mark_reachable(&mut self, batch: &[(u32, u32)]) -> Vec<u32> {
         let Self { components, successors, reached } = self;
         let mut pending = BinaryHeap::new();
@@ -85,8 +89,9 @@ impl Condensation {
             mark(reached, &mut pending, components.id(to), 1 << bit);
         }
 
-        // Edges lead to lower IDs. So the highest pending component has all its bits, and a component below the lowest
-        // source cannot reach any source.
+        // Every edge between components leads to a lower ID. Visiting the highest ID first therefore ensures that a
+        // component has received all its bits before it passes them on. For the same reason, a component below
+        // `lowest_source` cannot reach any source.
         let lowest_source = batch.iter().map(|(from, _)| components.id(*from)).min().expect("a batch is not empty");
         let mut visited = Vec::new();
         while let Some(component) = pending.pop() {
@@ -129,8 +134,11 @@ impl PathSearch {
         Self { visits: vec![VertexVisit::default(); vertices], round: 0, queue: VecDeque::new() }
     }
 
-    /// Returns the shortest path along edges in the mask `labels`, including both endpoints. Gives up at the first path
-    /// of `max_len` vertices that ends elsewhere.
+    /// Returns the shortest path from `from` to `to`, including both endpoints. The breadth-first search follows only
+    /// edges whose label is in the mask `labels`.
+    ///
+    /// Returns `None` if there is no path, or as soon as the search dequeues a path of `max_len` vertices that does not
+    /// end at `to`. It may therefore miss a path of exactly `max_len` vertices.
     pub(super) fn shortest(
         &mut self,
         graph: &Graph,

@@ -89,6 +89,7 @@ impl Versions {
             last_seen: self.last_reads.get(&(process, key)).copied(),
         };
 
+        // A value that is written twice has two possible writers, and a written nil looks like the initial state.
         let earlier_write = self.writes.insert((key, written.value), write);
         if earlier_write.is_some() || input.transactions.value(written.value).is_nil() {
             self.ambiguous.insert(key);
