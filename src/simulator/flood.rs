@@ -327,12 +327,12 @@ impl FloodWatch {
         self.found.as_ref()
     }
 
-    /// Returns a flood if two nodes are still answering each other's errors or acknowledgments, however slowly.
-    /// Until the nodes have recovered, a short exchange is enough for a suspicion.
-    pub(crate) fn endless_replies(&self, now: Time, has_recovered: bool) -> Option<SlowFlood> {
+    /// Returns a flood if two nodes are still answering each other's errors or acknowledgments, however slowly. With
+    /// `requires_long_exchange`, an exchange of fewer than `LONG_CHAIN` answers is ignored.
+    pub(crate) fn endless_replies(&self, now: Time, requires_long_exchange: bool) -> Option<SlowFlood> {
         let exchange = self.replies.latest_exchange.as_ref()?;
         let is_recent = now.since(exchange.last_answer) <= (WINDOW * WINDOWS).max(MAX_LATENCIES * self.latency);
-        let is_long_enough = exchange.length >= LONG_CHAIN || !has_recovered;
+        let is_long_enough = exchange.length >= LONG_CHAIN || !requires_long_exchange;
         if is_recent && is_long_enough { Some(SlowFlood::Replies(exchange.first.clone())) } else { None }
     }
 

@@ -79,17 +79,20 @@ impl FinishedRun<'_> {
         Some(test)
     }
 
-    /// Returns a test whose plan has the operations among the first `length` entries of the history.
+    /// Returns a test whose plan replays the operations among the first `length` entries of the history. The faults of
+    /// messages are described in `preferred_style`, or left to the seed if the journal does not have all messages.
     fn plan_up_to(self, length: usize, preferred_style: Messages) -> TestConfig {
         let style = if self.can_list_messages() { preferred_style } else { Messages::Seeded };
         let mut steps = self.timed_steps(length);
-        // The settings depend on the injected faults, including those that steps for messages replace below.
+        // The settings must see every fault that the run injected, so compute them before any step is removed.
         let settings = self.plan_settings(&steps, style);
 
         if style == Messages::Seeded {
+            // The seed repeats the random faults. Only the scenario's own steps that select a message must be added.
             let untimed_steps = self.config.scenario.steps().iter().filter(|step| !step.action.is_timed());
             steps.extend(untimed_steps.cloned());
         } else {
+            // Each fault of a message gets its own step, which replaces the step that caused that fault in the run.
             steps.retain(|step| !is_replaced_by_listed_messages(&step.action, style));
             let operation_times: Vec<_> = steps.iter().filter(|it| it.action.is_operation()).map(|it| it.at).collect();
             steps.extend(messages::steps(self, style, &operation_times, &settings));
@@ -158,8 +161,8 @@ impl FinishedRun<'_> {
         uses_seq_kv
     }
 
-    /// Returns the operations among the first `length` entries of the history, and the other steps that the run
-    /// performed at a time, in their order.
+    /// Returns the plan's steps that happen at a fixed time, in the order of the run. These are the invocations among
+    /// the first `length` entries of the history, the recorded steps such as faults, and a final wait if one is needed.
     fn timed_steps(self, length: usize) -> Vec<ScenarioStep> {
         let mut by_history_position = Vec::new();
         for performed in &self.outcome.recording.steps {
@@ -184,8 +187,10 @@ impl FinishedRun<'_> {
         steps
     }
 
-    /// Returns the step that repeats a performed one, unless that step chose its message regardless of the time.
-    /// A fault that had no effect in the run need not have one in the plan.
+    /// Converts a step that the run performed into a step of the plan. Returns `None` for a step that selects a message
+    /// by its position, because such a step does not depend on its time.
+    ///
+    /// A step that had no effect in the run becomes optional, unless it ends a fault.
     fn performed_step(self, performed: &PerformedStep) -> Option<ScenarioStep> {
         if matches!(performed.action, ScenarioAction::Message { choice: MessageChoice::Position(_), .. }) {
             return None;
@@ -212,7 +217,8 @@ impl FinishedRun<'_> {
         Some(ScenarioStep::of(time_of(op), ScenarioAction::Invoke { node, client, request }, nodes))
     }
 
-    /// Returns the time until which the plan must wait, if its other steps would end it earlier than the run.
+    /// Returns the time of a final `Wait` step, which keeps the plan running for as long as the original run did.
+    /// Returns `None` if the plan needs no such step.
     fn final_wait(self) -> Option<Duration> {
         let Some(end) = self.outcome.recording.main_phase_end else { return self.wait_for_failure() };
         if self.config.scenario.plan().is_some() {
@@ -239,7 +245,8 @@ impl FinishedRun<'_> {
         if has_finished_plan { None } else { Some(failed_at) }
     }
 
-    /// Returns the latest time at which a node crashed, or at which the verdict was settled after the history's end.
+    /// Returns the time of the run's last failure, or `None` if it had none. A failure is a crash, or the early end of
+    /// a test whose verdict was settled. The early end counts only if it came after the last entry of the history.
     fn failure_time(self) -> Option<Duration> {
         let Outcome { journal, history, extended, .. } = self.outcome;
         let mut times: Vec<_> = journal.crashes().iter().map(|crash| crash.at.since(journal.zero())).collect();

@@ -333,7 +333,7 @@ impl<'a> Test<'a> {
     }
 
     fn invoke_redirects(&mut self) {
-        while let Some((thread, invocation)) = self.redirects.next(&self.threads) {
+        while let Some((thread, invocation)) = self.redirects.start_retry(&self.threads) {
             self.invoke(thread, invocation);
         }
     }
@@ -391,9 +391,9 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    /// Turns the jitter of programs off. Final reads have no writes to race with, and a final poll may call a service
-    /// for each of thousands of messages. A real, warmed-up machine does that within the timeout, but a simulated
-    /// machine with the wake-up delays of an idle one does not.
+    /// In a test with programs, turns all jitter off, unless messages may be looping. Final reads have no writes to
+    /// race with, and a final poll may call a service for each of thousands of messages. A real, warmed-up machine does
+    /// that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.
     fn end_jitter_for_final_operations(&mut self) {
         // Without jitter, a message that circulates on a network without latency would stop the clock.
         if self.config.has_programs() && !self.testbed.router.may_be_looping() {

@@ -224,8 +224,8 @@ impl<'a> Testbed<'a> {
         !self.router.is_down(host) && !has_dead_thread && self.router.cluster.status(host) == Status::Alive
     }
 
-    /// Returns the hosts that are down although the nemesis neither killed them nor gave them a disk error,
-    /// unless they were allowed to leave.
+    /// Returns a record for each host that has crashed. A dead host has not crashed if the nemesis killed it, if it was
+    /// given a disk error, or if it was allowed to leave.
     pub(crate) fn crashes(&mut self) -> Vec<Crash> {
         let mut crashes = Vec::new();
         for (host, name) in self.config.hosts().iter().enumerate() {

@@ -6,6 +6,7 @@ use crate::testbed::Testbed;
 use crate::testbed::error::TestError;
 use crate::testbed::router::{ClientCondition, ClientEvent};
 
+/// Pauses a client if it is running. Returns the outcome for the history.
 pub(super) fn pause(testbed: &mut Testbed<'_>, client: usize) -> Value {
     let host = testbed.router.host_of(client);
     if !testbed.is_running(host) {
@@ -24,7 +25,8 @@ pub(super) fn resume(testbed: &mut Testbed<'_>, client: usize) -> Value {
     Value::keyword("resumed")
 }
 
-/// Kills a client if it is running, and discards its unhandled events apart from earlier kills.
+/// Kills a client if it is running, and discards its unhandled events apart from earlier kills. Returns the outcome for
+/// the history.
 pub(super) fn kill(testbed: &mut Testbed<'_>, client: usize) -> Value {
     let host = testbed.router.host_of(client);
     if !testbed.is_running(host) {
@@ -34,7 +36,8 @@ pub(super) fn kill(testbed: &mut Testbed<'_>, client: usize) -> Value {
     router.cluster.kill(host);
     router.client_conditions[client] = ClientCondition::Killed;
 
-    // The answer to an unread line, or the setup line of a restart at this instant, would reach the next process.
+    // Handling a pending line or restart can write to the client. That input is meant for the killed process, and
+    // must not reach the one that replaces it.
     router.client_events.retain(|(other, event)| *other != client || *event == ClientEvent::Killed);
     router.client_events.push_back((client, ClientEvent::Killed));
     Value::keyword("killed")

@@ -128,6 +128,7 @@ pub(crate) struct Ending<'a> {
 }
 
 impl RequestedFault {
+    /// Returns the name under which the fault's effects are reported, or `None` for `Ending`, which is not a fault.
     const fn name(self) -> Option<&'static str> {
         Some(match self {
             Self::Nemesis(fault) => fault.name(),
@@ -338,12 +339,14 @@ impl FaultLedger {
             {
                 self.on_message_step(step, None, MessagePosition { link, number }, message_fault);
             } else {
+                // `Ending` also stands for any step that was never executed, whatever its action.
                 self.add(RequestedFault::Ending, Source::of(step), None);
             }
         }
     }
 
-    /// Credits the faults of single messages and threads. If several steps ask for the same one, the first gets it.
+    /// Counts one effect for each message fault and each thread preemption that was actually applied. If several steps
+    /// requested the same one, only the first of them is credited.
     fn credit_planned_faults(&mut self, testbed: &Testbed<'_>) {
         let network = &testbed.router.network;
         let mut claimed_messages = HashSet::new();

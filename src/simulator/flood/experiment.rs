@@ -258,7 +258,11 @@ impl Experiment {
         })
     }
 
-    /// Counts a node's message towards the current step: the settling, the silence or the sample.
+    /// Records a node's message according to the stage of the experiment.
+    ///
+    /// While the nodes are settling, every message counts as backlog. In the silence that follows, nothing is
+    /// delivered, so a message of the watched traffic is attributed to a timer. In the last stage, the sample gets such
+    /// messages.
     pub(super) fn on_send(&mut self, link: Link, message: &Message, now: Time) {
         let Link { from, to } = link;
         let is_to_service = to >= self.nodes;
@@ -298,7 +302,9 @@ impl Experiment {
         deliveries.filter(|next| *next > now).fold(sample.end, Time::min)
     }
 
-    /// Takes the step that is due. Returns the result once it is certain. Timers end the experiment early.
+    /// Advances the experiment, which first withholds all deliveries (the silence) and then delivers a few messages
+    /// (the sample). Returns its result, or `None` while it is still running. It ends early if the nodes keep sending
+    /// during the silence, because such traffic is not a loop.
     pub(super) fn advance(&mut self, test: &Surroundings<'_>, now: Time) -> Option<ExperimentResult> {
         if let Some(sample) = &self.sample {
             return if now >= sample.end { Some(self.conclude(sample)) } else { None };
@@ -369,8 +375,10 @@ impl Experiment {
         held
     }
 
-    /// Returns whether a cycle of unanswered calls has stopped. Handlers that wait for such calls go on after their
-    /// timeouts, and look like timers until the last of them has finished.
+    /// Returns whether the nodes seem to be waiting for each other's calls in a cycle. The links that were repeating
+    /// unanswered messages and are now silent must form a cycle, and a call must be held on one of those links.
+    ///
+    /// Handlers that wait for such calls resume when they time out, so their messages can be mistaken for a timer's.
     fn has_cycle_of_waiting_calls(&self, test: &Surroundings<'_>) -> bool {
         let mut silent_links = self.baseline.unanswered_links.clone();
         for (link, _) in self.timed.keys() {
@@ -380,8 +388,10 @@ impl Experiment {
         self.caller.is_none() && has_calls && has_cycle(silent_links)
     }
 
-    /// Removes the messages that timers have sent from `held` and from `self.timed`, on all links. A timer also
-    /// explains the copies of its message that other nodes relay, unless they come back.
+    /// Removes the messages that originate from timers from both `held` and `self.timed`.
+    ///
+    /// Messages are matched by fingerprint on any link, so the copies that other nodes relay are removed too. A message
+    /// is kept if the links that repeat it form a cycle, because it may then be looping.
     fn discard_relayed_timers(&mut self, held: &mut Vec<Held>, meter: &Meter) {
         let mut explained: BTreeSet<_> = self.timed.keys().map(|(_, fingerprint)| *fingerprint).collect();
         explained.retain(|fingerprint| !has_cycle(meter.links_repeating(*fingerprint)));
@@ -444,8 +454,10 @@ impl Experiment {
         messages > self.max_tokens(held) && messages as u64 <= max_messages
     }
 
-    /// Returns the result after the sample. A forwarding loop during the test, without a fault, is a confirmed flood.
-    /// Any other result stays open to a later experiment, unless the sampled traffic has died down.
+    /// Decides the experiment once its sample has ended.
+    ///
+    /// A forwarding loop that is found during the test, while no link is disturbed, is a confirmed flood. Any other
+    /// result is marked as open, so that a later experiment can revise it, unless the sampled traffic has died down.
     fn conclude(&self, sample: &Sample) -> ExperimentResult {
         let has_forwarding_loop = self.has_many_suspects && sample.shows_loop();
         if has_forwarding_loop && self.occasion == Occasion::DuringTest {

@@ -53,8 +53,9 @@ struct Excess {
 }
 
 impl Excess {
-    /// Records a copy of a message. The copy counts if it follows its link's last message densely and without a pause,
-    /// unless a timer explains it.
+    /// Records that the message `content` was sent. It counts as excess if it closely follows the previous message on
+    /// its link, and its timing does not suggest a timer. An excess message also counts as a repeat once the same
+    /// content has been sent more than `MAX_RETRIES` times.
     fn add(&mut self, content: Content, spacing: LinkSpacing, now: Time) {
         let new_series = CopySeries { count: 0, last: now, gaps: [Duration::ZERO; 2] };
         let copies = with_room(&mut self.copies).entry(content).or_insert(new_series);

@@ -79,8 +79,10 @@ struct Arrivals {
 }
 
 impl Arrivals {
-    /// Counts a result that the node sends as the answer to a request if possible, or else to a result that has just
-    /// arrived. Only in the second case, returns the number of results that the node has answered in a row.
+    /// Decides what prompted a result (an acknowledgment or an error) that the node sends now, and updates the
+    /// counters. An unanswered or recent request takes precedence over a recently received result.
+    ///
+    /// If the node is answering a result, returns how many it has answered in a row. Otherwise returns `None`.
     fn attribute_result(&mut self, now: Time) -> Option<u32> {
         let is_recent = |arrival: Time| now.since(arrival) <= ANSWER_DELAY;
         if self.unanswered_requests > 0 || self.last_request.is_some_and(is_recent) {
@@ -126,7 +128,11 @@ impl ReplyChains {
         self.chains.get(&(Rc::clone(dest), Rc::clone(src), id.clone()))
     }
 
-    /// Records a message that has reached a node. A link is tracked from its first result without a `msg_id` on.
+    /// Records the arrival of a request or a result (an acknowledgment or an error) at a node, so that the node's later
+    /// results can be attributed to it.
+    ///
+    /// This is needed only for results without a `msg_id`, to which no answer can refer. A link is therefore tracked
+    /// only once it has carried such a result.
     pub(super) fn on_delivery(&mut self, message: &Message, now: Time) {
         let Message { src, dest, header, .. } = message;
         let lacks_id = header.msg_id.is_none();
@@ -151,8 +157,10 @@ impl ReplyChains {
         }
     }
 
-    /// Records a result that does not say which message it answers. If the sender and its peer both keep answering each
-    /// other's results, that becomes the latest exchange.
+    /// Records that a node has sent a result (an acknowledgment or an error) that does not name the message it answers.
+    ///
+    /// A node's streak is the number of results in a row that it has sent in response to its peer's results. If this
+    /// result extends the sender's streak and the peer has a streak too, `latest_exchange` is set to their exchange.
     fn on_unlinked_result(&mut self, result: &Message, now: Time) {
         let Message { src: node, dest: peer, .. } = result;
         let peer_streak = self.arrivals.get(&link_key(node, peer)).map_or(0, |it| it.answered_results);
@@ -185,8 +193,11 @@ impl ReplyChains {
         }
     }
 
-    /// Starts or extends a chain, and notes it if it is the first long one or ends in an exchange of results. A reply
-    /// without a `msg_id` is ignored, because no answer can name it.
+    /// Adds a reply to its chain, which is a series of replies that each answer the previous one. A reply without a
+    /// `msg_id` is ignored, because no later reply can refer to it.
+    ///
+    /// Also sets `first_long` when a chain first reaches `LONG_CHAIN`, and updates `latest_exchange` if the chain ends
+    /// with two or more results (acknowledgments or errors).
     fn on_reply(&mut self, reply: &Message, now: Time) {
         let Message { src, dest, header, .. } = reply;
         let Some(id) = &header.msg_id else { return };

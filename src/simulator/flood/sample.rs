@@ -33,7 +33,7 @@ pub(super) struct Sample {
     /// The IDs of the messages with which the suspects were passed on, over any number of hops.
     successors: BTreeSet<u64>,
     /// The number of suspects that have been delivered, and the IDs of those that were passed on.
-    delivered: usize,
+    delivered_suspects: usize,
     passed_on: BTreeSet<u64>,
     /// The links of the successors.
     links: BTreeSet<Link>,
@@ -46,7 +46,7 @@ impl Sample {
             end: now + MIN_PAUSE,
             suspects,
             successors: BTreeSet::new(),
-            delivered: 0,
+            delivered_suspects: 0,
             passed_on: BTreeSet::new(),
             links: BTreeSet::new(),
             receipts: vec![None; nodes],
@@ -58,14 +58,21 @@ impl Sample {
         self.receipts[node].as_ref().map(|receipt| receipt.deadline)
     }
 
-    /// Starts the time that a node gets for a message.
+    /// Records `message` as the last one that `node` has received, with a deadline for forwarding it. If the message is
+    /// suspected of belonging to a loop, also counts it as a delivered suspect.
     pub(super) fn on_delivery(&mut self, node: usize, message: &Message, now: Time) {
-        self.delivered += usize::from(self.suspects.contains(&message.id));
+        if self.suspects.contains(&message.id) {
+            self.delivered_suspects += 1;
+        }
         let kind = message.header.kind.clone();
         self.receipts[node] = Some(Receipt { id: message.id, kind, deadline: now + REACTION_TIME });
     }
 
-    /// Records a message if it passes on a suspect, or the successor of one, that its sender has just received.
+    /// Checks whether `message` forwards the last message that its sender received: it must have the same type and be
+    /// sent before that receipt's deadline.
+    ///
+    /// If it forwards a suspect, that suspect is marked as passed on. If it forwards a suspect or a successor (an
+    /// earlier forward of a suspect), it becomes a successor itself, and its link is recorded.
     pub(super) fn on_send(&mut self, link: Link, message: &Message, now: Time) {
         let Some(receipt) = &self.receipts[link.from] else { return };
         // A message of another type may be an acknowledgment that has no `in_reply_to`.
@@ -85,7 +92,7 @@ impl Sample {
 
     /// Returns whether too few of the delivered suspects were passed on for a loop.
     pub(super) fn has_died_down(&self) -> bool {
-        MESSAGES_PER_FORWARD * self.passed_on.len() < self.delivered
+        MESSAGES_PER_FORWARD * self.passed_on.len() < self.delivered_suspects
     }
 
     /// Returns whether several suspects were passed on, by a cycle of nodes in which none pauses.

@@ -258,8 +258,12 @@ impl Meter {
 
         let window = &mut self.current;
         window.messages += 1;
-        window.known += u32::from(is_known);
-        window.cycling += u32::from(is_cycling);
+        if is_known {
+            window.known += 1;
+        }
+        if is_cycling {
+            window.cycling += 1;
+        }
         window.is_dense |= is_dense;
         if copies.count_in_window > MAX_RETRIES {
             window.rapid_links.insert(link);
@@ -285,7 +289,8 @@ impl Meter {
         self.last_sent = now;
     }
 
-    /// Notes a node's request to a service.
+    /// Handles a node's request to a service. If the service has refused the same request before, records whether the
+    /// node retried it promptly, that is, without pausing after the refusal.
     pub(super) fn on_call(&mut self, link: Link, fingerprint: u64, now: Time) {
         let Some(retry) = self.retries.get_mut(&(link, fingerprint)) else { return };
         let pause = now.since(retry.refused_at);
@@ -335,7 +340,9 @@ impl Meter {
 
         if retry.is_prompt {
             let outlasts_client_timeout = now.since(retry.since) > TIMEOUT;
-            self.current.overdue += usize::from(outlasts_client_timeout);
+            if outlasts_client_timeout {
+                self.current.overdue += 1;
+            }
             Some(RefusedCall::new(request, reply))
         } else {
             None

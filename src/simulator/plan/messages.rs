@@ -112,6 +112,7 @@ fn collect_series(run: FinishedRun<'_>, style: Messages, settings: &PlanSettings
     let server_names = run.config.nodes.iter().map(String::as_str).chain(Services::NAMES);
     let server_indices: HashMap<&str, usize> = server_names.zip(0..).collect();
     let mut choices = choices_by_message(run, settings);
+    // The journal includes the messages of the later checks only if the run has kept its whole history.
     let covers_post_checks = whole_history.is_some();
     let history_end = journal.zero() + recording.closed_at;
 
@@ -140,6 +141,7 @@ fn collect_series(run: FinishedRun<'_>, style: Messages, settings: &PlanSettings
 fn choices_by_message(run: FinishedRun<'_>, settings: &PlanSettings) -> HashMap<u64, Vec<MessageFault>> {
     let mut choices: HashMap<_, Vec<_>> = HashMap::new();
     for &(id, choice) in &run.outcome.journal.choices {
+        // With `has_fresh_reads`, a read is stale only if a step says so. Without it, the seed decides.
         let is_left_to_seed = matches!(choice, MessageFault::Stale(_)) && !settings.has_fresh_reads;
         if !is_left_to_seed {
             choices.entry(id).or_default().push(choice);
@@ -148,7 +150,11 @@ fn choices_by_message(run: FinishedRun<'_>, settings: &PlanSettings) -> HashMap<
     choices
 }
 
-/// Returns everything that distinguishes a message from one that is delivered once, after the mean latency.
+/// Returns the faults that a plan must apply to a message to repeat what happened to it. `choices` are the random
+/// choices that the run recorded for the message, such as its delay.
+///
+/// If every copy of the message was lost, the only fault is `Dropped`. In the style `WithoutPartitions`, a copy that a
+/// partition blocked counts as lost too.
 fn faults_of(record: &MessageRecord, mut choices: Vec<MessageFault>, style: Messages) -> Vec<MessageFault> {
     let replaces_partitions = style == Messages::WithoutPartitions;
     let is_dropped = |fate| fate == Fate::Lost || (replaces_partitions && fate == Fate::Partitioned);
@@ -190,8 +196,10 @@ fn period_end(series: &[ServerMessage], sent: Duration) -> Duration {
     sent + half_gap.min(MAX_MARGIN)
 }
 
-/// Returns the start of an open step for the message at `sent`. That is the latest operation, unless the step would
-/// have to count too many messages from there.
+/// Returns the start time of an open-ended step that selects the message sent at `sent`.
+///
+/// A step finds its message by counting messages from its start. It normally starts at the latest operation before the
+/// message. If `MAX_COUNTED` or more messages lie in between, it starts nearer to the message instead.
 fn open_start(series: &[ServerMessage], sent: Duration, operation_times: &[Duration]) -> Duration {
     let operations_so_far = operation_times.partition_point(|time| *time <= sent);
     let latest_operation = operation_times[..operations_so_far].last().copied().unwrap_or_default();

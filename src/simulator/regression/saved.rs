@@ -94,8 +94,8 @@ impl RegressionTest {
         usize::try_from(rotation_index + 1).ok()
     }
 
-    /// Returns the number of further runs in which each node takes the part of another. They find the bug if an edit
-    /// has made another node the leader.
+    /// Returns the number of extra runs in which the plan's nodes are rotated, so that each node gets the steps of
+    /// another. These runs still find the bug if a change to the program has made another node the leader.
     pub(super) fn rotations(&self) -> u32 {
         let TestConfig { nodes, concurrency, scenario, .. } = &self.config;
         // Nodes can swap parts only if each has the same number of built-in clients.

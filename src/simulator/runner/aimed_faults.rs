@@ -30,7 +30,7 @@ pub(super) fn nemesis(config: &TestConfig) -> Option<AimedNemesis> {
     Some(AimedNemesis::new(&config.nemesis, scale, stream(config.seed, STREAM)))
 }
 
-/// Returns the nodes that have each role.
+/// Groups the node indices by role, in the order of the roles' names. `roles` has each node's role, if it has one.
 fn holders(roles: Vec<Option<Rc<str>>>) -> Vec<Vec<usize>> {
     let mut holders = BTreeMap::<_, Vec<_>>::new();
     for (node, role) in roles.into_iter().enumerate() {

@@ -77,9 +77,11 @@ impl<'a> Checkpoints<'a> {
         has_just_ended
     }
 
-    /// Books a check of the history if one of two schedules allows it, and returns whether one does. The checks at
-    /// doubled lengths and at the end of the main phase share a budget. A steady check is outside that budget, because
-    /// the run's work since the last check has paid for it.
+    /// Returns whether the proposed check of the history should run, and if so, records it as the latest check.
+    ///
+    /// A doubling check is due when the history has doubled in length or the main phase ends. Its cost is charged to a
+    /// budget. A steady check is due when the run's work since the last check far exceeds the cost of this one, so it
+    /// needs no budget.
     const fn book(&mut self, check: &ProposedCheck, ends_main_phase: bool) -> bool {
         let is_doubling_due = check.length >= 2 * self.checked_length || ends_main_phase;
         let is_within_budget = self.spent + check.cost <= check.expected_work / WORK_PER_DOUBLING_CHECK;
@@ -157,8 +159,10 @@ impl Test<'_> {
         self.checkpoints.book(&check, ends_main_phase)
     }
 
-    /// Estimates a check of a history of this length. Returns `None` if the workload cannot check a partial history,
-    /// if a finding would lack context so early, or if the check would hold up nodes that run in real time.
+    /// Proposes a check of the history so far, which has `length` entries, and estimates its cost.
+    ///
+    /// Returns `None` if the workload cannot check a partial history, if the test has only just begun, or if the check
+    /// would block nodes that run in real time for too long.
     fn propose_check(&self, length: usize, ends_main_phase: bool) -> Option<ProposedCheck> {
         let cost_per_entry = self.config.workload.descriptor().data.prefix_check_cost()?;
         let cost = FIXED_COST + cost_per_entry * length as u64;

@@ -165,7 +165,9 @@ impl Test<'_> {
         Ok(Some(convergence))
     }
 
-    /// Lets the nodes recover and compares them. Under `--short-recovery`, replicas that agree at once need no time.
+    /// Lets the nodes recover and compares their state. Returns the first divergence, or `None` if they agree.
+    ///
+    /// Under `--short-recovery`, a test with a final phase compares them first, and skips the recovery if they agree.
     fn await_agreement(
         &mut self,
         probes: &[Box<dyn ConvergenceProbe>],
@@ -370,7 +372,10 @@ impl<'a> ReplicaSurvey<'a> {
         reader.replies.push(Ok(values));
     }
 
-    /// Counts a failed attempt. After the last one, the probe counts as refused, or else the node as unresponsive.
+    /// Counts a failed request of the reader at `index`, and gives up on its probe after `MAX_ATTEMPTS` failures.
+    ///
+    /// If the last failure was a refusal and nodes may refuse, the error is stored as the node's reply, and the reader
+    /// moves on to its next probe. Otherwise the node is unresponsive. Only the first such node is recorded.
     fn on_failure(&mut self, index: usize, result: RequestResult, error: Value) {
         let reader = &mut self.readers[index];
         reader.failures += 1;

@@ -77,8 +77,11 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Returns whether a node got several requests from this index on and answered none, in a plan or a challenge
-    /// in real time. A swarm runs several rounds of such tests, and further batches would add 40 s to each.
+    /// Returns whether a node hung in the batch that starts at index `first_request` of the request log. A node hung if
+    /// it got at least two requests and all of them timed out.
+    ///
+    /// This applies only to plans and challenges in real time, and is false for other tests. A swarm runs several
+    /// rounds of such tests, and further batches would add 40 s to each.
     fn has_hung_in_real_time(&self, first_request: usize) -> bool {
         let is_plan_or_challenge = self.config.scenario.plan().is_some() || self.config.has_challenge_rules;
         if self.config.virtual_time || !is_plan_or_challenge {
@@ -187,6 +190,7 @@ impl Test<'_> {
             return self.turn(Some(due));
         }
 
+        // Threads are assigned to nodes round-robin.
         let threads = self.threads.only(|thread| is_asked(thread % self.config.nodes.len()));
         match self.generator.next(&threads, now) {
             Some((thread, invocation)) => self.invoke(thread, invocation),

@@ -89,10 +89,11 @@ impl Test<'_> {
         self.config.planned_faults().any(erases_state) || !self.testbed.log.has_success()
     }
 
-    /// Runs the trial after all other checks, if the test has it there. The other checks do not see its requests.
+    /// Runs the remaining majority trials, which cut a minority off and check that the other nodes still serve. This
+    /// comes after all other checks. The request log is restored afterwards, so that it omits the trials' requests.
     pub(super) fn try_majority_last(&mut self) -> Result<(), TestError> {
         let config = self.config;
-        // Only some short tests have a trial that they did not ask for, which keeps a swarm cheap.
+        // Under `--short-recovery`, only some seeds get a trial that they did not ask for, which keeps a swarm cheap.
         let is_sampled = !config.has_short_recovery || config.seed.is_multiple_of(SHORT_TESTS_ONE_IN);
         let is_tried_by_default =
             config.rules.checks_progress && config.virtual_time && is_sampled && config.can_try_majority();
@@ -220,10 +221,14 @@ impl MajorityTally {
         for request in requests.iter().filter(|it| it.node.is_some_and(|node| !minority.contains(&node))) {
             tally.requests += 1;
             if request.is_write {
-                tally.successful_writes += usize::from(request.result == RequestResult::Success);
+                if request.result == RequestResult::Success {
+                    tally.successful_writes += 1;
+                }
             } else {
                 tally.reads += 1;
-                tally.served_reads += usize::from(request.result.is_served());
+                if request.result.is_served() {
+                    tally.served_reads += 1;
+                }
             }
         }
         tally

@@ -33,7 +33,11 @@ impl Test<'_> {
         self.add_late_records(outcome);
     }
 
-    /// Adds the crashes that followed the history, and the records that explain them or the trial of a majority.
+    /// Updates the outcome after the checks that follow the history.
+    ///
+    /// A crash during those checks marks the request log as aborted, but is listed among the outcome's crashes only if
+    /// the test's rules count it. The checks' operations and messages are kept if they are needed to explain a crash or
+    /// the result of `--availability majority`.
     fn add_late_records(&mut self, outcome: &mut Outcome) {
         let crashes = self.testbed.crashes();
         if let Some(crash) = crashes.first() {
@@ -54,7 +58,8 @@ impl Test<'_> {
         self.config.rules.is_strict || self.config.needs_majority
     }
 
-    /// Fails with [`TestError::Settled`] if a crash has made the remaining checks pointless.
+    /// Fails with [`TestError::Settled`] if a host has crashed during the checks that follow the history, and the
+    /// test's rules count such a crash. The test has then failed, so the remaining checks can be skipped.
     pub(super) fn stop_at_late_crash(&mut self) -> Result<(), TestError> {
         if !self.testbed.recorder.is_closed() || !self.counts_late_crashes() {
             return Ok(());

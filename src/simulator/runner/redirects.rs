@@ -83,8 +83,17 @@ impl Redirects {
         }
     }
 
+    fn node_count(&self) -> usize {
+        self.latest.len()
+    }
+
+    /// Returns the node to which a thread sends its requests. Threads are assigned to nodes round-robin.
+    fn node_of(&self, thread: usize) -> usize {
+        thread % self.node_count()
+    }
+
     fn latest_of(&self, thread: usize) -> Option<RequestResult> {
-        self.latest[thread % self.latest.len()]
+        self.latest[self.node_of(thread)]
     }
 
     /// Returns whether this thread's node last answered as a leader does, which includes reporting a conflict.
@@ -104,9 +113,8 @@ impl Redirects {
     /// thread: no node is avoided, no node is known to serve, or all preferred threads are busy.
     pub(super) fn preferred(&self, threads: &Threads) -> Option<Threads> {
         // Threads are assigned to the nodes in rotation, so the first ones cover every node once.
-        let one_per_node = || 0..self.latest.len();
-        let knows_leader =
-            one_per_node().any(|thread| self.avoids(thread)) && one_per_node().any(|thread| self.serves(thread));
+        let avoids_any_node = (0..self.node_count()).any(|thread| self.avoids(thread));
+        let knows_leader = avoids_any_node && (0..self.node_count()).any(|thread| self.serves(thread));
         if !knows_leader {
             return None;
         }
@@ -120,38 +128,45 @@ impl Redirects {
         self.latest.fill(None);
     }
 
-    /// Starts to track a new operation, which may go on to each following node in turn.
+    /// Starts to track the operation that `thread` invokes, and lists the threads that may retry it. The list has at
+    /// most one thread for each other node, in cyclic order after the thread's own node.
     pub(super) fn on_invoke(&mut self, thread: usize, invocation: &Invocation) {
         if self.scope == RetryScope::Nothing {
             return;
         }
         if self.running[thread].is_some() {
-            // This is a further attempt, which `next` has registered.
+            // This is a retry, which `start_retry` has already registered.
             return;
         }
 
-        let nodes = self.latest.len();
-        let other_nodes = (1..nodes).map(|step| (thread + step) % nodes);
+        let node_count = self.node_count();
+        let own_node = self.node_of(thread);
+        let other_nodes = (1..node_count).map(|offset| (own_node + offset) % node_count);
         let untried = other_nodes
             .filter_map(|node| self.counterpart(thread, node))
-            .filter(|other| !self.avoids(*other))
+            .filter(|retry_thread| !self.avoids(*retry_thread))
             .collect();
         self.running[thread] = Some(RetriedOperation { invocation: invocation.clone(), untried, conflicts: 0 });
         self.operations += 1;
     }
 
-    /// Returns the thread of `node` that has the same task as `thread`, or else the node's first thread, if it has one.
+    /// Returns the thread that retries an operation of `thread` on `node`, or `None` if that node has no thread.
+    ///
+    /// Threads are assigned to nodes round-robin, and the k-th threads of all nodes have the same task, such as working
+    /// on one key. The thread with the same rank k is therefore preferred, and the node's first thread is the fallback.
     fn counterpart(&self, thread: usize, node: usize) -> Option<usize> {
-        // The k-th clients of all nodes have the same task, such as reading or working on one key.
-        let nodes = self.latest.len();
-        let rank = thread / nodes;
-        let same_rank = rank * nodes + node;
+        let rank = thread / self.node_count();
+        let same_rank_thread = rank * self.node_count() + node;
+        let first_thread = node;
         let thread_count = self.running.len();
-        [same_rank, node].into_iter().find(|candidate| *candidate < thread_count)
+        [same_rank_thread, first_thread].into_iter().find(|candidate| *candidate < thread_count)
     }
 
-    /// Notes the result of an operation's last request, if it sent one, and queues another attempt if the result calls
-    /// for that. `repeat` returns the operation for that attempt.
+    /// Records the result of the operation on `thread`, and queues a retry if the result calls for one. A final read
+    /// that has no thread left to try is stored as unserved.
+    ///
+    /// `result` is that of the operation's last request, or `None` if it sent none. `repeat` builds the retry's
+    /// invocation from the previous one.
     pub(super) fn on_completion(
         &mut self,
         thread: usize,
@@ -160,7 +175,7 @@ impl Redirects {
     ) {
         let Some(mut operation) = self.running[thread].take() else { return };
         let Some(result) = result else { return };
-        let node = thread % self.latest.len();
+        let node = self.node_of(thread);
         self.latest[node] = Some(result);
         if !self.scope.retries(result) {
             return;
@@ -195,8 +210,8 @@ impl Redirects {
         self.waiting.len() >= self.running.len()
     }
 
-    /// Returns the position of the first operation that can be tried again, and its thread. An operation waits for a
-    /// node that serves, if it has not been there yet.
+    /// Finds the oldest waiting operation that a free thread can retry now. If one of an operation's untried nodes is
+    /// known to serve requests, the operation waits for a thread of such a node and skips the others.
     fn ready(&self, threads: &Threads) -> Option<ReadyRetry> {
         for (position, operation) in self.waiting.iter().enumerate() {
             let knows_leader = operation.untried.iter().any(|thread| self.serves(*thread));
@@ -214,8 +229,9 @@ impl Redirects {
         self.ready(threads).is_some()
     }
 
-    /// Returns the next attempt and its free thread. The caller must invoke it immediately.
-    pub(super) fn next(&mut self, threads: &Threads) -> Option<(usize, Invocation)> {
+    /// Removes the first retry that is ready from the queue, and marks it as running. Returns its thread and its
+    /// invocation, which the caller must invoke immediately.
+    pub(super) fn start_retry(&mut self, threads: &Threads) -> Option<(usize, Invocation)> {
         let ReadyRetry { position, thread } = self.ready(threads)?;
         let mut retry = self.waiting.remove(position).expect("the operation is waiting");
         retry.untried.retain(|other| *other != thread);
@@ -224,8 +240,10 @@ impl Redirects {
         Some((thread, invocation))
     }
 
-    /// Like [`Self::next`], but only if the attempt is this operation of a plan. A recorded plan lists every attempt.
-    pub(super) fn next_planned(
+    /// Starts the next retry and returns its invocation, but only if it is the `planned` operation on the same
+    /// `thread`. Otherwise changes nothing and returns `None`. A recorded plan lists each retry as an operation of its
+    /// own.
+    pub(super) fn start_planned_retry(
         &mut self,
         threads: &Threads,
         thread: usize,
@@ -237,7 +255,7 @@ impl Redirects {
         if !is_planned {
             return None;
         }
-        self.next(threads).map(|(_, invocation)| invocation)
+        self.start_retry(threads).map(|(_, invocation)| invocation)
     }
 
     /// Removes and returns the final reads that every node has failed to serve.
@@ -262,7 +280,7 @@ mod tests {
             redirects.on_invoke(0, &Invocation::new("txn", Value::Nil));
             let attempts = std::iter::successors(Some(0), |thread| {
                 redirects.on_completion(*thread, Some(RequestResult::Conflict), |same| same);
-                Some(redirects.next(&Threads::new(2))?.0)
+                Some(redirects.start_retry(&Threads::new(2))?.0)
             });
             assert_eq!(attempts.collect::<Vec<_>>(), expected);
             assert!(redirects.serves(0));
@@ -280,6 +298,6 @@ mod tests {
             redirects.on_completion(2, Some(RequestResult::Refused), |same| same);
         }
         assert!(redirects.is_full());
-        assert_eq!(redirects.next(&Threads::new(4)), Some((3, read(6))));
+        assert_eq!(redirects.start_retry(&Threads::new(4)), Some((3, read(6))));
     }
 }

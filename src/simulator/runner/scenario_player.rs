@@ -41,6 +41,8 @@ const fn selects_by_type(step: &ScenarioStep) -> bool {
 }
 
 impl ScenarioPlayer {
+    /// Queues the steps of the test's scenario. Operations have a queue of their own. Steps that select a message by
+    /// its type are left out, because they are handed to the network right after the setup.
     pub(super) fn new(config: &TestConfig) -> Self {
         let mut steps = VecDeque::new();
         for (position, step) in config.scenario.steps().iter().enumerate() {
@@ -218,7 +220,7 @@ impl Test<'_> {
     /// Returns the invocation for a `planned` operation. Also advances the redirects or the generator as if they had
     /// chosen that operation, so that after a recorded plan they go on as they did in the original run.
     fn replay_choice(&mut self, thread: usize, planned: Invocation) -> Invocation {
-        if let Some(retry) = self.redirects.next_planned(&self.threads, thread, &planned) {
+        if let Some(retry) = self.redirects.start_planned_retry(&self.threads, thread, &planned) {
             return retry;
         }
 

@@ -48,12 +48,12 @@ impl Throughput {
         let seconds = self.duration.as_secs_f64();
         // Rounding would distort a small expectation such as 0.2.
         let is_small_fraction = requested < 10.0 && requested.fract() > 0.0;
-        let decimals = usize::from(is_small_fraction);
+        let requested = if is_small_fraction { format!("{requested:.1}") } else { format!("{requested:.0}") };
 
         if self.is_planned {
-            format!("{invoked} of {requested:.decimals$} planned {unit} in {seconds:.1} s")
+            format!("{invoked} of {requested} planned {unit} in {seconds:.1} s")
         } else {
-            format!("{invoked} of about {requested:.decimals$} {unit} in {seconds:.1} s")
+            format!("{invoked} of about {requested} {unit} in {seconds:.1} s")
         }
     }
 
@@ -76,7 +76,8 @@ impl Throughput {
         Self { requested: rate * limit.as_secs_f64(), limit, threads, ..Self::default() }
     }
 
-    /// Records that a client invokes an operation that was due at `due`.
+    /// Counts an invoked operation and records its delay. The first operation sets `late_start`, which is measured from
+    /// the start of the phase. Each later one adds the time since it was `due` to `overdue`.
     pub(super) fn on_invoke(&mut self, due: Option<Time>, phase_began: Option<Time>, now: Time) {
         if self.invoked == 0 {
             self.late_start = phase_began.map_or(Duration::ZERO, |began| now.since(began));

@@ -90,6 +90,7 @@ impl FaultTimeline {
             None if self.active.is_empty() => self.healed,
             None => return false,
         };
+        // The period before the first fault has no start, and needs no margin.
         period_start.is_none_or(|start| start + margin <= span.start)
     }
 

@@ -70,8 +70,10 @@ impl RequestLog {
         self.requests.iter().any(|it| it.result == RequestResult::Success && it.f.is_some())
     }
 
-    /// Returns whether no type of request still fails on any node, or is still refused by all of them. A refused
-    /// operation goes on to the other nodes, so the last request of its type is a refusal only if none served it.
+    /// Returns whether the cluster was healthy at the end of the log. Two conditions must hold for each operation type:
+    /// the last request to each node had a healthy result, and the last request overall was not rejected.
+    ///
+    /// A rejected operation is retried on the other nodes, so a rejection at the very end means that no node served it.
     pub(crate) fn ends_healthy(&self, data: Data) -> bool {
         if !self.last_results().all(|result| result.is_healthy(data)) {
             return false;

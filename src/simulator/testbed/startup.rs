@@ -30,6 +30,7 @@ impl RequestRound {
     /// Schedules a request to each node, at `start` plus a delay.
     fn new(nodes: usize, start: Time, mut delay: impl FnMut() -> Duration) -> Self {
         let mut due: Vec<_> = (0..nodes).map(|node| (start + delay(), node)).collect();
+        // Sort the latest first, so that the next request can be popped from the end.
         due.sort_unstable_by(|a, b| b.cmp(a));
         Self { due, awaited: vec![false; nodes] }
     }

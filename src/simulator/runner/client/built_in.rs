@@ -110,7 +110,8 @@ impl BuiltInClients {
         Op { error: Some(failure.error), ..completion }
     }
 
-    /// Opens a client for a thread that has none, or whose client must be replaced.
+    /// Opens a client for a thread that has none, or whose client must be replaced. If the test tolerates late replies,
+    /// the old client stays open so that nodes can still send to it.
     fn ensure_client(&mut self, testbed: &mut Testbed<'_>, thread: usize) {
         let worker = &mut self.workers[thread];
         if let Some(old_client) = worker.client {
@@ -129,6 +130,8 @@ impl BuiltInClients {
 }
 
 impl Client for BuiltInClients {
+    /// Records an invocation in the history and starts the operation on a free thread. Returns the completion if the
+    /// operation ends at once, or `None` if it has sent a request and awaits the reply.
     fn invoke(&mut self, testbed: &mut Testbed<'_>, thread: usize, invocation: Invocation) -> Option<Completion> {
         assert!(self.workers[thread].pending.is_none(), "thread {thread} already has an outstanding request");
         self.ensure_client(testbed, thread);

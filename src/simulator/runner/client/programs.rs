@@ -268,7 +268,10 @@ impl ClientPrograms {
         Ok(None)
     }
 
-    /// Ends a client's turn. A setup turn frees no thread, and is followed by the turn that has waited for it, if any.
+    /// Ends a client's turn, and returns the completion that frees its thread. Fails if the client has no turn or still
+    /// has an open operation.
+    ///
+    /// A setup turn occupies no thread, so it has no completion. Its end starts the client's postponed turn, if any.
     fn end_turn(&mut self, testbed: &mut Testbed<'_>, index: usize) -> Result<Option<Completion>, LineError> {
         let client = &mut self.clients[index];
         let phase = client.turn.as_ref().ok_or(LineError::NoTurn)?.phase;
