@@ -271,7 +271,10 @@ impl TestConfig {
         (self.max_clock_drift * 1e6).round() as i32
     }
 
-    /// Returns the client threads that are bound to a node, or only the one with this index among them.
+    /// Returns the client threads that are bound to `node`. With an `index`, returns only the thread at that position
+    /// among them, if it exists.
+    ///
+    /// Threads are assigned round-robin: with three nodes, node 1 has the threads 1, 4, 7 and so on.
     pub fn threads_of(&self, node: usize, index: Option<usize>) -> impl Iterator<Item = usize> {
         let threads = (node..self.concurrency).step_by(self.nodes.len()).enumerate();
         threads.filter(move |(position, _)| index.is_none_or(|index| index == *position)).map(|(_, thread)| thread)
@@ -323,7 +326,9 @@ impl TestConfig {
         default.max(self.client_timeout.unwrap_or_default())
     }
 
-    /// Returns the request, if any, that every node must reply to before the first operation. A server cannot.
+    /// Returns the workload's setup request, such as `topology`, which every node must answer before the first
+    /// operation. Returns `None` if the workload has none, or if the nodes are servers, which do not speak Maelstrom's
+    /// protocol.
     pub(crate) fn set_up_request(&self) -> Option<Request> {
         if matches!(self.subject, NodeSource::Server(_)) {
             return None;
@@ -342,7 +347,7 @@ impl TestConfig {
     /// Returns all problems with this configuration, except those that [`TestConfig::workload_problems`] reports.
     pub fn problems(&self) -> Vec<ConfigProblem> {
         let mut problems = self.values_out_of_range();
-        // Only the test kit can ask for this tree. The option's own requirement lists the names on the command line.
+        // The command line accepts only named topologies, but the test kit can construct a tree without children.
         if self.topology == Topology::Tree(0) {
             problems.push(ConfigProblem::Value("topology", "have at least one child per node".to_owned()));
         }

@@ -125,8 +125,10 @@ impl Generator for RandomGenerator {
         Some(next)
     }
 
-    /// Draws an operation as if there were no plan. At the end of a recorded plan, the generator is then in the same
-    /// state as in the recorded run, and continues with the same final operations.
+    /// Advances the generator past a planned `invocation`, and returns the operation to invoke.
+    ///
+    /// The generator draws an operation as if there were no plan. After a recorded plan it is therefore in the same
+    /// state as in the recorded run, and produces the same final operations.
     fn on_planned(&mut self, threads: &Threads, now: Time, invocation: Invocation) -> Invocation {
         let drawn = if self.due().is_some() { self.next(threads, now) } else { None };
         self.mix.avoid_values_of(&invocation);

@@ -231,7 +231,10 @@ fn assess_unfinished(outcome: &Outcome, config: &TestConfig, mode: Mode, results
     Assessment::new(results, checks, mode.standard, None)
 }
 
-/// Returns the checks that need the run's records, including `progress`. `history` is the one that the checker got.
+/// Returns the checks of how the run went, such as completion, progress and final reads, in the order of the report.
+///
+/// `history` is the history that the workload's checker examined. `progress` is the outcome of the progress check,
+/// which the caller has already run.
 fn check_run(
     outcome: &Outcome,
     config: &TestConfig,

@@ -78,8 +78,11 @@ impl Services {
         self.handle_with(service, caller, body, now, None).map(|answer| answer.body)
     }
 
-    /// Like [`Services::handle`]. `staleness` is the number of writes by which the state of seq-kv lags. If it is
-    /// `None`, seq-kv draws it.
+    /// Handles a request from `caller` to the service with the index `service`. Returns `None` if the body is not a
+    /// request that this service supports.
+    ///
+    /// `staleness` applies only to seq-kv. It is the number of recent writes that the answer should miss, and is drawn
+    /// at random if it is `None`.
     pub(crate) fn handle_with(
         &mut self,
         service: usize,

@@ -53,9 +53,11 @@ impl TestConfig {
         self.client_kind().guarantees
     }
 
-    /// Returns one client thread for each node, or two if the workload needs more, as lin-kv does.
+    /// Returns the default number of client threads: one per node, or two per node if the workload rejects that, as
+    /// lin-kv does.
     pub fn default_threads(&self) -> usize {
-        // The workload's options may not have been checked yet, and its number of threads does not depend on them.
+        // `check_size` builds the workload from options that may not have been validated yet. They do not affect the
+        // number of threads, so use their defaults.
         let Self { workload, subject, client, nodes, .. } = self.clone();
         let node_count = nodes.len();
         let with_default_options = Self { workload, subject, nodes, client, ..Self::default() };

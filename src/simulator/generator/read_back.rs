@@ -98,7 +98,10 @@ impl ReadBack {
         if in_run.any_free() { in_run } else { threads.clone() }
     }
 
-    /// Counts an operation of the current run, and draws a new run after the last. Three runs in four go to one node.
+    /// Counts one operation against the current run, and draws the next run once it is used up.
+    ///
+    /// A run is a short series of consecutive operations. Three runs in four are sent to a single node, and the others
+    /// are spread over all nodes.
     fn advance_run(&mut self) {
         if self.run.remaining > 0 {
             self.run.remaining -= 1;
@@ -128,14 +131,15 @@ impl ReadBack {
         self.latest = Some(read);
     }
 
-    /// Remembers the `reads` that cover the keys of a completed write, for later faults and for the final phase.
+    /// Stores the `reads` that cover the keys of a completed write, for use after faults and in the final phase. If the
+    /// write succeeded, also marks them as acknowledged. A read is identified by the text of its value.
     fn remember_reads(&mut self, reads: &[Invocation], outcome: OpKind) {
         for read in reads {
             let text = read.value.to_string();
             if outcome == OpKind::Ok {
                 self.acknowledged.insert(text.clone());
             }
-            // A write that is said to have failed may have taken effect nevertheless.
+            // Keep the read even if the write failed, because the write may still have taken effect.
             let is_new = self.known.insert(text);
             if is_new {
                 self.reads.push(read.clone());
@@ -166,8 +170,11 @@ impl Generator for ReadBack {
         Some((thread, read))
     }
 
-    /// Changes the state as the recorded run did when it invoked this operation: a read that this generator added
-    /// leaves its queue, and any other operation takes a random draw.
+    /// Updates the generator as if it had produced the planned `invocation` itself, and returns the operation to
+    /// invoke.
+    ///
+    /// If the invocation is the next pending read, it is removed from its queue. Any other invocation is passed to the
+    /// random generator, which repeats the draws of the run from which the plan was recorded.
     fn on_planned(&mut self, threads: &Threads, now: Time, invocation: Invocation) -> Invocation {
         if let Some(thread) = self.ready_thread(threads) {
             let node = self.node_of(thread);
@@ -183,10 +190,11 @@ impl Generator for ReadBack {
         invocation
     }
 
-    /// Queues a read on every node: usually of the latest acknowledged write, and sometimes of a random key.
+    /// Queues a read on every node after a fault: usually of the latest acknowledged write, and sometimes of a random
+    /// key. Also arranges for the next acknowledged write to be read back at once.
     fn on_fault(&mut self) {
         self.awaits_write_after_fault = true;
-        // A series of faults without a write in between needs no further reads.
+        // Taking `latest` means that further faults queue no reads until another write is acknowledged.
         let Some(latest) = self.latest.take() else { return };
         for node in 0..self.node_count() {
             let read = match self.reads.choose(&mut self.rng) {

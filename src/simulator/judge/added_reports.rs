@@ -71,7 +71,8 @@ fn finding_to_edn(finding: Paragraph) -> Value {
 }
 
 impl AddedFindings {
-    /// Collects the findings of the reports.
+    /// Collects the findings of the reports. A report may describe only some of its cases, with one paragraph each. The
+    /// other cases are counted in `omitted`.
     pub fn of(reports: &[AddedReport]) -> Self {
         let mut findings = Self::default();
         for AddedReport { report, .. } in reports {

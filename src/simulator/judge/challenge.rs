@@ -49,11 +49,14 @@ pub(super) fn checks(outcome: &Outcome, config: &TestConfig, mode: Mode, results
     checks
 }
 
-/// Fails if a metric is not below its limit. The failure is excused if the workbench's lateness explains every excess.
+/// Returns the `Limits` check, which fails if any metric reaches its limit.
+///
+/// `lateness` measures how far behind schedule gloomers itself delivered messages. The failure is excused if that can
+/// account for the excess of every metric.
 fn check_limits(limits: &ChallengeLimits, metrics: &Metrics, latency_ms: u64, lateness: LatenessMs) -> CheckOutcome {
     let challenge = limits.challenge;
     let mut violations = Vec::new();
-    let mut is_within_tolerance = true;
+    let mut lateness_explains_all = true;
     for metric in limited_metrics(limits, metrics, latency_ms, lateness) {
         let LimitedMetric { anomaly, unit, limit, tolerance, .. } = metric;
         if let Some(measured) = metric.measured
@@ -61,18 +64,24 @@ fn check_limits(limits: &ChallengeLimits, metrics: &Metrics, latency_ms: u64, la
         {
             let sentence = format!("{measured} {unit}, but challenge {challenge} requires less than {limit}");
             violations.push(violation(anomaly, sentence));
-            is_within_tolerance &= measured - tolerance < limit;
+            let is_explained = measured - tolerance < limit;
+            if !is_explained {
+                lateness_explains_all = false;
+            }
         }
     }
 
     let mut outcome = CheckOutcome::of(Check::Limits, &violations, &["report.html"]);
-    if !violations.is_empty() && is_within_tolerance {
+    if !violations.is_empty() && lateness_explains_all {
         outcome.result = CheckResult::Excused(Excuse::Lateness);
     }
     outcome
 }
 
 /// Pairs each metric with its limit and its tolerance. `latency_ms` is the latency of a link between two nodes.
+///
+/// The tolerance is the part of a measurement that gloomers itself may have caused by delivering messages late. That
+/// lateness adds up over all links that a broadcast value crosses.
 #[expect(clippy::cast_precision_loss, reason = "a challenge's latency is small")]
 fn limited_metrics(
     limits: &ChallengeLimits,
@@ -80,7 +89,7 @@ fn limited_metrics(
     latency_ms: u64,
     lateness: LatenessMs,
 ) -> [LimitedMetric; 3] {
-    // A value that is within its limit has crossed at most this many links.
+    // A value that arrives within `limit_ms` has crossed at most this many links.
     let max_links = |limit_ms: u32| (f64::from(limit_ms) / latency_ms.max(1) as f64).floor() + CLIENT_LINKS;
     [
         LimitedMetric {
@@ -102,25 +111,26 @@ fn limited_metrics(
             unit: "ms of maximum latency",
             measured: metrics.max_ms,
             limit: limits.max_ms.into(),
-            // The slowest value may have met the worst delay on one link, and a long one on each of the others.
+            // Assume the maximum lateness on one link, and the 99th percentile on each of the others.
             tolerance: (max_links(limits.max_ms) - 1.0) * lateness.p99 + lateness.max,
         },
     ]
 }
 
-/// Fails if no transaction read the write of another, or if no node ever got the write of another node.
+/// Returns the `Replication` check. It fails if no transaction read another transaction's write, or if no write ever
+/// reached a second node.
 fn check_replication(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
     let passed = CheckOutcome::of(Check::Replication, &[], &["history.txt"]);
     let failed = |anomaly, why: &str| {
         CheckOutcome::of(Check::Replication, &[violation(anomaly, why.to_owned())], &["history.txt"])
     };
 
-    let has_enough_reads = match reach(&outcome.history, Layout::of(config)) {
+    let widest_reach = reach(&outcome.history, Layout::of(config));
+    match widest_reach {
         Some(Reach::Transaction) => return failed("nothing-stored", "no write was ever read"),
         Some(Reach::Cluster) => return passed,
-        Some(Reach::Node) => true,
-        None => false,
-    };
+        Some(Reach::Node) | None => {}
+    }
 
     // The reads do not prove replication, but the final replicas may have values in common nevertheless.
     let replicas_share_nothing =
@@ -131,6 +141,7 @@ fn check_replication(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
 
     // Nodes that sent messages may have tried to replicate, so they fail only after enough reads and enough time.
     let has_sent_messages = outcome.counts.servers.send > 0;
+    let has_enough_reads = widest_reach.is_some();
     if has_sent_messages && !has_enough_reads {
         return passed;
     }
@@ -160,7 +171,8 @@ enum Reach {
     Cluster,
 }
 
-/// Returns how far the writes of a history reached, or `None` if there were too few reads to tell.
+/// Returns the widest scope in which any write was read: only by its own transaction (or not at all), by another
+/// transaction on the same node, or on another node. Returns `None` if there were too few reads to tell.
 fn reach(history: &History, layout: Layout<'_>) -> Option<Reach> {
     // Each value is written only once per key, so the pair identifies its transaction.
     let mut writers = BTreeMap::new();

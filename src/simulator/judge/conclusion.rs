@@ -41,7 +41,8 @@ impl Assessment {
         }
     }
 
-    /// Returns the checks that decided the verdict, followed by those that were set aside.
+    /// Returns the test cases of the `JUnit` report. The checks that decided the verdict come first, each with its own
+    /// verdict. The checks that were set aside, such as excused ones, follow with `None`.
     fn junit_cases(&self) -> Vec<(&CheckOutcome, Option<Verdict>)> {
         let counted = self.checks.iter().filter(|it| !it.passes_by_excuse());
         let mut cases: Vec<_> = counted.map(|outcome| (outcome, Some(outcome.verdict()))).collect();
@@ -74,8 +75,11 @@ impl Assessment {
         }
     }
 
-    /// Describes the difference that stricter rules than Maelstrom's make: they would fail a test that passed, or they
-    /// alone kept it from passing. Returns `None` in all other cases.
+    /// Returns a phrase to follow the verdict if Maelstrom's rules and our stricter rules disagree. There are two such
+    /// cases:
+    ///
+    /// - The test passed with a caveat, for which `--strict` would fail it.
+    /// - The test did not pass, but only because of checks that Maelstrom does not have.
     fn contrast_with_maelstrom(&self) -> Option<String> {
         if self.caveat().is_some() {
             let passes_maelstrom = self.results.maelstrom_verdict() == Some(Verdict::True);
@@ -157,7 +161,8 @@ impl Assessment {
     /// Returns the full results map, as written to `results.edn` and `results.json`.
     pub fn to_edn(&self) -> Value {
         let maelstrom_verdict = self.results.maelstrom_verdict().unwrap_or(Verdict::Unknown);
-        // The key `strict-findings` has the findings beyond Maelstrom's, whether or not they count in this test.
+        // `strict-findings` lists all findings that go beyond Maelstrom's checks. `self.strict_findings` has only those
+        // that do not affect the verdict, so add those that do.
         let counted_findings = self
             .not_passed()
             .filter(|it| it.check.exceeds_maelstrom() || it.check.row().required_by == RequiredBy::Availability);

@@ -10,11 +10,14 @@ use crate::runner::StaleReader;
 pub(super) fn refine(checks: &mut [CheckOutcome], results: &Results, stale: &[StaleReader], layout: Layout<'_>) {
     let Some(report) = results.workload_as::<CounterReport>() else { return };
     let workload = checks.iter_mut().find(|it| it.check == Check::Workload).expect("every test has this check");
-    workload.refined_kinds = kinds(report, stale, layout);
+    workload.refined_kinds = classify_wrong_reads(report, stale, layout);
 }
 
-/// Returns the kinds of a counter's wrong final reads. A stale read is named only if it explains all of them.
-fn kinds(report: &CounterReport, stale: &[StaleReader], layout: Layout<'_>) -> Vec<FailureKind> {
+/// Classifies the wrong final reads of a counter.
+///
+/// The kind is `stale-read` if stale reads from a service explain every wrong sum. Otherwise each unexplained sum is
+/// `sum-too-low` or `sum-too-high`, compared with the highest acceptable sum.
+fn classify_wrong_reads(report: &CounterReport, stale: &[StaleReader], layout: Layout<'_>) -> Vec<FailureKind> {
     let Some(&(_, highest_sum)) = report.acceptable.last() else { return Vec::new() };
 
     let mut unexplained = Vec::new();
@@ -87,7 +90,7 @@ mod tests {
             .iter()
             .map(|&shortfall| StaleReader { node: "n0".into(), state: Duration::ZERO, read: Duration::ZERO, shortfall })
             .collect();
-        let kinds = kinds(&report, &stale, Layout { nodes: &nodes, concurrency: 2 });
+        let kinds = classify_wrong_reads(&report, &stale, Layout { nodes: &nodes, concurrency: 2 });
         kinds.iter().map(|kind| kind.to_string().replace("workload:", "")).collect::<Vec<_>>().join(" ")
     }
 

@@ -22,7 +22,7 @@ pub(super) fn plan_steps(outcome: &Outcome) -> Option<CheckOutcome> {
     Some(CheckOutcome::undecided(Check::Plan, "step-without-effect", why))
 }
 
-/// Fails if the test was cut short.
+/// Returns the `Completed` check, which fails if an error aborted the test.
 pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
     let look_at = ["report.html", "node-logs"];
     let Some(error) = &outcome.aborted_by else { return CheckOutcome::of(Check::Completed, &[], &look_at) };
@@ -31,18 +31,24 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
     let cut_short = violation(anomaly, format!("the test was cut short: {description}"));
     let mut check = CheckOutcome::of(Check::Completed, &[cut_short], &look_at);
 
-    // A flood that cuts a long test short may let a small one run to its end, so both get the same kind.
+    // The same message flood may abort a long test, but only fail the `Flood` check in a short one. Report the same
+    // kind of failure in both cases.
     if is_flood(error) {
         check.refined_kinds.push(FailureKind::of(Check::Flood, ""));
     }
+    // A node that crashed before it was ready is identified by its crash.
     if let Some(crash) = FailureKind::of_unready(KindSource::Check(Check::Completed), error) {
         check.refined_kinds.push(crash);
     }
     check
 }
 
-/// Returns an undecided check if the test has a swarm's rules, and the nodes served nothing until its faults were over.
+/// Returns an undecided check if the main phase had requests but no successful write, so that its faults never hit a
+/// working cluster. In a phase without writes, any successful operation is enough.
+///
+/// This applies only under the rules of a swarm: with `--excuse-faults`, and without a plan.
 pub(super) fn unserved_main_phase(outcome: &Outcome, mode: Mode) -> Option<CheckOutcome> {
+    // `log.main_phase` is the number of requests in the main phase.
     let log = &outcome.requests;
     let has_swarm_rules = mode.excuses_faults && !mode.is_plan;
     if !has_swarm_rules || log.main_phase == 0 || first_success(outcome).is_some() {
@@ -58,8 +64,10 @@ pub(super) fn unserved_main_phase(outcome: &Outcome, mode: Mode) -> Option<Check
     Some(CheckOutcome::undecided(Check::Evidence, "no-success-in-main-phase", why))
 }
 
-/// Returns when the first write of the main phase succeeded, or the first operation if none is known to be a write. A
-/// node that has only served reads has nothing to lose.
+/// Returns the time at which the first write of the main phase succeeded, or `None` if none did. Reads do not count,
+/// because a node that has served only reads has no data to lose.
+///
+/// If no request is known to be a write, any successful request counts instead.
 pub(super) fn first_success(outcome: &Outcome) -> Option<Duration> {
     let log = &outcome.requests;
     let requests = &log.requests[..log.main_phase];

@@ -62,8 +62,11 @@ impl TestConfig {
     }
 }
 
-/// Checks `history`. If that has no anomaly but `with_trials` has one, returns the result of the latter, which is the
-/// history followed by the trials of a majority. With a `layout`, what killed nodes may have lost is discounted.
+/// Runs the workload's checker on `history` and, if it finds no anomaly, on `with_trials`. Returns the first result
+/// that has an anomaly, or else the result for `history`.
+///
+/// `with_trials` is `history` followed by the operations that tested whether a majority of the nodes keeps serving. If
+/// `layout` is given, the checker tolerates the loss of data on killed nodes.
 pub fn check_with_trials<'a>(
     workload: WorkloadKind,
     history: &'a History,
@@ -134,7 +137,11 @@ impl<'a> Excuses<'a> {
         Self { has_stalled, ..without_stall }
     }
 
-    /// Returns the outcome with its excuse, if it has one.
+    /// Marks a check that did not pass as excused, if an excuse applies. Only plans and tests with `--excuse-faults`
+    /// have excuses.
+    ///
+    /// A muted node is considered first. Even if it does not excuse the whole check, the stalls that it explains are
+    /// removed from a progress check.
     pub(super) fn review(&self, mut check: CheckOutcome) -> CheckOutcome {
         let allows_excuses = self.mode.excuses_faults || self.mode.is_plan;
         if check.result == CheckResult::Passed || !allows_excuses {
@@ -151,13 +158,14 @@ impl<'a> Excuses<'a> {
         check
     }
 
-    /// Returns the excuse for a check that did not pass, other than a muted node.
+    /// Returns the excuse, if any, for a check that did not pass. The caller handles the excuse of a muted node.
     fn find_excuse(&self, outcome: &CheckOutcome) -> Option<Excuse> {
         let Outcome { requests, extended, .. } = self.outcome;
         match (outcome.check, outcome.anomaly_names().as_slice()) {
             (Check::Workload, _) => self.excuse_workload(outcome),
 
-            // In a whole test, only a lost quorum excuses nodes that served nothing even after the history.
+            // No request succeeded, not even in the fault-free period at the end. Unless the test is a plan, only a
+            // lost quorum excuses that.
             (Check::Evidence, [NO_SUCCESS]) if !self.mode.is_plan && !requests.has_success() => {
                 self.lost_quorum().map(Excuse::Disturbed)
             }
@@ -174,8 +182,8 @@ impl<'a> Excuses<'a> {
         }
     }
 
-    /// Returns an excuse if the workload's checker only had too little to check: no dependency between operations (an
-    /// empty graph), or no write.
+    /// Returns an excuse for the workload's check if its only problem is a lack of data. Either no operation depends on
+    /// another, which is reported as an empty dependency graph, or the checker saw no successful write.
     fn excuse_workload(&self, outcome: &CheckOutcome) -> Option<Excuse> {
         let has_empty_graph = outcome.anomaly_names() == [Anomaly::EmptyGraph.name()];
         if has_empty_graph && self.mode.is_plan {
@@ -188,7 +196,8 @@ impl<'a> Excuses<'a> {
             if self.mode.is_plan && self.only_reads_a_set() {
                 return Some(Excuse::SmallPlan);
             }
-            // The checker does not see the writes to killed nodes. Equal final replicas are accepted in their place.
+            // Writes to nodes that were later killed are marked indeterminate, which may leave no successful write.
+            // That is excused if all replicas ended up equal.
             let has_converged = self.outcome.extended.convergence == Some(Convergence::Equal);
             if self.loss == LossOnKill::Values && has_converged {
                 return self.describe_kills().map(Excuse::LostState);
@@ -203,9 +212,12 @@ impl<'a> Excuses<'a> {
             && self.outcome.history.client_ops().all(|(_, op)| op.f == "read")
     }
 
-    /// Returns the weakest excuse among the types of operation that never succeeded, if each type has one.
+    /// Returns one excuse for all types of operation that never succeeded, or `None` if any type has no excuse.
+    ///
+    /// The excuse lets the test pass only if the excuse of every type does, and if the nodes have shown that they work.
+    /// Otherwise it leaves the verdict unknown.
     fn excuse_lack_of_success(&self) -> Option<Excuse> {
-        // The failures of nodes that stalled are their own fault.
+        // If the nodes stalled without an excuse, the failed operations have no excuse either.
         if self.has_stalled {
             return None;
         }
@@ -219,7 +231,7 @@ impl<'a> Excuses<'a> {
         let weakest = inconclusive.or(excuses.last()).cloned();
 
         let nodes_have_worked =
-            if self.mode.is_plan { self.has_tested_plan() } else { self.results.stats.total.ok > 0 };
+            if self.mode.is_plan { self.nodes_worked_in_plan() } else { self.results.stats.total.ok > 0 };
         if nodes_have_worked {
             // `excuses` is empty only for a plan without operations.
             Some(weakest.unwrap_or(Excuse::SmallPlan))
@@ -236,16 +248,18 @@ impl<'a> Excuses<'a> {
         }
     }
 
-    /// Returns whether the nodes served an operation of the plan. If every operation met an active fault, or there are
-    /// none, failing may be all that the plan asks for. It is then enough that the nodes served operations afterwards.
-    fn has_tested_plan(&self) -> bool {
+    /// Returns whether the run of a plan shows that the nodes can serve operations.
+    ///
+    /// Normally the nodes must have served one of the plan's operations. If all of those overlapped a fault, or the
+    /// plan has none, it is enough that the nodes served an operation in the fault-free period after the plan.
+    fn nodes_worked_in_plan(&self) -> bool {
         if self.recorded().any(|request| request.result.is_served()) {
             return true;
         }
         let log = &self.outcome.requests;
-        let all_met_fault = self.recorded().all(|it| !log.fault_free.covers(it.sent..it.ended, Duration::ZERO));
+        let all_overlapped_fault = self.recorded().all(|it| !log.fault_free.covers(it.sent..it.ended, Duration::ZERO));
         let has_served_later = log.requests.iter().any(|it| it.f.is_some() && it.result.is_served());
-        all_met_fault && has_served_later
+        all_overlapped_fault && has_served_later
     }
 
     /// Returns the requests of the history. The log goes on with those of the fault-free period.
@@ -269,8 +283,11 @@ impl<'a> Excuses<'a> {
         }
     }
 
-    /// Returns the excuse for an operation of the built-in clients that never succeeded. A declined request, such as a
-    /// `cas` that finds another value, counts as served, and a limited number of them can be chance.
+    /// Returns the excuse for a type of operation that never succeeded with the built-in clients, or `None` if the
+    /// nodes are to blame.
+    ///
+    /// Each request was either declined or unserved. A declined request got an expected error, such as a `cas`
+    /// mismatch, and a limited number of those can be chance. An unserved request timed out or got another error.
     fn excuse_requests(&self, operation: &str) -> Option<Excuse> {
         let requests = || self.recorded().filter(|request| request.f == Some(operation));
         let declined = requests().filter(|request| request.result == RequestResult::Declined).count();
@@ -279,7 +296,7 @@ impl<'a> Excuses<'a> {
             return None;
         }
 
-        // Without `--excuse-faults`, every unserved request needs an explanation.
+        // Without `--excuse-faults`, a fault or the first election must explain every unserved request.
         let unserved: Vec<_> = requests().filter(|request| !request.result.is_served()).collect();
         if !self.mode.excuses_faults && !unserved.is_empty() {
             return self.excuse_unserved(&unserved);
@@ -294,8 +311,9 @@ impl<'a> Excuses<'a> {
         }
     }
 
-    /// Returns an excuse for the unserved requests of one type of operation, if there are any, and if a fault or the
-    /// first election explains each of them.
+    /// Returns an excuse for the `unserved` requests, which all have the same type of operation. Each must have failed
+    /// during or shortly after a fault, or before the first leader election. Returns `None` otherwise, or if the list
+    /// is empty.
     fn excuse_unserved(&self, unserved: &[&RequestRecord]) -> Option<Excuse> {
         let first = unserved.first()?;
         let last = unserved.last()?;
@@ -308,7 +326,8 @@ impl<'a> Excuses<'a> {
         let log = &self.outcome.requests;
         let has_recovered =
             log.requests.iter().any(|it| it.f == last.f && it.sent >= last.sent && it.result.is_served());
-        // `Recovered` lets the test pass, which suits only a plan: failing during a fault may be all that it asks for.
+        // `Recovered` lets the test pass, while `Disturbed` leaves the verdict unknown. Only a plan may pass this way,
+        // because it may deliberately send all its requests during a fault.
         if self.mode.is_plan && has_recovered { Some(Excuse::Recovered(cause)) } else { Some(Excuse::Disturbed(cause)) }
     }
 

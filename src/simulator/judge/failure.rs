@@ -57,12 +57,13 @@ impl Signature {
 }
 
 impl Failure {
-    /// Returns the failure that a failed check describes.
+    /// Converts the outcome of a failed check into a failure.
     pub fn of_check(outcome: &CheckOutcome) -> Self {
         let check = outcome.check;
         let anomalies = outcome.anomaly_names();
 
-        // An earlier release named the failure after its first anomaly, without the refinement.
+        // A refined kind, such as `sum-too-low`, replaces the name of the check's first anomaly, which an earlier
+        // release used. Keep that name as an alias, so that `--known` still accepts it.
         let mut aliases = Aliases::default();
         if outcome.refined_kinds.iter().any(|kind| kind.is_of(&[check])) {
             aliases.former_name = FailureKind::of_check(check, &anomalies).into_iter().next();
@@ -107,8 +108,11 @@ impl Failure {
         }
     }
 
-    /// Returns the failure of a test that has this crash and this report on its assertions or its facts. A violation
-    /// is the more specific symptom, so it determines the kind.
+    /// Combines this crash with the `report` on the test's assertions or facts. Returns the crash unchanged unless the
+    /// report has a violation.
+    ///
+    /// A violation is more specific than a crash, so the result has the violation's kind. Its description mentions
+    /// both.
     pub(super) fn with_violations(self, check: Check, report: Option<impl CheckReport>) -> Self {
         let Some(report) = report.filter(|report| report.verdict() == Verdict::False) else { return self };
         let violated = Self::of_check(&CheckOutcome::of(check, &report.violations(), &[]));

@@ -62,14 +62,16 @@ pub struct FailureKind {
 }
 
 impl FailureKind {
-    /// Returns the kind of an anomaly, whose name may be any text, such as the message of an assertion.
+    /// Creates the kind of failure for an anomaly that `source` found. `anomaly` may be any text, such as the message
+    /// of an assertion, and is normalized to one hyphenated word.
     pub fn new(source: KindSource, anomaly: &str) -> Self {
-        // A missing value counts as lost only if its node happens to be read last, which the seed decides.
+        // Maelstrom reports a value that one node lacks as lost only if that node is read last, which depends on the
+        // seed. Missing and lost values therefore share one kind.
         if source == KindSource::Check(Check::Gloomers) && anomaly == SetAnomaly::Missing.name() {
             return Self::of(Check::Workload, LOST);
         }
 
-        // All floods are one kind, and a name such as `muted:muted` would only repeat itself.
+        // Omit the anomaly for floods, which are all one kind, and where it repeats the source, as in `muted:muted`.
         let word = to_word(anomaly);
         if source == KindSource::Check(Check::Flood) || word == source.name() {
             return Self { source, anomaly: String::new() };

@@ -61,7 +61,8 @@ fn rule_at_checkpoint(so_far: &Outcome, config: &TestConfig, ends_run: EndsRun<'
     }
 }
 
-/// Returns the budget of the checker at a checkpoint. Only registers need a search that can take exponential time.
+/// Returns the search budget for checking an unfinished run. Only the linearizability search for registers can take
+/// exponential time, so only that search is limited by the size of the run.
 fn budget(so_far: &Outcome, config: &TestConfig) -> SearchBudget {
     if config.workload.descriptor().data != Data::Registers {
         return SearchBudget::Steps;
@@ -69,6 +70,7 @@ fn budget(so_far: &Outcome, config: &TestConfig) -> SearchBudget {
     // The search polls its budget at regular intervals, so this keeps its cost proportional to that of the run.
     let max_polls = so_far.work / WORK_PER_POLL + so_far.history.ops().len() as u64 / ENTRIES_PER_POLL;
     let polls = Cell::new(0);
+    // Each call of the closure is one poll. It returns true once the budget is exhausted.
     SearchBudget::until(move || {
         let earlier_polls = polls.get();
         polls.set(earlier_polls + 1);
@@ -76,15 +78,18 @@ fn budget(so_far: &Outcome, config: &TestConfig) -> SearchBudget {
     })
 }
 
-/// Returns whether a fault, even a later one, could excuse a failure of this check.
+/// Returns whether a failure of `check` in an unfinished run could still be excused, by a past or a future fault.
+///
+/// There are two such excuses: a node is muted for a late reply, or a killed node loses data.
 pub(super) fn may_be_excused(check: Check, outcome: &Outcome, config: &TestConfig, mode: Mode) -> bool {
-    // A fault can delay a reply until its client has left, which gets a correct node muted.
+    // A node is muted if it replies after its client has timed out. A fault can cause that in a correct node.
     let excuses_late_replies = mode.excuses_faults && !mode.is_challenge;
     if check == Check::Muted {
         return excuses_late_replies && outcome.extended.muted.iter().all(|it| it.late_reply);
     }
     if excuses_late_replies && check.needs(Premise::NoMuting) {
-        // A node may still be muted later, but that cannot explain a flood that has already happened.
+        // This check assumes that no node is muted, and a node may still be muted later. The exception is a flood that
+        // happened before any muting.
         let is_flood_before_muting = check == Check::Flood && outcome.extended.muted.is_empty();
         return !is_flood_before_muting;
     }
@@ -101,15 +106,17 @@ fn kill_may_excuse(check: Check, config: &TestConfig) -> bool {
     }
 
     match config.workload.descriptor().swarm.loss {
-        // The loss of all state excuses only the operations after it.
+        // Losing all state excuses only later operations, so a future kill cannot excuse an existing failure.
         LossOnKill::Nothing | LossOnKill::Everything => false,
-        // Only the strict check infers the order of versions.
+        // Losing the order of versions affects only the strict check, because no other check infers that order.
         LossOnKill::Order => check == Check::Gloomers,
         LossOnKill::Values => true,
     }
 }
 
-/// Keeps the final failures among the checks of an unfinished run. Such a run is undecided if none of them counts.
+/// Reduces the checks of an unfinished run to its final failures, which are those that no later event could undo.
+///
+/// If no remaining failure affects the verdict under `standard`, adds an undecided check so that the run cannot pass.
 pub(super) fn keep_final(checks: &mut Vec<CheckOutcome>, standard: Standard) {
     for outcome in checks.iter_mut() {
         outcome.anomalies.retain(|anomaly| outcome.check.is_final(*anomaly));

@@ -23,7 +23,10 @@ pub(super) struct Muting<'a> {
 }
 
 impl<'a> Muting<'a> {
-    /// Returns `None` unless a node was muted for a late reply that a fault or the network may have delayed.
+    /// Finds the nodes that were muted for replying late, and the requests that their muting cannot have affected.
+    ///
+    /// Returns `None` if muting excuses nothing in this test: `--excuse-faults` is off, nothing could have delayed a
+    /// reply, or no node was muted for a late reply.
     pub(super) fn of(outcome: &'a Outcome, config: &'a TestConfig, mode: Mode) -> Option<Self> {
         if !mode.excuses_faults || !may_have_delayed_replies(outcome, config, mode) {
             return None;
@@ -57,8 +60,9 @@ impl<'a> Muting<'a> {
         CheckOutcome { result: CheckResult::Excused(Excuse::Disturbed(cause)), ..outcome }
     }
 
-    /// Returns whether the muting explains all findings of a check other than that of progress.
+    /// Returns whether the muted nodes explain all findings of a check. `review` handles the progress check itself.
     fn explains(&self, outcome: &CheckOutcome) -> bool {
+        // Such a check is meaningful only if no node is muted.
         if outcome.check.needs(Premise::NoMuting) {
             return true;
         }
@@ -67,10 +71,12 @@ impl<'a> Muting<'a> {
         }
 
         match outcome.check.row().subject {
+            // A muted node cannot pass on its values, so they may be missing from the final state.
             Subject::History => {
                 self.config.workload.descriptor().data.has_final_state()
                     && outcome.anomalies.iter().all(|anomaly| AnomalyRow::of(*anomaly).may_follow(Disturbance::Muting))
             }
+            // The nodes that do not depend on a muted node must still have served every request.
             Subject::Successes => self.independent.requests.iter().all(|it| it.result.is_served()),
             Subject::Requested | Subject::Cluster | Subject::Run => false,
         }
@@ -89,7 +95,8 @@ fn may_have_delayed_replies(outcome: &Outcome, config: &TestConfig, mode: Mode) 
     can_be_held_up && had_delays
 }
 
-/// Returns the requests to the nodes that no messages connect to a muted node, not even through others or a service.
+/// Returns a copy of the request log with only the requests to nodes that the muting cannot have affected. A node is
+/// affected if it exchanged messages with a muted node, directly or through other nodes and services.
 fn independent_requests(muted_nodes: Vec<usize>, outcome: &Outcome, config: &TestConfig) -> RequestLog {
     let receiver_count = config.nodes.len() + Services::NAMES.len();
     let is_affected = connected(muted_nodes, &outcome.journal, receiver_count);

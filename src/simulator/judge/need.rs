@@ -78,13 +78,16 @@ impl Need {
         Some(Self::Fact(violation.name().to_owned()))
     }
 
-    /// Infers from the text of its finding that a saved test needs virtual time, which format version 3 could not list.
-    /// The version is not known here, so this applies to any test whose `listed` needs are only programs. Other tests
-    /// are newer, or are about an assertion or a fact, whose text may match by chance.
+    /// Returns `VirtualTime` if the `finding` of a saved test is one that only virtual time can detect. Version 3 of
+    /// the file format could not list that need, so it is inferred from the text. `listed` holds the needs that the
+    /// file does list.
     pub(crate) fn of_stored_finding(finding: &str, listed: &[Self]) -> Option<Self> {
-        let may_lack_need = listed.iter().all(|need| matches!(need, Self::Program | Self::Client | Self::Checker));
-        let is_virtual = ["the nodes flood", "did not converge"].iter().any(|it| finding.contains(it));
-        if may_lack_need && is_virtual { Some(Self::VirtualTime) } else { None }
+        // The file's version is not known here. A file that lists more than programs is either newer, or is about an
+        // assertion or a fact, whose text could match by chance.
+        let lists_only_programs =
+            listed.iter().all(|need| matches!(need, Self::Program | Self::Client | Self::Checker));
+        let needs_virtual_time = ["the nodes flood", "did not converge"].iter().any(|it| finding.contains(it));
+        if lists_only_programs && needs_virtual_time { Some(Self::VirtualTime) } else { None }
     }
 
     /// Returns the option that the test lacks, if this is the need for a program.
@@ -126,18 +129,21 @@ impl Need {
         Some(description)
     }
 
-    /// Returns whether a run has met this need. Programs and limits concern the configuration, so every run meets them.
+    /// Returns whether the run exercised what this need requires, so that it could have reproduced the saved failure.
     fn is_met(&self, config: &TestConfig, mode: Mode, outcome: &Outcome) -> bool {
         let Outcome { extended, requests: log, .. } = outcome;
         match self {
+            // If the clients sent any writes, the nodes must have tried to execute at least one.
             Self::Write => {
                 let has_writes = writes(outcome).next().is_some();
                 !has_writes || writes(outcome).any(|write| was_attempted(write, log))
             }
+            // A plan has its own rules for faults that have no effect.
             Self::Fault => mode.is_plan || !config.has_faults() || had_fault_while_serving(outcome, config),
             Self::VirtualTime => mode.is_virtual,
             Self::Assertion(message) => extended.assertions.as_ref().is_some_and(|it| may_have_reached(it, message)),
             Self::Fact(name) => extended.facts.as_ref().is_some_and(|facts| facts.may_have(name)),
+            // These needs concern the configuration, so every run meets them.
             Self::Program | Self::Client | Self::Checker | Self::Limits(_) => true,
         }
     }

@@ -26,7 +26,8 @@ impl CheckReport for SkippedReport {
     }
 }
 
-/// Returns the checker's report if the history has a final anomaly.
+/// Checks the history of an unfinished run. Returns the checker's report only if it has a final anomaly, which is one
+/// that no later operation could undo. Returns `None` also if the workload cannot be checked before its end.
 pub(super) fn report(
     workload: WorkloadKind,
     history: &History,
@@ -52,9 +53,10 @@ pub(super) fn is_refuted(report: &dyn CheckReport) -> bool {
     report.verdict() == Verdict::False && report.violations().iter().any(|it| Check::Workload.is_final(it.anomaly))
 }
 
-/// Checks logs, and removes the provisional anomalies. Unlike the other checkers, this one ignores open operations, so
-/// they are completed as indeterminate first. Returns `None` unless a final anomaly remains.
+/// Checks the history of an unfinished kafka run, and removes the anomalies that later operations could undo. Returns
+/// the report only if it still proves the history invalid.
 fn log_report(workload: WorkloadKind, history: &History, options: &CheckerOptions) -> Option<Box<dyn CheckReport>> {
+    // The kafka checker ignores operations that are still open, so complete them as indeterminate.
     let mut completed = history.clone();
     for (invocation, completion) in history.pairs() {
         if completion.is_none() {
@@ -64,7 +66,8 @@ fn log_report(workload: WorkloadKind, history: &History, options: &CheckerOption
 
     let mut report = match workload.check(&completed, options) {
         Ok(report) => report,
-        // This error is final: if a polled message is sent only later, the history has a cycle instead.
+        // This error is final. For example, if a poll returned a message that nobody had sent, a later send would only
+        // turn the error into a cycle.
         Err(error @ CheckError::Impossible { .. }) => return Some(Box::new(error)),
         Err(_) => return None,
     };

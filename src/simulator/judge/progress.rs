@@ -120,11 +120,13 @@ fn describe_node_stalls(symptom: Symptom, stalls: &[Stall], log: &RequestLog, co
     Violation { count: stalls.len(), ..violation(anomaly, sentence) }
 }
 
-/// Given the requests of one node or one operation, returns the length of the longest series of failed requests that
-/// had a fair chance and after which such requests worked again.
+/// Returns the size of the longest temporary outage among the requests of one node or one type of operation.
+///
+/// An outage is a series of consecutive failed requests. A request adds to its size only if no recent fault explains
+/// the failure, and a later request of the same type had a healthy result.
 fn longest_recovered_series(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig) -> usize {
     let data = config.workload.descriptor().data;
-    // A node that fails only one type of operation never recovers from that, although it serves the other types.
+    // Recovery is tracked per type of operation, because serving reads does not show that writes work again.
     let mut last_healthy_by_operation = BTreeMap::new();
     for request in requests.iter().filter(|request| request.result.is_healthy(data)) {
         last_healthy_by_operation.insert(request.f, request.sent);
@@ -201,7 +203,8 @@ fn cluster_violation(log: &RequestLog, config: &TestConfig) -> Option<Violation>
     by_operation(&operations).into_iter().find_map(|(name, requests)| lack_of_progress(name, &requests, log, config))
 }
 
-/// Returns a violation if all nodes have stopped serving these requests. Its sentence calls them `noun`.
+/// Returns a violation if all nodes have stopped serving `requests`. `noun` names the requests in the message, as in
+/// "no write succeeded".
 fn lack_of_progress(
     noun: &str,
     requests: &[&RequestRecord],
@@ -210,7 +213,8 @@ fn lack_of_progress(
 ) -> Option<Violation> {
     let stall = cluster_stall(requests, log, config, RECOVERY)?;
 
-    // While the cluster serves other operations, a stall must be much longer than any series of failures that ended.
+    // If the cluster still serves other operations, the failures may be temporary. Report them only if there are many
+    // more than in the longest outage from which the cluster recovered.
     let serves_others = log.requests.iter().any(|it| it.f.is_some() && it.sent > stall.since && it.result.is_served());
     if serves_others && stall.requests <= RECOVERED_FACTOR * longest_recovered_series(requests, log, config) {
         return None;

@@ -39,7 +39,8 @@ fn is_sequential(outcome: &Outcome) -> bool {
         return false;
     }
 
-    // Without latency and jitter, only the history shows that operations of the same instant overlap.
+    // Without latency and jitter, overlapping requests can start and end at the same instant. Their times then look
+    // sequential, and only the order of the history's entries reveals the overlap.
     !has_overlap_in_history(outcome)
 }
 

@@ -38,7 +38,10 @@ pub(super) fn check_all(results: &Results, standard: Standard) -> Vec<CheckOutco
     outcomes
 }
 
-/// Returns the outcome of one of Maelstrom's checks, or of an added check.
+/// Converts the `report` of a check into its outcome.
+///
+/// Two checks get a fuller explanation from `results`: the statistics check lists the errors of the operations that
+/// never succeeded, and the workload's check lists stale reads from services.
 fn report_outcome(check: Check, report: &dyn CheckReport, results: &Results) -> CheckOutcome {
     let look_at = if check.row().subject == Subject::Successes {
         ["history.txt", "report.html", "node-logs"]

@@ -31,11 +31,13 @@ fn further_keys(data: Data) -> Value {
     }
 }
 
-/// Adds each key of `model` that `map` lacks, at any depth.
-fn add_missing(map: &mut Value, model: &Value) {
+/// Recursively adds to `map` the keys of `template` that it lacks, with nil in place of the template's values. Does
+/// nothing unless both are maps.
+fn add_missing(map: &mut Value, template: &Value) {
     let Value::Map(entries) = map else { return };
-    let Value::Map(model_entries) = model else { return };
-    for (key, example) in model_entries.iter().filter(|(key, _)| !is_about_emptiness(key)) {
+    let Value::Map(template_entries) = template else { return };
+    // The template may be a report on an empty history, whose empty-graph anomaly must not be copied.
+    for (key, example) in template_entries.iter().filter(|(key, _)| !is_about_emptiness(key)) {
         match entries.iter_mut().find(|(present, _)| present == key) {
             Some((_, value)) => add_missing(value, example),
             None => entries.push((key.clone(), without_figures(example))),

@@ -169,8 +169,10 @@ fn partitions_came_too_early(outcome: &Outcome) -> bool {
     !ends.is_empty() && ends.iter().all(|end| end.is_some_and(|healed| healed < serving_since))
 }
 
-/// Returns the time at which each partition healed, or `None` for one that never did. The list is empty if any
-/// partition dropped a message.
+/// If the run's partitions were all idle, meaning that none dropped a message, returns the time at which each healed.
+/// An element is `None` if its partition never healed.
+///
+/// Returns an empty list if any partition dropped a message, or if the run had no partition.
 fn idle_partition_ends(outcome: &Outcome) -> Vec<Option<Duration>> {
     let has_dropped = outcome.extended.effective_faults.iter().any(|it| Fault::named(it.name).is_some_and(Fault::cuts));
     if has_dropped {

@@ -15,16 +15,27 @@ pub enum RunStanding<'a> {
 }
 
 impl Assessment {
-    /// Returns the standing of the run, by the same rule whether or not it ended early.
+    /// Grades the run by its most serious finding. The first of these cases that applies wins, even if the run ended
+    /// early:
+    ///
+    /// 1. `Invalid`: one of Maelstrom's checks failed.
+    /// 2. `Missed`: another check failed, or the run has a caveat, such as a message flood.
+    /// 3. `Unknown`: a check could not decide.
+    /// 4. `Met`: all checks that affect the verdict passed.
     pub fn standing(&self) -> RunStanding<'_> {
         if let Some(outcome) = self.failed().find(|it| it.check.row().required_by == RequiredBy::Maelstrom) {
             return RunStanding::Invalid(outcome);
         }
 
+        // A cause has a lower rank than its effects, so this picks the most likely cause.
         if let Some(outcome) = self.failed().chain(self.caveats()).min_by_key(|it| it.check.row().rank) {
             return RunStanding::Missed(outcome);
         }
 
-        self.not_passed().next().map_or(RunStanding::Met, RunStanding::Unknown)
+        // No check has failed, so any check that did not pass is undecided.
+        match self.not_passed().next() {
+            Some(undecided) => RunStanding::Unknown(undecided),
+            None => RunStanding::Met,
+        }
     }
 }

@@ -117,8 +117,10 @@ fn keep_final_and_requested(checks: &mut Vec<CheckOutcome>, standard: Standard) 
     checks.extend(requested);
 }
 
-/// Adds an undecided check if a finished history gave the checker nothing to check. Then replaces Maelstrom's
-/// statistics rule with a note if the rule does not apply, for which such a gap is one reason.
+/// Adjusts the checks of a finished history that may contain too little for a verdict.
+///
+/// Adds an undecided coverage check if the checker had nothing to check. Replaces Maelstrom's statistics check with a
+/// note if that check does not apply.
 fn review_coverage(
     checks: &mut Vec<CheckOutcome>,
     notes: &mut Vec<Note>,
@@ -132,6 +134,7 @@ fn review_coverage(
     } else {
         require_coverage(checks, history, options, results, Standard::of(rules.is_strict));
     }
+    // This must come second, because `skips_stats` looks for the coverage check.
     if skips_stats(checks, results, rules) {
         replace_stats_with_note(checks, notes);
     }
@@ -152,8 +155,11 @@ fn require_client_coverage(
     }
 }
 
-/// Adds an undecided check if no check refutes the history and the checker had nothing to check. Also removes the
-/// finding that the dependency graph is empty, which is at most such a gap.
+/// Adds an undecided coverage check if the history gave the checker nothing to check, unless another check has already
+/// proved the history invalid.
+///
+/// Also removes the workload's check if its only finding is an empty dependency graph. That shows a lack of coverage,
+/// not a bug.
 fn require_coverage(
     checks: &mut Vec<CheckOutcome>,
     history: &History,
@@ -187,17 +193,19 @@ fn refutes_history(outcome: &CheckOutcome, standard: Standard) -> bool {
     examines_history && outcome.verdict() == Verdict::False && standard.counts(outcome)
 }
 
-/// Returns whether Maelstrom's statistics rule is left out of the verdict.
+/// Returns whether the verdict ignores Maelstrom's statistics rule, by which each type of operation must succeed at
+/// least once.
 fn skips_stats(checks: &[CheckOutcome], results: &Results, rules: &StoredRules) -> bool {
     if rules.ignores_stats {
         return true;
     }
-    // Such a history is judged like the test that produced it, which applied the rule.
+    // A history of client programs comes from a gloomers test. That test applied the rule, so this check does too.
     if rules.has_client_programs {
         return false;
     }
 
-    // If the history could not be decided, exit status 1 would suggest that a violation was found.
+    // In these two cases the history is undecided. Failing the rule would turn that into exit status 1, which suggests
+    // that a violation was found.
     let lacks_coverage = checks.iter().any(|outcome| outcome.check == Check::Coverage);
     lacks_coverage || results.workload_as::<QueueReport>().is_some_and(QueueReport::may_have_lost)
 }

@@ -96,8 +96,11 @@ impl FileSettings {
 }
 
 impl FileStep {
-    /// Converts the step. Also returns the problems of the keys that it ignored. Version 1 ignored all keys other than
-    /// `at` and `do`, so its files may use them for anything.
+    /// Parses the fields into a step. Returns the step, and a problem for each optional key that was misused and
+    /// therefore ignored.
+    ///
+    /// A misused key is not an error, because version 1 of the format read only `at` and `do`. Old files may use the
+    /// other keys for their own purposes.
     fn read(&self, nodes: &[String]) -> Result<(ScenarioStep, Vec<StepProblem>), StepProblem> {
         let at = parse_duration(self.at.get_ref()).map_err(|error| StepProblem::at(&self.at, error))?;
         let text = self.action.get_ref();
@@ -262,7 +265,8 @@ pub(crate) fn read_saved_header<T: DeserializeOwned>(text: &str) -> Result<T, Sc
 }
 
 impl Reader {
-    /// Reads a whole text. The problems that need not be errors are left in the reader.
+    /// Parses a whole file, one part at a time. Unknown and misused keys are recorded in `self`, so that the caller can
+    /// report them as a warning or as an error.
     fn read_all(&mut self, text: &str, nodes: &[String]) -> Result<Scenario, ScenarioError> {
         // The steps are counted before parsing, to bound their memory. Only a plan may have any number of them.
         let step_count = memmem::find_iter(text.as_bytes(), STEP_HEADER.trim_ascii()).count();
@@ -305,7 +309,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Adds a step, and counts the keys that do not suit it.
+    /// Parses a step and appends it to `self.steps`. Misused keys, such as `until` on a kill, are not an error here:
+    /// they are counted, and the first one in the file is kept for the caller to report.
     fn add_step(&mut self, fields: &FileStep, part: &FilePart<'_>, nodes: &[String]) -> Result<(), ScenarioError> {
         let number = self.steps.len() + 1;
         let locate = |StepProblem { span, error }| ScenarioError::Step { line: part.line_of(span), number, error };
@@ -320,7 +325,10 @@ impl Reader {
         Ok(())
     }
 
-    /// Collects the unknown keys of a part whose steps have not been added yet: those of its steps, and then its own.
+    /// Records the unknown keys in one part of the file: first those of each step, and then the top-level keys.
+    ///
+    /// Call this before adding the part's steps, because it numbers them starting from the current length of
+    /// `self.steps`.
     fn check_all_keys(&mut self, table: &DeTable<'_>, part: &FilePart<'_>) -> Result<(), ScenarioError> {
         if let Some(steps) = table.get("step").and_then(|steps| steps.get_ref().as_array()) {
             let first_number = self.steps.len() + 1;
@@ -337,7 +345,10 @@ impl Reader {
         self.check_keys(table, "", known, part)
     }
 
-    /// Collects the keys of a table that are not `known`, each with `prefix`. Fails if one of them hides a step.
+    /// Records the keys of `table` that are not `known` in `self.unknown`, with `prefix` before each name. Keeps an
+    /// error for the first unknown key in the file.
+    ///
+    /// Fails if an unknown key is or contains a step's action, because ignoring that key would silently drop the step.
     fn check_keys(
         &mut self,
         table: &DeTable<'_>,

@@ -27,7 +27,8 @@ impl ScenarioAction {
 }
 
 impl Scenario {
-    /// Returns the plan in which the part of each node is taken by the node that comes `distance` places after it.
+    /// Returns a copy of the plan in which every node is replaced by the node `distance` places after it, wrapping
+    /// around. With three nodes and a distance of 1, `kill n2` becomes `kill n0`.
     pub(crate) fn rotated(&self, nodes: &[String], distance: usize) -> Self {
         // Services and client programs keep their indices.
         let new_index = |node: usize| Some(if node < nodes.len() { (node + distance) % nodes.len() } else { node });

@@ -368,8 +368,8 @@ impl Protocol for Consumers {
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
         let mut probes: Vec<Box<dyn ConvergenceProbe>> = Vec::new();
         for key in written_keys(history) {
-            probes.push(Box::new(LogProbe(key.as_str().into())));
-            probes.push(Box::new(CommittedProbe(key.into())));
+            probes.push(Box::new(LogProbe { key: key.as_str().into() }));
+            probes.push(Box::new(CommittedProbe { key: key.into() }));
         }
         probes
     }

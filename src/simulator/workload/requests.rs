@@ -48,8 +48,9 @@ impl Descriptor {
         }
     }
 
-    /// Returns the values in a request, each with its key, which is null in a workload without keys.
+    /// Returns the values in a request as `(key, value)` pairs. The key is null in a workload without keys.
     pub fn values_of(&self, request: &Json) -> Vec<(Json, Json)> {
+        // Each key is visited before its values, so a value belongs to the most recent key.
         let mut current_key = Json::Null;
         let mut values = Vec::new();
         self.visit_request(&mut request.clone(), &mut |role, json| {

@@ -88,14 +88,15 @@ pub struct Roles {
 }
 
 impl Roles {
-    /// Returns the roles for a workload with these requests and replies.
+    /// Builds the role tables for a workload with these request and reply bodies. The table for nodes and the table for
+    /// services both include the `COMMON` bodies.
     #[must_use]
     pub fn of(workload: &[Body]) -> Self {
-        let table = |bodies: &[Body]| {
-            let bodies = COMMON.iter().chain(bodies);
-            bodies.map(|(kind, members)| (*kind, members.iter().copied().collect())).collect()
+        let index_by_type = |bodies: &[Body]| {
+            let with_common = COMMON.iter().chain(bodies);
+            with_common.map(|(kind, members)| (*kind, members.iter().copied().collect())).collect()
         };
-        Self { nodes: table(workload), services: table(&SERVICES) }
+        Self { nodes: index_by_type(workload), services: index_by_type(&SERVICES) }
     }
 
     /// Returns the role of a field in a message of type `kind`, or `None` if the protocol does not define the field.

@@ -44,7 +44,8 @@ impl OperationMix for Turns {
         true
     }
 
-    /// The final turns do not overlap, so that no client takes a message from a queue while another drains it.
+    /// Gives each client one final turn, in the order of the threads. A turn starts only after the previous one has
+    /// ended, so that no client takes a message from a queue while another drains it.
     fn next_final(&mut self, threads: &Threads, _: Duration, _: &mut ChaCha8Rng) -> FinalStep {
         if !threads.all_free() {
             return FinalStep::Wait(None);

@@ -148,7 +148,8 @@ impl Protocol for WriteKind {
         ClientAction::Send(Request::new(body, "txn_ok", self.reply()))
     }
 
-    /// The operation's value is the transaction in the reply, even if it differs from the request.
+    /// Completes the operation with the transaction in the reply, even if it differs from the request. A `txn` field
+    /// that is not a vector is treated as an empty transaction.
     fn on_reply(&mut self, _: usize, _: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
         let Value::Vector(ops) = field(reply, "txn") else { return ClientAction::Complete(Value::Vector(Vec::new())) };
         ClientAction::Complete(Value::Vector(ops.into_iter().map(with_keyword_name).collect()))

@@ -97,7 +97,11 @@ impl OperationMix for UniqueRegisters {
         Some((reader, Invocation::keyed("read", key, Value::Nil)))
     }
 
-    /// A refused write may take effect nevertheless, so the next attempt must neither explain nor overwrite its value.
+    /// Returns the retry of a refused operation. A `cas` gets a new value, a write gets a new key and a new value, and
+    /// a read is unchanged.
+    ///
+    /// A faulty node may have applied the refused update. Writing the same value again, or overwriting it, would hide
+    /// that bug from the checker.
     fn repeat(&mut self, refused: Invocation, _: &mut ChaCha8Rng) -> Invocation {
         let Some(update) = RegisterUpdate::parse(refused.f, &refused.value) else { return refused };
         let new_value = Value::Int(self.next_value);

@@ -93,7 +93,8 @@ impl TestConfig {
         command_line("regress", &arguments)
     }
 
-    /// Returns the options that the test's command has, each with its values.
+    /// Returns the options to print in the command line that reproduces this test, each with its values. An option's
+    /// `printed` rule decides whether it is included.
     pub fn printed_options(&self) -> impl Iterator<Item = (&'static TestOption, Vec<String>)> {
         let default = Self::default();
         all().map(|option| (option, (option.show)(self))).filter(move |(option, values)| match option.printed {

@@ -9,25 +9,31 @@ use crate::workload::field;
 
 /// Reads all messages and offsets in a key's log, by polling until a poll returns no later offset.
 #[derive(Debug)]
-pub(super) struct LogProbe(pub(super) Box<str>);
+pub(super) struct LogProbe {
+    pub(super) key: Box<str>,
+}
 
 /// Reads the committed offset of a key.
 #[derive(Debug)]
-pub(super) struct CommittedProbe(pub(super) Box<str>);
+pub(super) struct CommittedProbe {
+    pub(super) key: Box<str>,
+}
 
 impl ConvergenceProbe for LogProbe {
     fn key(&self) -> Value {
-        Value::Str(self.0.clone())
+        Value::Str(self.key.clone())
     }
 
+    /// Returns a poll that starts after the highest offset in `received`, or at offset 0 if nothing was received yet.
     fn request(&self, received: &[Value]) -> Request {
         let next = highest_offset(received).map_or(0, |offset| offset.saturating_add(1));
-        let body = format!(r#"{{"offsets":{{{}:{next}}},"type":"poll"}}"#, quoted(&self.0));
+        let body = format!(r#"{{"offsets":{{{}:{next}}},"type":"poll"}}"#, quoted(&self.key));
         Request::new(body, "poll_ok", &[("msgs", is_log)])
     }
 
+    /// Appends the polled messages to `received`. Asks for another poll only if they include a new highest offset.
     fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> ProbeProgress {
-        let page = items(&lookup(&field(reply, "msgs"), &self.0));
+        let page = items(&lookup(&field(reply, "msgs"), &self.key));
         // A node with a corrupt log may return the same messages forever.
         let has_advanced = highest_offset(&page) > highest_offset(received);
         received.extend(page);
@@ -37,16 +43,16 @@ impl ConvergenceProbe for LogProbe {
 
 impl ConvergenceProbe for CommittedProbe {
     fn key(&self) -> Value {
-        Value::Str(self.0.clone())
+        Value::Str(self.key.clone())
     }
 
     fn request(&self, _: &[Value]) -> Request {
-        let body = format!(r#"{{"keys":[{}],"type":"list_committed_offsets"}}"#, quoted(&self.0));
+        let body = format!(r#"{{"keys":[{}],"type":"list_committed_offsets"}}"#, quoted(&self.key));
         Request::new(body, "list_committed_offsets_ok", &[("offsets", is_offsets)])
     }
 
     fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> ProbeProgress {
-        received.push(lookup(&field(reply, "offsets"), &self.0));
+        received.push(lookup(&field(reply, "offsets"), &self.key));
         ProbeProgress::Done
     }
 }
@@ -77,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_log_is_read_to_its_end() {
-        let log = LogProbe("5".into());
+        let log = LogProbe { key: "5".into() };
         let mut received = Vec::new();
         assert_eq!(log.request(&received).body, r#"{"offsets":{"5":0},"type":"poll"}"#);
         assert_eq!(log.receive(reply("msgs", r#"{"5":[[0,7],[3,8]]}"#), &mut received), ProbeProgress::HasMore);
@@ -88,7 +94,7 @@ mod tests {
 
     #[test]
     fn reading_ends_if_a_node_returns_no_later_offset() {
-        let (log, mut received) = (LogProbe("5".into()), Vec::new());
+        let (log, mut received) = (LogProbe { key: "5".into() }, Vec::new());
         assert_eq!(log.receive(reply("msgs", r#"{"5":[[0,7],[0,8]]}"#), &mut received), ProbeProgress::HasMore);
         assert_eq!(log.receive(reply("msgs", r#"{"5":[[0,8]]}"#), &mut received), ProbeProgress::Done);
     }
@@ -97,7 +103,7 @@ mod tests {
     fn an_offset_is_a_single_value() {
         let mut received = Vec::new();
         assert_eq!(
-            CommittedProbe("5".into()).receive(reply("offsets", r#"{"5":8}"#), &mut received),
+            CommittedProbe { key: "5".into() }.receive(reply("offsets", r#"{"5":8}"#), &mut received),
             ProbeProgress::Done
         );
         assert_eq!(received, [Value::Int(8)]);

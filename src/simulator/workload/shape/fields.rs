@@ -236,8 +236,10 @@ fn normalize_keys(data: Data, ops: &mut [Op]) -> Result<(), BadField> {
     if data == Data::Counter { Ok(()) } else { normalize_keyed_values(data, ops) }
 }
 
-/// Returns whether the values have the form `[key value]`, in which some tools repeat the `:key`. A single value may
-/// look like that by chance, so all that are not nil must. Otherwise, fails if a read names a key in its value.
+/// Returns whether the operations repeat their `:key` in their values, as in `{:key 1, :value [1 5]}`. One value can
+/// look like that by chance, so every value other than nil must have this form.
+///
+/// Fails if the keys are not repeated throughout, but the invocation of a read still has a key in its value.
 fn detect_repeated_keys(ops: &[Op]) -> Result<bool, BadField> {
     if client_ops(ops).all(|op| op.value.is_nil() || repeats_key(op)) {
         return Ok(true);
