@@ -74,6 +74,7 @@ fn has_all_names_in(entries: &[FolderEntry], file: &Metadata) -> bool {
 
 /// Cuts a file off within its first `data_length` bytes, and describes the damage.
 fn truncate(file: &File, entry: &FolderEntry, data_length: u64, rng: &mut ChaCha8Rng) -> io::Result<String> {
+    // Half of all truncations are short, because a log that lacks only its last records still looks healthy.
     let max_removed = if rng.random() { data_length.min(SHORT_TRUNCATION) } else { data_length };
     let length = data_length - rng.random_range(1..=max_removed);
     file.set_len(length)?;

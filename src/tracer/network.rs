@@ -380,9 +380,9 @@ impl Network {
         for (connection, side) in self.stuck.clone() {
             self.deliver(connection, side, now, find);
         }
-        // Delivering data opens the sender's window, so there may be more to collect.
+        // Delivering data opens the sender's window, so there may be more to send.
         loop {
-            self.collect(now, find)?;
+            self.send_written_data(now, find)?;
             if !self.process_due_events(now, find) {
                 return Ok(std::mem::take(&mut self.effects));
             }
@@ -433,7 +433,7 @@ impl Network {
     }
 
     /// Sends the data that programs have written, and notices the sockets that they have closed.
-    fn collect(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<()> {
+    fn send_written_data(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<()> {
         loop {
             let last_event_before = self.last_event;
             let ready = self.ready_sockets()?;

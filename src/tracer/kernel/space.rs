@@ -109,7 +109,8 @@ impl Space {
         self.holes = Ranges::default();
     }
 
-    /// Returns the first offset from `offset` on that has no space, in a file of `length` bytes.
+    /// Returns the first offset at or after `offset` for which no disk space is allocated, in a file of `length` bytes.
+    /// Both written data and ranges reserved by `fallocate` count as allocated.
     pub(crate) fn end(&self, mut offset: u64, length: u64) -> u64 {
         loop {
             // Skip the written data and the reserved space in turn, until neither continues.

@@ -280,10 +280,13 @@ struct WriteCutoff {
 impl WriteCutoff {
     const NOTHING_LOST: Self = Self { serial: Serial::MAX, offset: 0 };
 
-    /// Chooses a random write of the queue, or none. The write is torn at a random offset if `always_tears` is set, and
-    /// otherwise is either torn or lost entirely.
+    /// Chooses the point at which a power failure interrupts a queue of writes. Earlier writes survive and later ones
+    /// are lost. The point may also lie after the last write.
+    ///
+    /// The interrupted write is either torn, which keeps its bytes before a random offset, or lost entirely.
+    /// `always_tears` selects the former; otherwise both are equally likely.
     fn choose(queue: &[Write], always_tears: bool, rng: &mut ChaCha8Rng) -> Self {
-        // A write has one part for each page.
+        // The queue has one entry per page of a write. The entries of one write share a serial number.
         let writes: Vec<_> = queue.chunk_by(|one, next| one.serial == next.serial).collect();
         let completed = rng.random_range(0..=writes.len());
         let Some(parts) = writes.get(completed) else { return Self::NOTHING_LOST };

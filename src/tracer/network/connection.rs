@@ -130,12 +130,13 @@ fn receive_available(socket: &OwnedFd, buffer: &mut [u8], flags: RecvFlags) -> u
 }
 
 impl Socket {
-    /// Sizes the buffers of the tracer's endpoint and of the underlying Unix socket by the socket's options.
+    /// Applies the socket's `SO_RCVBUF` and `SO_SNDBUF` to the pair of Unix sockets that stands in for it. Without
+    /// `unix_socket`, which is the program's end, only the tracer's endpoint is resized. Failures are ignored.
     pub(super) fn size_buffers(&self, unix_socket: Option<&OwnedFd>) {
-        // What the program receives counts against the endpoint's send buffer.
+        // A Unix socket is limited by the sender's buffer, so `SO_RCVBUF` sets the endpoint's send buffer.
         for (end, option) in [(self.endpoint.as_ref(), RECEIVE_BUFFER), (unix_socket, SEND_BUFFER)] {
             let Some(end) = end else { continue };
-            // The stored size is doubled already, and the kernel doubles the requested one.
+            // The kernel doubles the size that it is given. The stored size is doubled already, so halve it.
             let size = self.options.number(option).map_or(MAX_BUFFER_BYTES as usize, |size| size / 2);
             set_socket_send_buffer_size(end, size).ok();
         }
@@ -263,12 +264,12 @@ impl Network {
         socket.late_data.drain(..from_late_data);
     }
 
-    /// Returns how many bytes a program may pass to [`Network::send`], which is 0 if its buffer is full. To keep the
-    /// data in order, it first takes the earlier writes that wait in the Unix socket.
+    /// Prepares a TCP socket for [`Network::send`], and returns how many bytes it can accept, or 0 if it is full.
+    /// Earlier writes that still wait in the Unix socket are queued first, to keep the data in order.
     ///
-    /// A socket that cannot send reports and clears its pending error. If the write `has_sent` some data already, the
-    /// error is left for the next call.
-    pub(crate) fn room(&mut self, id: SocketId, unix_socket: &OwnedFd, has_sent: bool) -> Result<usize, Errno> {
+    /// If the socket cannot send, returns and clears its pending error, or else fails with `EPIPE`. `has_sent` says
+    /// that the current call has already sent some data. The pending error is then kept for the next call.
+    pub(crate) fn prepare_send(&mut self, id: SocketId, unix_socket: &OwnedFd, has_sent: bool) -> Result<usize, Errno> {
         let socket = self.socket_mut(id);
         match socket.state {
             SocketState::Connecting(_) => Err(Errno::AGAIN),
@@ -295,7 +296,7 @@ impl Network {
         }
     }
 
-    /// Sends data for which there is [room](Network::room), and returns how many bytes were accepted.
+    /// Sends data for which there is [room](Network::prepare_send), and returns how many bytes were accepted.
     pub(crate) fn send(&mut self, id: SocketId, unix_socket: &OwnedFd, bytes: &[u8]) -> Result<usize, Errno> {
         let socket = &self.sockets[&id];
         let SocketState::Established(connection, side) = socket.state else { unreachable!("the socket has room") };
@@ -432,7 +433,8 @@ impl Network {
         }
     }
 
-    /// Hands one segment to a side. Fails with `EAGAIN` if the socket is full, and then leaves the rest in `segment`.
+    /// Hands one segment to the side `to` of a connection. If its socket is full, fails with `EAGAIN` and leaves the
+    /// undelivered bytes in `segment`. After any other error, the caller must reset the connection.
     fn deliver_segment(&mut self, id: ConnectionId, to: usize, segment: &mut Segment, now: Time) -> Result<(), Errno> {
         let Side { socket, end, .. } = self.connections[&id].sides[to];
         match (segment, socket) {

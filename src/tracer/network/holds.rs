@@ -49,7 +49,8 @@ impl Network {
         self.link_of(event).filter(|link| self.paths.links.is_held(link.from, link.to))
     }
 
-    /// Keeps a packet until its link is released. Until then, its recorded transfer never arrives.
+    /// Sets the arrival of a packet aside until `link` is released. If the packet is in the log of transfers, its
+    /// arrival time there becomes `NEVER`, and the release sets it again.
     pub(super) fn hold(&mut self, link: NodeLink, key: EventKey, event: Event) {
         self.paths.links.on_held();
         let bytes = match &event {

@@ -56,7 +56,10 @@ impl Paths {
         self.cross_with(PacketFault::default(), link, now)
     }
 
-    /// Like [`Paths::cross`], for a packet with a fault.
+    /// Decides whether and when a packet that is sent at `now` arrives, with `fault` applied to it.
+    ///
+    /// The packet first passes through the sender's network stack, and then over the link. Its departure from the stack
+    /// is recorded even if the link loses it. A packet within one node uses no link, so it ignores `fault`.
     pub(super) fn cross_with(&mut self, fault: PacketFault, NodeLink { from, to }: NodeLink, now: Time) -> Delivery {
         if !self.has_power[from] || !self.has_power[to] {
             return Delivery::Lost;

@@ -140,7 +140,10 @@ impl Stream {
         events
     }
 
-    /// Records an attempt to send the first segment. Returns its loss or its arrival, or `None` for a repeated arrival.
+    /// Records an attempt to send the oldest unacknowledged segment, and returns the event for its loss or arrival.
+    ///
+    /// A segment that arrives is moved into the event, and leaves `None` in the queue until it is acknowledged. If it
+    /// arrives again, there is no event.
     fn record_attempt(&mut self, delivery: Delivery, now: Time) -> Option<StreamEvent> {
         let undelivered = self.unacknowledged.front_mut().expect("a segment was sent");
         match delivery {

@@ -231,10 +231,12 @@ impl Tracer {
         }
     }
 
-    /// Finishes the syncs whose events a node's programs have taken from the ring without the tracer's help.
+    /// Finishes the AIO syncs whose completion events a node has consumed directly from the ring in its memory, without
+    /// calling `io_getevents`.
     pub(super) fn finish_reaped_syncs(&mut self, node: usize) {
         let processes = &self.processes;
         let disk = &mut self.nodes[node].disk;
+        // An event has been consumed if its slot is no longer waiting in the ring, or if the ring is gone.
         let is_reaped = |(process, address): AioContext, slot| {
             Ring::read(&processes[process].memory, address).is_none_or(|ring| ring.waiting().all(|other| other != slot))
         };

@@ -68,6 +68,9 @@ impl Tracer {
     }
 
     /// Counts a clock system call. Returns the virtual time that it takes, or `None` if it takes no time.
+    ///
+    /// Within the process's budget of clock reads, the call counts as an empty poll. The first reads beyond the budget
+    /// have a small fixed cost, because the program may be calibrating a loop. All later reads back off at once.
     pub(super) fn clock_read_cost(&mut self, thread: ThreadId) -> Option<Duration> {
         let process = self.threads[thread].process;
         if !self.is_over_budget(process) {

@@ -92,6 +92,8 @@ impl Tracer {
     }
 
     /// Records the call that a thread is entering. Returns whether it is trapped only for the log.
+    ///
+    /// If the table of system calls says that the call always fails, this also skips the call and sets its error.
     fn log_entry(&mut self, thread: ThreadId) -> io::Result<bool> {
         let Thread { tid, node, process, .. } = self.threads[thread];
         let call = Call::read(tid)?;
@@ -144,7 +146,9 @@ impl Tracer {
         self.write_line(thread, &format!("{} = {result}{suffix}", entered.text()));
     }
 
-    /// Removes and returns the call that a thread is in. First writes the node's pending line, which may need it.
+    /// Removes and returns the log's record of the call that a thread is in, if any.
+    ///
+    /// The line for a call's entry is written lazily from such a record, so the node's pending line is written first.
     fn take_entered(&mut self, thread: ThreadId) -> Option<Entered> {
         let node = self.threads[thread].node;
         let log = self.log.as_mut()?;

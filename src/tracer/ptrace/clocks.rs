@@ -70,6 +70,7 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         let (seconds, nanos) = self.processes[process].memory.read_pair(address)?;
         if !VALID_NANOS.contains(&nanos) {
+            // `on_call` reacts to `EFAULT` by leaving the call to the kernel, which rejects the invalid time.
             return Err(io::Error::from_raw_os_error(libc::EFAULT));
         }
         // A time before the epoch has already passed.

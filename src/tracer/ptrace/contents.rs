@@ -122,8 +122,10 @@ impl Dirty {
         self.file.metadata().is_ok_and(|status| status.nlink() > 0)
     }
 
-    /// Records the changes that were made to a range through a mapping since the copy was updated. `length` is the
-    /// file's real length.
+    /// Finds and records the writes that a program has made to `range` through a memory mapping. They involve no system
+    /// call, so the file is compared with the snapshot in `recorded`, which is updated too.
+    ///
+    /// Fails if `length`, the file's real length, differs from the recorded length.
     fn record_mapped_writes(&mut self, range: &Range<u64>, serial: Serial, length: u64) -> io::Result<()> {
         if length != self.length {
             return Err(io::Error::other("something has changed the file without a record"));
@@ -362,7 +364,11 @@ impl Contents {
         }
     }
 
-    /// Changes the record of a file, if there is one. If that fails, the file is treated as synced.
+    /// Applies `change` to the record of a file, and returns its result. Returns `None` if the file has no record, or
+    /// if `change` fails. A failure also drops the record, so that the file counts as synced.
+    ///
+    /// If the record outgrows `MAX_BYTES`, its oldest changes become durable. The first file with such a gap in its
+    /// record is noted in `unrecorded`, for a warning.
     fn update<T>(&mut self, id: FileId, change: impl FnOnce(&mut Dirty) -> io::Result<T>) -> Option<T> {
         let dirty = self.files.iter_mut().find(|dirty| dirty.id == id)?;
         let result = change(dirty).ok();
@@ -376,9 +382,11 @@ impl Contents {
         result
     }
 
-    /// Prepares for a system call that may change a range of a file. `name` is the file's path within the node's
-    /// folder, if it is there.
-    pub(super) fn before(&mut self, file: &File, name: Option<&Path>, range: Range<u64>) -> Option<Before> {
+    /// Saves the contents of a range before a system call changes it. Pass the result to `on_write` or `on_reshape`
+    /// once the call has succeeded. Returns `None` if the change cannot be recorded.
+    ///
+    /// `name` is the file's path within the node's folder, if it is there.
+    pub(super) fn begin_change(&mut self, file: &File, name: Option<&Path>, range: Range<u64>) -> Option<Before> {
         let (id, length) = self.add(file, name)?;
         // Writes through a mapping have happened before the call, so they get the lower number.
         let mapped_serial = self.next_serial();
@@ -391,8 +399,8 @@ impl Contents {
         })
     }
 
-    /// Completes a change that [`Contents::before`] has prepared. `record` gets the change's serial number.
-    fn after(&mut self, id: FileId, begun: Serial, record: impl FnOnce(&mut Dirty, Serial) -> io::Result<()>) {
+    /// Completes a change that [`Contents::begin_change`] has prepared. `record` gets the change's serial number.
+    fn finish_change(&mut self, id: FileId, begun: Serial, record: impl FnOnce(&mut Dirty, Serial) -> io::Result<()>) {
         let serial = self.next_serial();
         self.update(id, |dirty| {
             // Another call can intervene only if the thread was preempted, or blocked in the kernel.
@@ -400,10 +408,11 @@ impl Contents {
         });
     }
 
-    /// Records that `count` bytes were written at the start of the prepared range.
+    /// Records a write that has stored `count` bytes at the start of the range given to `begin_change`. If it has
+    /// exceeded that range, it cannot be undone, so the file's record is dropped.
     pub(super) fn on_write(&mut self, Before { id, serial: begun, range, pages }: Before, count: u64) {
         let written = range.start..range.start + count;
-        self.after(id, begun, |dirty, serial| {
+        self.finish_change(id, begun, |dirty, serial| {
             if written.end > range.end {
                 return Err(io::Error::other("the call has written more than was expected"));
             }
@@ -413,11 +422,13 @@ impl Contents {
         });
     }
 
-    /// Records that the length of a file has been set, or that the contents of the prepared range have been replaced.
+    /// Records a successful call, such as `ftruncate` or `fallocate`, that has set a file's length or replaced the
+    /// range given to `begin_change`.
     pub(super) fn on_reshape(&mut self, Before { id, serial: begun, range, pages }: Before) {
-        self.after(id, begun, |dirty, serial| {
+        self.finish_change(id, begun, |dirty, serial| {
             let former_length = dirty.length;
             dirty.settle(&range)?;
+            // `settle` has updated the length. If neither it nor any existing byte changed, there is nothing to undo.
             if dirty.length != former_length || overlap(&range, &(0..former_length)).is_some() {
                 dirty.unsynced.reshape(Reshape { serial, range, former: pages, former_length, length: dirty.length });
             }
@@ -470,6 +481,7 @@ impl Contents {
             let may_change = dirty.recorded.is_some() || dirty.begun > serial;
             !has_changes && !may_change
         });
+        // `last` drives the iterator, which removes all clean files. One stays open, in case it is written again.
         if let Some(last_clean) = clean_files.last() {
             self.synced = Some(last_clean);
         }

@@ -242,6 +242,7 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         let (seconds, nanos) = self.processes[process].memory.read_pair(address)?;
         if seconds < 0 || !VALID_NANOS.contains(&nanos) {
+            // `on_call` reacts to `EFAULT` by leaving the call to the kernel, which rejects the invalid time.
             return Err(io::Error::from_raw_os_error(libc::EFAULT));
         }
         let nanos = u32::try_from(nanos).expect("the range was checked above");

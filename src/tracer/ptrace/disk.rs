@@ -187,7 +187,8 @@ impl Disk {
         self.fault == Some(DiskFault::Stall)
     }
 
-    /// Applies the fault to a call on the node's folder. Returns an error if the call must fail.
+    /// Checks whether the current disk fault allows a call with this demand. If not, marks the disk as failed, counts
+    /// the fault, and returns the call's error. A stall fails no call.
     pub(super) fn admit(&mut self, demand: Demand) -> Result<(), Errno> {
         let error = match self.fault {
             Some(DiskFault::Error) => Errno::IO,
@@ -200,12 +201,13 @@ impl Disk {
         Err(error)
     }
 
-    /// Applies the fault to a write that has space up to `space_end`. Returns the offset at which the write must end.
+    /// Applies the current disk fault to a write of `range`. The file already has disk space up to the offset
+    /// `space_end`. Returns the offset at which the write ends, which is before `range.end` for a short write.
     pub(super) fn admit_write(&mut self, range: &Range<u64>, space_end: u64, mode: WriteMode) -> Result<u64, Errno> {
         let demand = Demand { grows: range.end > space_end, syncs: mode.syncs };
         let Err(error) = self.admit(demand) else { return Ok(range.end) };
 
-        // A full disk may have room for a part of one write. All later writes fail.
+        // A full disk may allow one short write, which uses up `has_room`.
         if !self.has_room {
             return Err(error);
         }
@@ -226,7 +228,10 @@ impl Disk {
         Sync { ranges, contents: last_content_change, names: last_name_change }
     }
 
-    /// Starts a sync of something in the node's folder, unless the fault makes it fail.
+    /// Starts a sync in the node's folder, or returns the error that the disk fault causes.
+    ///
+    /// A failure has two side effects. All syncs in progress finish at once, and the unsynced pages in the ranges of
+    /// `scope` are abandoned, so that no later sync writes them.
     pub(super) fn try_sync(&mut self, scope: Scope) -> Result<Sync, Errno> {
         let Err(error) = self.admit(Demand { grows: false, syncs: true }) else { return Ok(self.begin_sync(scope)) };
         // The syncs under way are going to report success, so their pages must not be abandoned.
@@ -262,17 +267,18 @@ impl Disk {
     }
 }
 
-/// Picks the offset at which a full disk ends a write that has space up to `space_end`. Returns `None` if the
-/// write cannot be split.
+/// Picks the file offset at which a full disk cuts a write of `range` short. The file already has disk space up to the
+/// offset `space_end`. Returns `None` if the write cannot be split.
 ///
-/// A real disk ends the write at the end of a block. Few small records cross a block, so they are split anywhere
-/// instead. The exceptions are the records that no block ever splits: the first one in a file, and aligned ones.
+/// A real disk cuts a write at a page boundary. Small writes rarely span one, so they may also be cut at a sector
+/// boundary or at any byte. That does not apply to a write that uses `O_DIRECT`, starts the file, or is aligned to its
+/// own size, such as 64 bytes at offset 128.
 fn short_end(range: &Range<u64>, space_end: u64, is_direct: bool, rng: &mut ChaCha8Rng) -> Option<u64> {
     let count = range.end - range.start;
     let is_aligned = range.start == 0 || (count.is_power_of_two() && range.start.is_multiple_of(count));
     let units: &[u64] = if is_direct || is_aligned { &[PAGE] } else { &[PAGE, SECTOR, 1] };
 
-    // The write fills the space that it has, and stores at least one byte. The largest unit that can split it wins.
+    // Keep at least one byte, and all bytes before `space_end`. Then try the units from the largest to the smallest.
     let earliest_end = space_end.max(range.start + 1);
     for &unit in units {
         let boundaries = earliest_end.div_ceil(unit)..range.end.div_ceil(unit);

@@ -23,7 +23,8 @@ impl OpenFile {
 }
 
 impl Tracer {
-    /// Handles `fsync` and related calls.
+    /// Simulates `fsync` and related calls, without a real sync. Disk faults apply only if the call covers the node's
+    /// folder. A successful sync begins now, and a follow-up completes it when the call returns.
     pub(super) fn sync_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let node = self.threads[thread].node;
         let Some(SyncTarget { scope, is_on_disk }) = self.sync_target(thread, call)? else { return Ok(Decision::Pass) };
@@ -77,6 +78,7 @@ impl Tracer {
             return Ok(Decision::Pass);
         }
         Ok(match self.nodes[node].disk.admit(Demand::default()) {
+            // The follow-up syncs nothing. It only makes the call wait while the disk is stalled.
             Ok(()) => self.follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(Vec::new()))),
             Err(error) => Decision::failure(error),
         })

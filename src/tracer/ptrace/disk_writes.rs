@@ -147,7 +147,7 @@ impl Tracer {
         // All private files are recorded, because they may be moved into that folder.
         let needs_record = request.count > 0 && open.private.is_some();
         let before = match disk.contents() {
-            Some(contents) if needs_record => contents.before(&open.file, open.name.as_deref(), range.clone()),
+            Some(contents) if needs_record => contents.begin_change(&open.file, open.name.as_deref(), range.clone()),
             _ => None,
         };
         Ok(AdmittedWrite { status: Box::new(open.status.clone()), range, syncs, before })
@@ -379,7 +379,7 @@ impl Tracer {
         if name.is_some() {
             disk.admit(Demand { grows, syncs: false })?;
         }
-        let before = disk.contents().and_then(|contents| contents.before(file, name, replaced));
+        let before = disk.contents().and_then(|contents| contents.begin_change(file, name, replaced));
         Ok(self.disk_follow_up(node, name.is_some(), DiskWork::Reshape(before)))
     }
 }

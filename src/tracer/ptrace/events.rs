@@ -94,8 +94,11 @@ impl Tracer {
         Ok(self.hold_for_delay(thread, resume))
     }
 
-    /// Tries to finish a skipped call at its entry, which saves the stop at its exit. Returns `None` if the thread has
-    /// to wait.
+    /// Finishes a call that the tracer has answered with `result` while the thread is still at the call's entry.
+    /// Returns how to resume the thread, or `None` if it has to wait.
+    ///
+    /// This is an optimization that avoids a second ptrace stop. Where it does not apply, the thread just continues,
+    /// and any remaining work is done at the call's exit.
     fn finish_skipped_call(&mut self, thread: ThreadId, result: i64) -> io::Result<Option<Resume>> {
         let state = &self.threads[thread];
         if !state.has_work_at_exit() {
@@ -110,7 +113,7 @@ impl Tracer {
         if file_call_needs_registers || state.at_exit.is_some() || self.log.is_some() {
             return Ok(Some(Resume::Continue));
         }
-        // The stop cannot be saved if it would preempt the thread.
+        // An avoided stop still counts toward preemption. If it would trigger one, the thread has to really stop.
         let is_stop_saved = self.count_saved_stop(thread);
         if !is_stop_saved {
             return Ok(Some(Resume::Continue));
@@ -340,6 +343,8 @@ impl Tracer {
     }
 
     /// Handles a successful `execve`. The kernel reports it for the thread group's leader, whichever thread called it.
+    ///
+    /// Returns how to resume the leader, or `None` if another thread made the call.
     fn on_exec(&mut self, leader: ThreadId) -> io::Result<Option<Resume>> {
         let Thread { tid, process, .. } = self.threads[leader];
         let former_tid = pid_t::try_from(system::event_message(tid)?).expect("the kernel reports the former TID");
@@ -358,15 +363,18 @@ impl Tracer {
         self.on_program(process)?;
         self.resume_vfork_caller(process)?;
 
-        // If the TID has changed, the main loop is waiting for the wrong thread. The right one is ready instead.
+        // `take_over_leader_tid` has made any other caller ready, so it continues in a turn of its own.
         if former_tid == tid { Ok(Some(Resume::Continue)) } else { Ok(None) }
     }
 
-    /// Gives the leader's TID to the thread that has called `execve` as `former_tid`, as the kernel has done. Returns
-    /// that thread, and makes it ready if its TID has changed.
+    /// Updates the thread records after `execve`, and returns the thread that made the call as `former_tid`.
+    ///
+    /// If that thread was not the thread group's leader, the kernel has ended the leader and given its TID to the
+    /// caller. This function does the same, and makes the caller ready.
     fn take_over_leader_tid(&mut self, leader: ThreadId, former_tid: pid_t) -> ThreadId {
         let tid = self.threads[leader].tid;
         let caller = self.by_tid.get(&former_tid).copied().unwrap_or(leader);
+        // The caller's record replaces the leader's. A caller without a record reuses the leader's instead.
         if caller != leader {
             self.remove_thread(leader);
             self.threads[caller].tid = tid;
@@ -442,7 +450,7 @@ impl Tracer {
         Ok(())
     }
 
-    /// Waits for all threads of an exiting process to terminate.
+    /// Waits for all threads of an exiting process to terminate, removes them, and records the end of the process.
     pub(super) fn reap_process(&mut self, process: ProcessId) -> io::Result<()> {
         let pid = self.processes[process].pid;
         for thread in std::mem::take(&mut self.processes[process].threads) {
@@ -453,6 +461,7 @@ impl Tracer {
             }
             self.remove_thread(thread);
         }
+        // The thread group's leader comes last, because it cannot be reaped before the other threads.
         let status = reap(pid)?;
         self.by_tid.remove(&pid);
         self.on_end(process, status)

@@ -64,7 +64,10 @@ impl Tracer {
         Decision::Pass
     }
 
-    /// Returns how to correct the status that a call writes to the buffer in the argument with index `buffer`.
+    /// Returns the follow-up that corrects the output of a `stat` call, or `None` if the file needs no correction.
+    ///
+    /// `buffer` is the index of the argument that points to the output. `private` is the file's path in the sandbox, if
+    /// it is there, and `link` is a link in `/proc` that leads to the file.
     pub(super) fn describe_file(
         &self,
         call: &Call,
@@ -73,7 +76,7 @@ impl Tracer {
         link: Option<PathBuf>,
     ) -> Option<FollowUp> {
         let private = private?;
-        // Only the run's own files are corrected. The run has most likely created a removed file itself.
+        // Correct only the files that the run has written. A removed file is assumed to be one of them.
         if !self.sandbox.is_written(private) && !is_removed(private) {
             return None;
         }
@@ -151,7 +154,7 @@ impl Tracer {
     ) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         // The tracer's own files, such as those that stand in for `/proc`, always have the current time.
-        let file = if private.starts_with(SYSTEM) { None } else { self.handle(private, link) };
+        let file = if private.starts_with(SYSTEM) { None } else { self.open_handle(private, link) };
         let times = if let Some(file) = file {
             let status = file.metadata()?;
             let times = self.settle_times(node, private, &file, &status);

@@ -58,8 +58,9 @@ impl Tracer {
         (self.sandbox.began..=(status.ctime(), status.ctime_nsec())).contains(&time)
     }
 
-    /// Returns a handle to a private file. `link` is a link in `/proc` to the file, which is preferred to its path.
-    pub(super) fn handle(&self, private: &Path, link: Option<&Path>) -> Option<File> {
+    /// Opens a private file with `O_PATH`, or returns `None` if that fails. First tries `link`, a link in `/proc` that
+    /// works even if the file has been removed, and then the path `private`.
+    pub(super) fn open_handle(&self, private: &Path, link: Option<&Path>) -> Option<File> {
         let open = |path: &Path, flags| rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC | flags, Mode::empty());
         let linked = link.and_then(|link| open(link, OFlags::empty()).ok());
         linked.or_else(|| open(&self.sandbox.for_tracer(private), OFlags::NOFOLLOW).ok()).map(File::from)
@@ -67,7 +68,7 @@ impl Tracer {
 
     /// Returns the real status of a file, if it exists and is private.
     pub(super) fn status_of(&self, file: &Resolved) -> Option<Metadata> {
-        self.handle(file.private.as_ref()?, file.unnamed.as_deref())?.metadata().ok()
+        self.open_handle(file.private.as_ref()?, file.unnamed.as_deref())?.metadata().ok()
     }
 
     /// Returns whether two paths are names of one private file. Renaming one to the other does nothing.
@@ -171,7 +172,9 @@ impl Tracer {
     pub(super) fn touch(&mut self, thread: ThreadId, subject: Subject, touch: Touch, result: i64) {
         let Thread { process, node, .. } = self.threads[thread];
         let status = match subject {
-            Subject::Path(private, link) => self.handle(&private, link.as_deref()).and_then(|it| it.metadata().ok()),
+            Subject::Path(private, link) => {
+                self.open_handle(&private, link.as_deref()).and_then(|it| it.metadata().ok())
+            }
             Subject::Known(status) => Some(*status),
             Subject::Opened => self.processes[process].link_to(result as i32).metadata().ok(),
         };

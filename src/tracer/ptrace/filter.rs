@@ -194,7 +194,8 @@ fn check(test: Test, rest: u8, base: Base) -> Vec<sock_filter> {
     }
 }
 
-/// Builds instructions that look for an argument among `values`. The two distances count from their end.
+/// Builds BPF instructions that test whether the call's argument `index` is one of `values`. They then skip `if_found`
+/// or `otherwise` instructions of the code that follows them.
 fn is_among(index: u32, values: &[u32], if_found: u8, otherwise: u8) -> Vec<sock_filter> {
     let mut code = vec![load(argument(index))];
     for (position, value) in values.iter().enumerate() {

@@ -18,13 +18,15 @@ use super::system::{self, STEPPED, Until};
 const FREE_ROUNDS: u32 = 3;
 
 impl Tracer {
-    /// Removes the pauses and sets the breakpoint, if a newly executed program has the points of Go's runtime.
+    /// Patches two functions of Go's runtime in a newly executed program, if it has them. Failed writes are ignored.
     pub(super) fn patch_go_runtime(&mut self, process: ProcessId) {
         let Process { points, memory, sweeper, .. } = &mut self.processes[process];
+        // Make `runtime.procyield` return at once. It pauses the CPU for other threads, but none runs meanwhile.
         if let Some(address) = points.pause() {
             memory.write(address, &RETURN).ok();
         }
 
+        // The garbage collector's sweeper loops without system calls, so only a breakpoint lets the tracer park it.
         *sweeper = None;
         let Some(address) = points.sweeper() else { return };
         let Ok(original_code) = memory.read(address) else { return };
@@ -40,7 +42,8 @@ impl Tracer {
         Ok(Call::read_outside_call(tid)?.position() == address + AFTER_BREAKPOINT)
     }
 
-    /// Steps a thread over the breakpoint, and parks the thread if it keeps looping.
+    /// Handles the breakpoint in the loop of Go's sweeper. Steps the thread over it, and puts the thread to sleep if it
+    /// keeps looping. Returns how to resume the thread, or `None` if its turn has ended.
     pub(super) fn on_sweeper_round(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let Thread { tid, process, node, .. } = self.threads[thread];
         let (address, original_code) = self.processes[process].sweeper.expect("the thread has hit the breakpoint");

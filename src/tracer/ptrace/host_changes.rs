@@ -27,7 +27,7 @@ impl Tracer {
         let changed = match (effect, paths) {
             // A link leaves its source unchanged.
             (Effect::Links, [_, target]) => slice::from_ref(target),
-            // A file that moves into the run's files has a note of its own.
+            // Skip the source of a rename into the sandbox. `cross_and_report` reports it if it belongs to the user.
             (Effect::Renames, [_, target]) if target.private.is_some() => slice::from_ref(target),
             _ => paths,
         };
@@ -128,33 +128,38 @@ impl Tracer {
         Some(self.cross_and_report(node, crossing, from, to))
     }
 
-    /// Moves or links a file between the run and the host, and notes the consequences for the run's warnings.
+    /// Moves or links a file between the run and the host, and returns the call's result. Records a warning if that
+    /// affects the user's files.
     fn cross_and_report(&mut self, node: usize, crossing: Crossing, from: &Resolved, to: &Resolved) -> Decision {
-        let name = &self.names[node];
         let host_path = if from.private.is_none() { &from.path } else { &to.path };
-        match self.sandbox.cross(crossing, from.place(), to.place()) {
-            Ok(is_borrowed) => {
-                if is_borrowed {
-                    self.nondeterminism.unsealed.borrowed(name, host_path);
-                }
-                if crossing == Crossing::Rename(RenameFlags::EXCHANGE) {
-                    self.nondeterminism.unsealed.leaked(name, host_path);
-                }
-                Decision::Return(0)
-            }
-            Err(error) => {
-                let error = Errno::from_io_error(&error).unwrap_or(Errno::IO);
-                if error == Errno::XDEV && self.sandbox.is_stored_apart_from(host_path) {
-                    let refusal = format!(
-                        "could not move or link a file between /tmp and {} (EXDEV), because the test's /tmp is stored \
-                         in TMPDIR, which is on another file system",
-                        host_path.display()
-                    );
-                    self.nondeterminism.refused(name, &refusal);
-                }
-                Decision::failure(error)
-            }
+        let has_borrowed_file = match self.sandbox.cross(crossing, from.place(), to.place()) {
+            Ok(has_borrowed_file) => has_borrowed_file,
+            Err(error) => return self.fail_crossing(node, host_path, &error),
+        };
+
+        // A user's file that moves into the run is only borrowed: it is put back when the run ends.
+        if has_borrowed_file {
+            self.nondeterminism.unsealed.borrowed(&self.names[node], host_path);
         }
+        // An exchange also leaves a file on the host, where it can affect later runs.
+        if crossing == Crossing::Rename(RenameFlags::EXCHANGE) {
+            self.nondeterminism.unsealed.leaked(&self.names[node], host_path);
+        }
+        Decision::Return(0)
+    }
+
+    /// Fails a move or a link with `error`. Records a warning if the location of the run's files is the cause.
+    fn fail_crossing(&mut self, node: usize, host_path: &Path, error: &std::io::Error) -> Decision {
+        let errno = Errno::from_io_error(error).unwrap_or(Errno::IO);
+        if errno == Errno::XDEV && self.sandbox.is_stored_apart_from(host_path) {
+            let refusal = format!(
+                "could not move or link a file between /tmp and {} (EXDEV), because the test's /tmp is stored \
+                 in TMPDIR, which is on another file system",
+                host_path.display()
+            );
+            self.nondeterminism.refused(&self.names[node], &refusal);
+        }
+        Decision::failure(errno)
     }
 }
 

@@ -63,6 +63,7 @@ impl Tracer {
         let mut breakpoints = Vec::new();
         for (address, label) in wanted {
             let Ok(original_code) = memory.read(address) else { continue };
+            // Skip an address that has a breakpoint already, because its original code cannot be read here.
             if original_code == BREAKPOINT {
                 continue;
             }
@@ -73,8 +74,8 @@ impl Tracer {
         *watched = Rc::new(breakpoints.into_iter().collect());
     }
 
-    /// Waits for a running thread to stop, like [`Tracer::wait_for`], and informs the observer. A stop that exists only
-    /// for the observer is not returned, so it counts for nothing.
+    /// Waits for a running thread to stop, like [`Tracer::wait_for`], and informs the observer. If the thread has
+    /// stopped only for the observer, resumes it and waits again, so that observing does not change the run.
     pub(super) fn wait_and_observe(&mut self, thread: ThreadId) -> io::Result<Option<c_int>> {
         loop {
             let Some(status) = self.wait_for(thread)? else { return Ok(None) };

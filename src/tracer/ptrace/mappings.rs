@@ -91,7 +91,8 @@ impl Tracer {
 
         let open = self.open_file(thread, fd)?.filter(OpenFile::is_writable);
         if let Some(OpenFile { file, status, private: Some(private), name, .. }) = open {
-            // From now on, a real modification time means that the program has written to the mapping.
+            // Store the virtual modification time in the file now. If the file later shows a time from the real clock,
+            // the program must have written through the mapping.
             self.settle_times(node, &private, &file, &status);
             if let Some(name) = name {
                 self.on_writable(node, &file, &name);
@@ -166,7 +167,8 @@ impl Tracer {
             is_on_disk |= status.is_some();
             let id = match status {
                 Some(status) => Some(FileId::of(&status)),
-                // The mapping may have been made under a name that is gone, and its device may be below an overlay.
+                // The file's path may no longer exist, so look for it among the recorded files. Compare only inode
+                // numbers, because an overlay can make the mapping report another device.
                 None => recorded.iter().copied().find(|id| id.inode == mapping.inode),
             };
             if let Some(id) = id {

@@ -63,6 +63,7 @@ impl Memory {
     /// Reads the C string at `address` as a path.
     pub(super) fn read_path(&self, address: u64) -> io::Result<PathBuf> {
         let mut bytes = [0; libc::PATH_MAX as usize];
+        // Most paths are short, so try a small read before reading the maximum length.
         for limit in [USUAL_PATH_BYTES, bytes.len()] {
             let length = self.file()?.read_at(&mut bytes[..limit], address)?;
             if let Ok(path) = CStr::from_bytes_until_nul(&bytes[..length]) {

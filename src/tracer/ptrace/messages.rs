@@ -38,12 +38,13 @@ pub(super) fn read_name(memory: &Memory, address: u64, length: u64) -> Result<Ve
     Ok(bytes)
 }
 
-/// Writes a socket address to a tracee's buffer. `length` points to the buffer's size, which limits the write and is
-/// then set to the full size of the address.
-pub(super) fn write_name(memory: &Memory, name: &[u8], address: u64, length: u64) -> Result<(), Errno> {
-    let capacity = usize::try_from(memory.read_u32(length).map_err(fault)?.cast_signed()).map_err(|_| Errno::INVAL)?;
+/// Writes the socket address `name` to a tracee's buffer at `address`. The integer at `length_address` holds the
+/// buffer's size, which limits the write. It is then set to the full length of `name`.
+pub(super) fn write_name(memory: &Memory, name: &[u8], address: u64, length_address: u64) -> Result<(), Errno> {
+    let capacity = memory.read_u32(length_address).map_err(fault)?.cast_signed();
+    let capacity = usize::try_from(capacity).map_err(|_| Errno::INVAL)?;
     memory.write(address, &name[..capacity.min(name.len())]).map_err(fault)?;
-    memory.write(length, &(name.len() as u32).to_ne_bytes()).map_err(fault)
+    memory.write(length_address, &(name.len() as u32).to_ne_bytes()).map_err(fault)
 }
 
 /// One message in a tracee's memory.
@@ -144,7 +145,13 @@ impl Message {
     }
 
     /// Writes the sender's name, the control messages and the flags of a received message.
-    pub(super) fn describe(&self, memory: &Memory, name: &[u8], controls: &[Control], flags: i32) -> Result<(), Errno> {
+    pub(super) fn write_metadata(
+        &self,
+        memory: &Memory,
+        name: &[u8],
+        controls: &[Control],
+        flags: i32,
+    ) -> Result<(), Errno> {
         if self.name_address != 0 {
             write_name(memory, name, self.name_address, self.name_length_address)?;
         }
@@ -268,9 +275,9 @@ pub(super) struct Operation {
     /// The local time after which `recvmmsg` waits for no further message.
     pub(super) batch_deadline: Option<Time>,
     /// The number of messages that are complete.
-    pub(super) finished: usize,
+    pub(super) messages_done: usize,
     /// The number of bytes transferred of the current message.
-    pub(super) done: usize,
+    pub(super) bytes_done: usize,
 }
 
 impl Operation {
@@ -285,7 +292,17 @@ impl Operation {
             flags |= libc::MSG_DONTWAIT;
         }
         let is_batch = matches!(call.number, libc::SYS_recvmmsg | libc::SYS_sendmmsg);
-        Ok(Self { file, channel, sends, flags, messages, is_batch, batch_deadline: None, finished: 0, done: 0 })
+        Ok(Self {
+            file,
+            channel,
+            sends,
+            flags,
+            messages,
+            is_batch,
+            batch_deadline: None,
+            messages_done: 0,
+            bytes_done: 0,
+        })
     }
 
     pub(super) const fn has(&self, flag: i32) -> bool {
@@ -294,12 +311,13 @@ impl Operation {
 
     /// Returns the message in progress.
     pub(super) fn message(&self) -> &Message {
-        &self.messages[self.finished]
+        &self.messages[self.messages_done]
     }
 
     /// Returns the number of bytes transferred so far. For a batch, returns the number of whole or partial messages.
     pub(super) fn transferred(&self) -> i64 {
-        let count = if self.is_batch { self.finished + usize::from(self.done > 0) } else { self.done };
+        let partial_messages = usize::from(self.bytes_done > 0);
+        let count = if self.is_batch { self.messages_done + partial_messages } else { self.bytes_done };
         count.cast_signed() as i64
     }
 

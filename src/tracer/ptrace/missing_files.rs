@@ -32,8 +32,10 @@ fn find_on_host(folder: &Path, name: &Path, is_relative: bool) -> Option<PathBuf
 }
 
 impl Tracer {
-    /// Remembers a path that a node is about to look up, if its working directory lacks the file but the host has it.
-    /// `path` is the absolute form of `given`. If the call `creates` the file, only its folder has to exist.
+    /// Records a lookup of a file that is missing from the node's working directory but exists on the host. If the node
+    /// fails later, its error message mentions the last such file.
+    ///
+    /// `path` is the absolute form of `given`. If the call `creates` the file, its parent folder is checked instead.
     pub(super) fn record_lookup(&mut self, node: usize, given: &Given, path: &Path, creates: bool) {
         let Some(private) = self.sandbox.private(node, path) else { return };
         let wanted = if creates { private.parent().unwrap_or(&private) } else { &private };

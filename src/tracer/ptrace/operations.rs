@@ -188,13 +188,13 @@ impl Tracer {
     pub(super) fn continue_operation(&mut self, thread: ThreadId) -> io::Result<bool> {
         // Continuing needs the whole tracer, so the operation is taken out, and put back if it has to wait again.
         let Some(mut operation) = take_operation(&mut self.threads[thread].state) else { return Ok(false) };
-        let progress_before = (operation.finished, operation.done);
+        let progress_before = (operation.messages_done, operation.bytes_done);
         if let Some(result) = self.advance_parked_operation(thread, &mut operation)? {
             self.make_ready(thread, Resume::Return(result));
             return Ok(true);
         }
 
-        let has_progressed = progress_before != (operation.finished, operation.done);
+        let has_progressed = progress_before != (operation.messages_done, operation.bytes_done);
         if let ThreadState::Parked(parked) = &mut self.threads[thread].state {
             if has_progressed {
                 // A timeout now returns the amount that has been transferred.
@@ -232,28 +232,30 @@ impl Tracer {
         }
     }
 
-    /// Implements [`Tracer::advance`] for `sendmmsg` and `recvmmsg`.
+    /// Transfers as many messages of a `sendmmsg` or `recvmmsg` call as possible, and updates the progress in
+    /// `operation`. Returns the call's result, or `None` if the call has to wait for the socket.
     fn advance_message_batch(&mut self, thread: ThreadId, operation: &mut Operation) -> io::Result<Option<i64>> {
         let Thread { process, node, .. } = self.threads[thread];
         loop {
             let outcome = self.advance_message(thread, operation);
-            // A partial message counts in the result, so it needs its length too.
-            if outcome.is_ok() || operation.done > 0 {
-                operation.message().write_count(&self.processes[process].memory, operation.done).ok();
+            // Store `msg_len` for each message that counts in the result, which includes a partial one. The data has
+            // already been transferred, so a failure to store its length does not fail the call.
+            if outcome.is_ok() || operation.bytes_done > 0 {
+                operation.message().write_count(&self.processes[process].memory, operation.bytes_done).ok();
             }
             if let Err(error) = outcome {
                 return Ok(result_after_error(operation, error));
             }
 
-            operation.finished += 1;
-            operation.done = 0;
+            operation.messages_done += 1;
+            operation.bytes_done = 0;
             let is_late = operation.batch_deadline.is_some_and(|deadline| deadline <= self.node_time(node));
-            if operation.finished == operation.messages.len() || is_late {
+            if operation.messages_done == operation.messages.len() || is_late {
                 return Ok(Some(operation.transferred()));
             }
 
             if operation.sends {
-                // A message may be refused before the next one is sent.
+                // Run the network now, so that the next send sees the error if this message is refused at once.
                 self.exchange_at_once()?;
             } else if operation.has(libc::MSG_WAITFORONE) {
                 operation.flags |= libc::MSG_DONTWAIT;
@@ -280,7 +282,7 @@ impl Tracer {
             return outcome;
         }
 
-        if operation.finished > 0 && socket.has_error() && !operation.has(libc::MSG_ERRQUEUE) {
+        if operation.messages_done > 0 && socket.has_error() && !operation.has(libc::MSG_ERRQUEUE) {
             // This ends the batch with the messages that it has. The next call reports the socket's error.
             return Err(Errno::INTR);
         }
@@ -293,7 +295,7 @@ impl Tracer {
 
     /// Raises `SIGPIPE` for a write that has failed with `EPIPE`. Only a pipe does so after a partial write.
     fn signal_if_broken_pipe(&mut self, thread: ThreadId, operation: &Operation, outcome: Result<(), Errno>) {
-        let may_signal = operation.done == 0 || operation.channel == Channel::Pipe;
+        let may_signal = operation.bytes_done == 0 || operation.channel == Channel::Pipe;
         if outcome == Err(Errno::PIPE) && may_signal && !operation.has(libc::MSG_NOSIGNAL) {
             self.raise(thread, libc::SIGPIPE);
         }
@@ -303,14 +305,14 @@ impl Tracer {
     fn write_locally(&self, thread: ThreadId, operation: &mut Operation) -> Result<(), Errno> {
         let memory = &self.processes[self.threads[thread].process].memory;
         loop {
-            let bytes = operation.message().gather(memory, operation.done, MAX_LOCAL_WRITE)?;
+            let bytes = operation.message().gather(memory, operation.bytes_done, MAX_LOCAL_WRITE)?;
             let written = if operation.channel == Channel::Pipe {
                 write_without_blocking(&operation.file, &bytes)?
             } else {
                 rustix::net::send(&operation.file, &bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL)?
             };
-            operation.done += written;
-            if operation.done == operation.message().length() {
+            operation.bytes_done += written;
+            if operation.bytes_done == operation.message().length() {
                 return Ok(());
             }
         }
@@ -325,8 +327,8 @@ impl Tracer {
         let length = operation.message().length();
         loop {
             // This reports a broken connection, even for an empty message.
-            let has_sent = operation.done > 0;
-            let room = self.network.room(id, &operation.file, has_sent)?;
+            let has_sent = operation.bytes_done > 0;
+            let room = self.network.prepare_send(id, &operation.file, has_sent)?;
             if length == 0 {
                 return Ok(());
             }
@@ -334,9 +336,9 @@ impl Tracer {
                 return Err(Errno::AGAIN);
             }
 
-            let bytes = operation.message().gather(memory, operation.done, room)?;
-            operation.done += self.network.send(id, &operation.file, &bytes)?;
-            if operation.done == length {
+            let bytes = operation.message().gather(memory, operation.bytes_done, room)?;
+            operation.bytes_done += self.network.send(id, &operation.file, &bytes)?;
+            if operation.bytes_done == length {
                 return Ok(());
             }
         }
@@ -356,19 +358,20 @@ impl Tracer {
         let low_water_mark = self.network.socket(id).options.number(LOW_WATER_MARK).unwrap_or(1);
         let needed = if operation.has(libc::MSG_WAITALL) { length } else { length.min(low_water_mark) };
         let had_data = self.copy_stream_data(thread, operation, id)?;
-        let has_enough = operation.done >= needed || operation.has(libc::MSG_DONTWAIT);
+        let has_enough = operation.bytes_done >= needed || operation.has(libc::MSG_DONTWAIT);
         let outcome = if had_data && has_enough {
             Ok(())
         } else {
-            self.network.socket_mut(id).end_of_data(&operation.file, operation.done > 0)
+            self.network.socket_mut(id).end_of_data(&operation.file, operation.bytes_done > 0)
         };
 
-        // A partial or empty receive succeeds when it times out, so its header must be complete by then.
+        // Fill in the header even if the call goes on waiting. If it has some data, or asked for none, a timeout makes
+        // it return successfully without coming back here.
         let may_succeed = outcome.is_ok() || had_data || length == 0;
         if may_succeed {
             // TCP reports no sender, control messages or flags.
             let memory = &self.processes[self.threads[thread].process].memory;
-            operation.message().describe(memory, &[], &[], 0)?;
+            operation.message().write_metadata(memory, &[], &[], 0)?;
         }
         outcome
     }
@@ -379,7 +382,7 @@ impl Tracer {
         let memory = &self.processes[self.threads[thread].process].memory;
         let peeks = operation.has(libc::MSG_PEEK);
         // A peek consumes nothing, so each attempt starts over.
-        let offset = if peeks { 0 } else { operation.done };
+        let offset = if peeks { 0 } else { operation.bytes_done };
         let room = operation.message().length() - offset;
 
         // Look at one byte at least, because even a receive of no bytes waits for data.
@@ -393,7 +396,7 @@ impl Tracer {
         if count > 0 && !peeks {
             self.network.consume(id, &operation.file, count);
         }
-        operation.done = offset + count;
+        operation.bytes_done = offset + count;
         Ok(had_data)
     }
 
@@ -424,7 +427,7 @@ impl Tracer {
             self.on_unreachable(node, to);
         }
         sent?;
-        operation.done = length;
+        operation.bytes_done = length;
         Ok(())
     }
 
@@ -444,7 +447,7 @@ impl Tracer {
         let datagram = match received {
             // After `shutdown`, a blocking receive returns no bytes instead of waiting.
             Err(Errno::AGAIN) if state.is_read_shut && !operation.has(libc::MSG_DONTWAIT) => {
-                return message.describe(memory, &[], &[], 0);
+                return message.write_metadata(memory, &[], &[], 0);
             }
             received => received?,
         };
@@ -455,16 +458,16 @@ impl Tracer {
         let flags = if copied < full_length { libc::MSG_TRUNC } else { 0 };
         if reads_error_queue {
             let controls = [datagram.refusal(state.family)];
-            message.describe(memory, &state.family.encode(datagram.to), &controls, flags | libc::MSG_ERRQUEUE)?;
+            message.write_metadata(memory, &state.family.encode(datagram.to), &controls, flags | libc::MSG_ERRQUEUE)?;
         } else {
             let age = self.now.since(datagram.at);
             let arrival = Duration::from_nanos(self.clocks.real_ns(node, self.now)).saturating_sub(age);
             let controls = datagram.controls(&state.options, arrival);
-            message.describe(memory, &state.family.encode(datagram.from), &controls, flags)?;
+            message.write_metadata(memory, &state.family.encode(datagram.from), &controls, flags)?;
         }
 
         let wants_full_length = operation.has(libc::MSG_TRUNC) && !reads_error_queue;
-        operation.done = if wants_full_length { full_length } else { copied };
+        operation.bytes_done = if wants_full_length { full_length } else { copied };
         Ok(())
     }
 }

@@ -80,8 +80,10 @@ impl Tracer {
         self.processes[process].state != ProcessState::Alive
     }
 
-    /// Attributes the next bytes on stderr to a thread that is about to run. This takes a system call only if both this
-    /// thread and another one may write between two reads of the pipe.
+    /// Records that the next bytes in the node's stderr pipe come from `thread`, which is about to run.
+    ///
+    /// Each span names a thread and the offset in the pipe's unread data at which its output starts. No span is added
+    /// if the thread cannot write to stderr now, or if it owns the last span already.
     pub(super) fn begin_stderr_span(&mut self, thread: ThreadId) {
         let Thread { process, node, .. } = self.threads[thread];
         let may_write = self.changeable_outputs(thread).stderr;
@@ -90,7 +92,7 @@ impl Tracer {
             return;
         }
 
-        // Without a span, only a thread that is blocked in an untrapped call can have written to the pipe.
+        // Avoid the `ioctl` if the pipe must be empty. Every writer has a span, except for untracked threads.
         let is_pipe_empty = spans.is_empty() && self.untracked.is_empty();
         let start = if is_pipe_empty { 0 } else { rustix::io::ioctl_fionread(&*pipe).unwrap_or(0) as usize };
         // Drop the previous span if its thread has written nothing.
@@ -119,7 +121,9 @@ impl Tracer {
         unread.stderr |= stderr;
     }
 
-    /// Returns the outputs that a thread may change from the entry of its latest trapped call to that of the next one.
+    /// Returns which of stdout and stderr a thread may change before its next trapped call.
+    ///
+    /// If all writes are trapped, only the thread's latest call can do so. When in doubt, the answer is both.
     fn changeable_outputs(&self, thread: ThreadId) -> UnreadOutputs {
         let Thread { process, entered, .. } = &self.threads[thread];
         let process = &self.processes[*process];

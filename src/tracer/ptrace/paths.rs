@@ -94,6 +94,7 @@ impl PathCall<'_> {
 
     /// Returns the kind of change that the call makes to one of its paths, if any.
     fn need(&self, argument: PathArgument) -> Option<Need> {
+        // A link or a rename has two paths: first the source, and last the target.
         let is_source = self.arguments.last().is_some_and(|last| last.index != argument.index);
         match self.effect {
             Effect::Opens(_) if writes(self.open_flags) => Some(Need::File),
@@ -287,8 +288,11 @@ impl Tracer {
         rustix::fs::lstat(new_name).err()
     }
 
-    /// Returns the path to pass to the kernel in place of `given`, whose normalized form is `normal`, if it has to be
-    /// redirected. Dots and a final slash are kept where possible, because they follow links and insist on folders.
+    /// Returns the path to pass to the kernel in place of `given`, or `None` if it is not redirected. `normal` is the
+    /// normalized form of `given`.
+    ///
+    /// The result keeps `..` and a trailing `/` or `/.` where possible, because they change the lookup. For example,
+    /// `a/` fails unless `a` is a folder, and `a/../b` follows `a` if it is a symbolic link.
     fn redirect(&self, node: usize, given: &Path, normal: &Path) -> Option<PathBuf> {
         let without_dots = self.sandbox.redirected(node, normal)?;
         let (head, tail) = split_before_dots(given);
@@ -332,8 +336,10 @@ impl Tracer {
         Some(Given { folder: self.with_virtual_ids(process.node, folder), path })
     }
 
-    /// Finds the file that a call concerns, and makes sure that the call can change it. `path` is the normalized form
-    /// of `given`, and `redirect` is the path to which that is redirected.
+    /// Finds the file that a path leads to. If the call changes that file, also prepares the sandbox for the change.
+    ///
+    /// `path` is the normalized form of `given`. `redirect` is the path that the kernel gets instead of `given`, if
+    /// any.
     fn resolve_path(
         &mut self,
         thread: ThreadId,
@@ -357,7 +363,7 @@ impl Tracer {
             _ => false,
         };
 
-        // Making the file changeable may have exposed it, so its place is looked up again.
+        // `make_changeable` may have routed the path to the host's `/tmp`, so check again whether it is private.
         let detour = self.detour_for_given(given, &target);
         let private = self.sandbox.private_of_resolved(node, &target);
         Resolved { path: target, private, is_inherited, unnamed: None, redirect: redirect.or(detour) }

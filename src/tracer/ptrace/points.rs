@@ -84,7 +84,8 @@ struct Executed {
 }
 
 impl FilePoints {
-    /// Finds the functions of an executable. A file without symbols has no points.
+    /// Reads the functions of an executable from its symbols, as candidates for thread switches. For a Go program, also
+    /// finds the two functions of the runtime that `patch_go_runtime` patches.
     pub(super) fn read(file: &File) -> Self {
         let symbols = Symbols::read(file).unwrap_or_default();
         let functions = symbols

@@ -104,7 +104,7 @@ impl Tracer {
 
     /// Returns the substitute for a path in a process's folder, or `None` if the kernel can use the path as it is.
     fn replace_process_path(&self, node: usize, path: &ProcessPath<'_>, effect: Effect) -> Option<Replacement> {
-        // This process is the parent of every node, so its folder has to exist.
+        // A node sees `OUTSIDE_PID` as the PID of its parent, so that folder must not be reported as missing.
         if path.pid == OUTSIDE_PID {
             return None;
         }

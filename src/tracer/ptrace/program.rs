@@ -24,11 +24,12 @@ pub(super) struct RandomSites {
 }
 
 impl RandomSites {
-    /// Searches an executable. The addresses are relative to its entry point.
+    /// Searches an executable for `RDRAND` and `RDSEED`. The addresses are relative to its entry point.
     pub(super) fn search(file: &File) -> Self {
         let Code { from_entry, bytes } = Code::read(file, MAX_CODE_BYTES).unwrap_or_default();
         let (likely, alternatives): (Vec<_>, Vec<_>) = RandomInstruction::find(&bytes).unzip();
         let are_too_many = likely.len() > HARDWARE_BREAKPOINTS;
+        // Only the first few addresses get a hardware breakpoint, so all likely starts precede the alternative ones.
         let offsets = likely.into_iter().chain(alternatives.into_iter().flatten());
         Self { addresses: offsets.map(|offset| from_entry.wrapping_add(offset as u64)).collect(), are_too_many }
     }

@@ -52,8 +52,10 @@ impl Tracer {
         }
     }
 
-    /// Patches the function if the file at `path` has it. `load_address` tells where the process has loaded that file.
+    /// Makes `std::random_device` call `getrandom`, if the ELF file at `path` defines it. `load_address` returns the
+    /// address at which the process has loaded that file.
     fn replace_device(&mut self, process: ProcessId, path: &str, load_address: impl Fn(&Device) -> u64) {
+        // The stub is empty on ARM64, where `std::random_device` uses the kernel anyway.
         if !GETRANDOM_STUB.is_empty()
             && let Some(Some(device)) = self.devices.get_or_compute(path, find).as_deref()
         {

@@ -52,6 +52,7 @@ impl Tracer {
         let registers = Call::read_outside_call(tid)?;
         let bytes = process.memory.read(registers.position()).ok();
         let Some(instruction) = bytes.and_then(RandomInstruction::decode) else { return Ok(false) };
+        // The program does use these instructions. If some have no breakpoint, warn that they return real randomness.
         self.nondeterminism.has_hardware_randomness |= process.random_instructions.are_too_many;
         registers.emulate_random(tid, instruction, self.nodes[node].rng.next_u64())?;
         Ok(true)

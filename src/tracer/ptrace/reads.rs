@@ -240,6 +240,7 @@ impl Tracer {
             }
         }
 
+        // Keep the parked call, so that `confirm_wake` can park the thread again if another one takes the event first.
         self.threads[thread].woken = self.make_ready(thread, Resume::Continue);
         self.on_polled(thread);
         Ok(())

@@ -71,8 +71,9 @@ impl Tracer {
             return Ok(None);
         }
 
-        // Power failures need a record of every write to a file. A file may take the place of stdout once that is
-        // closed. Only a lone thread runs without the filter, so it is also installed before a spawn.
+        // To simulate power failures, the tracer must see every write to a file. Writes to stdout are not trapped at
+        // first, so trap them as soon as a file could get that descriptor. Also trap them before the process creates a
+        // thread or a child, because only a single thread may run without the filter.
         let may_become_file = closes(call, STDOUT) || self.processes[process].lacks_stdout;
         if may_become_file || filter::SPAWNS.contains(&call.number) { self.trap_stdout(thread, call) } else { Ok(None) }
     }

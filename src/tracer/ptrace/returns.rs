@@ -241,6 +241,8 @@ impl Tracer {
     /// Returns the result of a simulated call that a signal has interrupted. If another thread has accepted the signal
     /// meanwhile, makes the thread repeat its call instead, and returns `None`.
     fn end_interrupted_call(&self, thread: ThreadId, restarts: bool) -> io::Result<Option<i64>> {
+        // Check for a signal that still interrupts this thread. Both signal sets are empty, because the call does not
+        // wait for specific signals, and no other thread is being woken.
         let awaited_signals = 0;
         let mut taken_signals = 0;
         let is_still_pending =

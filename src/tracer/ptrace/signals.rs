@@ -117,10 +117,12 @@ impl Tracer {
         Ok(true)
     }
 
-    /// Lets a node's parked threads enter their calls if they have a pending signal. Returns whether there were any.
+    /// Wakes each parked thread of a node that has a pending signal, so that the kernel interrupts its call and
+    /// delivers the signal. Returns whether any thread was woken.
     pub(super) fn deliver_signals(&mut self, node: usize) -> io::Result<bool> {
         let mut has_woken = false;
-        // A signal to a process wakes only one of its threads, which `threads_of` lists together.
+        // A signal to a process wakes only one thread. `wake` adds such signals to the set `taken_signals`, which is
+        // reset for each process. This relies on `threads_of` grouping the threads by process.
         let mut current_process = None;
         let mut taken_signals = 0;
         for thread in self.threads_of(node) {
@@ -393,7 +395,8 @@ impl Tracer {
     /// times.
     pub(super) fn correct_siginfo(&mut self, process: ProcessId, info: &mut [u8; SIZE], layout: Layout) {
         match siginfo::read(info, layout.code) {
-            // Real codes are close to zero, and disguised ones are close to `CODE_DISGUISE`.
+            // The kernel does not let the tracer send reserved codes, so the tracer has added `CODE_DISGUISE`, a large
+            // negative number. Real codes are close to zero, so half of that number separates the two kinds.
             disguised if disguised < CODE_DISGUISE / 2 => siginfo::write(info, layout.code, disguised - CODE_DISGUISE),
             libc::SI_TIMER => {
                 let overrun = self.accept_timer(process, siginfo::read(info, layout.timer));

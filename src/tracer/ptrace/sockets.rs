@@ -262,6 +262,9 @@ impl Tracer {
     }
 
     /// Makes a thread run another system call in place of `call`.
+    ///
+    /// Saves `call` in the thread's `replaced` field. The handler of `at_exit` must take it from there, and either
+    /// finish or restart it.
     fn substitute(
         &mut self,
         thread: ThreadId,
@@ -317,6 +320,8 @@ impl Tracer {
     }
 
     /// Records the result of a step of [`Tracer::renew_socket`], and makes the thread repeat its own call.
+    ///
+    /// If the step has failed, the thread's own call returns that error instead.
     pub(super) fn on_renewing(&mut self, thread: ThreadId, id: SocketId, result: i64) -> io::Result<()> {
         let tid = self.threads[thread].tid;
         let call = self.threads[thread].replaced.take().expect("`substitute` saved the original call");
@@ -325,12 +330,15 @@ impl Tracer {
         }
         let underlying = &mut self.network.socket_mut(id).underlying;
         match *underlying {
+            // `socket` has returned a spare file descriptor for the new socket.
             Underlying::Usable | Underlying::Spent => *underlying = Underlying::Opened(result as i32),
+            // `dup3` has put the new socket in place of the old one. `renew` sets the state to `Replaced`.
             Underlying::Opened(spare) => {
                 if let Some((socket, location)) = self.opened(thread, result as i32) {
                     self.network.renew(id, &socket, location, spare);
                 }
             }
+            // `close` has released the spare file descriptor.
             Underlying::Replaced(_) => *underlying = Underlying::Usable,
         }
         call.restart(tid)
@@ -415,6 +423,9 @@ impl Tracer {
     }
 
     /// Registers an accepted connection, and writes the peer's simulated address to the tracee.
+    ///
+    /// `address` and `length` are the two output pointers of `accept`, and `fd` is its result. The call has already
+    /// succeeded, so a failure to write the address is ignored.
     pub(super) fn on_accepted(&mut self, thread: ThreadId, listener: SocketId, [address, length]: [u64; 2], fd: i64) {
         if let Some((socket, location)) = self.opened(thread, fd as i32)
             && let Some(peer) = self.network.accept(listener, &socket, location)

@@ -13,15 +13,18 @@ use super::registers::Call;
 const STACK_ALIGNMENT: u64 = 32 << 10;
 
 impl Process {
-    /// Moves the stack of a process that has just called `execve`. The stack holds only `argc`, the pointers to the
-    /// strings and the auxiliary vector, which all lie below `end`. The strings stay in their place.
+    /// Moves the stack pointer of a process that has just called `execve` down to a multiple of `STACK_ALIGNMENT`.
+    ///
+    /// The data between the stack pointer and `end` moves with it: `argc`, `argv`, `envp` and the auxiliary vector. The
+    /// strings that they point to stay in place.
     pub(super) fn align_stack(&self, end: u64) -> io::Result<()> {
         let registers = Call::read_outside_call(self.pid)?;
         let start = registers.stack_pointer();
         let aligned = start - start % STACK_ALIGNMENT;
         let mut vectors = vec![0; end.saturating_sub(start) as usize];
         self.memory.read_into(start, &mut vectors)?;
-        // A stack with a tiny limit, or with many thousands of arguments, has no room to spare.
+        // Leave the stack alone if too little memory is mapped below the new position. That happens with a tiny stack
+        // limit, or with many thousands of arguments.
         if self.memory.read_u64(aligned - STACK_ALIGNMENT).is_err() {
             return Ok(());
         }

@@ -390,7 +390,10 @@ impl Tracer {
         can_save
     }
 
-    /// Advances time although a thread is still runnable. `steps` counts toward [`MAX_BUSY_STEPS`].
+    /// Advances virtual time by `SPIN_STEP` although `thread` is still runnable, and sets the `preempted` flag.
+    ///
+    /// Adds `steps` to the node's busy steps. Once they reach [`MAX_BUSY_STEPS`], records the thread in `busy` and
+    /// fails instead, because the node appears to be stuck.
     fn pass_time(&mut self, thread: ThreadId, steps: u32) -> io::Result<()> {
         let state = &mut self.nodes[self.threads[thread].node];
         state.busy_steps += steps;
@@ -555,8 +558,10 @@ struct BlockedCall {
 }
 
 impl BlockedCall {
+    /// Reads the call in which a thread is blocked. Returns `None` if the thread is running or has exited.
     fn read(pid: pid_t, tid: pid_t) -> Option<Self> {
         let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/syscall")).ok()?;
+        // The file starts with the call's number in decimal, followed by its arguments in hexadecimal.
         let mut words = text.split(' ');
         let number = words.next()?.parse().ok()?;
         let first_argument = u64::from_str_radix(words.next()?.trim_start_matches("0x"), 16).ok()?;

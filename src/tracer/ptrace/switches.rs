@@ -132,11 +132,15 @@ impl Switches {
         leaves_cpu_free && *suspended < allowed && self.spins < MAX_SPINS
     }
 
-    /// Makes the instruction at `address` a point, and charges a step through it to the run and to a thread that has
-    /// `thread_steps` left. Returns the thread's remaining steps, or `None` if either budget is used up.
+    /// Decides whether a thread may single-step through the instruction at `address`, and records that address as a
+    /// candidate for later breakpoints.
+    ///
+    /// A step counts against two budgets: the thread's `thread_steps` and the run's `steps_left`. Returns the thread's
+    /// new budget, or `None` if the thread must stop stepping.
     fn charge_step(&mut self, points: &Points, address: u64, thread_steps: u32) -> Option<u32> {
         let is_new = points.learn(address);
-        // New code of the kinds that matter most is followed to its end, even if that overdraws the run's budget.
+        // Always explore new instructions in the program's main code and in map writes. Such a step is free for the
+        // thread, and may make the run's budget negative.
         let remaining = if is_new && points.kind_at(address) != Some(Kind::Other) {
             thread_steps
         } else if thread_steps > 0 && self.steps_left > 0 {
@@ -164,8 +168,11 @@ impl Switches {
         self.spins += u32::from(self.nodes[node].has_suspended_thread(now));
     }
 
-    /// Samples the delay of a call that wakes a thread or the reader of stdout. On a busy machine, the woken thread
-    /// often takes the waker's CPU. Returns `None` for other calls, with one CPU, and if another node is the busy one.
+    /// Samples a delay for a `FUTEX_WAKE` or a write to stdout. Both wake another thread, which on a loaded machine
+    /// often takes the caller's CPU.
+    ///
+    /// Only one node at a time is treated as loaded. Returns `None` for the other nodes, for all other calls, and if
+    /// only one CPU is simulated.
     pub(super) fn sample_wake_delay(&mut self, node: usize, call: &Call, now: Time) -> Option<Duration> {
         let [fd, futex_operation, ..] = call.arguments;
         let writes_stdout = WRITES.contains(&call.number) && fd == libc::STDOUT_FILENO as u64;
@@ -294,14 +301,16 @@ impl Tracer {
             self.maybe_set_breakpoint(process);
         }
 
+        // The poller is a thread in a short sleep that `extend_polling_sleep` has extended, typically Go's monitor.
         let node_time = self.node_time(node);
         let state = &mut self.switches.nodes[node];
         let Some((poller, requested_end)) = state.poller else { return Ok(()) };
         if poller == thread {
-            // The extended sleep is over.
+            // The poller itself is about to run, so its sleep has ended.
             state.poller = None;
         } else if state.has_suspended_thread(self.now) && requested_end <= node_time {
-            // While one of Go's CPUs is held up, its monitor must hand the other one from thread to thread at once.
+            // Wake the poller, whose requested sleep is over. A suspended thread occupies one of Go's CPUs, and the
+            // monitor is needed to share the remaining CPU among the other threads.
             state.poller = None;
             state.skips_next_extension = true;
             self.expire(poller)?;
@@ -355,10 +364,12 @@ impl Tracer {
         callers.any(|caller| self.threads[caller].process == process)
     }
 
-    /// Sets a breakpoint unless one already exists or the write fails, which happens if the process has been killed.
-    /// Addresses outside the executable are skipped, because their contents may change. Memory shared with a `vfork`
-    /// child is skipped too.
+    /// Sets a breakpoint for a thread switch. A thread that hits it is suspended after up to `steps` more instructions,
+    /// or at once if `planned` gives the length of the suspension.
+    ///
+    /// Does nothing if the address has a breakpoint already, or if the process has been killed.
     fn set_breakpoint(&mut self, process: ProcessId, address: u64, steps: u32, planned: Option<Duration>) {
+        // Code outside the executable may change, and a `vfork` child would share the breakpoint.
         if self.processes[process].points.kind_at(address).is_none() || self.has_vfork_child(process) {
             return;
         }
@@ -413,8 +424,11 @@ impl Tracer {
         self.step_then_suspend(thread, &registers, breakpoint.steps)
     }
 
-    /// Single-steps a thread from the registers `start` through up to `steps` known points, and then suspends it.
-    /// Returns how to resume the thread if it has to run freely instead.
+    /// Single-steps a thread for as long as its budget of `steps` allows, and then suspends it. `start` holds its
+    /// current registers.
+    ///
+    /// Returns `None` if the thread's turn has ended. Otherwise returns how to resume it, for example because it has
+    /// entered Go's runtime or a function that is stepped over.
     fn step_then_suspend(&mut self, thread: ThreadId, start: &Call, mut steps: u32) -> io::Result<Option<Resume>> {
         let Thread { tid, process, node, .. } = self.threads[thread];
         let mut before = *start;

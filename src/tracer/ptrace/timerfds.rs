@@ -102,7 +102,8 @@ fn set_real(descriptor: &OwnedFd, id: TimerId, expiration: Timespec) {
     let times = Itimerspec { it_interval: interval, it_value: expiration };
     // If the file descriptor is no longer a timerfd, there is nothing to do.
     if timerfd_settime(descriptor, TimerfdTimerFlags::ABSTIME, &times).is_ok() && expiration == PAST {
-        // The interrupt can be late, above all in a virtual machine. The simulated clock must not advance before it.
+        // The timerfd becomes readable only at the next timer interrupt, which can be late in a virtual machine. Wait
+        // for it, so that virtual time does not advance in the meantime.
         let mut entries = [PollFd::new(descriptor, PollFlags::IN)];
         rustix::io::retry_on_intr(|| poll(&mut entries, Some(&MAX_INTERRUPT_DELAY))).ok();
     }

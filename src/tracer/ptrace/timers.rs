@@ -123,7 +123,7 @@ impl Tracer {
         self.set_alarm(process, Duration::from_secs(seconds.into()), Duration::ZERO);
 
         // Round to the nearest second, but never to zero, which would mean that no alarm was set.
-        let rounded = left.as_secs() + u64::from(left.subsec_millis() >= 500);
+        let rounded = if left.subsec_millis() >= 500 { left.as_secs() + 1 } else { left.as_secs() };
         let seconds_left = if left.is_zero() { 0 } else { rounded.max(1) };
         Decision::Return(seconds_left.cast_signed())
     }

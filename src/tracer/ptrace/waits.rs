@@ -189,8 +189,8 @@ impl Tracer {
         Some(self.node_time(self.threads[thread].node) + Duration::from_millis(milliseconds))
     }
 
-    /// Records that a thread's file descriptors have just been polled, so that no further poll is needed until a thread
-    /// runs. That does not hold if the tracer may move data in the meantime for other threads, signals or sockets.
+    /// Notes in `last_polled` that a thread's file descriptors have just been polled, so that the next poll can be
+    /// skipped. Clears the note instead if other threads, signals or network traffic could change the poll's result.
     pub(super) fn on_polled(&mut self, thread: ThreadId) {
         let Thread { process, node, .. } = self.threads[thread];
         let is_alone = self.nodes[node].processes.len() == 1 && self.processes[process].threads.len() == 1;

@@ -37,6 +37,8 @@ impl Tracer {
         self.startup_work
     }
 
+    /// Adds the estimated CPU time of an event, in microseconds, to the total for startups or for the rest of the run.
+    /// The weights were fitted to Python and Go nodes and to etcd.
     pub(super) fn count_work(&mut self, node: usize, work: Work) {
         let total = if self.nodes[node].is_starting { &mut self.startup_work } else { &mut self.work };
         *total += match work {

@@ -22,7 +22,7 @@ impl Subject {
     }
 
     fn before(&mut self, range: Range<u64>) -> Before {
-        self.contents.before(&self.file, Some("file".as_ref()), range).expect("the change can be recorded")
+        self.contents.begin_change(&self.file, Some("file".as_ref()), range).expect("the change can be recorded")
     }
 
     fn write(&mut self, start: u64, bytes: &[u8]) {
@@ -172,7 +172,7 @@ fn a_file_beyond_the_limit_is_reported_and_files_outside_the_folder_go_first() {
     for (number, subject) in subjects.iter().enumerate() {
         assert_eq!(contents.unrecorded, None);
         let name = PathBuf::from(number.to_string());
-        contents.before(&subject.file, (number != 5).then_some(&name), 0..1);
+        contents.begin_change(&subject.file, (number != 5).then_some(&name), 0..1);
     }
     assert_eq!((contents.files.len(), contents.unrecorded), (MAX_FILES, Some("0".into())));
 }

@@ -129,8 +129,11 @@ pub(in crate::ptrace) struct RandomInstruction {
 }
 
 impl RandomInstruction {
-    /// Finds the places in `code` that look like `RDRAND` or `RDSEED`, and returns the likely and the alternative start
-    /// of each. Only a match with a prefix has an alternative, because its first byte may end the previous instruction.
+    /// Finds the byte sequences in `code` that look like `RDRAND` or `RDSEED`. For each, returns the offset at which
+    /// the instruction most likely starts, and possibly an alternative offset.
+    ///
+    /// A byte that looks like a prefix may really be the end of the previous instruction. So a match with a prefix has
+    /// an alternative, which is one byte later.
     pub(in crate::ptrace) fn find(code: &[u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
         memchr::memmem::find_iter(code, &RANDOM_OPCODE).filter_map(move |offset| {
             let modrm = *code.get(offset + RANDOM_OPCODE.len())?;
@@ -295,15 +298,21 @@ const COPY_TIME: &[u8] = &[
 /// the wall-clock time, clocks 1, 4, 6 and 7 read the monotonic time, and all others make the system call. The
 /// four-word time table must follow the code.
 pub(in crate::ptrace) fn read_clock() -> Vec<u8> {
+    // The distances below assume this layout, in bytes. Each counts from the end of its instruction.
+    //    0  `begin`
+    //   22  `COPY_TIME`
+    //   52  the label `system` in `COPY_TIME`, which makes the system call
+    //   60  padding
+    //   72  the time table
+    const { assert!(COPY_TIME.len() == 60 - 22, "update the distances here and in `budgeted`") };
     let begin = [
         0x83, 0xff, 0x07, // cmp edi, 7
-        0x77, 0x2f, // ja system
+        0x77, 0x2f, // ja system (from 5 to 52)
         0xb8, 0xf3, 0x00, 0x00, 0x00, // mov eax, 11110011b
         0x0f, 0xa3, 0xf8, // bt eax, edi
-        0x73, 0x25, // jnc system
-        0x48, 0x8d, 0x05, 0x32, 0x00, 0x00, 0x00, // lea rax, [table]
+        0x73, 0x25, // jnc system (from 15 to 52)
+        0x48, 0x8d, 0x05, 0x32, 0x00, 0x00, 0x00, // lea rax, [table] (from 22 to 72)
     ];
-    // The padding puts the table at the distance that `lea` expects.
     [&begin, COPY_TIME, &[NOP; 12]].concat()
 }
 
@@ -341,6 +350,8 @@ pub(in crate::ptrace) const GET_CPU: u64 = 72;
 /// used up. The four-word time table follows the budget.
 pub(in crate::ptrace) fn budgeted(page: u64) -> Vec<u8> {
     let page = page.to_le_bytes();
+    // The jump distances assume this layout, in bytes: `COPY_TIME` starts at 33, its label `system` is at 63, and
+    // `getcpu` is at 72 (`GET_CPU`). The bit mask selects the same clocks as in `read_clock`.
     let parts: [&[u8]; 7] = [
         &[
             0x83, 0xff, 0x07, // cmp edi, 7

@@ -75,9 +75,14 @@ impl HostFiles {
     /// Returns whether the run has created a file, or a folder and everything in it.
     fn is_created(&self, path: &Path) -> bool {
         let Ok(status) = fs::symlink_metadata(path) else { return false };
-        let is_created = |entry: io::Result<fs::DirEntry>| entry.is_ok_and(|entry| self.is_created(&entry.path()));
-        self.changed.get(&identity(&status)) == Some(&HostChange::Created)
-            && (!status.is_dir() || fs::read_dir(path).is_ok_and(|mut entries| entries.all(is_created)))
+        if self.changed.get(&identity(&status)) != Some(&HostChange::Created) {
+            return false;
+        }
+        if !status.is_dir() {
+            return true;
+        }
+        let Ok(mut entries) = fs::read_dir(path) else { return false };
+        entries.all(|entry| entry.is_ok_and(|entry| self.is_created(&entry.path())))
     }
 
     /// Moves a file of the user to the borrowed files, and returns its new path.
@@ -283,8 +288,11 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Moves a file of the host to `staged`, and calls `finish`. If that fails, the file is put back at once. Returns
-    /// whether the file was borrowed, which it is unless the run has created it.
+    /// Moves the host's file `host` to `staged`, and calls `finish` to move it on from there. If `finish` fails, the
+    /// file is put back.
+    ///
+    /// Returns true if the file was borrowed: `staged` is then a copy, and the original is set aside until the run
+    /// ends. Returns false for a file that the run has created itself, which is simply moved.
     fn take(&mut self, host: &Path, staged: &Path, finish: impl FnOnce() -> io::Result<()>) -> io::Result<bool> {
         let files = &mut self.host_files;
         if files.is_created(host) {
@@ -296,7 +304,7 @@ impl Sandbox {
             return Ok(false);
         }
 
-        // The run's files are removed in the end, so the run gets only a copy of a file of the user.
+        // The run's files are deleted when it ends, so the user's original must stay outside them.
         let original = files.borrow_file(host)?;
         if let Err(error) = files.copy_tree(&original, staged, host).and_then(|()| finish()) {
             fs::rename(&original, host).ok();

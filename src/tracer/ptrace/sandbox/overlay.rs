@@ -74,7 +74,11 @@ impl Sandbox {
         Some(Path::new(TMP).join(real.strip_prefix(host_tmp()).ok()?).components().collect())
     }
 
-    /// Makes it possible to change a private path. Afterward, the path may be exposed instead.
+    /// Works around the overlay's limits before a call changes a private path.
+    ///
+    /// The overlay cannot rename a folder of the host, or copy a foreign file (one with another owner or group). The
+    /// tracer makes the copy itself if it can. Otherwise it exposes the path, so that all later calls on it go to the
+    /// host's `/tmp`.
     ///
     /// # Errors
     ///
@@ -89,13 +93,13 @@ impl Sandbox {
 
         // The overlay would have to copy the folders above the path, so the outermost foreign one is exposed.
         let folders = private.ancestors().skip(1).filter(|folder| !folder.as_os_str().is_empty());
-        let outermost_foreign = folders.filter(|folder| self.foreign(folder).is_some()).last();
+        let outermost_foreign = folders.filter(|folder| self.foreign_status(folder).is_some()).last();
         if let Some(folder) = outermost_foreign {
             self.expose(folder);
             return Ok(());
         }
 
-        match (need, self.foreign(private)) {
+        match (need, self.foreign_status(private)) {
             (Need::File | Need::Move, Some(status)) => self.allow_foreign_change(private, &status, need),
             (Need::Move, None) if Path::new(TMP).join(private).is_dir() => self.make_movable(private)?,
             (Need::Name, _) | (_, None) => {}
@@ -103,7 +107,10 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Replaces a foreign file with a copy if the user may change it. Exposes a folder, or a file whose copy fails.
+    /// Prepares a change to a file of another owner or group, which the overlay cannot copy from the host.
+    ///
+    /// The tracer makes the copy instead, if the user may change the file. A folder, or a file that cannot be copied,
+    /// is exposed: all later calls on it go to the host's `/tmp`.
     fn allow_foreign_change(&mut self, private: &Path, status: &Metadata, need: Need) {
         if status.is_dir() {
             self.expose(private);
@@ -126,8 +133,11 @@ impl Sandbox {
         self.exposed.insert(Path::new(TMP).join(private));
     }
 
-    /// Returns the status of a file that the overlay would have to copy, but cannot.
-    fn foreign(&self, private: &Path) -> Option<Metadata> {
+    /// Returns the status of a file if it is foreign, which means that it has another owner or group than the user. In
+    /// a user namespace, the overlay cannot copy such a file from the host.
+    ///
+    /// Returns `None` for any other file, if the run already has its own copy, or if there is no user namespace.
+    fn foreign_status(&self, private: &Path) -> Option<Metadata> {
         if !self.namespaces.as_ref().is_some_and(Namespaces::is_unprivileged) || self.is_written(private) {
             return None;
         }
@@ -181,7 +191,7 @@ impl Sandbox {
     /// Returns whether [`Sandbox::move_tree`] can move one entry out of a folder.
     fn can_move_out(&self, folder: &Path, entry: &fs::DirEntry) -> bool {
         let private = folder.join(entry.file_name());
-        let foreign_status = self.foreign(&private);
+        let foreign_status = self.foreign_status(&private);
         if self.is_exposed(&Path::new(TMP).join(&private)) {
             return false;
         }
@@ -195,7 +205,7 @@ impl Sandbox {
 
     /// Renames a file or folder within the overlay, one entry at a time where that is necessary.
     fn move_tree(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        if self.foreign(from).is_some() {
+        if self.foreign_status(from).is_some() {
             self.copy_up(from)?;
         }
         let [source, target] = [from, to].map(|path| self.for_tracer(path));
