@@ -190,6 +190,7 @@ impl From<&str> for Value {
 
 /// Collects values into a vector. The result is a [`Value::Ints`] if all values are integers.
 impl FromIterator<Value> for Value {
+    /// Collects plain integers until another value appears, and then falls back to a general vector.
     fn from_iter<I: IntoIterator<Item = Self>>(values: I) -> Self {
         let mut values = values.into_iter();
         let mut ints = Vec::new();

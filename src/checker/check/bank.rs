@@ -194,6 +194,8 @@ fn reference<'a>(history: &History, reads: &'a [Read<'a>], given_total: Option<i
 }
 
 impl<'a> Bank<'a> {
+    /// Chooses the reference read, with which the other reads are compared, and collects the known accounts: those that
+    /// the reference read or any transfer names.
     fn new(history: &'a History, reads: &'a [Read<'a>], given_total: Option<i128>) -> Self {
         let reference = reference(history, reads, given_total);
         let mut accounts = HashSet::new();

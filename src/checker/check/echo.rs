@@ -25,7 +25,8 @@ pub struct WrongEcho {
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct EchoReport(pub Vec<WrongEcho>);
 
-/// Checks echo replies. The history is invalid if any reply is wrong.
+/// Checks that each reply contains the payload of its request. An error reply has no payload, so it counts as wrong.
+/// Requests with an unknown outcome are ignored.
 #[must_use]
 pub fn check(history: &History) -> EchoReport {
     let mut wrong = Vec::new();

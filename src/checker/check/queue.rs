@@ -126,10 +126,10 @@ pub fn check(history: &History, models: &[String]) -> Result<QueueReport, CheckE
     }
 }
 
-/// Returns the successful drains that show an empty queue, in invocation order.
+/// Returns the successful drains that are trusted to have emptied the queue, in invocation order.
 ///
-/// A fault may hide messages from a drain. So if any drain is marked as final, the others do not count, and an unmarked
-/// drain counts only if it is the last one or began after the last operation of the nemesis.
+/// A fault may hide messages from a drain, so not every drain counts. If the history marks any drain as final, only the
+/// marked drains count. Otherwise, the last drain counts, and so does every drain that began after the last fault.
 fn final_drains(history: &History) -> Vec<FinalDrain> {
     let ops = history.ops();
     let invocations = || history.client_ops().filter(|(_, op)| op.f == "drain" && op.kind == OpKind::Invoke);
@@ -172,8 +172,11 @@ fn suffix_minima<T: Ord + Copy>(mut values: Vec<T>) -> Vec<T> {
 }
 
 impl QueueReport {
-    /// Records the acknowledged messages that no operation returned. Such a message is missing if it was acknowledged
-    /// before the final drain began, and may otherwise remain in the queue.
+    /// Classifies the acknowledged messages that no operation returned, and stores the final drain.
+    ///
+    /// A message is *due* if it was acknowledged before the final drain began. A due message that was not returned is
+    /// *missing*, and is also counted as *lost* unless an operation with an unknown outcome may have taken it. Other
+    /// unreturned messages are counted as *remaining* in the queue.
     fn record_missing(&mut self, history: &History, tracks: &Tracks) {
         let ops = history.ops();
         let drains = final_drains(history);
@@ -196,16 +199,20 @@ impl QueueReport {
         missing.sort_by_key(|(position, _)| *position);
 
         let deadlines = deadlines(&drains, missing.iter().map(|(position, _)| *position));
-        self.excuse_missing(history, &tracks.blind, &deadlines);
+        self.record_losses_and_excuses(history, &tracks.blind, &deadlines);
         self.missing = missing
             .into_iter()
             .map(|(position, message)| MissingMessage { message: message.clone(), enqueue: ops[position].index })
             .collect();
     }
 
-    /// Counts the missing messages, given by their ascending `deadlines`, that no `blind` operation can have taken.
-    /// Also records the first blind operations that began before and after the last deadline.
-    fn excuse_missing(&mut self, history: &History, blind: &[Blind], deadlines: &[usize]) {
+    /// Adds the missing messages that are certainly lost to `lost_count`.
+    ///
+    /// `deadlines` has, in ascending order, the history position by which each missing message had left the queue. A
+    /// message is excused if one of the `blind` operations, whose outcomes are unknown, can have taken it by then. For
+    /// the report, this also stores the first blind operation that began before the last deadline, and the first after
+    /// it.
+    fn record_losses_and_excuses(&mut self, history: &History, blind: &[Blind], deadlines: &[usize]) {
         let Some(&last_deadline) = deadlines.last() else { return };
         let mut takers = BlindTakers::new(blind);
         for &deadline in deadlines {
@@ -220,7 +227,8 @@ impl QueueReport {
         self.late_excuse = blind.iter().find(|op| op.start > last_deadline).map(last_entry);
     }
 
-    /// Records a message that was delivered before it can have been enqueued, or more often.
+    /// Records `message` as unexpected if it was delivered before any enqueue of it began. Otherwise, records it as
+    /// duplicated if it has more deliveries than enqueues. Failed enqueues do not count.
     fn record_wrong_deliveries(&mut self, history: &History, message: &Value, track: &Track) {
         let ops = history.ops();
         let Some(&first_delivery) = track.deliveries.first() else { return };

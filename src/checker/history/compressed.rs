@@ -75,7 +75,8 @@ impl WrittenList {
 }
 
 impl WrittenLists {
-    /// Writes a list, copying as much of it as possible from an earlier list.
+    /// Writes `list` to `frame`. If a recently written list is a prefix of it, that part is encoded as a
+    /// back-reference. The list is then cached as the newest entry, which evicts the oldest one if the cache is full.
     fn write(&mut self, list: &Ints, frame: &mut ZstdFrame<impl Write>) -> io::Result<()> {
         frame.text("[")?;
         let offset = frame.length;

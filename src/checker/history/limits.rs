@@ -99,7 +99,8 @@ impl Usage {
         Ok(())
     }
 
-    /// Counts text that contains no entry.
+    /// Adds text without an entry to the current gap, which is the text since the last entry. Fails if the gap then
+    /// exceeds the limit on lines or on bytes.
     pub(super) fn add_gap(&mut self, lines: usize, bytes: usize) -> Result<(), Excess> {
         let Limits { empty_lines, text_bytes, .. } = self.limits;
         self.gap_lines += lines;

@@ -109,7 +109,8 @@ pub(super) fn json_record(object: &Value) -> Option<JepsenRecord<'_>> {
     Some(JepsenRecord { logger: string_field("logger_name")?, message: string_field("message")? })
 }
 
-/// Reads a line as a record, if a word in its prefix names one of the loggers that matter.
+/// Splits a line of a text log into its logger and its message. Log formats differ, so the logger is searched for among
+/// the first words. Returns `None` unless it is a logger that reports operations, crashes or tests.
 fn text_record(line: &str) -> Option<JepsenRecord<'_>> {
     let mut rest = line;
     while line.len() - rest.len() < MAX_PREFIX_BYTES {

@@ -22,6 +22,10 @@ pub(super) enum ProcessIds {
 
 impl ProcessIds {
     /// Returns the process of an entry, given its `:process` field.
+    ///
+    /// The first client entry selects the mode for the whole file: processes are numbered, named or absent. Named and
+    /// absent processes are assigned numbers, which are remembered for later entries. Fails if the field cannot be
+    /// interpreted in that mode.
     pub(super) fn resolve(&mut self, process: Option<Value>, op: &Op) -> Result<Process, &'static str> {
         if process.as_ref().and_then(name) == Some("nemesis") {
             return Ok(Process::Nemesis);
@@ -61,7 +65,9 @@ pub(super) struct AnonymousProcesses {
 }
 
 impl AnonymousProcesses {
-    /// Returns the process of an entry. A completion belongs to the only pending invocation with the same `:f`.
+    /// Assigns a process number to an entry that has none. An invocation occupies an idle process. A completion gets
+    /// the process of the pending invocation with the same `:f`, and frees it. Fails if several such invocations are
+    /// pending.
     fn assign(&mut self, op: &Op) -> Result<u64, &'static str> {
         if op.kind == OpKind::Invoke {
             let process = self.take_idle();

@@ -190,7 +190,8 @@ impl<R: BufRead> ChunkReader<R> {
         }
         // Doubling the text keeps the total time for parsing a long entry linear.
         let doubled = MIN_CHUNK.max(2 * self.text.len());
-        // Beyond half of the limit the text grows by an eighth, so that an entry that fits is not refused.
+        // Near the limit, doubling could exceed it although the entry itself fits. So doubling stops at half of the
+        // limit, and from there the text grows by an eighth, and by at least one byte.
         let slightly_longer = self.text.len() + self.text.len() / 8 + 1;
         let ceiling = slightly_longer.max(self.limit / 2);
         doubled.min(ceiling)
@@ -340,7 +341,10 @@ impl HistoryParser {
         Ok(())
     }
 
-    /// Parses entries and advances `offset`, until the text ends or turns out to be a log.
+    /// Parses the entries from `offset` on and appends them to the history, skipping the brackets of an enclosing list.
+    ///
+    /// `offset` moves past each parsed entry, so the caller can resume there after an error. If the text turns out to
+    /// be a log, this sets `self.log` and returns early.
     fn take_entries(&mut self, text: &str, offset: &mut usize) -> Result<(), HistoryError> {
         let mut reader = Reader::from(text, *offset, std::mem::take(&mut self.lists));
         while let Some(next) = reader.next_byte()? {

@@ -138,7 +138,7 @@ pub fn write(history: &History, format: Format, mut to: impl Write) -> io::Resul
             && list.len() >= MIN_CACHED_ELEMENTS
         {
             line.push('[');
-            line.push_str(lists.elements_of(list));
+            line.push_str(lists.format_and_cache(list));
             line.push(']');
         } else {
             op.value.write(&mut line);
@@ -164,8 +164,11 @@ struct FormattedList {
 }
 
 impl FormattedLists {
-    /// Returns the elements of a list, separated by spaces. The list replaces its newest cached prefix, if it has one.
-    fn elements_of(&mut self, list: &Ints) -> &str {
+    /// Formats the elements of `list`, separated by spaces, and caches the text.
+    ///
+    /// If a cached list is a prefix of `list`, the newest such entry is extended, so only the new elements are
+    /// formatted. Otherwise a new entry is added, which evicts the oldest one if the cache is full.
+    fn format_and_cache(&mut self, list: &Ints) -> &str {
         let mut entry = match self.entries.iter().rposition(|entry| list.starts_with(&entry.list)) {
             Some(index) => self.entries.remove(index),
             None => FormattedList::default(),
@@ -230,7 +233,7 @@ mod tests {
         let growing = [31, 32, 32, 300, 40, 600, 599].map(|length| (-5..length - 5).collect());
         let mut lists = FormattedLists::default();
         for list in growing.into_iter().chain(of_replicas(40)).chain(of_replicas(50).rev()) {
-            assert_eq!(format!("[{}]", lists.elements_of(&list)), Value::Ints(list).to_string());
+            assert_eq!(format!("[{}]", lists.format_and_cache(&list)), Value::Ints(list).to_string());
             assert!(lists.entries.len() <= MAX_LISTS);
         }
     }

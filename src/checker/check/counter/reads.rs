@@ -20,7 +20,8 @@ pub struct NonFinalReads {
     pub is_approximate: bool,
 }
 
-/// Checks the non-final reads. Each integer in `sent` counts as a possible add from outside the history.
+/// Finds the non-final reads whose value is impossible. A read may return the sum of any subset of the adds that began
+/// before it completed and did not fail. Each integer in `sent` counts as a possible add from outside the history.
 pub(super) fn check(history: &History, sent: &[Value]) -> NonFinalReads {
     let mut sums = Sums { intervals: vec![(0, 0)], is_range: false };
     for delta in sent.iter().filter_map(Value::as_int) {
@@ -57,7 +58,8 @@ struct Sums {
 }
 
 impl Sums {
-    /// Includes an add that may or may not take effect.
+    /// Extends the possible sums by an add that may or may not take effect. Once there are too many intervals, the sums
+    /// are approximated from then on by a single range from the minimum to the maximum, and `is_range` is set.
     fn add(&mut self, delta: i64) {
         self.intervals = with_or_without(&self.intervals, delta);
         self.is_range |= self.intervals.len() > MAX_INTERVALS;

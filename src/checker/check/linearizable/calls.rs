@@ -120,9 +120,11 @@ impl RegisterCalls {
         }
     }
 
-    /// Parses an operation. Returns `None` for a read that does not constrain the search: a read of nil is legal in
-    /// every state, and an unacknowledged read has no result.
-    fn effect(&mut self, op: &Op, value: &Value) -> Result<Option<RegisterOp>, CheckError> {
+    /// Parses an operation, and interns its values in this register. `value` is the operation's value without the key.
+    ///
+    /// Returns `None` for a read that does not constrain the search: a read of nil is legal in every state, and an
+    /// unacknowledged read has no result.
+    fn intern_effect(&mut self, op: &Op, value: &Value) -> Result<Option<RegisterOp>, CheckError> {
         match &*op.f {
             "read" if value.is_nil() || op.kind != OpKind::Ok => Ok(None),
             "read" => Ok(Some(RegisterOp::Read(self.id(value)))),
@@ -159,7 +161,7 @@ pub(super) fn by_key(history: &History, initial: &Value) -> Result<Vec<(Value, R
         }
         let register = &mut registers[key_id];
 
-        let parsed = register.effect(op, &value);
+        let parsed = register.intern_effect(op, &value);
         if has_failed {
             // A failed call cannot change the verdict, so a malformed one is ignored.
             if let Ok(Some(effect)) = parsed {

@@ -34,7 +34,10 @@ pub(super) struct Counterexample {
     pub(super) is_proof: bool,
 }
 
-/// Returns a counterexample from which no witness can be removed, unless the budget ends first.
+/// Finds a small set of calls that proves the violation. The set is minimized as far as the budget allows.
+///
+/// If no proof is found, the result has only the violating call and the writes that relate to the value it observed,
+/// and `is_proof` is false.
 pub(super) fn find(calls: &[RegisterCall], violation: &Unlinearizable, budget: &SearchBudget) -> Counterexample {
     let culprit = violation.call;
     if violation.has_unwritten_value {
@@ -52,11 +55,11 @@ pub(super) fn find(calls: &[RegisterCall], violation: &Unlinearizable, budget: &
         let latest = &acknowledged[acknowledged.len().saturating_sub(count)..];
         if finder.is_proof(latest) {
             let witnesses = finder.reduce(latest.to_vec());
-            return Counterexample { calls: finder.needed(&witnesses).into_iter().collect(), is_proof: true };
+            return Counterexample { calls: finder.needed_calls(&witnesses).into_iter().collect(), is_proof: true };
         }
         count *= 2;
     }
-    Counterexample { calls: finder.needed(&[culprit]).into_iter().collect(), is_proof: false }
+    Counterexample { calls: finder.needed_calls(&[culprit]).into_iter().collect(), is_proof: false }
 }
 
 /// The writes that a witness may or may not have observed.
@@ -139,9 +142,11 @@ struct Finder<'a> {
 }
 
 impl Finder<'_> {
-    /// Returns the witnesses and the calls that a proof needs for each of them: the writes that it may have observed,
-    /// and a write that hides the older writes of the same value.
-    fn needed(&mut self, witnesses: &[usize]) -> BTreeSet<usize> {
+    /// Returns the indices of all calls that a counterexample with these witnesses must contain.
+    ///
+    /// Besides the witnesses, these are the writes that each witness may have observed (its sources), and a write that
+    /// shows that older writes of the same value were overwritten. The sources are cached in `self.origins`.
+    fn needed_calls(&mut self, witnesses: &[usize]) -> BTreeSet<usize> {
         let calls = self.calls;
         let mut needed: BTreeSet<usize> = witnesses.iter().copied().collect();
         for &witness in witnesses {
@@ -160,7 +165,7 @@ impl Finder<'_> {
             if !has_overwriter {
                 needed.insert(overwriter);
             }
-            // Without this write, a stale value would seem to come from nowhere.
+            // If no source is acknowledged, include the overwritten write to show where the stale value came from.
             if origins.sources.iter().all(|source| calls[*source].completion.is_none()) {
                 needed.insert(write);
             }
@@ -176,7 +181,7 @@ impl Finder<'_> {
         }
 
         let mut calls = Vec::new();
-        for index in self.needed(witnesses) {
+        for index in self.needed_calls(witnesses) {
             let mut call = self.calls[index];
             // An acknowledged cas that is not a witness counts as a write, because its own sources may be missing.
             if let RegisterOp::Cas(_, to) = call.effect
@@ -198,8 +203,10 @@ impl Finder<'_> {
         }
     }
 
-    /// Removes ever shorter runs of witnesses from a proof, starting with the oldest. The last witness is the violating
-    /// call, and always stays.
+    /// Shrinks a list of witnesses that proves a violation, in the manner of delta debugging.
+    ///
+    /// Tries to remove consecutive runs of witnesses, oldest first, and halves the run length after each pass. A
+    /// removal is kept if the rest is still a proof. The last witness is the violating call, and is never removed.
     fn reduce(&mut self, mut witnesses: Vec<usize>) -> Vec<usize> {
         let mut run_len = witnesses.len() / 2;
         let culprit = witnesses.pop().expect("a proof ends with the violating call");

@@ -91,7 +91,8 @@ pub fn check(history: &History, models: &[String], budget: &SearchBudget) -> Res
         reports.retain(has_given_up);
     }
 
-    // Take the best verdict: a reading in which no lock is shared is unknown, but does not refute a valid reading.
+    // Verdicts are ordered from best to worst, and the best one wins. A reading in which no two threads share a lock is
+    // only inconclusive, so it must not override a reading that is valid.
     Ok(reports.into_iter().min_by_key(MutexReport::verdict).expect("every history has a reading"))
 }
 
@@ -196,7 +197,11 @@ impl<'a> Checker<'a> {
         Some(acquire.completion?.index)
     }
 
-    /// Fails if one reading of the names has a conflict, but another way to tell the locks apart has none.
+    /// Fails if a conflict may only be the result of misreading the lock names. `readings` has a report for each
+    /// plausible naming.
+    ///
+    /// This is the case if one report has a conflict and another has none, or if the conflicts disappear when a further
+    /// part of the values is treated as part of the name.
     fn require_agreement(&self, readings: &[(Naming, MutexReport)], budget: &SearchBudget) -> Result<(), CheckError> {
         let first_conflict = readings.iter().find_map(|(naming, report)| Some((*naming, report.conflicts.first()?)));
         let Some((refuted, conflict)) = first_conflict else { return Ok(()) };
@@ -216,7 +221,8 @@ impl<'a> Checker<'a> {
         )))
     }
 
-    /// Returns a part of the values that may belong to the names, and with which `naming` has no conflict.
+    /// Looks for a part of the acquires' values, such as a map entry, that may be an overlooked part of the lock names.
+    /// Returns the first candidate for which all conflicts disappear when the locks of `naming` are split by it.
     fn explaining_part(&self, naming: Naming, budget: &SearchBudget) -> Option<Part<'a>> {
         let assignment = naming.locks(&self.operations);
         Part::candidates(&self.operations, naming).into_iter().find(|part| {

@@ -200,9 +200,12 @@ pub(super) fn linearize<M: Model>(
     SearchOutcome::GaveUp(GaveUp { limit, linearized: search.furthest, acknowledged: acknowledged_count })
 }
 
-/// Runs `search` to its goal, or returns `None` if no linearization passes the furthest completion that it reached.
-/// While the search makes no progress, half of the steps go to windows that end at that completion. Each
-/// round without progress gets twice as many steps, and progress restarts with short rounds and short windows.
+/// Runs `search` until it has a result: the final configuration, or `None` if there is no linearization. Fails if the
+/// search hits a limit first.
+///
+/// The search runs in rounds. After a round without progress, the same number of steps is spent on trying to prove a
+/// violation from the most recent calls alone, and the next round is twice as long. Progress resets both the length of
+/// a round and how far back those attempts look.
 fn decide<M: Model>(
     schedule: &Schedule<'_, M>,
     search: &mut DepthFirst<'_, M>,
@@ -257,8 +260,9 @@ fn refute<M: Model>(
     false
 }
 
-/// Returns the configurations that are possible just before `calls[call]` completes, with a sample of at most
-/// `max_sample`.
+/// Explores the configurations that are possible just before `calls[call]` completes. Returns up to `max_sample`
+/// distinct ones, and the states of all of them. The states are `None` if the search hit a limit, or if the call is not
+/// in the searchable part of the history.
 pub(super) fn frontier<M: Model>(
     model: &M,
     calls: &[Call<M::Op>],

@@ -34,7 +34,8 @@ struct KeyActivity {
     is_cleared: bool,
 }
 
-/// Returns the keys that went missing after a write, in order of first use.
+/// Returns the keys that an operation found missing after an acknowledged write, in order of first use. A key is
+/// skipped if any client tried to write nil to it, because it may then be missing legally.
 pub(super) fn find(history: &History) -> Vec<Vanished> {
     let mut keys = Interner::default();
     let mut activities: Vec<KeyActivity> = Vec::new();

@@ -91,7 +91,10 @@ fn enqueued_at(track: &Track) -> Option<usize> {
     if is_premature { None } else { Some(start) }
 }
 
-/// Finds the messages that were overtaken. A late message is excused if a blind operation may have taken it in time.
+/// Finds the messages that were overtaken by a message that was enqueued later.
+///
+/// A message is *late* if no known operation can have taken it before the later message was delivered. It is excused if
+/// a *blind* operation may have taken it in time: a dequeue or drain whose outcome and messages are unknown.
 pub(super) fn check(history: &History, tracks: &Tracks, is_exactly_once: bool) -> OrderReport {
     let successors = first_successors(tracks);
     let late_messages = late_messages(&successors, &removals(history, tracks));
@@ -127,8 +130,10 @@ pub(super) fn check(history: &History, tracks: &Tracks, is_exactly_once: bool) -
     report
 }
 
-/// Returns, for each message, the first delivery of a message whose enqueue began after this one's had succeeded. Only
-/// messages with a single enqueue take part.
+/// Returns the first delivery of a successor of each message, indexed by message ID.
+///
+/// B is a *successor* of A if the enqueue of B began after the enqueue of A had succeeded, so a FIFO queue must deliver
+/// A first. Only messages with a single enqueue are considered. An entry is `None` if no successor was delivered.
 fn first_successors(tracks: &Tracks) -> Vec<Option<Overtaker>> {
     let mut delivered = Vec::new();
     for (id, track) in tracks.by_id.iter().enumerate() {
@@ -154,7 +159,10 @@ fn first_successors(tracks: &Tracks) -> Vec<Option<Overtaker>> {
     successors
 }
 
-/// Returns the late messages in the order of their deadlines. Both arguments are indexed by message ID.
+/// Returns the late messages, sorted by deadline. Both arguments are indexed by message ID.
+///
+/// The deadline of a message is the first delivery of a message that was enqueued after it. The message is late if no
+/// known operation can have removed it by then, or if a later message precedes it within one batch.
 fn late_messages(successors: &[Option<Overtaker>], removals: &[MessageRemoval]) -> Vec<Late> {
     let mut late = Vec::new();
     for (id, removal) in removals.iter().enumerate() {
@@ -170,7 +178,8 @@ fn late_messages(successors: &[Option<Overtaker>], removals: &[MessageRemoval]) 
     late
 }
 
-/// Returns the evidence about when each message left the queue, indexed by message ID.
+/// Returns two facts about each message, indexed by message ID: the earliest history position at which a known
+/// operation can have removed it, and a later message that precedes it in the batch that first delivered it, if any.
 fn removals(history: &History, tracks: &Tracks) -> Vec<MessageRemoval> {
     let mut removals = Vec::with_capacity(tracks.by_id.len());
     for track in &tracks.by_id {
@@ -186,7 +195,8 @@ fn removals(history: &History, tracks: &Tracks) -> Vec<MessageRemoval> {
         for &id in &delivery.messages {
             let track = &tracks.by_id[id];
             let removal = &mut removals[id];
-            // A batch takes a message only after the messages ahead of it, and so after their enqueues began.
+            // Within a batch, this message left the queue after the messages listed before it. It therefore cannot have
+            // left before their enqueues began.
             let taken_after = newest.map_or(delivery.start, |enqueue| enqueue.start.max(delivery.start));
             removal.earliest = removal.earliest.min(taken_after);
 

@@ -117,7 +117,9 @@ impl Tracks {
         self.messages.values().iter().zip(&self.by_id)
     }
 
-    /// Starts a track for each message that a client tried to enqueue.
+    /// Records every enqueue in the track of its message, creating the track if needed. Also notes how many distinct
+    /// messages there are, and whether any is a list. An enqueue that never completed has an unknown outcome, and its
+    /// invocation stands in for its completion.
     fn record_enqueues(&mut self, history: &History) {
         for (start, op) in history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke && op.f == "enqueue") {
             let end = history.partner(start).unwrap_or(start);
@@ -156,8 +158,11 @@ impl Tracks {
         }
     }
 
-    /// Records the dequeues and drains with an unknown outcome. Such a dequeue is blind unless it names the messages
-    /// that it received, but a drain may always have taken more.
+    /// Records the dequeues and drains with an unknown outcome.
+    ///
+    /// Each message that such an operation reports is recorded as a *receipt*. The operation is recorded as *blind* if
+    /// it may have taken messages without reporting them. This applies to every drain, and to a dequeue without a
+    /// receipt.
     fn record_indeterminate(&mut self, history: &History) {
         for (start, op) in history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke && op.f != "enqueue") {
             let end = history.partner(start).unwrap_or(start);
@@ -194,8 +199,9 @@ impl Tracks {
         self.messages.id_of(value).is_some_and(|id| id < self.enqueued)
     }
 
-    /// Returns the messages in the completion of a dequeue or a drain, and notes whether a dequeue returned a batch. A
-    /// dequeue of nil found the queue empty.
+    /// Returns the messages in the completion of a dequeue or a drain. A nil value means that the queue was empty.
+    ///
+    /// Sets `has_batches` if a dequeue returned a batch, and `double_meaning` if a returned list is ambiguous.
     fn read_messages(&mut self, op: &Op) -> Vec<Value> {
         if op.f == "drain" {
             let Some(items) = op.value.items() else { return Vec::new() };
@@ -227,7 +233,10 @@ impl Tracks {
         items.len() == 0 || items.any(|it| self.is_enqueued(&it))
     }
 
-    /// Returns the messages of a batch, or else the value itself. Notes the first message that could also be a batch.
+    /// Returns the messages in `value`: its elements if it is a batch, and otherwise the value itself.
+    ///
+    /// A list is ambiguous if it counts as one message although each of its elements was enqueued, too. The first such
+    /// list is stored in `double_meaning`.
     fn unpack(&mut self, value: &Value) -> Vec<Value> {
         if self.is_batch(value) {
             // A client may fill a short batch with nil, which is no message.
@@ -239,8 +248,9 @@ impl Tracks {
         vec![value.clone()]
     }
 
-    /// Records the messages that an indeterminate completion names. Returns false if it names none that a client had
-    /// begun to enqueue.
+    /// Records a receipt for each message in `op`, the completion of an operation with an unknown outcome. `start` and
+    /// `end` are the history positions of that operation. Values that cannot have been enqueued by `end` are ignored.
+    /// Returns whether any receipt was recorded.
     fn record_receipts(&mut self, op: &Op, start: usize, end: usize) -> bool {
         let mut has_receipt = false;
         for message in self.read_messages(op) {
@@ -307,7 +317,8 @@ impl Tracks {
         }
     }
 
-    /// Returns the reason why the enqueued lists may not be messages.
+    /// Returns an error message if the enqueued lists seem to be `[key message]` pairs or batches. The checker treats
+    /// each enqueued list as a single message, so it would misjudge such a history.
     fn ambiguity_of_lists(&self, history: &History, report: &QueueReport) -> Option<String> {
         if let Some((op, _)) = history.pairs().find(|(op, _)| op.f != "enqueue" && is_key_with_nil(&op.value)) {
             return Some(format!(
@@ -327,7 +338,9 @@ impl Tracks {
         ))
     }
 
-    /// Returns an element of an enqueued list that was delivered alone or in another list.
+    /// Looks for evidence that the enqueued lists are batches and not single messages. Returns an element of such a
+    /// list that was delivered outside it, either alone or regrouped. For example, returns 1 if `[1 2]` was enqueued
+    /// and `1` was delivered.
     fn separated_element(&self, report: &QueueReport) -> Option<Value> {
         let enqueued = &self.messages.values()[..self.enqueued];
         let mut elements = Interner::default();

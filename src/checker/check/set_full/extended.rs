@@ -25,7 +25,9 @@ const QUIET_NS: i64 = 9_000_000_000;
 
 /// Values that appeared more than once in a read, indexed by value ID.
 #[derive(Default)]
-pub(super) struct Duplicates(BTreeMap<usize, Duplicate>);
+pub(super) struct Duplicates {
+    by_id: BTreeMap<usize, Duplicate>,
+}
 
 struct Duplicate {
     /// The last read in which the value was duplicated. `times` counts its occurrences in that read so far.
@@ -37,10 +39,11 @@ struct Duplicate {
 }
 
 impl Duplicates {
-    /// Counts a repeated occurrence of a value in the read that completed at `position`.
+    /// Counts a second or later occurrence of the value `id` within one read, and remembers the read in which the value
+    /// occurs most often. `read` is the read's sequence number, and `position` is its completion.
     pub(super) fn add(&mut self, id: usize, read: usize, position: usize) {
         // In each read, the count starts at 1 for the first occurrence, which is not passed to this function.
-        let duplicate = self.0.entry(id).or_insert(Duplicate { read, times: 1, max_times: 0, position });
+        let duplicate = self.by_id.entry(id).or_insert(Duplicate { read, times: 1, max_times: 0, position });
         if duplicate.read != read {
             duplicate.read = read;
             duplicate.times = 1;
@@ -56,7 +59,7 @@ impl Duplicates {
     /// Returns a case for each value, with the read in which it appears most often.
     fn cases(&self, history: &History, values: &Interner) -> Vec<SetCase> {
         let mut cases = Vec::new();
-        for (id, duplicate) in &self.0 {
+        for (id, duplicate) in &self.by_id {
             let read = &history.ops()[duplicate.position];
             cases.push(SetCase { times: duplicate.max_times, ..SetCase::new(&values[*id], read) });
         }
@@ -82,7 +85,8 @@ struct InventedReads {
 }
 
 impl Invented {
-    /// Records a value in the read with sequence number `read`, which completed at `position`.
+    /// Records that a read returned `value` although no client had added it. If the same read has already returned the
+    /// value, also counts a duplicate. `read` is the read's sequence number, and `position` is its completion.
     pub(super) fn see(&mut self, value: &Value, read: usize, position: usize) {
         let id = self.ids.intern(value);
         match self.reads.get_mut(id) {
@@ -108,7 +112,8 @@ pub(super) enum FinalReads {
 }
 
 impl FinalReads {
-    /// Uses the marks if any read has one, and otherwise the quiet period after the last add or fault.
+    /// Decides how to recognize the final reads of `history`. If any read is marked with `:final? true`, only marked
+    /// reads are final. Otherwise, a read is final if it begins at least `QUIET_NS` after the last add or fault.
     pub(super) fn of(history: &History) -> Self {
         let ops = history.ops();
         if ops.iter().any(|op| op.f == "read" && op.is_final()) {
@@ -212,7 +217,7 @@ pub(super) fn find(history: &History, elements: &Elements) -> Vec<SetViolation> 
     let mut missing = Vec::new();
     for (value, state) in ids.values().iter().zip(states) {
         // If every add of an element failed, only a read can have made it known.
-        if state.failed == state.invoked
+        if state.failed_add_count == state.add_count
             && let Some(read) = state.known.op(history)
         {
             failed.push(SetCase::new(value, read));

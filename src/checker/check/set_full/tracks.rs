@@ -89,7 +89,8 @@ pub(super) struct RangeMaxima {
 }
 
 impl RangeMaxima {
-    /// Builds the table. Each window of a row joins two adjacent windows of the row before.
+    /// Builds a sparse table in which `rows[i][j]` is the maximum of the 2^i positions from index `j` on. Each row is
+    /// computed from pairs of adjacent windows in the previous row.
     fn of(positions: Vec<MaybePosition>) -> Self {
         let mut rows = vec![positions];
         let mut window = 1;
@@ -129,8 +130,11 @@ pub(super) struct TrackUpdate {
 }
 
 impl Tracks {
-    /// Adds a read to the track that it extends, or starts a new track. A track ends if it cannot take the read, or if
-    /// it is the least recently extended of too many.
+    /// Appends a read to the track whose list is the longest prefix of `list`, or else to a new track.
+    ///
+    /// The result has the IDs of the elements that the read adds to the track. If the read has an unknown or repeated
+    /// element, there are no IDs, and the track ends. If there are too many tracks, the least recently extended one
+    /// ends. An ended track is returned so that the caller can apply its reads.
     pub(super) fn follow(&mut self, list: &Ints, read: TrackedRead, ids: &Interner) -> TrackUpdate {
         let mut track = match self.longest_prefix(list) {
             Some(index) => self.active.remove(index),

@@ -78,8 +78,11 @@ fn first_violation(model: Mutex, calls: &[Call<MutexOp>], budget: &SearchBudget)
 }
 
 impl Lock {
-    /// Returns the first conflict, if there is one. Tokens get a search of their own, which tells a wrong token from a
-    /// second holder.
+    /// Returns the earliest conflict on this lock, if any. Fails if a search gives up before a conflict is found.
+    ///
+    /// The first search ignores fencing tokens and checks only mutual exclusion. If the model is fenced, a second
+    /// search includes the tokens. A token is blamed only if that search finds a strictly earlier violation, or the
+    /// only one.
     pub(super) fn first_conflict(
         &self,
         history: &History,
@@ -123,7 +126,10 @@ impl Lock {
         }
     }
 
-    /// Explains `calls[culprit]` by the operation that it repeats on a lock without owners.
+    /// Builds the conflict for a lock that is not re-entrant, on which acquires and releases must alternate.
+    ///
+    /// `calls[culprit]` is the first call that breaks this rule. A second search, over the history up to that call,
+    /// finds the previous call of the same kind. If that search gives up, the conflict names no previous call.
     fn alternation_conflict(
         &self,
         history: &History,
@@ -166,7 +172,8 @@ impl Lock {
         if completion.kind == OpKind::Fail { Some(completion.clone()) } else { None }
     }
 
-    /// Explains `calls[culprit]` by the acquire with the greatest token among those that completed before it.
+    /// Builds the conflict for `calls[culprit]`, which breaks the order of the fencing tokens. The conflict also names
+    /// the acquire with the greatest token among those that completed before the culprit, if there is one.
     fn token_conflict(&self, history: &History, culprit: usize) -> Conflict {
         let later = self.tokens[culprit];
         if later.is_none() {
@@ -185,8 +192,10 @@ impl Lock {
         self.conflict(history, culprit, earlier_end, Cause::Token { earlier, later })
     }
 
-    /// Explains `calls[culprit]` by the last acquire of another owner that certainly held the re-entrant lock when the
-    /// culprit completed.
+    /// Builds the conflict for a re-entrant lock, on which `calls[culprit]` is illegal.
+    ///
+    /// Looks for another owner that certainly held the lock when the culprit completed, because it had completed more
+    /// acquires than it had begun releases. The conflict names the latest acquire of any such owner, if there is one.
     fn ownership_conflict(&self, history: &History, culprit: usize) -> Conflict {
         let end = self.calls[culprit].end();
         let culprit_owner = self.calls[culprit].effect.owner;

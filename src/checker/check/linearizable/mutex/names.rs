@@ -80,7 +80,9 @@ fn head(value: &Value) -> Option<Value> {
     Some(head.into_owned())
 }
 
-/// Returns the name that an operation states: in a field, in its invocation, or in the pair that its completion fills.
+/// Returns the lock name that an operation states, if any. In order of precedence, this is the invocation's `:lock`
+/// field, the invocation's value or its first element, a `:lock` in the completion, or the first element of a completed
+/// pair.
 pub(super) fn stated_name(op: &Operation<'_>) -> Option<Value> {
     if let Some(name) = op.invocation.extra(LOCK_KEY) {
         return Some(name.clone());
@@ -113,7 +115,8 @@ fn identities(values: impl Iterator<Item = Value>) -> BTreeSet<Identity> {
 }
 
 impl Naming {
-    /// Returns the name in the place where this reading expects it.
+    /// Returns the lock name that this naming reads from `op` alone, or `None` if `op` has none. Under `Holder`, a
+    /// release never names its lock. Under `OneLock`, the only lock is called nil.
     fn direct_name(self, op: &Operation<'_>) -> Option<Value> {
         match self {
             Self::Holder if !op.is_acquire => None,
@@ -124,7 +127,8 @@ impl Naming {
         }
     }
 
-    /// Returns the name that each operation has in this reading, regardless of the locks that its thread holds.
+    /// Returns the lock name of each operation under this naming, or `None` where the operation does not reveal it.
+    /// This step does not yet infer the lock of a release from the locks that its thread holds.
     fn names(self, operations: &[Operation<'_>]) -> Vec<Option<Value>> {
         let mut names: Vec<_> = operations.iter().map(|op| self.direct_name(op)).collect();
         let acquires = || operations.iter().zip(&names).filter(|(op, _)| op.is_acquire);
@@ -210,8 +214,10 @@ fn infer_released_locks(operations: &[Operation<'_>], lock_ids: &mut [Option<usi
     }
 }
 
-/// Returns the readings that fit the operations, starting with the one that has the most locks. If `is_fenced`, an
-/// integer that an acquire returns is a token.
+/// Returns the plausible ways to read lock names from the operations, starting with the one that yields the most locks.
+/// There are several if the history is ambiguous, and always at least one.
+///
+/// If `is_fenced`, an integer that an acquire returns is a fencing token and not a name.
 pub(super) fn readings(operations: &[Operation<'_>], is_fenced: bool) -> Vec<Naming> {
     if operations.iter().all(|op| !op.is_acquire) {
         return vec![Naming::Value];
@@ -228,7 +234,7 @@ pub(super) fn readings(operations: &[Operation<'_>], is_fenced: bool) -> Vec<Nam
     if has_labeled_request_ids(operations) {
         return vec![Naming::OneLock];
     }
-    if let Some(readings) = without_common_names(operations) {
+    if let Some(readings) = namings_for_disjoint_values(operations) {
         return readings;
     }
     if has_stray_releases(operations) || has_unique_acquires(operations) {
@@ -246,7 +252,9 @@ fn has_labeled_request_ids(operations: &[Operation<'_>]) -> bool {
     operations.iter().any(repeats_id) && operations.iter().all(|op| op.field(&[LOCK_KEY]).is_none())
 }
 
-/// Returns whether the results of acquires may be names: all have one, and each holder's release repeats it.
+/// Returns whether the results of acquires may be lock names. Every successful acquire must return such a value, the
+/// values must not all be equal, and the releases must repeat them. `is_fenced` means that the user asked for fencing
+/// tokens to be checked.
 fn returns_names(operations: &[Operation<'_>], is_fenced: bool) -> bool {
     let acquires = || operations.iter().filter(|op| op.is_successful_acquire());
     let Some(results) = acquires().map(returned_name).collect::<Option<Vec<_>>>() else { return false };
@@ -268,9 +276,9 @@ fn returns_names(operations: &[Operation<'_>], is_fenced: bool) -> bool {
     matched >= Naming::OneLock.matched_releases(operations)
 }
 
-/// Returns the possible namings of a history in which releases have values, but no value is both acquired and
-/// released. Returns `None` for any other history.
-fn without_common_names(operations: &[Operation<'_>]) -> Option<Vec<Naming>> {
+/// Returns the plausible namings if the releases have values, but none of them equals the value of an acquire. The
+/// values of the releases are then probably tokens or request IDs. Returns `None` for any other history.
+fn namings_for_disjoint_values(operations: &[Operation<'_>]) -> Option<Vec<Naming>> {
     let acquires = || operations.iter().filter(|op| op.is_acquire);
     let acquired_names = identities(acquires().filter_map(stated_name));
     let released_names = identities(operations.iter().filter(|op| !op.is_acquire).filter_map(stated_name));
@@ -336,8 +344,8 @@ fn has_unique_acquires(operations: &[Operation<'_>]) -> bool {
     is_significant && has_several_threads(operations) && identities(acquires().filter_map(stated_name)).len() == count
 }
 
-/// Returns whether the second parts of pairs may belong to the names: they tell acquires with the same key apart, and
-/// most releases repeat them.
+/// Returns whether a whole pair, such as `[table row]`, may be the name of a lock, instead of only its key (the first
+/// part). This requires that some pairs share a key, and that releases tend to repeat the pairs of their acquires.
 fn has_two_part_names(operations: &[Operation<'_>]) -> bool {
     let acquire_values = || operations.iter().filter(|op| op.is_acquire).map(|op| &op.invocation.value);
     let has_second_parts = acquire_values().filter_map(pair).any(|(_, second)| !second.is_nil());

@@ -93,8 +93,11 @@ struct ClientLifetime {
     crash: Option<usize>,
 }
 
-/// Infers the number of client threads. Jepsen and gloomers replace a process that ends with an unknown outcome by the
-/// process whose number is greater by the number of threads. Returns `None` if no count above 1 fits the history.
+/// Infers the number of client threads from the process numbers. Returns `None` if no count above 1 fits.
+///
+/// When an operation has an unknown outcome, Jepsen and gloomers replace its process `p` by `p + count`. With 5
+/// threads, for example, process 7 replaces process 2. A count fits if every process from `count` on began after the
+/// process that it would replace had crashed.
 pub(super) fn thread_count(history: &History) -> Option<u64> {
     let lifetimes = lifetimes_by_process(history);
     let replaces = |successor: &ClientLifetime, predecessor: u64| {
@@ -156,29 +159,25 @@ pub(super) fn owners(operations: &[Operation<'_>]) -> Vec<u32> {
     owners
 }
 
-/// Returns the fencing token of each successful acquire that has one. The token is an integer under one of
-/// [`TOKEN_KEYS`]. Otherwise it is the completion's value or its last element, unless all completions only repeat their
-/// invocations.
+/// Returns the fencing token of each operation. Only a successful acquire can have one. The place where tokens are
+/// stored is decided once for the whole history.
 pub(super) fn tokens(operations: &[Operation<'_>]) -> Vec<Option<i64>> {
     let acquires = || operations.iter().filter(|op| op.is_successful_acquire());
     let has_token_fields = acquires().any(|op| op.field(&TOKEN_KEYS).is_some());
+    // Integers that merely echo the invocations are not tokens.
     let returns_new_integers = acquires().any(|op| {
         let returned = op.result().and_then(last_integer);
         returned.is_some() && returned != last_integer(&op.invocation.value)
     });
 
-    let mut tokens = vec![None; operations.len()];
-    for (op, token) in operations.iter().zip(&mut tokens) {
-        if !op.is_successful_acquire() {
-            continue;
-        }
-        if has_token_fields {
-            *token = op.field(&TOKEN_KEYS).and_then(Value::as_int);
-        } else if returns_new_integers {
-            *token = op.result().and_then(last_integer);
-        }
-    }
-    tokens
+    let read_token: fn(&Operation<'_>) -> Option<i64> = if has_token_fields {
+        |op| op.field(&TOKEN_KEYS).and_then(Value::as_int)
+    } else if returns_new_integers {
+        |op| op.result().and_then(last_integer)
+    } else {
+        return vec![None; operations.len()];
+    };
+    operations.iter().map(|op| if op.is_successful_acquire() { read_token(op) } else { None }).collect()
 }
 
 /// Returns the last element of a list, or else the value itself, if that is an integer.

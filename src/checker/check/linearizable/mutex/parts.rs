@@ -32,7 +32,8 @@ enum Place<'a> {
 }
 
 impl<'a> Place<'a> {
-    /// Lists the first places in `value`, without the entries whose keys are known to hold something else than a name.
+    /// Lists up to `MAX_PARTS` places in `value` that may hold a lock name: the entries of a map, the elements of a
+    /// list, or else the whole value. Skips map entries whose keys denote a token, an owner, a request or a server.
     fn all_in(value: &'a Value) -> Vec<Self> {
         if let Some(entries) = value.entries() {
             let known = [&TOKEN_KEYS[..], &OWNER_KEYS, &REQUEST_KEYS, &SERVER_KEYS].concat();
@@ -66,7 +67,9 @@ impl<'a> Place<'a> {
 }
 
 impl<'a> Part<'a> {
-    /// Returns the parts of the first successful acquire that may tell apart more locks than `naming` does.
+    /// Returns the places in an acquire's value or result, such as a map entry, that may hold a lock name which
+    /// `naming` overlooks. The first successful acquire supplies the places, and each is then tested against all
+    /// operations.
     pub(super) fn candidates(operations: &[Operation<'a>], naming: Naming) -> Vec<Self> {
         let Some(first) = operations.iter().find(|op| op.is_successful_acquire()) else { return Vec::new() };
         let mut parts = Vec::new();
@@ -132,8 +135,10 @@ impl<'a> Part<'a> {
         is_labeled || !is_counter(&values)
     }
 
-    /// Splits each lock of `assignment` by this part. A release without the part is for the lock that its thread
-    /// acquired last and still holds.
+    /// Returns a finer assignment, in which operations share a lock only if they also have the same value in this part.
+    ///
+    /// If the part of a release matches no known lock, the release is assigned to the lock that its thread acquired
+    /// last and still holds. Without such a lock it stays unassigned, as does an acquire that lacks the part.
     pub(super) fn split(self, operations: &[Operation<'_>], assignment: &LockAssignment) -> LockAssignment {
         let mut names = Interner::default();
         let mut lock_ids = vec![None; operations.len()];

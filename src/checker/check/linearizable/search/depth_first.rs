@@ -189,8 +189,10 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         self.path.last().expect("moves belong to a frame")
     }
 
-    /// Returns the state after `op` in the top frame. Returns `None` if `op` is illegal there, or if it has the same
-    /// result without the current chain of timed-out calls (rule 3).
+    /// Returns the state that results from applying `op` to the state of the top frame, or `None` if `op` is illegal.
+    ///
+    /// Also returns `None` if the path ends with a chain of timed-out calls, and `op` has the same result at the origin
+    /// of that chain. Those calls would then be used up for nothing (rule 3).
     fn step(&self, op: M::Op) -> Option<M::State> {
         let model = self.schedule.model;
         let frame = self.top();
@@ -202,7 +204,8 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         Some(state)
     }
 
-    /// Makes the next move of the top frame. Returns the configuration if the move reaches the goal.
+    /// Pops the next untried move of the top frame and tries it. Returns the configuration if the move reaches the
+    /// goal. `None` means that the search continues: the move was either rejected or has pushed a new frame.
     fn try_next_move(&mut self, budget: &mut StepBudget<'_>) -> Option<Config<M::State>> {
         let schedule = self.schedule;
         let next = self.moves.pop().expect("the caller checked that a move is left");
@@ -252,8 +255,8 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         config
     }
 
-    /// Advances from a move to the next choice and pushes a frame for it, unless it is known to fail. Returns the
-    /// configuration instead if it reaches the goal.
+    /// Continues after a move: applies all steps that need no choice, and updates `furthest`. Returns the configuration
+    /// if that reaches the goal. Otherwise returns `None`, and pushes a frame unless the memo shows that it would fail.
     fn enter(&mut self, moved: MoveResult<M::State>, budget: &mut StepBudget<'_>) -> Option<Config<M::State>> {
         let MoveResult { mut last, pool, .. } = moved;
         let point = self.advance(moved.point, &mut last);
@@ -276,8 +279,10 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         None
     }
 
-    /// Looks for an earlier failure at `point` that must recur, because the pools that ran out then are at least as
-    /// empty now (rule 5). If there is one, passes its shortages on to the top frame and returns true.
+    /// Returns whether the memo proves that the search fails from `point` (rule 5 of the parent module).
+    ///
+    /// A recorded failure applies if each pool that ran out then has at least as many used calls now. In that case, its
+    /// shortages are added to the top frame. `pool` is the pool that the move to `point` used, if any.
     #[inline]
     fn reuse_failure(&mut self, point: &Point<M::State>, pool: Option<usize>, budget: &mut StepBudget<'_>) -> bool {
         for shortages in self.memo.failures(point) {
@@ -293,8 +298,10 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         false
     }
 
-    /// Extends the path by a frame, and pushes the moves that the frame tries first. A frame that continues a chain of
-    /// timed-out calls shares the origin of its parent.
+    /// Pushes a frame onto the path, along with the moves that it tries first.
+    ///
+    /// `is_in_chain` means that the last move linearized only a timed-out call. The frame then inherits its parent's
+    /// `origin`, the frame at which that chain of timed-out calls began. Any other frame is its own origin.
     fn push_frame(&mut self, advanced: MoveResult<M::State>, is_in_chain: bool) {
         let MoveResult { point, last, pool } = advanced;
         self.path.push(Frame {
@@ -320,8 +327,9 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         }
     }
 
-    /// Linearizes the open reads that are legal (rule 1), and passes the completions of linearized calls. Updates
-    /// `last`, the call that was linearized last.
+    /// Applies the steps that need no choice: linearizes each open read that is legal (rule 1), and moves past each
+    /// completion whose call is already linearized. Returns the goal, or the first point whose completing call is not
+    /// linearized. If any read was linearized, sets `last` to the last such read.
     fn advance(&self, mut point: Point<M::State>, last: &mut Option<usize>) -> Point<M::State> {
         let schedule = self.schedule;
         loop {
@@ -502,7 +510,10 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         }
     }
 
-    /// Pops the top frame, whose moves have all failed, and records the failure (rules 4 and 5).
+    /// Pops the top frame after all its moves have failed, and returns its timed-out call, if any, to the pool.
+    ///
+    /// The frame's shortages (the pools that ran out below it) are passed on to its parent. The failure is also stored
+    /// in the memo, unless the frame is inside a chain of timed-out calls (rules 4 and 5).
     fn backtrack(&mut self) {
         let frame = self.path.pop().expect("the caller checked that a frame is left");
         let is_origin = frame.origin == self.path.len();
@@ -534,7 +545,8 @@ impl<'a, M: Model> DepthFirst<'a, M> {
         Ok(())
     }
 
-    /// Describes `point` for the report.
+    /// Builds the configuration at `point` for the report, including the pending calls: those that are invoked but not
+    /// linearized. `last` is the index of the call that was linearized last.
     fn config(&self, point: &Point<M::State>, last: Option<usize>) -> Config<M::State> {
         let schedule = self.schedule;
         let mut pending = Vec::new();
@@ -554,8 +566,10 @@ impl<'a, M: Model> DepthFirst<'a, M> {
     }
 }
 
-/// Adds the shortages behind a failed move to the top frame of `path`. If the move used a call from `pool`, the frame
-/// needs one fewer used call from that pool to fail in the same way.
+/// Merges the shortages that made a move fail into the top frame of `path`, keeping the higher count for each pool.
+///
+/// A shortage is the condition that at least `used` calls of a pool are used. If the move itself took a call from
+/// `pool`, the count for that pool is one lower in the frame before the move.
 fn inherit_shortages<S>(path: &mut [Frame<S>], shortages: &[Shortage], pool: Option<usize>) {
     let Some(frame) = path.last_mut() else { return };
     for shortage in shortages {
