@@ -91,17 +91,19 @@ impl Findings {
     pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, is_strict: bool) -> Self {
         let added = AddedFindings::of(results.map_or(&[], |results| &results.added));
         let report = results.map(|results| &*results.workload);
-        let ExplainedAnomalies { explanations, omitted, decisive, strict, .. } =
+        let ExplainedAnomalies { explanations, omitted, decisive: decisive_count, strict: strict_count, .. } =
             ExplainedAnomalies::explain(evidence, report, added);
 
         // The explanations are sorted: those that decide the verdict lead, and the strict findings follow.
-        let failing = if is_strict { decisive + strict } else { decisive };
-        let important = match count_crash_findings(evidence, report, &explanations) {
+        let failing_count = if is_strict { decisive_count + strict_count } else { decisive_count };
+        let important_count = match count_crash_findings(evidence, report, &explanations) {
+            // The other findings may be mere consequences of a crash, so only those about the crash are shown.
             Some(count) => count,
-            None if failing > 0 => failing.min(explanations.len()),
+            None if failing_count > 0 => failing_count.min(explanations.len()),
+            // No explanation accounts for the verdict, so any of them may be relevant.
             None => explanations.len(),
         };
-        Self { explanations, omitted, important, ..Self::default() }
+        Self { explanations, omitted, important: important_count, ..Self::default() }
     }
 
     /// Returns every available explanation, even for a valid run.
@@ -210,13 +212,15 @@ impl Findings {
         self.important = 1;
     }
 
-    /// Explains a stall by its reason `why`, if the leading explanation may be only a follower's normal refusal.
+    /// Returns an explanation of the stall, based on the check's reason `why`, to put before a leading finding that may
+    /// be only a follower's normal refusal. Returns `None` for other findings, or if no operation succeeded.
     fn stall_behind_refusal(&self, evidence: &Evidence<'_>, why: &str) -> Option<Explanation> {
         let refusal = self.explanations.first()?;
         if !may_be_from_follower(evidence, refusal) || evidence.successes().next().is_none() {
             return None;
         }
-        // The shrinker must recognize the finding whether or not the rules of a test count the stall.
+        // Keep the refusal's topic and symptom. The shrinker compares these, and must see the same finding in a variant
+        // whose rules do not check for stalls.
         Some(Explanation {
             topic: refusal.topic,
             symptom: refusal.symptom.clone(),
@@ -224,8 +228,10 @@ impl Findings {
         })
     }
 
-    /// Puts an explanation of each failed check first, unless operations that did not succeed can explain the checks.
-    /// Such operations explain neither a missed requirement, nor why replicas or final reads differ.
+    /// Inserts an explanation of each failed check at the front, and recounts the important explanations.
+    ///
+    /// Does nothing if an existing finding is relevant to the checks. Missed requirements, and replicas or final reads
+    /// that differ, get their own explanations even then, because unsuccessful operations cannot explain them.
     fn lead_with_checks(&mut self, evidence: &Evidence<'_>, failures: &[CheckFailure<'_>]) {
         let disagreements: Vec<_> = failures.iter().map(|it| disagreement(evidence, it.name, &it.reason)).collect();
         let need_own_explanations = disagreements.iter().all(Option::is_some) || are_requirements(failures);
@@ -242,8 +248,8 @@ impl Findings {
         self.important = self.explanations.partition_point(|it| !it.topic.is_unsuccessful());
     }
 
-    /// If the first finding may follow from a stall, moves the requests that the stalled nodes did not serve before it.
-    /// Requests without a reply are preferred to those that failed.
+    /// Moves the explanation of unserved requests to the front and counts it as important, if the current first finding
+    /// may be just a consequence of a stall. Requests without a reply are preferred to those that failed.
     fn lead_with_unserved_requests(&mut self, evidence: &Evidence<'_>) {
         if !self.first().is_some_and(|first| first.topic.may_follow_stall()) {
             return;
@@ -277,17 +283,20 @@ impl Findings {
         self.important += 1;
     }
 
-    /// Returns the first of each group of important explanations, without the cause.
+    /// Returns the important explanations, skipping any that has the same cause as an earlier one. The explanation with
+    /// `Topic::Cause` is skipped too.
     fn distinct(&self) -> impl Iterator<Item = &Explanation> {
         let important = &self.explanations[..self.important];
-        let is_first =
-            |(index, it): &(usize, &Explanation)| !important[..*index].iter().any(|earlier| it.has_same_cause(earlier));
-        important.iter().enumerate().filter(move |it| is_first(it)).map(|(_, it)| it).filter(|it| !it.topic.is_cause())
+        important.iter().enumerate().filter_map(move |(index, explanation)| {
+            let is_repeat = important[..index].iter().any(|earlier| explanation.has_same_cause(earlier));
+            if is_repeat || explanation.topic.is_cause() { None } else { Some(explanation) }
+        })
     }
 
-    /// Selects the most important explanations. The caller adds the command that reproduces the failure.
+    /// Selects the parts of a short report: the main finding, its context and the timeline. The caller adds the command
+    /// that reproduces the failure.
     ///
-    /// Beside a cause or a timeline, the other findings get only their titles. Otherwise they get whole paragraphs.
+    /// The other findings get whole paragraphs, unless the report has a cause or a timeline. Then they get only titles.
     pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> SelectedFindings {
         let finding = self.abridged_finding(trace);
         let timeline = self.timeline(trace, run);
@@ -307,7 +316,7 @@ impl Findings {
 
         // An explanation of the full test counts as hidden unless it got a whole paragraph.
         let is_finding_from_full_test = finding.is_some() && self.of_minimal_test.is_none();
-        let shown = context_paragraphs + usize::from(is_finding_from_full_test);
+        let shown = if is_finding_from_full_test { context_paragraphs + 1 } else { context_paragraphs };
         let hidden = self.explanations.len() + self.omitted - shown;
         if hidden > 0 {
             context.extend([ReportLine::Blank, ReportLine::Title(self.advice_to_see(hidden, run))]);

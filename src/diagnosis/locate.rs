@@ -78,7 +78,7 @@ impl Locations {
         let mut sources = Sources::new(&config.executables());
         let mut sites = stack_trace_sites(explanations, &mut sources);
 
-        let messages = sends::named(evidence, explanations, traced);
+        let messages = sends::messages_to_locate(evidence, explanations, traced);
         let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
         let suspicions: Vec<_> = inspected.iter().flat_map(|it| it.suspicions(evidence)).collect();
         let needs_replay = !messages.is_empty() || !suspicions.is_empty() || is_cut_short || has_incidents(evidence);
@@ -93,8 +93,8 @@ impl Locations {
 
         let recorder = recorder.borrow();
         sites.extend(sends::sites(evidence, &messages, &recorder, &mut sources));
-        // This may replace sites of sent messages, so it must follow them.
-        literals::add_flood_site(&mut sites, evidence, explanations, &config.executables(), &mut sources);
+        // This may replace some of the sites that `sends::sites` has just added.
+        literals::replace_flood_sites(&mut sites, evidence, explanations, &config.executables(), &mut sources);
         sites.extend(waits::sites(evidence, &suspicions, &recorder, &mut sources));
         sites.extend(switches::sites(evidence, inspected, &recorder, &mut sources));
         sites.extend(busy_thread_site(config, &recorder, &mut sources));
@@ -284,7 +284,8 @@ impl<'a> QuotedTraceEnd<'a> {
     }
 }
 
-/// Creates the recorder of the stacks behind these messages and suspicions, a hanging client and the violated facts.
+/// Creates the recorder for a replay. It captures the stacks that send the `messages`, the waiting tasks of the
+/// suspected nodes and of a hanging client, and the stacks that report violated facts.
 fn recorder_for(
     config: &TestConfig,
     evidence: &Evidence<'_>,

@@ -30,7 +30,8 @@ impl LastingFaults {
         self.active.iter().find(|it| it.family == family)?.earliest_end
     }
 
-    /// Advances past an action. A fault's action replaces the one of its family, and an operation prolongs all faults.
+    /// Updates the active faults for an action at time `at`. A fault action ends the active fault of the same family,
+    /// and may start a new one. An operation requires all active faults to last for another `FAULT_MARGIN`.
     fn apply(&mut self, action: &ScenarioAction, at: Duration) {
         if let Some(fault) = action.fault() {
             let family = fault.family();

@@ -32,9 +32,11 @@ pub enum Regression {
     Unchecked,
 }
 
-/// Makes a regression test for a failure that has been `shrunk`. `original` is the test that failed. A trial counts
-/// only if it has this `kind` of failure, or by default the kind that the shrinker preserves. `runs` is the shrinker's
-/// limit; above [`MAX_RUNS`], the limits of the trials grow with it.
+/// Builds a regression test for a failure that has been `shrunk`, by trying candidate tests with new seeds.
+///
+/// `original` is the test that failed, and `original_work` is the cost of its run. `kind` is the failure to reproduce;
+/// it defaults to the one that the shrinker preserves. `runs` is the shrinker's run limit. If it exceeds [`MAX_RUNS`],
+/// the budget for the candidates grows in proportion.
 pub fn make(
     original: &TestConfig,
     original_work: u64,
@@ -141,8 +143,10 @@ impl RegressionMaker<'_> {
             skips_post_checks: target.kind.precedes_post_checks(candidate) && !self.shrunk.minimal.is_late_crash,
             ..candidate.clone()
         };
-        // Only a whole run shows whether each step finds its message.
-        let run = self.run(&config, &|found, _| *found == target.kind && !candidates::needs_message(&config))?;
+        // Stop at the target failure, unless the test has required steps for single messages. Only a complete run shows
+        // whether each of those steps matches a message.
+        let ends_run = |found: &FailureKind| *found == target.kind && !candidates::needs_message(&config);
+        let run = self.run(&config, &|found, _| ends_run(found))?;
         let cost = Cost { work: run.outcome.work, startup_work: run.outcome.startup_work };
         Some(SampledRun { is_hit: is_hit(target, &config, run), cost })
     }
@@ -150,7 +154,8 @@ impl RegressionMaker<'_> {
 
 /// Returns whether a run has the target's failure, and not another bug of the same kind.
 fn is_hit(target: &RegressionTarget, config: &TestConfig, JudgedRun { outcome, judgement }: JudgedRun) -> bool {
-    // After the fix, a run that misses a step would be undecided.
+    // Reject a complete run in which a required step had no effect. Once the bug is fixed, such a run would be
+    // undecided instead of passing.
     let has_missed_step = outcome.extended.missed_step.is_some() && outcome.extended.settled_at.is_none();
     if has_missed_step || target.kind.find(&outcome, &judgement).is_none() {
         return false;

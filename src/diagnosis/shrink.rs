@@ -179,7 +179,8 @@ impl ShrinkStart {
     }
 }
 
-/// Runs all passes in virtual time, and only a few guesses in real time. Fails only if the guesses were aborted.
+/// Shrinks `search.best`: with all passes in virtual time, or with only a few guesses in real time. Returns the latency
+/// below which the test passes, if one was found. Fails only if the guesses were aborted.
 fn run_search(search: &mut Search<'_>, original: &TestConfig) -> Searched<Option<LatencyThreshold>> {
     if !original.virtual_time {
         // A guess has too few operations to show a statistical failure.
@@ -190,7 +191,7 @@ fn run_search(search: &mut Search<'_>, original: &TestConfig) -> Searched<Option
     }
 
     search.quiet = noise::quiet_tests(original, search.rules.min_nodes);
-    // A search that reaches a limit still has its best run.
+    // Reaching a limit is not an error here, because `search.best` still holds the smallest failing run.
     let latency_threshold = search.shrink().unwrap_or(None);
     search.profile.print_if_requested();
     Ok(latency_threshold)

@@ -310,7 +310,8 @@ pub struct ValuePaths {
 }
 
 impl ValuePaths {
-    /// Infers the value paths: those that hold what clients had sent, and are neither counters nor deltas.
+    /// Infers the JSON paths at which messages between servers carry the clients' values. A path that only seems to do
+    /// so, such as a counter or a delta, is rejected by its statistics.
     pub(super) fn infer<'a>(
         roles: Roles,
         records: impl Iterator<Item = &'a MessageRecord>,
@@ -321,8 +322,8 @@ impl ValuePaths {
         paths.retain(|_, stats| stats.is_plausible());
 
         if workload_maximum.at_end() < MIN_JUDGED_VALUE {
-            // In a small test any path may lag, so only reject paths where a node sent a number that it had not
-            // received.
+            // The clients' values are too small to tell from counters by their size. So only reject a path if a node
+            // sent a number in it that the node had never received.
             paths.retain(|_, stats| stats.is_defined || stats.unreceived == 0);
         } else {
             let largest = paths.values().filter_map(|stats| stats.distinct.last()).max().copied().unwrap_or_default();

@@ -64,8 +64,9 @@ fn recorded_requests(evidence: &Evidence<'_>) -> HashMap<u64, Vec<usize>> {
     requests
 }
 
-/// Gives each operation the next requests of its thread. Client programs choose their own requests, and the journals of
-/// earlier releases do not say whose they are.
+/// Maps the history index of each invocation to the journal indices of its requests, by matching their times within
+/// each client thread. This is the fallback for journals that do not record the mapping: those of client programs and
+/// of earlier releases.
 fn inferred_requests(evidence: &Evidence<'_>, by_thread: &[Vec<usize>]) -> HashMap<u64, Vec<usize>> {
     let mut unassigned: Vec<_> = by_thread.iter().map(|messages| original_requests(evidence, messages)).collect();
     let mut requests = HashMap::new();

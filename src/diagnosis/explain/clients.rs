@@ -35,7 +35,8 @@ pub(super) fn failure(evidence: &Evidence<'_>) -> Option<Explanation> {
     Some(Explanation::new(Topic::Client, format!("{name} {what}"), steps))
 }
 
-/// Returns the invocation and the completion of each operation that has one of these indices, in the order of time.
+/// Returns steps for the invocation and the completion of the operations with these history indices, in time order.
+/// Only the first `MAX_OPERATIONS` distinct operations are included.
 pub(super) fn operations(evidence: &Evidence<'_>, indices: impl IntoIterator<Item = u64>) -> Vec<ExplanationStep> {
     let mut listed: Vec<ClientOp<'_>> = Vec::new();
     for operation in indices.into_iter().filter_map(|index| evidence.operation(index)) {

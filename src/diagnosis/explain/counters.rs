@@ -260,8 +260,10 @@ fn cas_increment(call: &KvCall<'_>) -> Option<i64> {
     to.as_i64()?.checked_sub(from.as_i64()?)
 }
 
-/// Returns a hint if two cas requests succeeded for one add, the read equals the sum of the increments of all
-/// successful cas requests, and that add would move it away from the acknowledged `total`.
+/// Returns a hint if a wrong read can be explained by one add that was applied by two successful cas requests.
+///
+/// `read_value` must equal the sum of all successful cas increments. The add must also have the right sign to account
+/// for the difference between `read_value` and the acknowledged `total`.
 fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read_value: i64, total: i64) -> Option<Hint> {
     let cas_total: i128 = calls.iter().filter_map(cas_increment).map(i128::from).sum();
     if cas_total != i128::from(read_value) {

@@ -142,8 +142,8 @@ impl<'a> UnreplicatedWrite<'a> {
     }
 }
 
-/// Returns whether no message carried a write, and writes can be recognized in everything sent to `node` from
-/// `since_us` on.
+/// Returns whether the journal proves that a write was never sent to `node`. No message may have carried the write. In
+/// addition, `node` must have been sent nothing since `since_us` that could hide it in an unknown encoding.
 fn was_never_sent(evidence: &Evidence<'_>, journey: &Journey<'_>, node: &str, since_us: i64) -> bool {
     if !journey.carriers.is_empty() || evidence.is_truncated() || evidence.has_unknown_paths() {
         return false;

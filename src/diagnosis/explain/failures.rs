@@ -77,7 +77,11 @@ fn most_telling<'a>(evidence: &Evidence<'_>, mut groups: Vec<FailureGroup<'a>>) 
     }
 
     // The groups that fail a check come first, so that the limit never drops them in favor of others.
-    groups.sort_by_key(|it| (it.malformed_reply.is_none(), !it.is_decisive, is_ordinary(&it.error), Reverse(it.count)));
+    groups.sort_by_key(|group| {
+        let has_malformed_reply = group.malformed_reply.is_some();
+        let has_unusual_error = !is_ordinary(&group.error);
+        Reverse((has_malformed_reply, group.is_decisive, has_unusual_error, group.count))
+    });
     groups.truncate(MAX_EXPLAINED);
     groups
 }

@@ -63,8 +63,8 @@ pub(super) fn add_context(evidence: &Evidence<'_>, explained: &mut Vec<Explanati
     explained.extend(omitted.map(ExplanationStep::remark));
 }
 
-/// Starts the title of a lost write with the kill that is closest to the write, if the nodes have no disks. No other
-/// fact matters more, because such a node forgets everything.
+/// If the nodes have no disks, prefixes the title of an explanation with the kill that best explains its lost write. A
+/// killed node without a disk forgets everything, so the reader should learn of the kill first.
 pub(super) fn mention_kill_without_disk(evidence: &Evidence<'_>, explanation: &mut Explanation) {
     // A server stores its data in the node's folder even without `--durable`. Client programs and recorded socket
     // traffic are the signs of a server.

@@ -158,7 +158,8 @@ impl LogFinding<'_> {
         })
     }
 
-    /// For an unseen entry, returns the last poll in the steps, which should have had it unless it was displaced.
+    /// For an entry that was acknowledged but never polled, returns the last poll that the `steps` cite. Returns `None`
+    /// for other cases, and if another value took the entry's offset, because the poll is then not to blame.
     fn suspect_poll<'i>(&self, index: &LogIndex<'i>, steps: &[ExplanationStep]) -> Option<ClientOp<'i>> {
         if !matches!(self.case, LogCase::Unseen(_)) {
             return None;

@@ -12,8 +12,10 @@ pub fn violated_facts(evidence: &Evidence<'_>) -> Vec<Explanation> {
     evidence.setting.fact_violations.iter().map(|violation| explain(evidence, violation)).collect()
 }
 
+/// Explains a violated fact by its conflicting reports, and by the faults and inputs that preceded the second report.
 fn explain(evidence: &Evidence<'_>, violation: &FactViolation) -> Explanation {
     let FactViolation { key, reports: [_, second], silent, .. } = violation;
+    // `silent` is set if the node that fell behind has no report of its own. That node is then the one to examine.
     let subject = silent.as_deref().unwrap_or(second.subject());
     let mut steps = steps_before_violation(evidence, subject, second.time_us);
     for report in violation.distinct_reports() {

@@ -168,39 +168,43 @@ impl<'run> EventSearch<'_, 'run> {
         self.cited.iter().any(|it| it.id == record.id)
     }
 
-    /// Correct nodes also read missing keys and refuse clients, so these errors count only if the finding cites them.
+    /// Returns whether a message is an error reply that is worth reporting. Correct nodes also read missing keys and
+    /// refuse clients, so those two errors count only if the finding cites them.
     fn is_notable_refusal(&self, record: &MessageRecord) -> bool {
         if record.header.kind_or_empty() != "error" {
             return false;
         }
         let Some(request) = self.evidence.request_of(record) else { return false };
         let is_missing_key = record.member("code").is_some_and(|code| code == KEY_DOES_NOT_EXIST);
-        let is_first_read = is_missing_key && request.header.kind_or_empty() == "read";
-        let is_routine = is_first_read || self.evidence.is_client(&record.dest);
+        let is_read_of_missing_key = is_missing_key && request.header.kind_or_empty() == "read";
+        let is_routine = is_read_of_missing_key || self.evidence.is_client(&record.dest);
         !is_routine || self.is_cited(record)
     }
 
     /// Returns whether a message is a request that needed a reply and got none.
     fn is_unanswered(&self, request: &MessageRecord) -> bool {
         let Self { evidence, finding, .. } = self;
-        // An incomplete journal may lack the reply, and a node that is out of the test cannot send one.
+        // An incomplete journal may lack the reply, and a crashed or muted node cannot send one.
         if !request.is_request() || !evidence.journal.is_complete() || evidence.has_crashed_or_is_muted(&request.dest) {
             return false;
         }
 
         let is_about_waiting = finding.topic.is_unsuccessful() || finding.topic == Topic::Waiting;
         let is_awaited = if evidence.is_client(&request.src) {
-            // An early end leaves the last requests open, and a finding about a timeout already shows its example.
+            // A client always expects a reply. But open requests are normal if the test ended early, and a request that
+            // the finding already shows as unsuccessful need not be reported again.
             let is_example = finding.topic.is_unsuccessful() && self.is_cited(request);
             !evidence.setting.has_ended_early() && !is_example
         } else {
-            // Gossip may have an ID without expecting a reply.
+            // Gossip between servers may have a `msg_id` without expecting a reply. So the request counts only if a
+            // finding about waiting cites it.
             is_about_waiting && self.is_cited(request)
         };
         is_awaited && !evidence.messages_since(request).iter().any(|it| it.answers(request))
     }
 
-    /// Returns the first message that a node sent after a reply had reached it.
+    /// Returns the first message that the receiver of a reply sent within `MAX_REACTION` of its arrival. Returns `None`
+    /// if the receiver is not a node.
     fn reaction_to(&self, reply: &MessageRecord) -> Option<&'run MessageRecord> {
         if !self.evidence.is_node(&reply.dest) {
             return None;
@@ -248,7 +252,8 @@ impl<'run> EventSearch<'_, 'run> {
         }
         let mut warnings: Vec<_> = noteworthy(journal).collect();
         if self.is_small_plan {
-            // Faults make a correct node warn too, but the few faults of a plan are part of the failure.
+            // Include routine warnings too. They are usually just reactions to unrelated faults, but the few faults of
+            // a small plan are part of the failure.
             let mut logged = Warnings::default();
             logged.add_stderr(journal);
             logged.kept.retain(|it| warnings.iter().all(|known| known.text != it.text));

@@ -111,15 +111,16 @@ struct Dumper {
 }
 
 impl Dumper {
-    /// Writes the processes of the node. `current` is the thread that debuggers should select.
-    fn dump(&self, threads: Threads<'_>, current: Option<&StoppedThread>) -> Result<Vec<CoreFile>, CoreError> {
-        let threads = threads(self.node);
-        if threads.is_empty() {
+    /// Writes a core file for each process of the node. `threads_of` lists a node's threads, grouped by process.
+    /// `current` is the thread that debuggers should select.
+    fn dump(&self, threads_of: Threads<'_>, current: Option<&StoppedThread>) -> Result<Vec<CoreFile>, CoreError> {
+        let node_threads = threads_of(self.node);
+        if node_threads.is_empty() {
             return Err(CoreError::NotRunning);
         }
 
         let mut inspector = Inspector::default();
-        let mut processes: Vec<_> = threads
+        let mut processes: Vec<_> = node_threads
             .chunk_by(|one, other| one.pid == other.pid)
             .map(|threads| (threads, inspector.language(threads[0].pid).ok()))
             .collect();
@@ -154,6 +155,7 @@ fn dump_process(threads: &[StoppedThread], current: Option<&StoppedThread>, path
 }
 
 impl Observer for Dumper {
+    /// Counts down the node's writes at the trigger's moment, and dumps its processes once none is left to skip.
     fn on_write(&mut self, stop: &Stop<'_>, _: usize) {
         let CoreTrigger::Write { moment, writes_to_skip } = &mut self.trigger else { return };
         if moment.time == stop.now && moment.node == stop.node && self.result.is_none() {

@@ -22,7 +22,8 @@ struct PendingHandover {
 }
 
 impl Handovers {
-    /// Notes that a thread with this stack has woken the thread `woken`, and whether unrelated writes now overlap.
+    /// Records that a thread with this `stack` has handed work to the thread `woken`. Sets `has_overlapped` if the work
+    /// is a write to stdout, and an unrelated write is still pending.
     pub(super) fn add(&mut self, woken: i32, handover: Handover, stack: Stack) {
         if handover == Handover::Stdout {
             // Writes are unrelated if their outermost functions differ.
@@ -36,8 +37,10 @@ impl Handovers {
         self.pending.push(PendingHandover { woken, kind: handover, waker: stack });
     }
 
-    /// Removes and returns the handover that led to a write by the thread `writer`, if it is known. Unless that came
-    /// through a queue, all pending handovers of stdout are removed, even if the result is `None`.
+    /// Returns how a write was handed to the thread `writer`, and the stack that handed it over, if these are known.
+    ///
+    /// If the thread was last woken through a queue, only that handover is consumed. Otherwise all pending stdout
+    /// handovers are consumed, even if the result is `None`.
     pub(super) fn take(&mut self, writer: i32) -> Option<(Handover, Stack)> {
         let latest = self.pending.iter().rposition(|it| it.woken == writer);
         if let Some(index) = latest

@@ -11,8 +11,9 @@ use crate::explain::{Evidence, Explanation, Place, Site, SiteEvent, Topic};
 /// The starts of comments and patterns, which build no message.
 const IGNORED_STARTS: [&str; 3] = ["#", "//", "case "];
 
-/// If none of a flood's messages has a known origin, replaces their sites by the line that spells out their type.
-pub(super) fn add_flood_site(
+/// Falls back on a text search if the replay found no source line for any message of a flood. If exactly one line in
+/// the scripts among `programs` sets the flood's message type, that line replaces the flood's entries in `sites`.
+pub(super) fn replace_flood_sites(
     sites: &mut Vec<Site>,
     evidence: &Evidence<'_>,
     explanations: &[Explanation],
@@ -20,7 +21,7 @@ pub(super) fn add_flood_site(
     sources: &mut Sources,
 ) {
     let Some(flood) = explanations.iter().find(|it| it.topic == Topic::Flood) else { return };
-    let messages = sends::named(evidence, std::slice::from_ref(flood), &[]);
+    let messages = sends::messages_to_locate(evidence, std::slice::from_ref(flood), &[]);
     let is_of_flood = |site: &Site| messages.iter().any(|it| site.message() == Some(it.id));
     if sites.iter().any(|site| is_of_flood(site) && site.origin().is_some()) {
         return;
@@ -29,7 +30,7 @@ pub(super) fn add_flood_site(
     let Some(first) = messages.first() else { return };
     let Some(message_type) = first.kind() else { return };
     let places = places_of_type(&message_type, programs, sources);
-    // If there are several lines, any of them may be innocent.
+    // With several matching lines, we cannot tell which one sent the flood.
     if places.len() == 1 {
         sites.retain(|site| !is_of_flood(site));
         sites.push(Site { event: SiteEvent::Spelled { message: first.id, message_type }, places });

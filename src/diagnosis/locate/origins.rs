@@ -111,8 +111,9 @@ impl<'a> Origins<'a> {
             return self.origin_by_waker(stack, &write.waker, reason);
         }
 
-        // With one type of message, a thread that only writes looks like a thread that handles requests. Only the
-        // thread that answered `init` is taken to handle them.
+        // If the sample has only one message type, a dedicated writer thread cannot be told from a request handler, so
+        // either this thread or its waker may be the origin. The thread that answered `init` is assumed to be a
+        // handler.
         let waker = self.wakers.rarest(&write.waker, 1).pop();
         if waker.is_some() && self.writers.types.len() == 1 && !self.is_initializer(stack) {
             return MessageOrigin::Unknown { reason: NoOrigin::EitherThread, frames, waker };
@@ -120,19 +121,20 @@ impl<'a> Origins<'a> {
         MessageOrigin::Sent(frames)
     }
 
-    /// Looks for a message's origin in the thread that woke its writer. `reason` says why `writer_stack` lacks it.
+    /// Looks for the source line of a message in the thread that woke the writing thread. This is the fallback if the
+    /// writer's own stack does not identify the message; `reason` says why it does not.
     fn origin_by_waker(&self, writer_stack: &'a Stack, waker_stack: &'a Stack, reason: NoOrigin) -> MessageOrigin<'a> {
         let waker_frames = self.wakers.rarest(waker_stack, MAX_PLACES);
         let best_frame = waker_frames.first().copied();
 
-        // The frame is the origin if only this type of message passes through it. A sample with a single type cannot
-        // show that, because the waker may just forward all input.
+        // A frame that only one message type passes through is specific enough to be the origin. This requires several
+        // types in the sample, or a thread that merely forwards all input would qualify too.
         let serves_one_type = best_frame.is_some_and(|frame| self.wakers.type_count(frame) == 1);
         if serves_one_type && self.wakers.has_several_types() {
             return MessageOrigin::Woken(waker_frames);
         }
 
-        // The waker is then reported only as an addition to the writer's own frames.
+        // The origin is unknown. Report the writer's frames and, if there are any, the waker's best frame.
         let frames = self.writers.rarest(writer_stack, MAX_SHARED_PLACES);
         let waker = if frames.is_empty() { None } else { best_frame };
         MessageOrigin::Unknown { reason, frames, waker }

@@ -189,11 +189,14 @@ impl StackRecorder {
         self.read(|inspector| inspector.stack(*pid, registers)).unwrap_or_default()
     }
 
+    /// Stores the waiting tasks of all processes of the moment's node. A process that cannot be read contributes no
+    /// tasks; `Self::read` keeps its error for the report.
     fn take_snapshot(&mut self, moment: Moment, threads: Threads<'_>) {
         let mut tasks = Vec::new();
-        for process in threads(moment.node).chunk_by(|one, other| one.pid == other.pid) {
-            let registers: Vec<_> = process.iter().map(|thread| thread.registers.clone()).collect();
-            let waiting = self.read(|inspector| inspector.waiting_tasks(process[0].pid, &registers));
+        // `threads` lists the threads of each process consecutively.
+        for process_threads in threads(moment.node).chunk_by(|one, other| one.pid == other.pid) {
+            let registers: Vec<_> = process_threads.iter().map(|thread| thread.registers.clone()).collect();
+            let waiting = self.read(|inspector| inspector.waiting_tasks(process_threads[0].pid, &registers));
             tasks.extend(waiting.unwrap_or_default());
         }
         self.snapshots.insert(moment, tasks);
@@ -201,7 +204,8 @@ impl StackRecorder {
 }
 
 impl Observer for StackRecorder {
-    /// Keeps a write until its output is read, in which it starts after the `unread` bytes.
+    /// Queues a write to stdout until `on_output` receives its bytes. `unread` is the number of bytes that the node
+    /// wrote before it and that are still unread. The writer's stack is read only at selected moments.
     fn on_write(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, unread: usize) {
         let mut write = Write { ordinal: 0, stack: Err(NoOrigin::Uninspected), waker: Stack::new() };
         if let Some(ordinal) = self.count_write(Moment { time: *now, node: *node }) {
@@ -230,7 +234,8 @@ impl Observer for StackRecorder {
         self.reports = reports;
     }
 
-    /// Records who woke a thread, if that thread may soon make a selected write.
+    /// Records the stack of a thread that hands work to the thread `woken`, if its node will soon write a selected
+    /// message. Otherwise, or once `MAX_WAKES` is reached, discards the node's pending handovers.
     fn on_wake(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, woken: i32) {
         if self.wakes == MAX_WAKES || !self.is_selected_soon(*node, *now) {
             // An uninspected wake-up may supersede a recorded one, so none of the node's can be trusted.

@@ -52,9 +52,11 @@ fn run_until(config: &TestConfig, probe: SharedProbe, end: Option<Duration>) -> 
     execute(config, &host, &mut UntilDone { probe, end })
 }
 
-/// Like [`run`], but fails unless the replay sends every message and all socket data of the run, at the same time.
-/// The journal has the clients' traffic too. The replay may be longer if the user stopped the test, and shorter if
-/// the probe is done.
+/// Replays a test with a probe, and checks that it sends the same messages and socket data at the same times as the
+/// original run. Fails with `Diverged` if it does not, or if the replay ends with an error.
+///
+/// The replay may be longer, because the user may have stopped the original. It may be shorter only if the probe is
+/// done.
 pub(super) fn repeat(
     config: &TestConfig,
     evidence: &Evidence<'_>,

@@ -50,7 +50,7 @@ pub(super) fn routine_replies(evidence: &Evidence<'_>, explanation: &Explanation
 }
 
 /// Returns up to [`MAX_MESSAGES`] messages from nodes that the explanations name, or whose IDs are in `traced`.
-pub(super) fn named<'a>(
+pub(super) fn messages_to_locate<'a>(
     evidence: &Evidence<'a>,
     explanations: &[Explanation],
     traced: &[u64],
@@ -71,16 +71,17 @@ pub(super) fn named<'a>(
     records.filter(|record| ids.contains(&record.id) && moment(evidence, record).is_some()).collect()
 }
 
-/// Returns the moments at which the messages, the samples and the invalid lines were written.
+/// Returns the moments at which a replay must record stacks: when a node sent one of the `messages` or a sample message
+/// for comparison, and when it printed the invalid line that got it muted.
 pub(super) fn moments(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> BTreeSet<Moment> {
     let sent = messages.iter().copied().chain(samples(evidence)).filter_map(|record| moment(evidence, record));
-    let mutes = evidence.journal.mutes().iter();
-    sent.chain(mutes.filter_map(|mute| Some(Moment { time: mute.at, node: evidence.node_index(&mute.node)? })))
-        .collect()
+    let moment_of_mute = |mute: &MuteRecord| Some(Moment { time: mute.at, node: evidence.node_index(&mute.node)? });
+    let muted = evidence.journal.mutes().iter().filter_map(moment_of_mute);
+    sent.chain(muted).collect()
 }
 
-/// Returns a site for each message, and for each invalid line whose writer is known. If no stack at all could be read,
-/// the recorder has the reason, and there are no sites.
+/// Returns the source location of each of the `messages`, and of each invalid output line whose writer is known. The
+/// result is empty if the recorder could read no stacks.
 pub(super) fn sites(
     evidence: &Evidence<'_>,
     messages: &[&MessageRecord],
@@ -91,7 +92,8 @@ pub(super) fn sites(
         return Vec::new();
     }
 
-    // The use of each frame must be known from all writes before any single one can be judged.
+    // First count the message types that pass through each frame. `origin_of` needs these counts to recognize shared
+    // helper functions.
     let mut origins = Origins::default();
     for record in messages.iter().copied().chain(samples(evidence)) {
         if let Some(write) = write_of(evidence, recorder, record) {
@@ -163,8 +165,10 @@ pub(super) fn moment(evidence: &Evidence<'_>, record: &MessageRecord) -> Option<
     Some(Moment { time: record.sent, node: evidence.node_index(&record.src)? })
 }
 
-/// Returns the write that sent a message. The lines of one moment correspond to its messages in order. If their
-/// numbers differ, for example because a line was invalid or had another node's `src`, none is trusted.
+/// Returns the system call that wrote a message, if it can be identified.
+///
+/// The lines that a node printed at one instant are matched with its messages by position. Returns `None` if the counts
+/// differ, for example because a line was invalid or had another node's `src`.
 pub(super) fn write_of<'a>(
     evidence: &Evidence<'_>,
     recorder: &'a StackRecorder,
@@ -172,6 +176,7 @@ pub(super) fn write_of<'a>(
 ) -> Option<&'a Write> {
     let ids = sent_at_once(evidence, record.sent, &record.src)?;
     let lines = recorder.lines_at(moment(evidence, record)?);
+    // Extra lines at the journal's last instant are harmless. They belong to the later checks, which it omits.
     let has_lines_after_journal = ids.len() < lines.len() && is_last_sender(evidence, record);
     if ids.len() != lines.len() && !has_lines_after_journal {
         return None;

@@ -36,7 +36,10 @@ pub(super) struct Sources {
 }
 
 impl Sources {
+    /// Creates an empty cache of source files. Notes when the oldest binary among the `programs` was built, so that
+    /// sources that were edited later can be recognized.
     pub(super) fn new(programs: &[PathBuf]) -> Self {
+        // Unlike a script, a binary has a NUL byte in its header.
         let is_binary = |program: &&PathBuf| read_header(program).is_ok_and(|header| header.contains(&0));
         let compiled =
             programs.iter().filter(is_binary).filter_map(|program| fs::metadata(program).ok()?.modified().ok());

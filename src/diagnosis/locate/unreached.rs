@@ -168,6 +168,8 @@ fn logged_line(record: &str) -> Option<(Frame, bool)> {
 }
 
 impl Observer for Watcher {
+    /// Registers the source lines of a new program as not yet run. Returns a breakpoint for each: its address, and its
+    /// index in `self.lines` as the label.
     fn on_exec(&mut self, pid: i32) -> Vec<(u64, usize)> {
         // It is normal that some programs have no lines, such as the shell of a wrapper script.
         let lines = self.inspector.own_lines(pid).unwrap_or_default();

@@ -69,7 +69,8 @@ pub(super) fn sites(
     sites
 }
 
-/// Returns the groups of waiting tasks that existed a little earlier too, and are larger than in the healthy node.
+/// Returns the groups of tasks that appear stuck. Such a group was already waiting in the earlier snapshot, and has
+/// more tasks than usual. The usual number is the median of the three snapshots of the healthy node.
 fn stuck_groups<'a>(snapshots: &Snapshots, recorder: &'a StackRecorder) -> TaskGroups<'a> {
     let healthy = snapshots.healthy.map(|moment| groups(recorder.tasks_before(moment)));
     let earlier = groups(recorder.tasks_before(snapshots.earlier));
@@ -84,8 +85,8 @@ fn stuck_groups<'a>(snapshots: &Snapshots, recorder: &'a StackRecorder) -> TaskG
     stuck
 }
 
-/// Returns the places at which a node waits at the end of a test that could not start. The node was never healthy, so
-/// no place is left out. The time counts from the start of the test.
+/// Returns the places at which a node's tasks wait at the end of a test that could not start. There is no healthy
+/// snapshot to compare with, so normal waits are not filtered out. The time counts from the start of the test.
 pub(super) fn last_sites(config: &TestConfig, recorder: &StackRecorder, sources: &mut Sources) -> Vec<Site> {
     let Some((Moment { time, node }, tasks)) = recorder.last_snapshot() else { return Vec::new() };
     let time_us = ns_to_us(time.as_nanos().cast_signed());

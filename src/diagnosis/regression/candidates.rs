@@ -14,10 +14,11 @@ use crate::margin::{FAULT_MARGIN, with_margin, with_steps};
 /// The number of operations in the shortened form of a long test.
 const SHORT_TEST_OPERATIONS: f64 = 200.0;
 
-/// Returns the forms of a minimal plan, starting with the one that knows least about the program.
+/// Returns the candidate regression tests for a minimal plan. Those that replace lost messages with a partition come
+/// first, because they depend least on the program's message types.
 pub(super) fn of_plan(minimal: &TestConfig) -> Vec<TestConfig> {
     let forms = with_partition(minimal).into_iter().chain([minimal.clone()]);
-    // The margin changes the timing, so the failure may need the plan without it.
+    // `with_margin` prolongs the faults, which may hide the failure, so each plan is also offered without it.
     let mut plans: Vec<_> = forms.flat_map(|plan| [with_margin(&plan), plan]).map(|plan| portable(&plan)).collect();
     plans.dedup();
     plans
@@ -65,20 +66,21 @@ pub(super) fn needs_message(test: &TestConfig) -> bool {
     test.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Message { .. }) && !it.is_optional)
 }
 
-/// Returns the test with steps that suit a changed program: removes preemptions, which name addresses, and decides
-/// which steps may stay without effect.
+/// Returns a copy of the test that can still run after the user has changed the program. Preemption steps are removed,
+/// because they name code addresses. Each other step is marked as optional if it is allowed to have no effect.
 fn portable(test: &TestConfig) -> TestConfig {
     let convert = |step: &ScenarioStep| {
         let is_optional = match &step.action {
             // Without such steps, the seed chooses where threads are preempted.
             ScenarioAction::Preempt { .. } => return None,
-            // A step between nodes becomes required, or renaming its message would let the bug pass. The messages of
-            // services, which are numbered after the nodes, cannot be renamed.
+            // A step for a message between nodes is required. Otherwise, renaming the message type would silently
+            // disable the step and hide the bug. Services, whose indices follow those of the nodes, have fixed message
+            // types, so their steps may stay optional.
             ScenarioAction::Message { link, .. } => {
                 let involves_service = link.from.max(link.to) >= test.nodes.len();
                 step.is_optional && involves_service
             }
-            // Any program is exposed to these faults, although a fixed one may have no message for a partition to drop.
+            // These faults apply to any program, but a repaired program may send nothing for them to drop.
             ScenarioAction::Fault(_) | ScenarioAction::Loss(_) => true,
             ScenarioAction::Aimed(_)
             | ScenarioAction::Send { .. }
@@ -91,12 +93,13 @@ fn portable(test: &TestConfig) -> TestConfig {
     with_steps(test, test.scenario.steps().iter().filter_map(convert))
 }
 
-/// Replaces the lost messages between nodes by a partition of their links, which needs no names of messages.
+/// Replaces the steps that drop single messages between nodes with one partition of the same links, so that the plan
+/// does not depend on their message types. Returns `None` if the plan has no such step or already has a partition.
 fn with_partition(plan: &TestConfig) -> Option<TestConfig> {
     let nodes = &plan.nodes;
     let (lost, others): (Vec<_>, Vec<_>) =
         plan.scenario.steps().iter().cloned().partition(|step| lossy_link(step, nodes).is_some());
-    // A partition would replace the plan's own.
+    // Starting a second partition would end the existing one.
     if others.iter().any(|step| step.action.fault().is_some_and(Fault::cuts)) {
         return None;
     }

@@ -46,7 +46,9 @@ impl SeedTally {
         Self { runs: sum(|it| it.tally.runs), hits: sum(|it| it.tally.hits) }
     }
 
-    /// Returns the number of runs that makes a miss unlikely, unless the failure is too rare for that.
+    /// Returns how often the test must be repeated so that the chance of missing the bug in every run is at most
+    /// `MISS_PROBABILITY`. That count is then multiplied by `SAFETY_FACTOR`. Returns `None` if there are too few hits
+    /// for an estimate, or if more than `MAX_OFFERED` runs would be needed.
     pub(super) fn repetitions(self) -> Option<u32> {
         if self.hits < MIN_HITS {
             return None;
@@ -104,11 +106,12 @@ pub(super) struct SampledRun {
     pub(super) cost: Cost,
 }
 
-/// Runs the candidates, always the one that has needed the least work for a hit, and returns the index of the chosen
-/// one. Earlier candidates are preferred. `effort` multiplies the limits.
+/// Runs the candidates until one reproduces the failure reliably, and returns its index. Returns `None` if none has
+/// proved reliable within the limits, which `effort` multiplies. Each run goes to the candidate that has needed the
+/// least work per hit so far, and updates that candidate's tally. Earlier candidates are preferred.
 ///
-/// `run` gets the index of a candidate and the number of its earlier runs. It returns whether the run showed the
-/// failure, or `None` if it was canceled.
+/// `run` receives the index of a candidate and the number of its earlier runs. It returns `None` if it was canceled,
+/// which aborts the search.
 pub(super) fn sample(
     contenders: &mut [Contender],
     effort: u64,

@@ -91,8 +91,10 @@ fn with_one_late_message(test: &TestConfig, messages: &[(Link, MessageChoice)]) 
     variants
 }
 
-/// Returns variants in which steps replace random preemption. The first has all recent `switches`. Each of the others
-/// has a single one, and simultaneous operations.
+/// Returns variants that replace random preemption with explicit steps, taken from the recorded thread `switches`.
+///
+/// The first variant has all recent switches. If the test has few operations, further variants each have a single
+/// switch, and start all operations at the same instant.
 pub(super) fn with_listed_switches(test: &TestConfig, switches: &[ScenarioStep]) -> Vec<TestConfig> {
     let end = operations(test).last().map_or(Duration::MAX, |step| step.at + SWITCH_WINDOW);
     let relevant: Vec<_> = switches.iter().filter(|step| step.at <= end).collect();
@@ -108,8 +110,8 @@ pub(super) fn with_listed_switches(test: &TestConfig, switches: &[ScenarioStep])
     variants
 }
 
-/// Returns the test with these suspensions. Each is due with the latest operation before it, and suspends the first
-/// thread that reaches its instruction.
+/// Returns the test with these thread switches added as steps. Each step is moved back to the start of the preceding
+/// operation. From then on, it suspends the first thread that reaches its instruction.
 fn with_switches(test: &TestConfig, switches: &[&ScenarioStep]) -> TestConfig {
     let mut steps = Vec::new();
     for &switch in switches {

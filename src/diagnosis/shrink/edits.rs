@@ -94,7 +94,10 @@ fn without_needless_ends(scenario: &Scenario) -> Vec<ScenarioStep> {
     kept
 }
 
-/// Returns the test without the details that a recorded plan needs only to repeat the nemesis's entries in the history.
+/// Returns a copy of the test in which every step is required and every fault is parsed again from its text.
+///
+/// This strips the details that a recorded plan keeps only to reproduce the nemesis's entries in the history. A fault
+/// whose text does not parse loses only its invocation value.
 pub(super) fn normalized(test: &TestConfig) -> TestConfig {
     let plain = |step: &ScenarioStep| {
         let mut step = ScenarioStep { is_optional: false, ..step.clone() };

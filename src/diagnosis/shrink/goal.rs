@@ -15,7 +15,7 @@ use crate::explain::{Explanation, Hint, ObservedSymptom, Topic, failed_check, st
 pub(crate) struct ShrinkGoal {
     pub(crate) kind: FailureKind,
     /// Whether the kind is only that of an undecided check, because the run has no failure.
-    is_doubt: bool,
+    is_undecided: bool,
     /// Whether the explanation must be the one that a report shows first. If not, other failures may come and go.
     must_lead_report: bool,
     /// Whether a node crashed in the original run. Otherwise none may crash during a variant's history.
@@ -37,7 +37,7 @@ impl ShrinkGoal {
     ) -> Option<(Self, Explanation)> {
         let failures = failures_by_kind(&test.outcome, judgement);
         let leading = explain(test, &test.evidence(), judgement).first().cloned();
-        let (kind, is_doubt) = match wanted.or_else(|| reported_kind(&failures, leading.as_ref(), test)) {
+        let (kind, is_undecided) = match wanted.or_else(|| reported_kind(&failures, leading.as_ref(), test)) {
             Some(kind) => (kind.clone(), false),
             // No check failed, but one may be undecided because of the nodes.
             None => (undecided_kind(leading.as_ref()?, judgement)?, true),
@@ -55,7 +55,7 @@ impl ShrinkGoal {
 
         let goal = Self {
             kind,
-            is_doubt,
+            is_undecided,
             must_lead_report,
             has_crash: judgement.assessment().is_none(),
             topic: shown.topic,
@@ -65,9 +65,11 @@ impl ShrinkGoal {
         Some((goal, shown))
     }
 
-    /// Returns whether a run has the kind. This is cheaper than explaining the run.
+    /// Returns whether a run has the goal's kind of failure. Only the verdicts are examined, which is cheaper than
+    /// explaining the run.
     pub(super) fn fits(&self, outcome: &Outcome, judgement: &Judgement) -> bool {
-        if self.is_doubt {
+        if self.is_undecided {
+            // The original run only left the check undecided, so any verdict other than a pass matches.
             let Some(assessment) = judgement.assessment() else { return false };
             let mut checks = assessment.checks.iter().chain(&assessment.strict_findings);
             return checks.any(|it| self.kind.is_of(&[it.check]) && it.verdict() != Verdict::True);
@@ -104,7 +106,7 @@ impl ShrinkGoal {
     /// consists only of its worst moments.
     pub(super) fn is_statistical(&self) -> bool {
         let lacks_successes = self.kind.is_of(&[Check::Evidence]) && self.topic.is_unsuccessful();
-        !self.is_doubt && (self.kind.is_of(&[Check::Stats]) || lacks_successes)
+        !self.is_undecided && (self.kind.is_of(&[Check::Stats]) || lacks_successes)
     }
 }
 
@@ -154,8 +156,11 @@ fn explain_kind(kind: &FailureKind, test: &FinishedTest<'_>, judgement: &Judgeme
     Some(best.cloned().unwrap_or_else(|| failed_check(&evidence, description)))
 }
 
-/// Returns the undecided check of a run whose report starts with `first`, if that is a finding about the nodes. A test
-/// can also be undecided because it is too short, too large, or too disturbed by its faults.
+/// For a run without a failed check, returns the first undecided check as the failure kind to preserve. `first` is the
+/// leading explanation of the run's report.
+///
+/// Returns `None` if neither the check nor the explanation points at the nodes. The test may then just have been too
+/// short, too large, or too disturbed by its faults.
 fn undecided_kind(first: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
     let check = judgement.assessment()?.not_passed().find(|it| it.check != Check::Plan)?.check;
     let is_vague = matches!(first.topic, Topic::FailedCheck | Topic::Cost | Topic::Exception)

@@ -59,7 +59,8 @@ fn nodes_by_importance(test: &TestConfig, cited: &[usize]) -> Vec<usize> {
     nodes
 }
 
-/// Returns the test with only the `kept` nodes, which take the first names. They inherit the other nodes' operations.
+/// Returns the test with only the nodes whose indices are in `kept`, renumbered from zero: keeping `n1` and `n3`
+/// renames them to `n0` and `n1`. The operations of the removed nodes are sent to the remaining ones.
 fn with_nodes(test: &TestConfig, kept: &[usize]) -> TestConfig {
     let old_count = test.nodes.len();
     let new_count = kept.len();
@@ -160,8 +161,10 @@ struct ClientAssignment {
 }
 
 impl ClientAssignment {
-    /// Gives an operation the client of its group, and adds that client if the group is new. Other actions stay the
-    /// same. `group_of` maps the old client to the group.
+    /// Returns the action with its client renumbered. Actions other than operations are returned unchanged.
+    ///
+    /// `group_of` maps the old client to a group, and all operations of a group share one new client. New groups are
+    /// recorded in `groups_by_node`, and the first new number of each client program in `programs`.
     fn assign(&mut self, mut action: ScenarioAction, group_of: impl FnOnce(usize) -> usize) -> ScenarioAction {
         if let ScenarioAction::Invoke { node, client, .. } = &mut action {
             let group = group_of(client.unwrap_or_default());
@@ -191,7 +194,8 @@ fn concurrency_for(test: &TestConfig, clients: usize) -> usize {
     if test.check_size(clients * unit).is_ok() { clients * unit } else { (clients + 1) * unit }
 }
 
-/// Returns the test in which the faults of each client program apply to the one that `programs` maps it to.
+/// Returns the test with its faults retargeted after the client programs were renumbered. `programs` maps each old
+/// client number to the new one.
 fn with_faults_moved(test: &TestConfig, programs: &BTreeMap<usize, usize>) -> TestConfig {
     if test.client_hosts().is_empty() {
         return test.clone();
@@ -202,7 +206,8 @@ fn with_faults_moved(test: &TestConfig, programs: &BTreeMap<usize, usize>) -> Te
         // Client programs are numbered after the nodes, which keep their indices.
         let Some(old_client) = host.checked_sub(count) else { return Some(host) };
         let new_client = programs.get(&old_client)?;
-        // Clients that were merged could be on two sides of a partition, so only the first one passes on its faults.
+        // If several clients were merged, keep only the faults of the first. Otherwise the merged client could end up
+        // on both sides of a partition.
         let is_first = programs.range(..old_client).all(|(_, other)| other != new_client);
         if is_first { Some(count + new_client) } else { None }
     };

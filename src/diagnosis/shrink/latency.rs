@@ -20,10 +20,12 @@ pub struct LatencyThreshold {
 }
 
 impl Search<'_> {
-    /// Lowers the latency of the best test as far as possible. Returns the threshold below which it passes.
+    /// Lowers the latency of the best test as far as the failure allows. Returns the threshold below which the test
+    /// passes, or `None` if there is no meaningful one.
     ///
-    /// Between several operations, a latency may only decide whether they overlap. The threshold is therefore sought
-    /// only if the plan has no faults, and if it has a single operation or one whose outcome is unknown.
+    /// A threshold is of interest only if it may reveal a timeout; with several operations, it may merely decide
+    /// whether they overlap. The plan must therefore have a single operation or one with an unknown outcome. It must
+    /// also have a constant latency and no faults.
     pub(super) fn latency_threshold(&mut self) -> Searched<Option<LatencyThreshold>> {
         let plan = self.best.config.clone();
         let may_be_timeout = Class::Operation.count(&plan) == 1 || self.best.has_indeterminate;

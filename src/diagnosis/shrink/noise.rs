@@ -36,9 +36,11 @@ const SWEEP_RUNS: usize = 600;
 const SWEEPS: [(Class, usize); 4] =
     [(Class::Operation, 8), (Class::Operation, 3), (Class::Fault, 1), (Class::Operation, 1)];
 
-/// Returns short tests with the nemesis of `test`, but without its random latency, loss and jitter. The nemesis still
-/// reacts to the elections, which the faults of a plan do not. A bug may need repeated or reordered messages, or
-/// the original cluster, so some of the tests keep those.
+/// Returns short variants of `test` with less randomness: no jitter, no message loss, and mostly constant latency. They
+/// keep the nemesis, which can react to elections, unlike the fixed faults of a plan.
+///
+/// A bug may need duplicated or reordered messages, or all of the nodes, so some variants keep those. The result is
+/// empty if the test has no nemesis or has a scenario.
 pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig> {
     // A new seed gives new faults only if they come from the nemesis, and not from a scenario.
     if test.nemesis.is_empty() || !test.scenario.is_empty() {
@@ -124,8 +126,8 @@ impl Search<'_> {
         result
     }
 
-    /// Makes the next quiet test that has the finding the best one, and keeps it as an alternative for the regression
-    /// test. Returns whether there was one. The tests that have been run before are skipped.
+    /// Runs the quiet tests with new seeds until one reproduces the failure, skipping those already tried. That test
+    /// replaces `self.best` and is saved as a candidate for the regression test. Returns whether one was found.
     fn restart_in_quiet_test(&mut self) -> Searched<bool> {
         let forms = self.quiet.clone();
         if !self.restart_from(with_new_seeds(&forms))? {
@@ -144,13 +146,14 @@ impl Search<'_> {
         self.counted("sweep", |search| SWEEPS.into_iter().try_for_each(|(class, size)| search.sweep(class, size)))
     }
 
-    /// Tries to remove each run of `size` steps once, starting with the last, whose removal changes the least.
+    /// Splits the steps of a class into chunks of `size`, and tries once to remove each chunk from the best plan. It
+    /// works backward, because removing a late step disturbs the run least.
     fn sweep(&mut self, class: Class, size: usize) -> Searched {
         let mut end = class.count(&self.best.plan);
         while end > 0 {
             let removed = end.saturating_sub(size)..end;
             self.attempt([retain(&self.best.plan, class, |index| !removed.contains(&index))])?;
-            // A variant that failed early has lost more steps than the removed ones.
+            // If the variant failed early, the new best plan may have lost further steps, so clamp to its length.
             end = removed.start.min(class.count(&self.best.plan));
         }
         Ok(())

@@ -139,8 +139,10 @@ fn drop_fault_free_period(search: &mut Search<'_>) -> Searched<bool> {
     search.attempt(variants)
 }
 
-/// Tries to keep only the operations that the finding cites: as they are, and then at one instant without faults. Falls
-/// back on the test up to their completion: first only on their keys, and then on all keys.
+/// Tries to remove the operations that the finding does not cite. Returns whether the plan shrank.
+///
+/// The first two variants keep only the cited operations: at their own times, or all at once and without faults. The
+/// other two cut the test off once the cited operations have completed: with only their keys, or with all keys.
 fn keep_cited_operations(search: &mut Search<'_>) -> Searched<bool> {
     let best = &search.best;
     let Some(prefix_length) = cited_prefix_length(best) else { return Ok(false) };
@@ -177,8 +179,11 @@ fn prefix_on_cited_keys(run: &Reproduction, length: usize) -> TestConfig {
     retain(&prefix(&run.listed, length), Class::Operation, is_related)
 }
 
-/// Keeps the first few operations of the type that started a flood. With a single operation, its messages may be taken
-/// for a token that the nodes pass around, and such a run takes long to pass.
+/// Tries a plan with no faults, little idle time, and only the first few operations of the type that started a flood.
+/// Returns whether the plan shrank.
+///
+/// Several operations are kept, because the messages of a single one may be mistaken for a token that the nodes pass
+/// around. That run would pass, and only after a long time.
 fn keep_start_of_flood(search: &mut Search<'_>) -> Searched<bool> {
     let Reproduction { plan, operations, .. } = &search.best;
     let Some(cited) = operations.iter().position(|facts| facts.is_cited) else { return Ok(false) };
@@ -214,7 +219,8 @@ fn uncited_indices(run: &Reproduction) -> Vec<usize> {
     (0..run.operations.len()).filter(|index| !run.operations[*index].is_cited).collect()
 }
 
-/// Keeps the first 1, 2, 4, … operations, but at most two thirds. Up to its end, such a test equals the whole one.
+/// Tries to cut the plan off after 1, 2, 4, … operations, up to two thirds of them. Such a variant runs like the whole
+/// plan until the cut. Returns whether the plan shrank.
 fn cut_end(search: &mut Search<'_>) -> Searched<bool> {
     let plan = search.best.plan.clone();
     let total = Class::Operation.count(&plan);
@@ -226,7 +232,8 @@ fn cut_end(search: &mut Search<'_>) -> Searched<bool> {
     search.attempt(counts.take_while(|count| 3 * count <= 2 * total).map(|count| prefix(&plan, count)))
 }
 
-/// Resets the options of the network and the machines to their defaults.
+/// Tries to simplify the test's options one at a time, and keeps each change that preserves the failure. Returns
+/// whether any change was kept.
 fn simplify_options(search: &mut Search<'_>) -> Searched<bool> {
     let edits: [fn(&mut TestConfig); 9] = [
         |test| test.reads_back = false,

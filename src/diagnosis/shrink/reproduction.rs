@@ -154,7 +154,9 @@ struct ListedPlans {
 }
 
 impl ListedPlans {
-    /// Lists the messages in the form that their number allows. With too many, the `seeded` plan stays.
+    /// Builds plans that replace the run's random message faults with explicit steps. If there are few steps, they are
+    /// open-ended, which is easier to read. If there are more, each is limited to a period. If there are too many to
+    /// shrink, the `seeded` plan is used, which still draws the faults at random.
     fn new(run: FinishedRun<'_>, seeded: &TestConfig) -> Self {
         let in_periods = run.to_plan(Messages::InPeriods);
         let message_steps = in_periods.scenario.steps().iter().filter(|it| !it.action.is_timed()).count();
@@ -294,7 +296,8 @@ impl CitedEvent<'_> {
     }
 }
 
-/// Returns the sendings of a step's messages. A step without messages and without an operation is itself an event.
+/// Returns the time and the node of each event that a step cites. These are the sends of the step's messages. If the
+/// step names neither a message nor an operation, its own time and node are used.
 fn cited_events<'a>(outcome: &'a Outcome, topic: Topic, step: &'a ExplanationStep) -> Vec<CitedEvent<'a>> {
     if !step.messages.is_empty() || step.op.is_some() {
         return step.messages.iter().filter_map(|id| sending(outcome, topic, *id)).collect();
@@ -332,7 +335,8 @@ fn idle_steps(run: FinishedRun<'_>, test: &TestConfig) -> Vec<usize> {
     steps.filter(|(_, step)| step.action.is_fault() && is_idle(step)).map(|(index, _)| index).collect()
 }
 
-/// Returns the first messages that servers sent to nodes since the first operation, as a step would select them.
+/// Returns up to `MAX_DELAYED` messages that servers sent to nodes, starting at the plan's first operation. Each is
+/// identified as in a scenario step: by its link, its type, and its number among such messages, counting from 1.
 fn first_messages(run: FinishedRun<'_>, plan: &TestConfig) -> Vec<(Link, MessageChoice)> {
     let journal = &run.outcome.journal;
     let start = journal.zero() + operations(plan).next().map_or(Duration::ZERO, |step| step.at);

@@ -120,7 +120,8 @@ pub(super) fn without_zero(test: &TestConfig) -> TestConfig {
     with_unused_value(test, |_, value| value == 0)
 }
 
-/// Returns the variants in which a write no longer has the same value as an earlier one.
+/// Returns one variant for each operation that has a single value and repeats the value of an earlier operation. In
+/// that variant, the operation gets a value that no request has.
 pub(super) fn with_distinct_values(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
     let values = values(test);
     let is_repeated = |index: &usize| values[*index].len() == 1 && values[..*index].contains(&values[*index]);

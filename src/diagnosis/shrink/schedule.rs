@@ -24,10 +24,11 @@ const SEEDS: u64 = 4;
 const DECLINED_SAMPLE: usize = 48;
 
 impl Search<'_> {
-    /// Replaces a run that was not exact by one on a single processor. Returns whether that has the finding too.
+    /// Reruns a test that was not reproducible, this time on a single processor. Returns whether the failure recurs, in
+    /// which case the new run replaces `self.best`.
     pub(super) fn restart_on_one_processor(&mut self, original: &TestConfig) -> Searched<bool> {
         let mut variants = Vec::new();
-        // The seed gives the same test every time, which the recording of an inexact run does not.
+        // Try the seeded test first: it is the same every time, whereas the recording of such a run varies.
         if original.scenario.plan().is_none() {
             variants.push(changed(original, |test| test.processors = 1));
         }
@@ -96,12 +97,15 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Runs rounds until the plan resists shrinking, and then adapts the search if the plan depends on its seed.
-    /// Returns `Continue` if the caller must run further rounds, and `Break` if no round can gain anything more.
+    /// Runs rounds of shrinking passes. If a round leaves the plan larger than expected, checks whether the failure
+    /// depends on the seed, adapts the search to that, and returns.
+    ///
+    /// Returns `Continue` if the caller must run further rounds, and `Break` if the plan cannot shrink any further.
     fn run_rounds_until_chance_is_examined(&mut self) -> Searched<ControlFlow<()>> {
         loop {
             let round = self.run_passes(ROUND);
-            // A noisy plan that is out of work gets higher limits from `reduce_noise`, so the round's error is dropped.
+            // If a long plan with faults has used up the work budget, `reduce_noise` extends the budget. The round's
+            // error reports only that exhaustion, so it is ignored.
             let is_out_of_work = self.trials.early_stop == Some(EarlyStop::Work);
             if is_out_of_work && self.may_be_noisy() {
                 self.reduce_noise()?;
@@ -127,7 +131,8 @@ impl Search<'_> {
         self.operations() > if has_gained { SMALL } else { TINY }
     }
 
-    /// Chooses the number of seeds and the split for the next round. Breaks if even the finest split gained nothing.
+    /// Updates `seeds` and `max_parts` for the next round. `has_gained` says whether the last round shrank the plan.
+    /// Returns `Break` if it did not, although it already tried to remove single steps.
     const fn prepare_next_round(&mut self, has_gained: bool) -> ControlFlow<()> {
         let was_coarse = self.max_parts == COARSE_PARTS;
         if !has_gained && !was_coarse {
@@ -137,7 +142,7 @@ impl Search<'_> {
         if self.operations() <= TINY {
             self.seeds = 1;
         }
-        // A fine split costs many runs, so it waits until the plan is small or the coarse split gains nothing.
+        // Removing single steps costs many runs, so wait until the plan is small or removing large chunks fails.
         if !has_gained || self.operations() <= SMALL {
             self.max_parts = usize::MAX;
         }
@@ -167,8 +172,11 @@ impl Search<'_> {
         Ok(false)
     }
 
-    /// Reduces the test to its second half without any fault, where even a slow cluster must serve its clients. Returns
-    /// whether operations may then be removed, which they may not if a correct node could refuse the remaining ones.
+    /// Tries to reproduce the failure without faults and with only the second half of the operations, by which time
+    /// even a slow cluster must serve its clients. A failing variant replaces `self.best`.
+    ///
+    /// Returns whether that succeeded. If not, the caller must not remove operations, because a correct node might
+    /// refuse the remaining ones too.
     fn keep_late_operations(&mut self) -> Searched<bool> {
         let half = self.operations() / 2;
         let whole = without_faults(&self.best.plan);

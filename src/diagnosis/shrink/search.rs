@@ -124,7 +124,8 @@ impl<'a> Search<'a> {
         Ok(true)
     }
 
-    /// Runs the valid tests until one has the finding, and returns that run.
+    /// Runs each valid test with `self.seeds` consecutive seeds, and returns the first run that reproduces the failure.
+    /// Updates the work limit per run, but leaves `self.best` unchanged.
     pub(super) fn reproduce(&mut self, tests: impl IntoIterator<Item = TestConfig>) -> Searched<Option<Reproduction>> {
         let is_valid = |test: &TestConfig| test.problems().is_empty() && test.workload_problems().is_empty();
         let seeds = self.seeds;
@@ -160,8 +161,11 @@ impl<'a> Search<'a> {
         self.minimize_by(|best| class.count(&best.plan), |best, keep| retain(&best.plan, class, keep))
     }
 
-    /// Removes as many items as possible. `count` counts the items of a run's plan, and `retain` keeps those with an
-    /// index for which its second argument is true.
+    /// Removes as many items from the best plan as the failure allows, by delta debugging. Returns whether any were
+    /// removed.
+    ///
+    /// `count` returns the number of items in a run's plan. `retain` builds a variant with only the items whose indices
+    /// satisfy the given predicate.
     pub(super) fn minimize_by(
         &mut self,
         count: impl Fn(&Reproduction) -> usize,

@@ -94,8 +94,10 @@ struct SetupRequests<'a> {
 }
 
 impl<'a> SetupRequests<'a> {
-    /// Updates the open requests with the next message. Returns whether the message is a setup request or its proper
-    /// reply. Any other `topology_ok` may be the bug.
+    /// Records a setup request (`init` or `topology`), or closes the open one when its node next writes to that client.
+    ///
+    /// Returns whether the message is part of the normal setup: such a request, or its matching `_ok` reply. A reply
+    /// that does not match is excluded, because it may be the bug.
     fn track(&mut self, evidence: &Evidence<'_>, message: &'a MessageRecord) -> bool {
         let MessageRecord { src, dest, header, .. } = message;
         if evidence.is_client(src) && matches!(header.kind_or_empty(), "init" | "topology") {

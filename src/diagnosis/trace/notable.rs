@@ -55,8 +55,8 @@ pub(super) fn unusual_messages(evidence: &Evidence<'_>, events: &[Event<'_>], en
     series.values().flat_map(|positions| unusual_in_series(events, positions)).collect()
 }
 
-/// Picks from the non-empty series of one link and type the first message and each one that ends a silence. If the type
-/// is rare, all are picked.
+/// Returns the unusual messages in a series: the first one, and each one that follows a long gap. In a series of at
+/// most `MAX_RARE`, all are unusual. `positions` indexes the messages of one type on one link, and must not be empty.
 fn unusual_in_series(events: &[Event<'_>], positions: &[usize]) -> Vec<UnusualMessage> {
     let frequency = positions.len();
     let gaps: Vec<_> = positions.windows(2).map(|pair| events[pair[1]].at.since(events[pair[0]].at)).collect();

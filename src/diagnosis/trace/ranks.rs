@@ -105,8 +105,10 @@ impl Ranking {
         self.roles[index] = FoldRole::Pinned;
     }
 
-    /// Raises the first message of each type on each link that reaches or leaves a node after a request. Such a message
-    /// may look like hundreds of others, and still be the acknowledgment that makes the node forget the request.
+    /// Raises the rank of the messages that a node exchanges with other servers right after a client's request, and
+    /// pins them so that they are not folded. Only the first message of each type on each link is affected.
+    ///
+    /// Such a message may look routine and still matter: an acknowledgment may make the node forget the request.
     fn raise_aftermaths(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>]) {
         for (request_index, request) in messages_in(events).filter(|(_, record)| evidence.is_client(&record.src)) {
             // The unmarked requests of the final phase share a row, so the messages after them are not raised.
@@ -136,7 +138,8 @@ impl Ranking {
         }
     }
 
-    /// Raises and pins what a node sends next after a marked late arrival.
+    /// For each marked message that arrived late, finds the next thing that its receiver sent. That event is pinned to
+    /// its own row and gets at least the best `NearCited` rank (distance 0).
     fn raise_reactions(&mut self, events: &[Event<'_>]) {
         for (arrival_index, event) in events.iter().enumerate().filter(|(_, event)| event.is_marked) {
             let EventKind::LateArrival { record: arrived, .. } = event.kind else { continue };
@@ -147,8 +150,10 @@ impl Ranking {
         }
     }
 
-    /// Raises the messages to and from services that are sent during an operation. Among the first [`MAX_CALLS`], those
-    /// during a cited operation outrank the other operations, because they show how two requests interleave.
+    /// Raises the rank of each message to or from a service that was sent while a client operation was open.
+    ///
+    /// If that operation is cited, the message may show how two requests interleave, so it ranks above the uncited
+    /// operations. This applies only to the first `MAX_CALLS` service messages of the run.
     fn raise_calls(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], cited_invocations: &HashSet<u64>) {
         let operations: Vec<_> = evidence.operations().filter(|it| !is_final(it.invocation)).collect();
         let calls = messages_in(events).filter(|(_, message)| message.involves_service());
@@ -165,8 +170,9 @@ impl Ranking {
         }
     }
 
-    /// Raises and pins the first [`FLOOD_START`] messages between servers from the start of a flood. The flood starts
-    /// with the first message of the cited type, or with the very first message if none is cited.
+    /// Makes the trace show how a flood starts: its first [`FLOOD_START`] messages between servers get a high rank and
+    /// rows of their own. The flood starts with the first message of the cited type, or with the very first message if
+    /// none is cited.
     fn raise_flood(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], citations: &[Citation]) {
         let server_messages = || messages_in(events).filter(|(_, record)| evidence.is_between_servers(record));
         let first_cited = server_messages().find(|(_, record)| citations.contains(&Citation::Message(record.id)));
@@ -184,10 +190,12 @@ impl Ranking {
     }
 }
 
-/// Gives each event its [`own_reason`] and a distance. `invocations` has an entry for each event.
+/// Returns the initial rank of each event: a reason to show it, and a distance that breaks ties. `invocations` holds,
+/// for each event, the invocation of its operation, if any.
 ///
-/// Operations and incidents are measured from the nearest marked event, in microseconds. All else is measured from the
-/// preceding step of the test, in nanoseconds. A step is an incident, or an operation before the final phase.
+/// For operations and incidents, the distance is the time to the nearest marked event, in microseconds. For other
+/// events, it is the time since the latest step of the test, in nanoseconds. A step is an incident, or an operation
+/// before the final phase.
 fn ranks_by_kind(evidence: &Evidence<'_>, events: &[Event<'_>], invocations: &[Option<&Op>]) -> Vec<Rank> {
     let marks_us: Vec<_> = events.iter().filter(|it| it.is_marked).map(|it| evidence.us(it.at)).collect();
     let distance_to_mark = |us| marks_us.iter().map(|mark_us| mark_us.abs_diff(us)).min().unwrap_or_default();
@@ -284,7 +292,7 @@ fn fold_role(evidence: &Evidence<'_>, event: &Event<'_>, invocation: Option<&Op>
     if is_important && !event.is_log() { FoldRole::Pinned } else { FoldRole::Other }
 }
 
-/// Returns the reason to show an event that does not depend on other events.
+/// Returns the reason to show an event, judging the event on its own. Its context may raise its rank later.
 fn own_reason(evidence: &Evidence<'_>, event: &Event<'_>) -> Reason {
     match event.kind {
         EventKind::Incident { .. } => Reason::Incident,

@@ -44,9 +44,10 @@ pub struct ShortTrace<'a> {
 }
 
 impl<'a> ShortTrace<'a> {
-    /// Folds as little as is needed, and then leaves out the rows that matter least to the subject. The setup and
-    /// the call stacks in logs are left out too. A marked event always has a row of its own. The trace of a run
-    /// with more than [`MAX_OPERATIONS`] is empty.
+    /// Builds a trace that is short enough for a report. It is empty if the run has more than [`MAX_OPERATIONS`].
+    ///
+    /// The setup and the call stacks in logs are dropped, and similar events are folded into one row as needed. If the
+    /// trace is still too long, the rows least relevant to `subject` are omitted. A marked event always keeps its row.
     pub fn new(evidence: &Evidence<'a>, subject: TraceSubject) -> Self {
         if evidence.operations().filter(|it| !is_final(it.invocation)).count() > MAX_OPERATIONS {
             return Self::default();
