@@ -210,7 +210,8 @@ struct FaultState {
 impl Nemesis {
     /// Creates a nemesis that injects the given kinds of fault. With an empty list, it does nothing.
     pub fn new(faults: &[Fault], max_drift_ppm: i32) -> Self {
-        // The streams and their faults are in the order of the table, whatever the order of `faults`.
+        // Group the faults into streams. A stream is identified by its first fault, which `spec().stream` names.
+        // Iterating over `Fault::ALL` makes the result independent of the order of `faults`.
         let mut streams = Vec::new();
         for first_of_stream in Fault::ALL {
             let states: Vec<_> = Fault::ALL

@@ -185,6 +185,10 @@ impl ViolationCounter {
     pub(crate) fn get(&self) -> usize {
         self.0.get()
     }
+
+    fn set(&self, count: usize) {
+        self.0.set(count);
+    }
 }
 
 /// Turns the bytes that hosts write into [`Assertions`].
@@ -235,22 +239,27 @@ impl Collector {
         }
     }
 
-    /// Reads the unfinished lines of a host whose processes have all ended.
+    /// Parses and removes the lines that a host left without a final newline. Call this once all of the host's
+    /// processes have ended.
     pub(super) fn end(&mut self, host: usize) {
-        let writers: Vec<_> = self.unfinished.range((host, 0)..(host + 1, 0)).map(|(key, _)| *key).collect();
-        for writer in writers {
-            let (at, line) = self.unfinished.remove(&writer).expect("the key was just found");
+        // The keys are `(host, writer)`, so this range covers all writers of the host.
+        let keys: Vec<_> = self.unfinished.range((host, 0)..(host + 1, 0)).map(|(key, _)| *key).collect();
+        for key in keys {
+            let (at, line) = self.unfinished.remove(&key).expect("the key was just found");
             self.read(host, at, &line);
         }
     }
 
-    /// Returns the assertions. `zero` is the start of the history.
+    /// Takes all collected assertions, leaving the collector empty and its violation counter at zero. Every host's
+    /// unfinished lines are parsed first.
+    ///
+    /// The times of the returned violations are relative to `zero`, the start of the history.
     pub(super) fn take(&mut self, zero: Time) -> Assertions {
         for host in 0..self.hosts.len() {
             self.end(host);
         }
         let violations = self.violations(zero);
-        self.violation_counter.0.set(0);
+        self.violation_counter.set(0);
         Assertions { violations, ..std::mem::take(&mut self.assertions) }
     }
 
@@ -315,7 +324,8 @@ impl Collector {
         }
     }
 
-    /// Keeps the first violation of an assertion in full, and only the hosts of later ones.
+    /// Records a violation. The first violation of an assertion is stored in full and updates the shared counter, for
+    /// up to `MAX_VIOLATED` assertions. A later violation of the same assertion only adds its host to that entry.
     fn add_violation(&mut self, host: usize, now: Time, report: AssertionLine) {
         let AssertionLine { assertion, location, details, .. } = report;
         let host = self.hosts[host].clone();
@@ -328,7 +338,7 @@ impl Collector {
         } else if violations.len() < MAX_VIOLATED {
             let time_us = micros(now);
             violations.push(Violation { assertion, host, time_us, details, location, other_hosts: Vec::new() });
-            self.violation_counter.0.set(violations.len());
+            self.violation_counter.set(violations.len());
         }
     }
 }
@@ -337,18 +347,21 @@ impl Collector {
 #[derive(Debug, Default)]
 pub(super) struct NoticeFilter {
     /// The number of notices whose empty line has not come yet. Another process may print between the two.
-    open: usize,
+    open_notices: usize,
 }
 
 impl NoticeFilter {
-    /// Returns whether the next line on a program's stdout comes from the SDK.
-    pub(super) fn removes(&mut self, line: &[u8]) -> bool {
+    /// Consumes the next line of a program's stdout if the Python SDK printed it, and returns whether it did.
+    ///
+    /// The SDK prints a notice and then an empty line. Each notice is counted, so that exactly one later empty line is
+    /// consumed for it.
+    pub(super) fn try_consume(&mut self, line: &[u8]) -> bool {
         let is_notice = line.starts_with(b"Assertion output will be sent to: \"") && line.ends_with(b"\"");
-        let ends_notice = line.is_empty() && self.open > 0;
+        let ends_notice = line.is_empty() && self.open_notices > 0;
         if is_notice {
-            self.open += 1;
+            self.open_notices += 1;
         } else if ends_notice {
-            self.open -= 1;
+            self.open_notices -= 1;
         }
         is_notice || ends_notice
     }

@@ -21,7 +21,10 @@ impl Backlog {
         self.finished = Time::ZERO;
     }
 
-    /// Records the node's total CPU time after it has run at `now`. `has_printed` ends the startup.
+    /// Adds the CPU time that the node has used since the previous call to its backlog. `cpu_time` is its running
+    /// total, and `has_printed` is whether it has just printed a line.
+    ///
+    /// Startup does not count: `self.cpu_time` stays `None` until the node prints its first line.
     pub(super) fn on_run(&mut self, now: Time, cpu_time: Duration, has_printed: bool) {
         if let Some(before) = self.cpu_time {
             // The total falls when one of the node's processes exits.

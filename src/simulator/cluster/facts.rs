@@ -77,10 +77,10 @@ impl Facts {
         })
     }
 
-    /// Returns notes for the user about facts that were not checked. Malformed facts need a note only beside a
-    /// violation, because they are otherwise the reason for the verdict.
+    /// Returns notes for the user about facts that were not checked.
     pub fn notes(&self) -> impl Iterator<Item = String> {
         let mut notes = Vec::new();
+        // Without a violation, the verdict itself already reports the malformed facts.
         if !self.violations.is_empty() {
             notes.extend(self.describe_malformed());
         }
@@ -340,7 +340,10 @@ impl State {
         self.hosts[host].count_problem(problems, &line, "no newline followed");
     }
 
-    /// Records a role, or checks a value. An error is a clause that says why the fact is rejected.
+    /// Handles a fact that the host `reporter` printed. A role is assigned to its node. A value is counted and checked
+    /// against its rule.
+    ///
+    /// Returns an error with the reason if the fact is invalid. A violated rule is recorded, and is not an error.
     fn record(&mut self, reporter: usize, at: Time, line_hash: u64, fact: Fact) -> Result<(), String> {
         let subject = match &fact.node {
             Some(name) => self.node_named(name)?,
@@ -361,6 +364,7 @@ impl State {
                     starts: self.hosts[subject].starts,
                     may_be_stale: false,
                     value: truncate_chars(&value, MAX_VALUE_CHARS),
+                    // Only `agree` values have no number. They are compared for equality, so a hash is enough.
                     measure: number.unwrap_or_else(|| fingerprint(value.as_bytes()).into()),
                     line: line_hash,
                     location: fact.location,
@@ -401,6 +405,8 @@ impl State {
         Ok(())
     }
 
+    /// Counts a report in the total and under its name, which is the first word of `key`. Only the first `MAX_NAMES`
+    /// distinct names get their own count.
     fn count_report(&mut self, key: &str) {
         self.facts.count += 1;
         let name = violation::name_of(key);

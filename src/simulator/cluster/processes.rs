@@ -162,8 +162,10 @@ impl<'a> Processes<'a> {
         deadlines.into_iter().flatten().min().map(|deadline| deadline.since(now))
     }
 
-    /// Handles the fetched events, but only marks the outputs that are readable. Returns whether a node has exited or
-    /// accepts input again.
+    /// Handles the events in `self.events`. Nodes that have exited are queued in `self.dead`. A readable stdout or
+    /// stderr is only marked as ready, and `read_outputs` reads it later.
+    ///
+    /// Returns whether a node has exited or accepts input again. Fails if the test was interrupted.
     fn handle_events(&mut self) -> Result<bool, Halt> {
         let mut has_activity = false;
         for event in &self.events {

@@ -147,8 +147,10 @@ impl SimulatedCluster {
         self.schedule(node);
     }
 
-    /// Lets a process handle what is due and write its changes to disk, and then releases its facts and its output. A
-    /// pending kill strikes during that write, if the process has woken up.
+    /// Runs one turn of a node's process: handles its due input and timers, writes its changes to disk, releases its
+    /// facts and queues its output for forwarding.
+    ///
+    /// If a kill is pending and any input or timer was due, the kill happens now and interrupts the disk write.
     fn take_turn(&mut self, node: usize) {
         let process = self.hosts[node].process.as_mut().expect("only a node with a process gets a turn");
         // The output from here on depends on this turn's write, which includes any write that was stalled.
@@ -233,16 +235,19 @@ impl SimulatedCluster {
         }
     }
 
-    /// Passes the lines that are ready to `on_line`. A process whose write has failed exits afterwards.
+    /// Passes the output lines of the nodes in `with_output` to `on_line`, and empties that list. Completes any pending
+    /// sync of those nodes first. A process whose disk write has failed is ended after its output is forwarded.
     fn forward_output(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) {
         for node in std::mem::take(&mut self.with_output) {
             let NodeHost { disk, process: Some(process), .. } = &mut self.hosts[node] else { continue };
-            // A node that had output before it began to sync, at the same instant, also sends its later lines now.
+            // The node may have begun a sync after it was listed, at the same instant. The lines that depend on that
+            // sync are forwarded too, so it must complete first.
             process.finish_sync(disk);
             process.drain_output(|line| on_line(node, self.now, line));
 
             if process.state == ProcessState::WriteFailed {
-                // Without a disk fault, the failed write stands in for a kill, which is not reported as an exit.
+                // A write fails because of either a disk fault or a deferred kill. Only a disk fault is reported as an
+                // exit.
                 if disk.has_returned_error {
                     self.exited.push_back(node);
                 }

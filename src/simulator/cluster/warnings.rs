@@ -68,7 +68,8 @@ pub struct Warnings {
 }
 
 impl Warnings {
-    /// Counts a warning, together with an earlier one if their texts differ only in their digits.
+    /// Records a warning. Warnings that differ only in their digits share one entry, which keeps the first text and
+    /// occurrence. Once there are `MAX_WARNINGS` entries, a warning that matches none is only counted as omitted.
     pub(super) fn add(&mut self, text: &str, occurrence: Option<Occurrence>) {
         let text = quote(text);
         let node = occurrence.as_ref().map(|it| it.node.clone());
@@ -107,7 +108,7 @@ pub fn noteworthy(journal: &Journal) -> impl Iterator<Item = Warning> + use<> {
     traces.kept.into_iter().take(MAX_QUOTED_TRACES).chain(lines.kept.into_iter().take(1))
 }
 
-/// Returns the earliest stack trace that a program printed.
+/// Returns the cause of the earliest stack trace that any program printed, as a warning.
 pub fn first_trace(journal: &Journal) -> Option<Warning> {
     // The recorded traces cover the whole run, but have only the last occurrence of each error. The recorded text has
     // every occurrence, but may be cut off. So both are searched.
@@ -121,6 +122,7 @@ pub fn first_trace(journal: &Journal) -> Option<Warning> {
         }
     }
 
+    // `add_found` sorts by time, so the first entry is the earliest.
     let mut traces = Warnings::default();
     traces.add_found(journal, found);
     traces.kept.into_iter().next()

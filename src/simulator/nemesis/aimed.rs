@@ -252,13 +252,14 @@ impl AimedNemesis {
         self.scheduled.take(now)
     }
 
-    /// Draws the next moment to wait for, which comes after `earliest`.
+    /// Draws the trigger of the next strike, and the period in which to watch for it. The period starts a random time
+    /// after `earliest`. If no message triggers the strike, it happens at the end of the period.
     fn draw_ambush(&mut self, earliest: Time) -> Ambush {
         let trigger = *self.triggers.choose(&mut self.rng).expect("the timer is always listed");
         let from = earliest + self.draw_rest(trigger);
         let kind = self.draw_kind();
-        let patience = if trigger == Trigger::Timer { Duration::ZERO } else { self.scale.interval.mul_f64(PATIENCE) };
-        Ambush { trigger, kind, from, at: from + patience, found: None }
+        let max_wait = if trigger == Trigger::Timer { Duration::ZERO } else { self.scale.interval.mul_f64(PATIENCE) };
+        Ambush { trigger, kind, from, at: from + max_wait, found: None }
     }
 
     /// Draws the time before the next ambush begins. It is short for the first ambush, and for one in four of the rest.
@@ -289,10 +290,11 @@ impl AimedNemesis {
         if self.rng.random() { random_kind } else { self.favorite }
     }
 
-    /// Returns whether a host may be killed, and remembers a node that joins the minority of killed nodes.
+    /// Returns whether a host may be killed. If the kill counts toward the limit below, adds the node to `self.killed`.
     ///
-    /// Without disks, a kill excuses the loss of what its node knew, so the same minority takes all the kills.
-    fn admit_kill(&mut self, host: usize) -> bool {
+    /// Nodes without disks lose their state when they are killed, so data loss after killing a majority would not show
+    /// a bug. Only a minority of such nodes is therefore ever killed, though each may be killed repeatedly.
+    fn try_reserve_kill(&mut self, host: usize) -> bool {
         let nodes = self.scale.hosts.nodes;
         let is_client = host >= nodes;
         if self.scale.is_durable || is_client || self.killed.contains(&host) {
@@ -330,12 +332,14 @@ impl AimedNemesis {
         }
     }
 
-    /// Schedules the actions of a strike. Returns the time for which no other strike may follow.
+    /// Draws a strike, which is a group of faults around `targets`, and schedules its faults. Returns how long the next
+    /// strike must wait.
     fn strike(&mut self, now: Time, targets: StrikeTargets) -> Duration {
         let Strike { faults, undisturbed, .. } = Strike::draw(&self.faults, targets, &self.scale, &mut self.rng);
         for StrikeFault { delay, mut action, length } in faults {
             if let FaultEffect::Kill(victims) = &mut action.effect {
-                victims.retain(|victim| self.admit_kill(*victim));
+                // Spare the victims that exceed the limit on killed nodes. The others count toward it from now on.
+                victims.retain(|victim| self.try_reserve_kill(*victim));
                 if victims.is_empty() {
                     continue;
                 }

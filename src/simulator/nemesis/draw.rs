@@ -25,11 +25,15 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Chooses the nodes whose files are damaged. Returns the name of the choice in the history, and the sorted nodes.
+    /// Chooses the nodes whose files are damaged. Returns the value that describes the choice in the history, such as
+    /// `:one`, and the nodes in ascending order.
+    ///
+    /// If `damaged_minority` is set, only the minority that starts at that node index is eligible. Otherwise all nodes
+    /// are.
     fn draw_damaged(self, rng: &mut ChaCha8Rng) -> (Value, Vec<usize>) {
         let largest_minority = (self.nodes - 1) / 2;
-        let candidates = if self.damaged_minority.is_some() { largest_minority } else { self.nodes };
-        let (target, offsets) = one_or_any(candidates, rng);
+        let candidate_count = if self.damaged_minority.is_some() { largest_minority } else { self.nodes };
+        let (target, offsets) = one_or_any(candidate_count, rng);
 
         // The candidates are consecutive nodes, which may wrap around.
         let first = self.damaged_minority.unwrap_or(0);
@@ -93,6 +97,8 @@ impl Draw<'_> {
         (Value::keyword("clients"), FaultEffect::Partition(grudges))
     }
 
+    /// Draws file damage of the given kind on random nodes. Returns the value that describes the choice of nodes in the
+    /// history, such as `:one`, and the effect.
     pub(super) fn damage(&mut self, kind: DamageKind) -> (Value, FaultEffect) {
         let (target, victims) = self.hosts.draw_damaged(self.rng);
         // A wipe makes no random choice.

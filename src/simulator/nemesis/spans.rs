@@ -331,7 +331,8 @@ impl FaultSpans {
         }
     }
 
-    /// Ends the active spans whose kind `is_ended`, either those of one host or, with `None`, those of links.
+    /// Ends the active spans on `host` for whose kind `is_ended` returns true, and moves them from `self.active` to
+    /// `self.ended`. A `host` of `None` selects the spans of link faults, such as partitions.
     fn close(&mut self, host: Option<&str>, end: SpanEnd, is_ended: impl Fn(SpanKind) -> bool) {
         for &index in &self.active {
             let span = &mut self.spans[index];

@@ -177,7 +177,10 @@ impl Inbox {
         self.dropped.drain(..)
     }
 
-    /// Queues a message.
+    /// Queues a message by its deadline. Messages with equal deadlines stay in the order in which they were pushed.
+    ///
+    /// With `Free` delivery, the deadline is first adjusted for jitter and for `order`. With `Held` delivery, an idle
+    /// delivery thread picks up the message at once, or drops it if it is blocked.
     pub(super) fn push(&mut self, mut message: Message, now: Time, order: LinkOrder, delays: &mut Delays) {
         assert!(message.sent <= message.deadline, "message {} has a negative latency", message.id);
         if self.delivery == Delivery::Free {

@@ -16,6 +16,8 @@ pub(crate) struct InitReplies {
 }
 
 impl InitReplies {
+    /// Records an `init_ok` that `node` sent to a client, and ignores any other message. Remembers the first node that
+    /// sends one to a client that was already answered.
     pub(super) fn on_sent(&mut self, node: &str, message: &Message) {
         let is_init_ok = message.client.is_some() && message.header.kind_or_empty() == "init_ok";
         if !is_init_ok {

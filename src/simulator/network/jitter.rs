@@ -235,9 +235,11 @@ impl Delays {
         source.postpone(due, delays)
     }
 
-    /// Returns when `reader` reads a line that its node writes at `written`. The results for one reader never decrease.
+    /// Returns the time at which `reader` reads a line that its node wrote at `written`. Counts the line and marks the
+    /// reader as busy until that time, so lines are read in order.
+    ///
     /// With jitter, each line of a burst gets its own time, so that other messages can arrive between two of them.
-    pub fn reading(&mut self, reader: &mut OutputReader, written: Time) -> Time {
+    pub fn schedule_read(&mut self, reader: &mut OutputReader, written: Time) -> Time {
         let is_idle = reader.lines == 0 || reader.busy_until < written;
         reader.lines += 1;
         reader.busy_until = reader.busy_until.max(written);
@@ -282,11 +284,15 @@ impl Delays {
         self.stalls()(node, at)
     }
 
-    /// Returns [`Delays::node`] as a closure. Its results do not depend on which other delays have been generated.
+    /// Returns a function that takes a node and an event's due time, and postpones that time until any stall of the
+    /// node or the machine has ended. Without jitter, the time is returned unchanged.
+    ///
+    /// The results do not depend on which other delays have been drawn.
     pub fn stalls(&self) -> impl Fn(usize, Time) -> Time + use<> {
         let source = self.0.as_ref().map(|source| (source.profile, source.seed, Rc::clone(&source.recent)));
         move |node, at| {
             let Some((profile, seed, recent)) = &source else { return at };
+            // Stalls are drawn per owner ID. The nodes' IDs follow that of the machine.
             let owner = MACHINE + 1 + node as u64;
             let after_node_stall = profile.node.end(*seed, owner, at, recent);
             profile.machine.end(*seed, MACHINE, after_node_stall, recent)

@@ -168,15 +168,19 @@ impl Network {
         !self.late.postponed.is_empty() || !self.late.held.is_empty()
     }
 
-    /// Returns the messages that are kept for `receiver`, each with the end of its latency, unless it is held.
+    /// Returns the postponed and the held messages for `receiver`, each with its expected arrival time. The time is
+    /// `None` for a held message, which waits until its link is released.
     pub fn kept_for(&self, receiver: usize) -> impl Iterator<Item = (Option<Time>, &Message)> {
-        let postponed = self.late.postponed.iter().map(|((at, _), kept)| (Some(*at + kept.latency), &kept.message));
+        let postponed =
+            self.late.postponed.iter().map(|((wait_end, _), kept)| (Some(*wait_end + kept.latency), &kept.message));
         let held = self.late.held.iter().map(|kept| (None, &kept.message));
         postponed.chain(held).filter(move |(_, message)| message.receiver == Some(receiver))
     }
 
-    /// Puts one copy of a message into its receiver's queue, after `wait` and after the faults of its link. A message
-    /// that has to wait meets a hold only when its wait ends.
+    /// Passes one copy of a message on to its receiver's inbox, either now or later.
+    ///
+    /// The message is postponed by `wait` plus any lag of its link. If the link is held, the message is kept until the
+    /// link is released. For a postponed message, `admit_due` checks for a hold when the wait ends.
     pub(super) fn admit(&mut self, message: Message, wait: Duration, now: Time) {
         let Some(link) = message.link() else {
             assert!(wait.is_zero(), "only messages between servers are postponed");
@@ -220,16 +224,18 @@ impl Network {
         self.push(Message { deadline: now + latency, ..message }, now);
     }
 
-    /// Puts a message into its receiver's queue, under the rule for overtaking that applies to this test.
+    /// Puts a message into its receiver's inbox. The test's settings determine whether it may overtake earlier messages
+    /// on the same link.
     fn push(&mut self, message: Message, now: Time) {
         let receiver = message.receiver.expect("a message is addressed to a client or to a receiver");
-        let is_random = self.conditions.latency.shape != Shape::Constant || self.late.has_listed_latencies;
-        let order = match (self.late.keeps_order, is_random) {
+        let has_varying_latency = self.conditions.latency.shape != Shape::Constant || self.late.has_listed_latencies;
+        let order = match (self.late.keeps_order, has_varying_latency) {
             (true, _) => LinkOrder::Kept,
             (false, false) => LinkOrder::Steady,
             (false, true) => LinkOrder::Random,
         };
         self.receivers[receiver].inbox.push(message, now, order, &mut self.delays);
+        // The push may have made the inbox drop messages that a partition blocks.
         self.on_inbox_changed(receiver, now, Fate::Partitioned);
     }
 }

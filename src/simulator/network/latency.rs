@@ -43,6 +43,7 @@ impl Latency {
             Shape::Constant => self.mean_ms,
             Shape::Uniform => rng.random_range(0..2 * self.mean_ms),
             Shape::Exponential => {
+                // Inverse transform sampling. `1 - uniform` is never zero, so its logarithm is finite.
                 let uniform: f64 = rng.random();
                 (-(1.0 - uniform).ln() * self.mean_ms as f64) as u64
             }

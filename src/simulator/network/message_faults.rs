@@ -53,9 +53,11 @@ impl Network {
         self.faults.combines = true;
     }
 
-    /// Schedules a fault for one message on a link. `number` is the message's sequence number on that link, starting at
-    /// 1; `None` selects the next message. On a link without messages, the packets of the programs' sockets take their
-    /// place.
+    /// Schedules a fault for one message on a link, and returns the position of that message. `number` is its sequence
+    /// number on the link, starting at 1. `None` selects the next message.
+    ///
+    /// Programs may communicate over their own sockets instead. As long as a link has carried no messages, the number
+    /// may refer to its socket packets.
     pub fn plan(&mut self, link: Link, number: Option<u32>, fault: MessageFault) -> MessagePosition {
         let messages_sent = self.journal.as_ref().map_or(0, |journal| journal.count(link));
         let mut packets = self.links.packets();
@@ -66,7 +68,7 @@ impl Network {
         if messages_sent > 0 {
             add(self.faults.planned.entry(position).or_default(), fault, combines);
         } else if number.is_none() && sent > 0 {
-            // The position comes from the count of packets, so it identifies no message.
+            // The number was derived from the packet count, so it must not be applied to a message.
             packets.plan(position, fault, combines);
         } else {
             // Either messages or packets may follow, so the fault is planned for both.
@@ -190,7 +192,7 @@ impl Network {
     /// Returns the faults that were planned for the latest message on a link, and marks them as applied.
     fn apply_planned_faults(&mut self, link: Link) -> Faults {
         let Some(journal) = &self.journal else { return Faults::new() };
-        // Planned faults end with the history.
+        // A sequel journal records the checks that run after the history has ended. Planned faults do not apply there.
         if self.faults.planned.is_empty() || journal.is_sequel {
             return Faults::new();
         }

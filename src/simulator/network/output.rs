@@ -26,7 +26,7 @@ impl Network {
     /// Queues a message for its receiver, either now or when the network reads the output of the node `writer`.
     pub(super) fn submit(&mut self, mut message: Message, copies: Copies, writer: Option<usize>, now: Time) {
         let read_at = match writer {
-            Some(node) => self.delays.reading(&mut self.receivers[node].reader, now),
+            Some(node) => self.delays.schedule_read(&mut self.receivers[node].reader, now),
             None => now,
         };
         // The latency starts only when the network reads the message.

@@ -71,8 +71,11 @@ impl Selections {
         self.matched[number]
     }
 
-    /// Counts a message of type `kind` towards the selections of its link whose periods include `now`. Each selection
-    /// that counts down to this message adds its fault to `faults`, and is then finished.
+    /// Appends to `faults` the fault of each selection that picks this message, which has the type `kind`.
+    ///
+    /// A selection picks the nth message of one type on its link, and its field `nth` counts down to that message. At
+    /// zero, the selection is removed and marked as matched. Sets `has_new_fault` if the message is to be dropped,
+    /// duplicated or postponed. Only the selections whose periods include `now` count the message.
     pub(super) fn apply(&mut self, link: Link, now: Time, kind: &str, faults: &mut Faults) {
         // Most tests have no selections, and can skip hashing the link.
         if self.links.is_empty() {

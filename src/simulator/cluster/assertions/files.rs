@@ -114,8 +114,10 @@ impl OutputFiles {
         self.folder.root().join(number.to_string())
     }
 
-    /// Renames a host's new file, if there is one, and then reads up to `max_files` of its files in rotation.
+    /// Reads the new bytes in up to `max_files` of a host's files. Successive calls visit the files round-robin.
     fn read(&mut self, host: usize, max_files: usize, now: Time) {
+        // If a process has created a new file, move it aside so that the next process cannot truncate it. The writer
+        // keeps the file open, and is not affected.
         if fs::rename(&self.hosts[host].path, self.renamed_path(self.renamed)).is_ok() {
             self.hosts[host].files.push_back(RenamedFile { number: self.renamed, offset: 0 });
             self.renamed += 1;

@@ -112,6 +112,6 @@ fn assertions_beyond_the_limit_are_still_checked() {
 #[test]
 fn only_the_python_notice_and_its_empty_line_are_removed() {
     let (mut filter, notice) = (NoticeFilter::default(), r#"Assertion output will be sent to: "/a""#);
-    let removed = ["", notice, "{}", "", "", "Assertion failed"].map(|line| filter.removes(line.as_bytes()));
+    let removed = ["", notice, "{}", "", "", "Assertion failed"].map(|line| filter.try_consume(line.as_bytes()));
     assert_eq!(removed, [false, true, false, true, false, false]);
 }

@@ -60,8 +60,11 @@ impl CrashIdentity {
         Self { error: self.error, place: self.place.map(|caller| format!("{package_place}@{caller}")) }
     }
 
-    /// Like [`Self::of`], but leaves installed packages out, as release `cd84c258` did. The most specific evidence
-    /// decides: a data race, a place in the first line, a frame, a runtime's message, and finally the exit status.
+    /// Identifies a crash like [`Self::of`], but ignores locations in installed packages. Release `cd84c258` named
+    /// crashes this way, so the result also serves as an alias of the current name.
+    ///
+    /// Uses the first of these that is present: a data race, a location in the trace's first line, a stack frame, a
+    /// runtime's error message, and the exit status.
     pub fn in_own_code(stderr: &[String], status: &str) -> Self {
         let stderr = &ungrouped(stderr);
         let trace = fatal_trace(stderr, status);
@@ -114,8 +117,8 @@ impl CrashIdentity {
         Self { error, place: None }
     }
 
-    /// Returns a text that is equal for the crashes that a report may show as one. If a crash has no place, the reader
-    /// needs each different message.
+    /// Returns the key by which a report groups crashes. The key is the crash's identity. An identity without a source
+    /// location says too little, so the error message is then appended, without its digits.
     pub fn report_group(stderr: &[String], status: &str) -> String {
         let identity = Self::of(stderr, status);
         let message = if identity.place.is_none() { cause(stderr).unwrap_or_default() } else { String::new() };
@@ -351,7 +354,8 @@ fn function(frame: &str) -> Option<&str> {
     frame.rsplit_once(": ").map(|(_, name)| name)
 }
 
-/// Returns the file's name without its folder, and the function or else the line.
+/// Formats a location such as `/src/node.py:12` as `node.py:add` if its function is `add`, or as `node.py:12` if the
+/// function is unknown.
 fn place(location: &str, function: Option<&str>) -> String {
     let mut parts = location.rsplit('/').next().unwrap_or(location).split(':');
     let file = hyphenated(parts.next().unwrap_or_default());

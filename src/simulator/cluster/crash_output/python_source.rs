@@ -94,7 +94,8 @@ fn may_match(head: &Statement, error: &str) -> bool {
     classes.is_empty() || classes.iter().any(|class| may_be_instance(error, class))
 }
 
-/// Returns whether an `error` may be an instance of this class, as far as their names tell.
+/// Returns whether the exception class `error` may be `class` or a subclass of it. Only the names are known, so the
+/// answer is true unless they rule it out.
 fn may_be_instance(error: &str, class: &str) -> bool {
     if class == error {
         return true;
@@ -102,9 +103,10 @@ fn may_be_instance(error: &str, class: &str) -> bool {
     if NARROW_CLASSES.contains(&class) {
         return false;
     }
-    // A plain built-in error derives only from broad classes. Any other error may derive from anything.
-    let is_specific = class.ends_with("Error") && !BROAD_CLASSES.contains(&class);
-    !is_specific || !PLAIN_ERRORS.contains(&error)
+    // The base classes of `PLAIN_ERRORS` are known, and are all in `BROAD_CLASSES`. A name that does not end in `Error`
+    // may be an alias for one of them.
+    let may_be_broad = !class.ends_with("Error") || BROAD_CLASSES.contains(&class);
+    may_be_broad || !PLAIN_ERRORS.contains(&error)
 }
 
 /// Returns whether a handler's body ends with an unconditional `raise` that no `continue` or `break` can skip.

@@ -158,15 +158,17 @@ impl Tracebacks {
         finished
     }
 
-    /// Opens a traceback, both in the shared text and for its thread, if that is known.
+    /// Handles the heading of a new traceback. The traceback is tracked in `shared`, which collects the lines of all
+    /// threads. If the writing thread is known, it is also tracked in `by_thread`.
     fn begin(&mut self, at: Time, thread: Option<usize>) {
-        // The new traceback mixes with an unfinished one, unless that has stopped growing.
+        // If an unfinished traceback has grown recently, the lines of the two may interleave. Otherwise it is dropped.
         match &mut self.shared {
             Some(shared) if at.since(shared.last_growth) <= MAX_PAUSE => shared.headings += 1,
             _ => self.shared = Some(OpenTraceback::new(at)),
         }
 
         if let Some(thread) = thread {
+            // Forget the oldest thread to bound memory use.
             if self.by_thread.len() == MAX_THREADS {
                 self.by_thread.pop_first();
             }
@@ -177,8 +179,9 @@ impl Tracebacks {
     /// Adds a line to the traceback that its thread has begun. Returns the traceback if it is now complete.
     fn read_own(&mut self, at: Time, thread: usize, line: &str) -> Option<Traceback> {
         let traceback = self.by_thread.get_mut(&thread)?;
-        let is_mixed = self.shared.as_ref().is_some_and(OpenTraceback::is_mixed);
-        let finished = traceback.read_single(at, line, is_mixed);
+        // While tracebacks are interleaved, a thread may flush another thread's line from a shared buffer.
+        let may_be_foreign = self.shared.as_ref().is_some_and(OpenTraceback::is_mixed);
+        let finished = traceback.read_single(at, line, may_be_foreign);
         if traceback.is_over() {
             self.by_thread.remove(&thread);
         }
@@ -252,8 +255,11 @@ impl OpenTraceback {
         self.other_lines = 0;
     }
 
-    /// Adds a line to a single traceback, and returns the traceback if the line is its error. If the line
-    /// `may_be_foreign`, that is from another thread, an error counts only if the last frame can have raised it.
+    /// Parses the next line of a traceback that is not interleaved with others. Returns the complete traceback if the
+    /// line is its final error line, such as `KeyError: 7`.
+    ///
+    /// `may_be_foreign` means that another thread may have printed the line. The error is then accepted only if the
+    /// last frame can have raised it.
     fn read_single(&mut self, at: Time, line: &str, may_be_foreign: bool) -> Option<Traceback> {
         let error = self.error_part(line);
         let class = match self.error_class_in(error) {
@@ -301,8 +307,10 @@ impl OpenTraceback {
         lines
     }
 
-    /// Parses a line of several tracebacks, and returns those that it completes. `finished_by_thread` is the traceback
-    /// of the line's thread, if the line has completed it. `targets` are the functions of the dying threads.
+    /// Parses the next line while the tracebacks of several threads are interleaved. Returns those that it completes.
+    ///
+    /// The caller also parses each thread's lines separately. If this line completed a traceback there, it is passed as
+    /// `finished_by_thread`. `targets` are the entry functions of the threads that are dying.
     fn read_mixed(
         &mut self,
         at: Time,
@@ -329,8 +337,11 @@ impl OpenTraceback {
         self.max_caught() > 0 && !self.is_unbuffered
     }
 
-    /// Counts the `finished` assertions that may have been caught. Once the text proves that one of those counted so
-    /// far has ended its thread, adds a traceback for it to `finished`, and starts the count anew.
+    /// Decides whether a failed assertion in interleaved tracebacks has ended its thread.
+    ///
+    /// An assertion is undecided if the program may have caught it. Those in `finished` are added to
+    /// `self.undecided_assertions`. Once one of them is proven fatal, this appends a traceback for it to `finished`,
+    /// removes the assertions without frames from that list, and resets the count.
     fn decide_assertions(&mut self, finished: &mut Vec<Traceback>, targets: &BTreeSet<String>) {
         let new_assertions = finished.iter().filter(|it| it.is_undecided_assertion()).count();
         self.undecided_assertions += new_assertions;
@@ -365,8 +376,11 @@ impl OpenTraceback {
         if assertions.len() == 1 { assertions.pop() } else { None }
     }
 
-    /// Returns whether calls by name lead from a dying thread's target to an assertion, and no caller can catch it.
-    /// The order of mixed frames means nothing, so callers are found in the source. In doubt, returns false.
+    /// Returns whether the failed assertion in the frame `assertion` has certainly ended a thread. `targets` are the
+    /// entry functions of the threads that are dying.
+    ///
+    /// This requires a chain of calls from a target to the assertion, and that no caller can catch the error. The
+    /// frames of several threads are interleaved, so the callers are found from the source code and not by their order.
     fn escapes(&self, assertion: &str, targets: &BTreeSet<String>) -> bool {
         let frames: BTreeSet<_> = self.lines.iter().map(String::as_str).collect();
         let mut unvisited: Vec<_> = frames.into_iter().filter_map(|frame| Some((frame, source_at(frame)?))).collect();

@@ -214,9 +214,9 @@ impl Trace {
     pub(super) fn package_frame(&self) -> Option<&FrameLines> {
         let package = self.package.as_ref()?;
         let kept = self.lines.iter().rev().find_map(|line| StackFrame::of(line))?;
-        // The first line of a Rust panic has its place, and a race has two places.
-        let has_own_place = self.layout == TraceLayout::Race || package.frame.contains(".rs:");
-        if kept.is_user_code && !has_own_place { Some(package) } else { None }
+        // A Rust panic is located by its first line, and a data race by its two accesses, so neither needs this frame.
+        let is_located_otherwise = self.layout == TraceLayout::Race || package.frame.contains(".rs:");
+        if kept.is_user_code && !is_located_otherwise { Some(package) } else { None }
     }
 
     /// Returns where the [package's frame](Self::package_frame), which must exist, belongs among the kept lines.
@@ -269,7 +269,8 @@ impl Trace {
         self.layout == TraceLayout::CauseLast
     }
 
-    /// Considers a frame for the trace's location and for its package's frame, unless the location is settled.
+    /// Updates the trace's best frame and its package frame with the next frame of the call stack. Does nothing if the
+    /// trace's location has already been found, or if the frame has no location.
     fn take_frame(&mut self, line: &str, frame: &StackFrame, above: &str) {
         if self.state != ParseState::SeekingLocation || frame.location.is_none() {
             return;
@@ -277,7 +278,7 @@ impl Trace {
         self.track_package(line, frame, above);
         self.keep_best_frame(line, frame);
 
-        // If the frames run outward, the first one in the user's code is the innermost.
+        // If frames are printed innermost first, no later frame can be better than the first one in the user's code.
         if frame.is_user_code && !self.runs_inward() {
             self.state = ParseState::Located;
         }
@@ -300,13 +301,15 @@ impl Trace {
         }
     }
 
-    /// Keeps one frame of a call stack: the innermost in the user's code, or the innermost if all are in libraries.
+    /// Keeps `line` as the call stack's only frame if it is better than the frame kept so far. The best frame is the
+    /// innermost one in the user's code, or the innermost of all if there are only library frames.
     fn keep_best_frame(&mut self, line: &str, frame: &StackFrame) {
         let Some(kept) = self.lines.last().and_then(|last| StackFrame::of(last)) else {
             self.keep(line);
             return;
         };
 
+        // A user frame always wins: if frames are printed innermost first, `take_frame` stops after the first one.
         let is_inside_kept_library_frame = self.runs_inward() && !kept.is_user_code;
         if frame.is_user_code || is_inside_kept_library_frame {
             self.lines.pop();
@@ -340,8 +343,10 @@ impl Trace {
         }
     }
 
-    /// Considers a frame for the trace's location. In a trace of Go, the line `above` names the frame's function, which
-    /// is stored if the frame becomes the location, or if it is the caller of an assertion helper.
+    /// Handles a `line` that was parsed as `frame`, which may become the trace's location.
+    ///
+    /// Go prints a frame's function on the line `above` it. That line is stored in `self.function` if the frame becomes
+    /// the location. If that function is an assertion helper, the next frame is stored in `self.caller`.
     fn read_frame(&mut self, line: &str, frame: StackFrame, above: &str) {
         if self.state == ParseState::SeekingLocation {
             // Go's package `main` is the user's code, whatever its path.
@@ -479,7 +484,7 @@ impl TraceParser {
     pub(in crate::cluster) fn read_piece(&mut self, at: Time, piece: &Piece<'_>) {
         match piece {
             Piece::Line(line) => self.read(at, line),
-            // A crash is named after the member of a group, which the last lines of stderr show.
+            // Skip a Python exception group. Its members follow as ordinary lines, and they identify the crash.
             Piece::Traceback(traceback) if traceback.is_group => {}
             Piece::Traceback(traceback) => {
                 for line in &traceback.lines {

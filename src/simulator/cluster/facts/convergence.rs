@@ -22,8 +22,10 @@ impl ConvergingKey {
         self.latest.get(&node).filter(|report| nodes[node].is_up && report.starts == nodes[node].starts)
     }
 
-    /// Returns the target, lowered to the highest current report if that is less. A value may rightly fall, as the
-    /// length of a deposed leader's log does, and no node need reach a value that none has any longer.
+    /// Returns the report whose value all nodes must reach, or `None` if no target has been set.
+    ///
+    /// This is normally `self.target`. But a value may legitimately decrease, as when a deposed leader truncates its
+    /// log. If all current reports are below the target, the highest of them is returned instead.
     fn reachable_target(&self, nodes: &[Host]) -> Option<&Kept> {
         let target = self.target.as_ref()?;
         let current_reports = (0..nodes.len()).filter_map(|node| self.current(node, nodes));

@@ -65,7 +65,8 @@ pub(super) fn has_rule(words: &str) -> bool {
     rule == ROLE || Rule::named(&rule).is_some()
 }
 
-/// Parses the words after the mark.
+/// Parses the text after `@fact`, which has the form `[at FILE:LINE] [for NODE] RULE KEY = VALUE`. The report of a role
+/// has no key, and ends with `role NAME` instead.
 pub(super) fn of_words(words: &str) -> Result<Fact, String> {
     let (location, rest) = clause(AT, words);
     let (node, rest) = clause(FOR, rest);

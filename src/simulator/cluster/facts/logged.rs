@@ -59,7 +59,8 @@ fn marks(line: &[u8]) -> impl Iterator<Item = usize> {
     memchr::memchr_iter(b'@', line).filter(move |&start| line.get(start..start + MARK.len()).is_some_and(is_mark))
 }
 
-/// Returns the positions of the marks that are followed by a rule, even if they are misspelled as in `@facts:`.
+/// Returns the byte offset of each `@fact` mark that is followed by a rule, such as `agree`. A mark with a stray
+/// suffix, such as `@facts:`, also counts.
 fn marks_with_rule(line: &str) -> impl Iterator<Item = usize> {
     const STRAY_SUFFIXES: [char; 6] = ['s', 'S', ':', ',', '-', '_'];
 

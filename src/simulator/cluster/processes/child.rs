@@ -143,7 +143,8 @@ impl Child {
         self.stderr.read_stderr(STDERR_READS, chunk, &mut self.log, now);
     }
 
-    /// Returns whether the process has exited since the last call. If so, also reads the rest of its stderr.
+    /// Returns whether the process has exited since the last call. If so, records its exit status, reads the rest of
+    /// its stderr and marks its stdout as ready for reading. The process is not reaped.
     pub(super) fn poll_exit(&mut self, chunk: &mut [u8], now: Time) -> bool {
         let ChildState::Running = self.state else { return false };
         let Ok(Some(status)) = peek_exit(self.group()) else { return false };

@@ -80,8 +80,10 @@ impl SignalHandlers {
         Ok(handlers)
     }
 
-    /// Returns further pipes for one of several tests that run at once, because reading a pipe empties it. The caller
-    /// must already [catch](Self::catch) the signals.
+    /// Creates separate signal pipes for one of several concurrent tests. The tests cannot share pipes, because the
+    /// first one to read a notification would consume it.
+    ///
+    /// The caller must already [catch](Self::catch) the signals.
     pub fn of_one_test() -> io::Result<Self> {
         let (pipe, termination_writer) = UnixStream::pair()?;
         let (children, child_exit_writer) = UnixStream::pair()?;

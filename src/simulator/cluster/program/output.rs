@@ -107,7 +107,7 @@ impl OutputPipe {
     ) {
         let mut handle_line = |line: &[u8]| {
             if let Some(notices) = &mut self.notices
-                && notices.removes(line)
+                && notices.try_consume(line)
             {
                 return;
             }

@@ -116,7 +116,11 @@ impl NodeProcess {
         self.machine.unsaved().filter(|batch| !batch.is_empty())
     }
 
-    /// Writes the pending batch, as far as the disk's fault allows. The output from `output_start` on depends on it.
+    /// Writes the process's pending changes to disk. On a healthy disk, they are committed at once or after a sync
+    /// delay. A disk fault stalls or fails the write, and is counted.
+    ///
+    /// `output_start` is the offset in the output buffer of the first line that depends on this write. A stall holds
+    /// back the output from that offset on.
     pub(super) fn write(
         &mut self,
         disk: &mut HostDisk,

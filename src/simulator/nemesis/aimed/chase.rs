@@ -52,7 +52,9 @@ pub(super) struct Chase {
 }
 
 impl Chase {
-    /// Returns `None` if no fault is a partition, or if the nodes have not sent each other any messages.
+    /// Starts a chase. The busiest node is assumed to be the leader, and is due to be cut off right after `now`.
+    ///
+    /// Returns `None` if `faults` includes no partition, or if the nodes have not sent each other any messages.
     pub(super) fn start(faults: &[Fault], scale: Scale, traffic: &ObservedTraffic, now: Time) -> Option<Self> {
         let fault = [Fault::OneWay, Fault::Partition].into_iter().find(|fault| faults.contains(fault))?;
         let leader = traffic.busiest(now)?;
@@ -116,8 +118,10 @@ impl Chase {
         }
     }
 
-    /// Returns the partition that is due and its longest duration, and starts to wait for the next leader.
+    /// Returns a partition that isolates the current leader, and the maximum duration of that partition. Resets the
+    /// chase to wait for the next leader.
     pub(super) fn cut(&mut self, traffic: &ObservedTraffic, now: Time) -> (NemesisAction, Duration) {
+        // If no new leader was recognized, fall back to the busiest node, and then to the previous victim.
         let victim = self.next.or_else(|| traffic.busiest(now)).unwrap_or(self.previous);
         let length = self.scale.interval * MAX_INTERVALS;
 

@@ -49,9 +49,11 @@ impl Schedule {
         self.entries.iter().any(|(_, entry)| matches!(entry, Scheduled::End(fault, _) if fault.family() == family))
     }
 
-    /// Schedules the end of a fault on `hosts`, which is empty for a fault of links.
+    /// Schedules the end of a fault on `hosts`. The list is empty for a link fault, such as a partition.
     ///
-    /// A fault that replaces an earlier one also replaces its end. Otherwise a host with two faults gets the later end.
+    /// A host has at most one scheduled end per fault family. If it already has one, it is removed either from that end
+    /// or from the new one, as `keep_one_end_per_host` decides. The end of a link fault always replaces the previous
+    /// end of its family.
     fn add_end(&mut self, at: Time, fault: Fault, mut hosts: Vec<usize>) {
         let had_hosts = !hosts.is_empty();
         self.keep_one_end_per_host(fault.family(), at, &mut hosts);

@@ -74,9 +74,10 @@ pub(super) struct Strike<'a> {
 }
 
 impl<'a> Strike<'a> {
-    /// Draws a strike from the `allowed` faults.
+    /// Draws a strike from the `allowed` faults, following a randomly chosen pattern.
     ///
-    /// Random faults replace a pattern that is impossible, and half of the kills during a sync.
+    /// If the pattern needs a peer or a fault that is not available, the strike consists of random faults instead.
+    /// `KillDuringSync` also falls back to random faults half of the time.
     pub(super) fn draw(
         allowed: &'a [Fault],
         targets: StrikeTargets,
@@ -177,7 +178,8 @@ impl<'a> Strike<'a> {
         self.allowed.contains(&fault)
     }
 
-    /// Cuts a node off from all others, if the test has partitions. `preferred` decides if the test has both kinds.
+    /// Adds a partition that cuts `node` off from all other nodes after `delay`. Does nothing if the test allows no
+    /// partitions. `preferred` is used only if the test allows both one-way and two-way partitions.
     fn isolate(&mut self, node: usize, preferred: BlockedDirections, delay: Duration) {
         let directions = match (self.allows(Fault::OneWay), self.allows(Fault::Partition)) {
             (true, true) => preferred,
@@ -195,7 +197,8 @@ impl<'a> Strike<'a> {
         self.inject(fault, FaultEffect::Partition(grudges), delay, length);
     }
 
-    /// Restarts a node right after it has told `peer` something, and silences the peer, which could remind it.
+    /// Restarts `node` right after it has sent a message to `peer`, to test whether it remembers what it sent. If the
+    /// test allows partitions, the peer is cut off so that the node cannot recover that state from it.
     fn restart_after_message(&mut self, node: usize, peer: usize) {
         // A one-way partition lets the node's message arrive, whereas a full one must wait for it.
         let delay = if self.allows(Fault::OneWay) { Duration::ZERO } else { self.scale.round_trips(self.rng) };

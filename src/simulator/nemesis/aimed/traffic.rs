@@ -118,6 +118,8 @@ impl ObservedTraffic {
         (0..self.kinds()).max_by_key(|kind| self.by_sender.get(&(node, *kind)).map(|usage| usage.count))
     }
 
+    /// Returns a node's count of sent messages, decayed up to `now`. The decay is roughly exponential, with
+    /// `self.window` as its time constant.
     fn activity_of(&self, node: usize, now: Time) -> f64 {
         let DecayingCount { count, counted_at } = self.activity[node];
         // (1 + x/4)^4 is close to e^x, and unlike `exp` it is the same on every platform.
