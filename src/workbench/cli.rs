@@ -97,7 +97,8 @@ enum ReportingCommand {
 }
 
 impl ReportingCommand {
-    /// Returns the configuration file of a command that validates values from it.
+    /// Returns the command's `--config` argument. Returns `None` for the commands that validate no values from a
+    /// configuration file.
     fn config_file(&mut self) -> Option<&mut ConfigFile> {
         match self {
             Self::Test(arguments) => Some(&mut arguments.config),
@@ -198,12 +199,14 @@ fn separate_node_arguments(words: &mut Vec<OsString>) {
     }
 }
 
-/// Parses the arguments that follow `gloomers`.
+/// Parses the arguments that follow `gloomers`. If the user seems to have left out the subcommand, the error suggests a
+/// corrected command line.
 fn command(words: &[OsString]) -> Result<Subcommands, Rejection> {
     match parse(words.iter().cloned()) {
         Ok((Gloomers { mut command }, origins)) => {
-            if let Subcommands::Reporting(command) = &mut command
-                && let Some(file) = command.config_file()
+            // Remember which options came from a configuration file, so that later errors can name their lines.
+            if let Subcommands::Reporting(reporting) = &mut command
+                && let Some(file) = reporting.config_file()
             {
                 file.origins = origins;
             }

@@ -195,7 +195,8 @@ impl Simulation {
 
     /// Creates a simulation from a configuration. `calls` is the Rust source that builds the same simulation.
     pub(crate) fn configured(config: TestConfig, calls: String) -> Self {
-        // One client per node stands for the default, which follows a later change of the nodes.
+        // One client per node is the default. It is stored as `None`, so that the number of clients adapts if the
+        // caller later changes the number of nodes.
         let threads = if config.concurrency == config.nodes.len() { None } else { Some(config.concurrency) };
         let latency = Duration::from_millis(config.latency.mean_ms);
         // A program is slow to run again, and the tracer already notices when a run depends on more than the seed.
@@ -318,7 +319,7 @@ impl Simulation {
     /// between all of its actions. Disk faults need a program, or nodes from [`Simulation::of_durable`].
     #[must_use]
     pub fn host_faults(mut self, faults: &[HostFault], interval: Duration) -> Self {
-        // Keep the faults that `faults` has set.
+        // Remove any earlier host faults, but keep the standard faults, which come from `Simulation::faults`.
         self.config.nemesis.retain(|fault| nemesis::Fault::STANDARD.contains(fault));
         self.config.nemesis.extend(faults.iter().map(|fault| fault.of_nemesis()));
         self.config.nemesis_interval = interval;

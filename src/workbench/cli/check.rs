@@ -150,7 +150,10 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
 }
 
 impl<'a> CheckPlan<'a> {
-    /// Validates the arguments, or returns all errors. A request that only `gloomers test` can meet is reported alone.
+    /// Validates the arguments of `gloomers check`, and builds the plan from them.
+    ///
+    /// Fails with all errors at once. The exception is `--availability majority`, whose error replaces the others,
+    /// because the user needs a different command.
     fn from_arguments(arguments: &'a CheckArguments) -> Result<Self, Rejection> {
         let mut reader = OptionReader::for_file(&arguments.config);
         let given = reader.table(&arguments.table, TestConfig::default());
@@ -276,7 +279,10 @@ impl<'a> CheckPlan<'a> {
         Ok(LoadedHistory { workload, history, has_unread_times })
     }
 
-    /// Combines the arguments with the records of a history's run. The checker's time limit starts now.
+    /// Returns the checker options and the rules for one history. They come from the command line, and are completed
+    /// from the stored `run` and its `evidence`, if the history has them.
+    ///
+    /// Call this just before the check, because it starts the checker's time limit.
     fn requirements(&self, run: Option<&RecordedRun>, evidence: Option<&Evidence<'_>>) -> HistoryRequirements {
         let mut options = check::CheckerOptions {
             budget: time_limit(self.report.check_timeout),
@@ -354,7 +360,8 @@ impl<'a> CheckPlan<'a> {
         Ok(judged)
     }
 
-    /// Returns the verdict in time order, if that order differs from the file's and the user has not chosen one.
+    /// Judges the history again with its operations sorted by time, and returns that verdict. Returns `None` if the
+    /// user has chosen an order, if the file is already in time order, or if its times do not allow sorting.
     fn verdict_by_time(&self, loaded: &LoadedHistory, required: &HistoryRequirements) -> Option<Verdict> {
         if self.arguments.order.is_some() || history::steps_back(&loaded.history) == 0 {
             return None;

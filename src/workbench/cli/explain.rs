@@ -148,11 +148,13 @@ struct RunSelection {
 }
 
 impl RunSelection {
-    /// Selects the run that the user has named, or else the last one in the store that finished.
+    /// Selects the run that the user has named. Without a name, selects the last finished run in the store, and also
+    /// notes a run that has started since then but did not finish.
     fn new(named: Option<&Path>, store: &Path) -> Self {
         if let Some(run) = named {
             return Self { path: run.to_owned(), resolved: run.to_owned(), unfinished: None };
         }
+        // A run points the store's link `current` at itself when it starts, and `latest` when it finishes.
         let last_started = linked(store, "current");
         let last_finished = linked(store, "latest");
         let unfinished = if last_started == last_finished { None } else { last_started };

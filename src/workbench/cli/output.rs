@@ -49,10 +49,16 @@ fn screen_of(stream: &(impl AsFd + IsTerminal)) -> Screen {
 pub(super) fn wrap_message(screen: Screen, message: &str) -> String {
     let message = message.trim_end();
     let indented = hanging_indent(message);
-    let lines = message.split('\n').zip(indented.split('\n')).map(|(original, line)| {
-        if original.starts_with(' ') { one_line(line).into_owned() } else { screen.wrap(line, HANGING_INDENT) }
-    });
-    lines.collect::<Vec<_>>().join("\n")
+
+    let mut lines = Vec::new();
+    for (original_line, indented_line) in message.split('\n').zip(indented.split('\n')) {
+        if original_line.starts_with(' ') {
+            lines.push(one_line(indented_line).into_owned());
+        } else {
+            lines.push(screen.wrap(indented_line, HANGING_INDENT));
+        }
+    }
+    lines.join("\n")
 }
 
 /// Prints prose to stderr, wrapped. A write error is ignored because there is nowhere left to report it.

@@ -37,10 +37,11 @@ pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalH
 
     let announce = progress.announcer();
     let is_plan = options.config.scenario.plan().is_some();
+    // This is called for a failure that is detected while the test runs, and returns whether to end the test now.
     let end_or_announce = |kind: &FailureKind, failure: &Failure| {
         // With `--until`, the test must reach the time that the user wants to inspect.
         let ends_test = options.config.ends_at(kind) && options.until.is_none();
-        // A plan is so short that the user can wait for its report.
+        // If the test goes on, tell the user about the failure. A plan is so short that its report comes soon enough.
         if !ends_test && !is_plan {
             announce(failure);
         }

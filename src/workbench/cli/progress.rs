@@ -141,10 +141,11 @@ impl<'a> TestProgress<'a> {
         self.inspection.as_ref().map(|it| it.prompt.scenario()).filter(|scenario| !scenario.is_empty())
     }
 
-    /// Returns a function that tells the user that a running test has already failed. Only its first call can print.
+    /// Returns a callback that tells the user that the running test has already failed. The callback ignores all
+    /// failures after the first, and prints nothing in quiet mode.
     pub fn announcer(&self) -> impl Fn(&Failure) + use<> {
         let bar = self.bar.clone();
-        let reports_nodes = self.reports_immediately();
+        let prints_node_failures = self.reports_immediately();
         let may_announce = Cell::new(!self.quiet);
         move |failure| {
             if !may_announce.get() {
@@ -154,7 +155,7 @@ impl<'a> TestProgress<'a> {
 
             let first_kind = &failure.kinds[0];
             let is_node_failure = matches!(first_kind.source(), KindSource::Crash | KindSource::Check(Check::Muted));
-            if is_node_failure && reports_nodes {
+            if is_node_failure && prints_node_failures {
                 // `on_death` or `on_muted` reports this failure.
                 return;
             }
@@ -220,16 +221,18 @@ impl<'a> TestProgress<'a> {
         above_bar(self.bar.as_ref(), || terminal::print_stderr_line(line));
     }
 
-    /// Ends the activity of the previous phase, and begins one that shows the current phase if it takes long.
+    /// Replaces the previous phase's `Activity` with one for the current phase. The activity shows the name of the
+    /// phase if the phase takes long.
     fn begin_activity(&mut self) {
         self.activity = None;
-        // A test in real time announces each phase, and a prompt must not be overwritten.
+        // A test in real time needs no activity, because `announce_phase` shows its phases. During an inspection, the
+        // activity's output would overwrite the prompt.
         if self.quiet || self.inspection.is_some() || self.is_in_real_time() {
             return;
         }
 
         let mut activity = Activity::begin(phase_name(self.phase));
-        // The bar is cleared when the last phase begins.
+        // Show the activity in the progress bar, except in the last phase, in which the bar is gone.
         if self.phase != Phase::Ending
             && let Some(bar) = self.bar.clone()
         {

@@ -135,7 +135,7 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     let handlers = SignalHandlers::new()?;
     let _caught = handlers.catch();
     if config.virtual_time {
-        // The tracer relies on every thread blocking this signal.
+        // The tracer relies on every thread blocking SIGCHLD.
         block_sigchld();
     }
 
@@ -171,8 +171,8 @@ fn why_unrunnable(config: &TestConfig) -> Option<String> {
 fn run(test: &RegressionTest, options: &RegressOptions) -> (Option<RegressionResult<()>>, BTreeSet<FailureKind>) {
     let _activity = Activity::begin("running a regression test");
 
-    // `decide` takes no verdict after the deciding run. Collecting the known failures only from the runs that it takes
-    // makes them independent of `--jobs`.
+    // `decide` stops consuming this iterator once the result is known. Further runs may have finished in parallel, but
+    // their known failures are not collected, so `known` does not depend on `--jobs`.
     let mut known = BTreeSet::new();
     let verdicts = run_lazily(test, options).map(|repetition| {
         known.extend(repetition.known);

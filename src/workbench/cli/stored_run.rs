@@ -47,13 +47,13 @@ pub(super) fn folder_of(run: &Path) -> &Path {
     run.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Reads the configuration and the message journal of a stored run. `folder` is the run folder or any file in it.
-/// Warns if a part of the journal had to be ignored.
-pub(super) fn messages(folder: &Path) -> Result<(RunInfo, Journal), RunError> {
-    if !folder.exists() {
+/// Reads the configuration and the message journal of a stored run. `run` is the run folder or any file in it. Warns if
+/// a part of the journal had to be ignored.
+pub(super) fn messages(run: &Path) -> Result<(RunInfo, Journal), RunError> {
+    if !run.exists() {
         return Err(RunError::NoRun);
     }
-    let path = folder_of(folder).join(FILE_NAME);
+    let path = folder_of(run).join(FILE_NAME);
     if !path.is_file() {
         return Err(RunError::NoJournal(path));
     }
@@ -92,8 +92,7 @@ pub(super) fn results(folder: &Path) -> Json {
     text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-/// Returns the name and the reason of each check that did not pass, according to a run's [`results`]. Findings that
-/// may be mere warnings are left out if the results name the check that decided the verdict.
+/// Returns the name and the reason of each check that did not pass, according to a run's [`results`].
 pub(super) fn failed_checks(results: &Json) -> Vec<CheckFailure<'_>> {
     let mut failed = failed_sections(results);
     for finding in strict_findings(results) {
@@ -104,7 +103,8 @@ pub(super) fn failed_checks(results: &Json) -> Vec<CheckFailure<'_>> {
         }
     }
 
-    // The strict findings include warnings, which must not take the place of a check that decided the verdict.
+    // The stored strict findings mix failures with warnings. If the results say which check decided the verdict, drop
+    // the possible warnings, so that none of them is presented as the reason for the failure.
     if let Some(decisive) = deciding_check(results).and_then(Check::named) {
         failed.retain(|failure| !may_be_warning(failure.name, decisive));
     }

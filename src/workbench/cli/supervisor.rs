@@ -74,14 +74,17 @@ pub(super) fn progress_delay() -> Duration {
     PROGRESS_DELAY.read().expect("`start` has validated the setting")
 }
 
-/// Starts the supervisor. If the system refuses to create a thread, signals keep their usual effect.
+/// Starts the supervisor thread, and makes it responsible for ending the process after SIGINT or SIGTERM.
+///
+/// Fails only if one of its settings is invalid. Failures to create the thread or to install the signal handlers are
+/// ignored, because tests can run without a supervisor.
 pub(super) fn start() -> Result<(), InvalidSetting> {
     let grace = GRACE_PERIOD.read()?;
     let delay = PROGRESS_DELAY.read()?;
 
     let (ready_sender, ready_receiver) = mpsc::channel();
     let spawned = thread::Builder::new().spawn(move || {
-        // The tracer relies on every thread blocking this signal, so no test may start before that.
+        // The tracer needs SIGCHLD to be blocked in every thread, so `start` waits until this thread has blocked it.
         block_sigchld();
         ready_sender.send(()).ok();
         supervise(grace, delay);

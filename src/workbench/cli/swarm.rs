@@ -317,13 +317,14 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     Ok(SwarmPlan { swarm, ends: seeds.ends, quiet: common.quiet, corpus, report: report.clone() })
 }
 
-/// Removes the switches that are the same in every swarm. Returns an error for each that asks for the opposite.
+/// Removes from `overrides` the switches whose value is fixed in a swarm, such as `--strict`. Returns an error message
+/// for each one that the user has set to the opposite value.
 fn remove_fixed_switches(overrides: &mut Overrides, challenge: Option<&Challenge>) -> Vec<String> {
     let mut errors = Vec::new();
     for option in options::all() {
         let name = option.name;
         let Some(is_on) = option.fixed_in_swarm else { continue };
-        // A challenge's rules take the place of --strict, which is then the user's choice.
+        // With `--challenge`, the challenge's rules apply by default, and the user may turn `--strict` on or off.
         if name == "strict" && challenge.is_some() {
             continue;
         }
@@ -431,7 +432,7 @@ enum StartError {
 /// Starts the program once up front, because a program that cannot start would fail every test.
 fn try_program(swarm: &Swarm, handlers: &SignalHandlers) -> Result<(), StartError> {
     if !swarm.is_real {
-        // The tracer relies on every thread blocking this signal.
+        // The tracer relies on every thread blocking SIGCHLD.
         block_sigchld();
     }
     let config = swarm.config(swarm.seeds.first);

@@ -109,14 +109,15 @@ fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
     faults
 }
 
-/// Returns the first of `steps` after which the fault that `start` begins is over. Steps that end nothing are ignored,
-/// so that a later fault of the same family does not prolong this one.
+/// Returns the step that ends the fault injected by `start`, or `None` if the fault is still active after all `steps`.
 fn ending_step<'a>(start: &NemesisAction, steps: &'a [ScenarioStep]) -> Option<&'a ScenarioStep> {
     let family = start.transition.fault().family();
     let mut active = ActiveFaults::default();
     active.apply(start);
 
     for step in steps {
+        // Apply only the actions that end a fault. Otherwise a later fault of the same family would seem to prolong
+        // this one.
         if let ScenarioAction::Fault(action) = &step.action
             && active.has_any_ended_by(action)
         {

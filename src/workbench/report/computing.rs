@@ -46,11 +46,16 @@ pub fn warning(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, re
     ))
 }
 
-/// Returns whether a test has options that are refused in real time.
+/// Returns whether a valid test uses options that need virtual time. To find out, it validates a copy of the test that
+/// is switched to real time.
 fn has_virtual_options(config: &TestConfig) -> bool {
-    // The default jitter comes with virtual time, so the user has no option to leave out for it.
-    let jitter = if config.jitter == config.default_jitter() { Jitter::None } else { config.jitter };
-    !TestConfig { virtual_time: false, jitter, ..config.clone() }.problems().is_empty()
+    let mut real_time_test = config.clone();
+    real_time_test.virtual_time = false;
+    // Virtual time turns on the default jitter by itself, so that jitter does not count as one of the user's options.
+    if config.jitter == config.default_jitter() {
+        real_time_test.jitter = Jitter::None;
+    }
+    !real_time_test.problems().is_empty()
 }
 
 /// Returns how far a node may fall behind before a client could time out, or the run could miss the latency limit of a

@@ -126,7 +126,8 @@ impl<'a> Operations<'a> {
         Windows { window_us, values: latencies.into_iter().map(latency_quantiles).collect() }
     }
 
-    /// Returns the completions per second in each window, by name and outcome.
+    /// Returns the number of operations that completed per second in each time window. The values are indexed as
+    /// `[window][operation name][outcome]`. A completion beyond the last window counts toward that window.
     pub(super) fn rates(&self) -> Windows<Vec<[f64; OUTCOMES.len()]>> {
         let window_us = self.window_us();
         let mut values = vec![vec![[0.0; OUTCOMES.len()]; self.names.len()]; self.window_count()];

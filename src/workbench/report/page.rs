@@ -178,7 +178,8 @@ struct NodeStderr<'a> {
     left: usize,
 }
 
-/// Collects the stderr output of all nodes.
+/// Collects the stderr output of all nodes. The timestamps are delta-encoded: each element of `after_us` is the number
+/// of microseconds since the previous timestamp.
 fn node_stderr(journal: &Journal) -> Vec<NodeStderr<'_>> {
     let mut outputs = Vec::new();
     for (node, Stderr { text, times, left, .. }) in journal.stderr() {
@@ -355,10 +356,12 @@ fn data_elements(page: &str) -> Option<&str> {
     page.get(start..end)
 }
 
-/// Returns the indices of the exceptions that had no visible effect, if the run is valid or has another finding.
+/// Returns the indices of the explanations that the page presents as routine exceptions instead of as findings. Either
+/// all exceptions of a run are routine, or none is.
 ///
-/// Servers log exceptions whenever a peer is unreachable. In a Maelstrom node that failed its test, an exception stays
-/// a finding, because it may have ended the thread that gossips.
+/// They are routine in a valid run. They are also routine if the run tests servers and has another finding, because
+/// servers log exceptions whenever a peer is unreachable. That does not apply to a Maelstrom node, where an exception
+/// may have caused the failure by ending the thread that gossips.
 fn routine_exceptions(run: &Run<'_>) -> Vec<usize> {
     let explanations = &run.findings.explanations;
     let is_valid = run.assessment.is_some_and(Assessment::is_valid);
@@ -412,7 +415,8 @@ pub(super) fn brief(value: &Value) -> String {
     truncate_chars(&value.to_string(), MAX_VALUE_CHARS)
 }
 
-/// Returns the stable latencies of a set's elements, and the elements. Both are empty for other workloads.
+/// Samples at most `MAX_LATENCIES` of a set's stable elements, in order of latency. Returns two parallel lists: the
+/// stable latencies in milliseconds, and the elements as JSON. Both are empty for a workload without a set.
 fn staleness(run: &Run<'_>) -> (Vec<i64>, Vec<String>) {
     let elements = set_full::stable_elements(&run.outcome.history);
     let sample_size = elements.len().min(MAX_LATENCIES);

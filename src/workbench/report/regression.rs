@@ -27,7 +27,9 @@ pub struct RegressionOffer {
 }
 
 impl RegressionOffer {
-    /// Makes an offer whose command sets the `known` kinds aside, so that it passes once the new bug is fixed.
+    /// Builds the part of a report that offers a regression test, or that says why there is none. Writes no files.
+    ///
+    /// The offered command ignores the `known` kinds of failure, so that it passes once the new bug is fixed.
     pub fn of(regression: &Regression, store: &Path, KnownKinds(known): &KnownKinds) -> Self {
         match regression {
             Regression::Reliable(test, SeedTally { runs, hits }) => {

@@ -269,12 +269,13 @@ fn remarks_without_verdict(outcome: &Outcome) -> impl Iterator<Item = String> {
     cut_short.chain(visible_remarks(&outcome.extended.remarks))
 }
 
-/// Describes the crashed nodes in a few words: "n2", "3 nodes" or "every node".
+/// Describes what crashed in a few words: "n2", "3 nodes" or "every node". If several hosts crashed and some are not
+/// nodes, such as client programs, the text is like "3 hosts".
 fn crashed_nodes(config: &TestConfig, outcome: &Outcome) -> String {
     let crashed: BTreeSet<&str> = outcome.crashes.iter().map(|crash| &*crash.node).collect();
     let are_all_nodes = crashed.iter().all(|name| config.nodes.iter().any(|node| node == name));
     match crashed.len() {
-        1 => crashed.into_iter().collect(),
+        1 => outcome.crashes[0].node.clone(),
         count if !are_all_nodes => counted(count, "host"),
         count if count == config.nodes.len() => "every node".to_owned(),
         count => counted(count, "node"),

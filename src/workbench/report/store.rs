@@ -271,11 +271,16 @@ impl RunFolder {
 
     /// Returns the existing files that the HTML report links to.
     fn files(&self, hosts: &[String]) -> Vec<String> {
-        let histories = ["history.txt", "history.edn"].into_iter();
-        let histories = histories.flat_map(|name| [name.to_owned(), format!("{name}{COMPRESSED}")]);
-        let others = ["results.edn", "results.json", explain::file::FILE_NAME].into_iter().map(str::to_owned);
-        let logs = hosts.iter().map(|host| format!("node-logs/{}.log", file_name(host)));
-        histories.chain(others).chain(logs).filter(|name| self.path(name).is_file()).collect()
+        let mut names = Vec::new();
+        for history in ["history.txt", "history.edn"] {
+            names.push(history.to_owned());
+            names.push(format!("{history}{COMPRESSED}"));
+        }
+        names.extend(["results.edn", "results.json", explain::file::FILE_NAME].map(str::to_owned));
+        names.extend(hosts.iter().map(|host| format!("node-logs/{}.log", file_name(host))));
+
+        names.retain(|name| self.path(name).is_file());
+        names
     }
 
     /// Writes the HTML report once the journal is written, and adds a run that is not nested to the index of all runs.

@@ -176,12 +176,13 @@ pub fn plain_closing(assessment: &Assessment, screen: Screen) -> String {
     closing_with(assessment, "", screen)
 }
 
-/// Formats a [`plain_closing`] that also warns if a test misses all efficiency challenges. `is_challenge` is set if
-/// the test has their options.
+/// Formats the closing lines like [`plain_closing`], and adds a warning if the run meets the limits of no efficiency
+/// challenge. The warning applies only if `is_challenge`, which means that the test ran with the options of those
+/// challenges.
 pub fn closing(assessment: &Assessment, is_challenge: bool, screen: Screen) -> String {
     let mut warning = SummaryText::new(screen);
     let metrics = Metrics::of(&assessment.results);
-    // The challenges share their options, so a solution to one of them may miss the other.
+    // Both challenges use the same options, so it is unknown which one the user attempts. Meeting either is enough.
     if is_challenge && !Challenge::efficiency().any(|challenge| metrics.meet(&challenge.limits)) {
         let names: Vec<_> = Challenge::efficiency().map(|challenge| challenge.name).collect();
         let missed = format!("not met: this run meets the limits of neither {}", names.join(" nor "));

@@ -106,8 +106,8 @@ impl CaseOutcome {
         }
     }
 
-    /// Records the kinds of failure of a run, with everything that is needed to shrink them and to keep them in a
-    /// corpus.
+    /// Records the failure of a run and the plan that replays it. Also fills `needs` and, in real time,
+    /// `shrink_starts`. Both get one element for each kind of failure, in the order of the findings.
     fn record_failure(
         &mut self,
         config: &TestConfig,
@@ -121,7 +121,7 @@ impl CaseOutcome {
         let findings = failed.findings();
         self.failure = Some(FailedCase { is_unchecked: self.undecided_case.is_some(), ..failed });
 
-        // A failure that needs the test's full length is replayed by the test itself.
+        // Some failures show only in a test of full length. For those, keep the original test instead of the plan.
         let needs_whole_run = findings.iter().any(|it| it.kind.needs(Premise::WholeRun));
         self.plan = Some(Box::new(if needs_whole_run { config.clone() } else { recorded_plan }));
         self.needs = findings.iter().map(|it| Need::of(config, &outcome, &it.kind)).collect();
@@ -186,8 +186,11 @@ pub fn run_case(
     outcome_to_report(test, runs)
 }
 
-/// Consumes `runs` until the test is decided, and returns the outcome of the deciding run. If the test passes in spite
-/// of a known failure, returns the first run with such a failure instead, so that the report counts it.
+/// Consumes `runs` until the test is decided, and returns the outcome of the deciding run. Returns `None` if the runs
+/// end before that.
+///
+/// If the test passes but some run had a `--known` failure, returns the first such run instead, so that the report
+/// counts the failure.
 fn outcome_to_report(
     test: &RegressionTest,
     runs: impl Iterator<Item = (RunVerdict, CaseOutcome)>,
@@ -209,29 +212,31 @@ fn outcome_to_report(
     }
 }
 
-/// Applies `run` to the runs of a test as the results are consumed. Repetitions in real time run in parallel batches.
-/// `run` returns `None` if it is canceled, and the first batch without a result ends the sequence.
+/// Returns a lazy iterator that calls `run_repetition` for each repetition of `test`. In real time, the repetitions run
+/// in parallel batches. In virtual time, they run one at a time.
+///
+/// `run_repetition` returns `None` if it is canceled. The iterator ends at the first batch that has no result.
 fn lazy_runs<R: Send>(
     test: &RegressionTest,
     is_canceled: &IsCanceled<'_>,
-    run: impl Fn(TestConfig) -> Option<R> + Sync,
+    run_repetition: impl Fn(TestConfig) -> Option<R> + Sync,
 ) -> impl Iterator<Item = R> {
     let is_parallel = !test.config.virtual_time && test.repetitions != 1;
     let mut configs = test.runs();
     let run_next_batch = move || {
         if is_parallel {
             let jobs = default_jobs();
-            let results = parallel_map(jobs, configs.by_ref().take(jobs), is_canceled, &run);
+            let results = parallel_map(jobs, configs.by_ref().take(jobs), is_canceled, &run_repetition);
             if results.is_empty() { None } else { Some(results) }
         } else {
             let config = configs.next()?;
-            Some(vec![run(config)?])
+            Some(vec![run_repetition(config)?])
         }
     };
     std::iter::from_fn(run_next_batch).flatten()
 }
 
-/// Performs one run of a test, whose command it gives to the panic hook. Returns `None` if the run was canceled.
+/// Runs and judges one repetition of a test. Returns `None` if the run was canceled.
 fn run_once(
     config: &TestConfig,
     needs: &[Need],
@@ -240,6 +245,7 @@ fn run_once(
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<(RunVerdict, CaseOutcome)> {
+    // If a built-in node panics, the panic hook prints this command, so that the user can reproduce the panic.
     COMMAND_ON_PANIC.set(replay.command(config));
     let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
     let is_new = |kind: &FailureKind, failure: &Failure| !known.contains(kind, &failure.aliases);
@@ -249,7 +255,7 @@ fn run_once(
     let undecided_case = UndecidedCase::of(config, replay, &verdict);
     let mut case = CaseOutcome::measure(config, &run.outcome, &run.judgement, undecided_case);
 
-    // The verdict ignores the known kinds, but the report lists them too.
+    // `verdict` ignores the `--known` kinds of failure. The report lists them too, so decide again without that filter.
     let unfiltered_verdict = RunVerdict::of(config, &run.outcome, &run.judgement, needs, &KnownKinds::default());
     if let Some(first_failure) = unfiltered_verdict.failure() {
         case.record_failure(config, run, first_failure, replay);
@@ -321,8 +327,10 @@ fn plan_length(shrunk: &Shrunk) -> usize {
     shrunk.minimal.config.scenario.operations()
 }
 
-/// Searches for a minimal plan that fails with this `kind`, starting from the test that this thread has just run. Adds
-/// the work of the search to `total_work`.
+/// Searches for a minimal plan that fails with this `kind`, and adds the work of the search to `total_work`. Returns
+/// `None` if no plan reproduces the failure.
+///
+/// The caller must have set the thread-local `COMMAND_ON_PANIC` to the command of `test`.
 fn shrink_test(
     test: &FinishedTest<'_>,
     judgement: &Judgement,
@@ -337,7 +345,8 @@ fn shrink_test(
         limits: Limits { runs: MAX_RUNS_OF_SEARCH, ..Limits::for_cause(MAX_RUNS, 1, test.outcome.work) },
         kind: Some(kind),
         min_nodes,
-        // The report names the plan's kinds of fault, and a lost message would hide that a partition is enough.
+        // Do not replace partitions with single lost messages. The report names the faults that the plan needs, and
+        // would then blame message loss although a partition is enough.
         narrows_partitions: false,
         is_canceled,
         // The test's command also reproduces a panic in a variant, because `gloomers test` tries the same variants.
@@ -388,8 +397,11 @@ fn is_reported_first(kind: &FailureKind, JudgedRun { outcome, judgement }: &Judg
     }
 }
 
-/// Returns the title and the rows of the story, if the report on this test starts with the `kind` and has a story. The
-/// swarm keeps no journals, so the test runs again.
+/// Runs a test again to get the story of its failure, which is a timeline of the events that led to it. The second run
+/// is needed because the swarm keeps no journals.
+///
+/// Returns the title followed by the rows. Returns no lines if there is no story, if the run is canceled, or if the
+/// test's report starts with a failure other than `kind`.
 pub(super) fn story(config: &TestConfig, kind: &FailureKind, is_canceled: &IsCanceled<'_>) -> Vec<String> {
     if !config.virtual_time || !may_have_story(config, kind) || is_canceled() {
         return Vec::new();

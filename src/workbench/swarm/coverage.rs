@@ -85,6 +85,7 @@ impl Coverage {
         lines.into_iter()
     }
 
+    /// Summarizes the coverage of the assertions in one line, such as `12 known, 3 never reached`.
     fn summary(&self) -> String {
         if self.known.is_empty() {
             return "none was read; run one seed with `gloomers test --assertions` for details".to_owned();

@@ -17,10 +17,11 @@ struct KindCandidates<'a> {
 }
 
 impl<'a> KindCandidates<'a> {
-    /// Selects the group's best test, and the tests that rank lower only because they are longer or inexact.
+    /// Selects the members of `group` that are worth shrinking, best first. These are the best member and all others of
+    /// its class, which is the part of the rank that ignores the length of a test.
     fn select(group: &'a KindGroup<'a>, failed_cases: &[&mut FinishedCase]) -> Self {
         let mut members: Vec<_> = group.members.iter().collect();
-        // An inexact test comes last, because it may not fail again.
+        // A test that depended on the real clock comes last, because it may not fail again.
         members.sort_by_key(|it| (failed_cases[it.failure_index].outcome.is_inexact, it.rank()));
         let best_class = members[0].rank().class;
         members.retain(|it| it.rank().class == best_class);
@@ -29,9 +30,11 @@ impl<'a> KindCandidates<'a> {
 }
 
 impl Swarm {
-    /// Adds a story and a shrunk test to one failure of each new kind. Returns the
-    /// [entries](super::SwarmReport::entries) for the corpus. `stops_shrinking` ends the searches for plans, and
-    /// `is_canceled` ends the runs for the stories.
+    /// Picks one failed case as the example of each new kind of failure, and adds a shrunk test and a story to that
+    /// case. Returns the regression tests to add to the corpus, each with the seed of its case.
+    ///
+    /// `stops_shrinking` ends only the shrinking, as when the time budget is used up, and the examples still get their
+    /// stories. `is_canceled` also ends the runs that produce the stories.
     pub(super) fn add_examples(
         &self,
         cases: &mut [FinishedCase],
@@ -48,8 +51,9 @@ impl Swarm {
             .filter(|group| group.standing == Standing::New)
             .map(|group| KindCandidates::select(group, &failed_cases))
             .collect();
-        let results = self.shrink_kinds(&new_kinds, &failed_cases, on_event, stops_shrinking);
-        self.store_examples(new_kinds.into_iter().zip(results), &mut failed_cases, is_canceled)
+
+        let shrunk_kinds = self.shrink_kinds(&new_kinds, &failed_cases, on_event, stops_shrinking);
+        self.store_examples(new_kinds.into_iter().zip(shrunk_kinds), &mut failed_cases, is_canceled)
     }
 
     /// Stores the story and the shrunk test of each kind in the case that becomes its example. Returns the new entries
@@ -123,7 +127,9 @@ impl Swarm {
         shrink_kind(tests, &group.kind, min_nodes, stops_shrinking)
     }
 
-    /// Stores the story and the minimal plan of a `kind` in a failed case, which has that kind at `kind_index`.
+    /// Adds two things to a failed `case`: the story of its failure, which is a timeline of the events that led to it,
+    /// and the shrunk test in `result`, if any. `kind_index` is the position of `kind` among the case's kinds of
+    /// failure.
     fn add_story_and_plan(
         &self,
         case: &mut FinishedCase,
@@ -132,7 +138,7 @@ impl Swarm {
         result: Option<&ShrunkKind>,
         is_canceled: &IsCanceled<'_>,
     ) {
-        // The story is about the test that the report shows.
+        // The report shows the shrunk test if there is one, so the story must describe that test.
         let (whole_test, _) = self.deciding_run(case);
         let shown_test = result.map_or(&whole_test, |it| &it.shrunk.minimal.config);
         let failed = case.outcome.failure.as_mut().expect("the test has failed");

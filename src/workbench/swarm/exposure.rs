@@ -83,7 +83,8 @@ impl WarningCount {
 }
 
 impl Exposure {
-    /// Returns the exposure of one test. The swarm adds the named faults and the takeovers to the sum of its tests.
+    /// Records which faults and warnings one test had. Each counter is 0 or 1, so that merging the results counts
+    /// tests. `named` and `takeovers` stay empty, because the swarm sets them only on the merged total.
     pub(super) fn of(config: &TestConfig, outcome: &Outcome, judgement: &Judgement) -> Self {
         let ran_to_end = outcome.aborted_by.is_none() && outcome.extended.settled_at.is_none();
         let is_complete_fault_test = !config.nemesis.is_empty() && judgement.assessment().is_some() && ran_to_end;

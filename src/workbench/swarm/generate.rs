@@ -93,14 +93,28 @@ impl Swarm {
         TestConfig { limits: self.challenge.and_then(|it| it.limits_for(&config)), ..config }
     }
 
-    /// Draws the cluster, the load, the network and the standard faults. Stored seeds depend on the order of the draws.
-    /// A random value is consumed even for a parameter that the swarm fixes, so that the others do not change.
+    /// Draws the cluster, the load, the network and the standard faults.
+    ///
+    /// Adding, removing or reordering a draw changes the test that a stored seed generates.
     fn draw_base_test(&self, seed: u64, rng: &mut ChaCha8Rng) -> TestConfig {
-        let SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } = self.rules();
-        let is_large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
-        let drawn_size = if is_large { LARGE_CLUSTER } else { rng.random_range(MIN_NODES..=max_nodes) };
+        let SwarmRules { max_nodes, large_clusters, threads, faults, duplication: allows_duplication, model, .. } =
+            self.rules();
+        let drew_large = rng.random_ratio(1, LARGE_ONE_IN);
+        let drawn_size =
+            if drew_large && large_clusters { LARGE_CLUSTER } else { rng.random_range(MIN_NODES..=max_nodes) };
         let nodes = self.cluster_size(drawn_size);
+
+        let mean_ms = one_of(&LATENCIES_MS, rng);
+        let shape = one_of(&SHAPES, rng);
+        let rate = one_of(&RATES, rng);
+        let time_limit = self.main_phase(rng.random_range(SECONDS));
+        let delivery = one_of(&DELIVERIES, rng);
+        let loss = probability(rng);
+        let duplication = if allows_duplication { probability(rng) } else { 0.0 };
+
         let allowed_faults = self.faults.as_deref().unwrap_or(faults);
+        let nemesis = draw_half(faults.iter().copied(), allowed_faults, rng);
+        let nemesis_interval = Duration::from_millis(INTERVAL_STEP_MS * rng.random_range(INTERVAL_STEPS));
 
         let default = TestConfig::default();
         TestConfig {
@@ -110,14 +124,14 @@ impl Swarm {
             client: self.overrides.test.client.clone(),
             nodes: TestConfig::numbered_nodes(nodes),
             concurrency: threads * nodes,
-            latency: Latency { mean_ms: one_of(&LATENCIES_MS, rng), shape: one_of(&SHAPES, rng) },
-            rate: one_of(&RATES, rng),
-            time_limit: self.main_phase(rng.random_range(SECONDS)),
-            delivery: one_of(&DELIVERIES, rng),
-            loss: probability(rng),
-            duplication: if duplication { probability(rng) } else { 0.0 },
-            nemesis: draw_half(faults.iter().copied(), allowed_faults, rng),
-            nemesis_interval: Duration::from_millis(INTERVAL_STEP_MS * rng.random_range(INTERVAL_STEPS)),
+            latency: Latency { mean_ms, shape },
+            rate,
+            time_limit,
+            delivery,
+            loss,
+            duplication,
+            nemesis,
+            nemesis_interval,
             consistency_models: model.map_or(default.consistency_models, |model| vec![model.to_owned()]),
             durable: self.durable,
             virtual_time: true,

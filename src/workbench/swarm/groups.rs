@@ -105,7 +105,8 @@ pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec
     interleave_checks(groups)
 }
 
-/// Marks a new anomaly as accompanying if each of its tests has a new anomaly that comes earlier in `groups`.
+/// Marks the anomalies that never occur on their own. A group of new history anomalies becomes `Accompanying` if each
+/// of its tests also belongs to an earlier such group. `groups` must list the most common kinds first.
 fn mark_accompanying(groups: &mut [KindGroup<'_>]) {
     let mut covered_tests = BTreeSet::new();
     for group in groups.iter_mut().filter(|group| group.standing == Standing::New && group.kind.is_of_history()) {

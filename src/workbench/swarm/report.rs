@@ -168,7 +168,8 @@ impl SwarmReport {
     fn add_measurements(&mut self, swarm: &Swarm, cases: &[FinishedCase]) {
         for finished in cases.iter().filter(|case| case.outcome.failure.is_none()) {
             let (config, replay) = swarm.deciding_run(finished);
-            // The command of such a test needs a plan file, which the report does not keep for valid tests.
+            // Skip a test whose command reads a plan file from the store, because no such file is saved for a valid
+            // test.
             if replay.shared_plan(&config).is_some() {
                 continue;
             }
@@ -342,7 +343,8 @@ impl SwarmReport {
         cases
     }
 
-    /// Undecided seeds are an error only if they are the majority, or if the user's own checks are broken.
+    /// Returns the result of the `JUnit` case that stands for all seeds without a verdict. It is an error if those
+    /// seeds are the majority, or if the user's own checks are broken. Otherwise the case counts as skipped.
     fn result_of_undecided_seeds(&self) -> CaseResult {
         let example = self.undecided_case.as_ref().or(self.undecided_corpus.first());
         let details = match example {
@@ -385,12 +387,13 @@ impl SwarmReport {
         notes
     }
 
-    /// Describes the part of the swarm that did not run, if that leaves it without a verdict.
+    /// Returns the reason why the swarm is incomplete: a shard was interrupted or is missing, or no test ran. Returns
+    /// `None` if the swarm is complete.
     fn incomplete(&self) -> Option<String> {
         let missing_shards: Vec<_> = self.incomplete_shards().iter().map(u64::to_string).collect();
         if missing_shards.is_empty() {
-            // A shard whose share of the range is empty is complete without a test. Skipped seeds are counted only in
-            // a limited range, but an unlimited one always has seeds to run.
+            // Running no test is fine for a shard that was assigned no seeds. `skipped_seeds` is not counted for an
+            // unlimited range, but such a range always has seeds to run.
             let had_seeds_to_run = self.skipped_seeds.is_some() || self.seeds >= UNLIMITED;
             return if self.tests == 0 && had_seeds_to_run { Some("no test ran".to_owned()) } else { None };
         }
@@ -415,7 +418,8 @@ fn skipped_seeds(seeds: &Seeds, cases: &[FinishedCase]) -> Option<u64> {
     if skipped > 0 { Some(skipped) } else { None }
 }
 
-/// Returns the undecided tests of the corpus. A test that did not run counts too, unless the swarm fails anyway.
+/// Returns the corpus tests that have no verdict. This includes the tests that never ran, unless the swarm has found a
+/// new failure and therefore fails regardless of them.
 fn undecided_corpus(swarm: &Swarm, cases: &[FinishedCase]) -> Vec<UndecidedCase> {
     let mut failures = cases.iter().filter_map(|case| case.outcome.failure.as_ref());
     let has_new_failure = failures.any(|failed| !failed.is_known(&swarm.known));

@@ -20,7 +20,11 @@ pub struct LeaderCounts {
 }
 
 impl LeaderCounts {
-    /// Counts the leaders of a test. A test without faults or with a single node says nothing about takeovers.
+    /// Counts the nodes that were leader during a test's main phase, once by their recorded roles and once by the
+    /// writes that they acknowledged.
+    ///
+    /// A count is `None` if it cannot show whether another node took over. That is always so in a test without faults
+    /// or with a single node.
     pub(super) fn of(config: &TestConfig, outcome: &Outcome) -> Self {
         if config.nemesis.is_empty() || config.nodes.len() == 1 {
             return Self::default();
@@ -83,7 +87,8 @@ impl Takeovers {
         self.taken_over += other.taken_over;
     }
 
-    /// Returns the sentences for the summary.
+    /// Returns the summary's notes on failovers: how the tests were scaled, how often another node took over, and what
+    /// to change if that was rare.
     pub(super) fn notes(self) -> Vec<String> {
         let Self { scaled, tests, taken_over } = self;
         let mut notes = Vec::new();

@@ -72,8 +72,8 @@ pub(super) fn names(challenge: &Challenge) -> Vec<String> {
 
     let mut names = vec![challenge.id()];
     for prefix in [without_variant, number] {
-        // If challenges with the same number use different workloads, the number matches only those that use the first
-        // challenge's workload.
+        // Challenges that share a prefix may have different workloads. A program that is named after the prefix is
+        // assumed to implement the workload of the first of them.
         let first_with_prefix = ALL.iter().find(|other| other.name.starts_with(prefix));
         if first_with_prefix.map(self::workload) == Some(workload) {
             names.push(prefix.to_owned());
@@ -141,7 +141,8 @@ struct NameWords {
 }
 
 impl NameWords {
-    /// Sorts the words of `name`. Ignores [`FILLERS`], and also [`TITLES`] if the name has a challenge's code.
+    /// Classifies each word of `name` as a challenge code such as `3b`, as a workload, or as unknown. [`FILLERS`] are
+    /// ignored. [`TITLES`] are ignored only if the name contains a challenge code.
     fn classify(name: &str) -> Self {
         let mut codes = Vec::new();
         let mut workloads = Vec::new();

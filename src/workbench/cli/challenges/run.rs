@@ -102,7 +102,10 @@ impl ChallengeRun {
         self.result.as_ref().map_err(NotRun::grade)
     }
 
-    /// Returns the reason why a test to which no limits apply has failed, if it has.
+    /// Returns the reason why the test failed. Returns `None` if it passed, had no program or was interrupted.
+    ///
+    /// Call this only for a test without performance limits. A missed limit has no description, and would cause a
+    /// panic.
     fn failure_without_limits(&self) -> Option<&str> {
         match &self.result {
             Ok(ChallengeResult { grade: Grade::Met, .. }) | Err(NotRun::NoProgram | NotRun::Interrupted) => None,
@@ -202,8 +205,10 @@ impl ChallengeRunner {
         Ok(ChallengeRun { result: Ok(missed), ..preempted })
     }
 
-    /// Runs one test of a challenge, in which programs see this many `processors`. Without `programs`, it tests the
-    /// built-in nodes, which must meet more than the published rules.
+    /// Runs one test of a challenge on the given number of simulated `processors`.
+    ///
+    /// If `programs` is `None`, the built-in nodes are tested against our own, stricter requirements. A user's program
+    /// has to meet only the published ones.
     fn run_test(
         &self,
         challenge: &Challenge,
@@ -364,9 +369,10 @@ fn run_as_test(
 
     // The table already shows progress and failures.
     options.quiet = true;
-    // A search would delay the other challenges. The command that is printed for a failure performs it.
+    // Skip the search for a failure's cause, which would delay the other challenges. The user gets that search by
+    // running the printed command.
     options.experiments = 0;
-    // The next challenge moves the `latest` link.
+    // Refer to the run by its folder, because the `latest` link will point to the next challenge's run.
     options.report.run_path = RunPath::Folder;
 
     let store = phases::create_store(output, &options.config);

@@ -83,9 +83,11 @@ impl RecordedRun {
         self.models.is_none() && self.verdict() == Some(Verdict::True)
     }
 
-    /// Returns the run's crash and the findings of its strict checks, except those that a check of the history repeats.
+    /// Returns the stored findings that checking the history again cannot reproduce: the run's crash, and the findings
+    /// of its strict checks. The `gloomers` check is left out, because it is repeated on the history.
     pub(super) fn findings(&self) -> Vec<RunFinding> {
-        // A strict run also lists the checks that were undecided. Other runs list only failures.
+        // The findings count as failures, unless the run was strict and had an unknown verdict. The findings of such a
+        // run are checks that could not be decided.
         let is_undecided = self.is_strict && self.verdict() == Some(Verdict::Unknown);
         let verdict = if is_undecided { Verdict::Unknown } else { Verdict::False };
 

@@ -366,7 +366,9 @@ impl<'a> FileKeys<'a> {
         resolved
     }
 
-    /// Resolves the first word of a shell command. Returns `None` if the word is to stay as it is.
+    /// Resolves `word`, the program of a shell command. A relative path such as `bin/server` is resolved against the
+    /// configuration file's folder if the program exists there. Any other word is treated like an argument of the
+    /// command. Returns `None` if the word needs no change.
     fn program_path(&self, word: &str) -> Option<PathBuf> {
         // The shell looks up a word without a slash in `PATH`.
         let is_relative_path = word.contains('/') && Path::new(word).is_relative();
@@ -400,7 +402,10 @@ fn is_path(placeholder: &str) -> bool {
     matches!(placeholder, "FILE" | "DIR" | "PROGRAM")
 }
 
-/// Returns the text of each occurrence of an option with this value, or a description of the type that it needs.
+/// Converts a TOML value to command-line values, one for each time that the option is to be passed. For example,
+/// `["a", "b"]` becomes `a` and `b` for a repeatable option, but `a,b` for an option that takes a comma-separated list.
+///
+/// If the value has the wrong type, the error describes the expected type.
 fn texts(argument: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static str> {
     let placeholder = placeholder(argument);
     if placeholder == "BOOL" {
@@ -429,10 +434,12 @@ fn texts(argument: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static st
     Ok(if is_repeatable { texts } else { vec![texts.join(",")] })
 }
 
-/// Returns the [`texts`] of a switch.
+/// Converts the TOML value of a switch to its command-line value. An empty list means that the switch is not passed. If
+/// the value is not a boolean, the error describes the expected type.
 fn switch_texts(switch: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static str> {
     let is_on = value.as_bool().ok_or("true or false, without quotes")?;
-    // Outside the table, a switch is off unless it is given, and giving it could conflict with another.
+    // A switch in the table of test options may be on by default, so `false` must be passed explicitly. Any other
+    // switch is off by default, and passing it could cause a conflict with another option.
     let is_in_table = options::named(key_of(switch)).is_some();
     Ok(if is_on || is_in_table { vec![is_on.to_string()] } else { Vec::new() })
 }

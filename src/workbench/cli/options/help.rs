@@ -36,7 +36,10 @@ pub(in crate::cli) const DURATIONS: &str = "A duration can have a unit: us, ms, 
     Without one, <S> counts seconds and <MS> milliseconds; <TIME> needs a unit. --SWITCH=false turns off a switch, \
     such as one that --config turns on.";
 
-/// Returns the command whose help is the text of `--help`.
+/// Configures `command` and its subcommands to print the full help, as `--help` does.
+///
+/// The long texts are moved into clap's short help. clap's long layout would put each option's text on separate lines,
+/// which doubles the length of the help.
 pub(in crate::cli) fn full(command: Command) -> Command {
     let ending = command.get_after_long_help().or(command.get_after_help()).cloned();
     let has_output_group = command.get_arguments().any(|argument| argument.get_help_heading() == Some(OUTPUT));

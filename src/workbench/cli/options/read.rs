@@ -172,8 +172,10 @@ pub(in crate::cli) fn clock_note(config: &TestConfig) -> Option<String> {
     if lacks_disk && is_planned(Fault::Kill) && is_planned(Fault::ClockBack) { Some(NOTE.to_owned()) } else { None }
 }
 
-/// Returns whether tests run in real time. Unless the user has chosen a clock, programs that cannot run in virtual time
-/// on this machine fall back to real time, with a warning on stderr.
+/// Returns `true` if the tests are to run in real time, and `false` for virtual time.
+///
+/// If the user has not chosen a clock and this machine cannot run programs in virtual time, prints a warning to stderr
+/// and falls back to real time.
 pub(in crate::cli) fn is_real_time(given: &Overrides, has_programs: bool) -> bool {
     let has_chosen_clock = given.has("virtual-time") || given.has("real");
     // A server needs its own host, which exists only in virtual time.

@@ -44,10 +44,12 @@ impl<const COMMAND: u8> TableArguments<COMMAND> {
 }
 
 impl<const COMMAND: u8> Args for TableArguments<COMMAND> {
-    fn augment_args(command: clap::Command) -> clap::Command {
+    /// Adds the options of `COMMAND` to clap's `parser`, in the order in which the help lists them.
+    fn augment_args(parser: clap::Command) -> clap::Command {
         let mut options: Vec<_> = Self::options().collect();
+        // Within each group, the options with a brief text for `-h` come first, because `false` sorts before `true`.
         options.sort_by_key(|(option, _)| (option.group, option.brief.is_none()));
-        command.args(options.into_iter().map(|(option, command)| argument(option, command)))
+        parser.args(options.into_iter().map(|(option, command)| argument(option, command)))
     }
 
     fn augment_args_for_update(command: clap::Command) -> clap::Command {
@@ -56,6 +58,7 @@ impl<const COMMAND: u8> Args for TableArguments<COMMAND> {
 }
 
 impl<const COMMAND: u8> FromArgMatches for TableArguments<COMMAND> {
+    /// Collects the unparsed values of the options that were given explicitly. clap's default values are left out.
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut given = BTreeMap::new();
         for (option, command) in Self::options() {
@@ -117,7 +120,7 @@ fn argument(option: &TestOption, command: Command) -> Arg {
 fn with_help(argument: Arg, option: &TestOption, command: Command) -> Arg {
     let text = format!("{}{}", option.help, (option.help_suffix)());
     let help = with_default(&text, option.default_in(command));
-    // Only `test` is in real time by default, so the short help of the other commands has no room for the clock.
+    // `-h` lists `--virtual-time` only for `gloomers test`, because the other commands use virtual time by default.
     let omits_brief = option.name == "virtual-time" && command != Command::Test;
     match option.brief {
         Some(brief) if !omits_brief => {

@@ -35,7 +35,8 @@ fn read_folder(path: &Path, programs: &TestConfig, swarm: &mut Swarm) -> Result<
     Ok(())
 }
 
-/// Adds each distinct entry of the swarm's workload in a file to the swarm. A missing file has no entries.
+/// Reads a corpus file, and adds its tests to `swarm`, to be run with `programs`. Skips duplicates and the tests of
+/// other workloads. A missing file counts as empty.
 fn read_file(path: &Path, programs: &TestConfig, swarm: &mut Swarm) -> Result<(), String> {
     let content = match text_file::read(path) {
         Ok(content) => content,

@@ -109,7 +109,9 @@ impl SwarmProgress {
         }
     }
 
-    /// Counts a finished test. Returns whether it is the first with some kind of failure that is not known.
+    /// Counts a finished test. `failed` is its failure, if it has one.
+    ///
+    /// Returns `true` if the test has a kind of failure that no earlier test had and that `--known` does not list.
     fn count_outcome(&self, failed: Option<&FailedCase>) -> bool {
         let mut counts = self.counts();
         counts.slow.finish(self.elapsed());

@@ -77,7 +77,8 @@ fn final_report<'a>(
     report
 }
 
-/// Writes the files for one version of the report, and tells the supervisor that they exist.
+/// Writes the files for one version of the report, and tells the supervisor that they exist. Calls `on_report` both
+/// before and after writing.
 fn save(
     report: &RunReport<'_>,
     options: &TestOptions,
@@ -85,11 +86,11 @@ fn save(
     store: &mut RunFolder,
     on_report: &dyn Fn(&RunReport<'_>, &RunFolder),
 ) {
-    // The process may have to exit while the files are written, so the report is handed over first.
+    // The first call lets the report be printed even if the process is forced to exit during the writes.
     on_report(report, store);
     report.export(&options.report, Destinations::Files, drafts, store);
     report.write_files(store);
-    // It is handed over again, because it can now name the files.
+    // The second call lets the printed report list the files that now exist.
     on_report(report, store);
     supervisor::results_are_saved();
 }

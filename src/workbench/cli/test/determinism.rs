@@ -52,7 +52,9 @@ pub(super) fn compare(folders: [&Path; 2]) -> io::Result<Option<FirstDifference>
     Ok(most_telling(differences))
 }
 
-/// Picks the difference to report, which is usually the first. The `differences` in logs must come last.
+/// Picks the difference to report, which is usually the first. Returns `None` if there are no differences.
+///
+/// The caller must list the node logs after all other files. So if the first difference is in a log, only logs differ.
 fn most_telling(differences: Vec<FirstDifference>) -> Option<FirstDifference> {
     let is_in_log = |difference: &FirstDifference| difference.file.starts_with("node-logs/");
     let mut differences = differences.into_iter();

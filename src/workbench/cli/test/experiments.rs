@@ -40,8 +40,9 @@ impl Watch for UntilInterrupted {
     }
 }
 
-/// Finds the minimal plan of a failure, if the test is reproducible and experiments are enabled. Stores the
-/// minimal test, and derives a regression test. Returns `None` if the minimal test does not fail again.
+/// Searches for the minimal plan of a failure, stores the minimal test, and derives a regression test from it.
+///
+/// Returns `None` if the search is skipped, if it finds no plan, or if the minimal test does not fail again.
 pub(super) fn find_cause(
     options: &TestOptions,
     test: &FinishedTest<'_>,
@@ -73,9 +74,11 @@ pub(super) fn find_cause(
     Some(FoundCause { shrunk, regression, doubled_runs: limits.doubled_runs(), minimal })
 }
 
-/// Runs the minimal test and stores it within the run's folder. Returns `None` if the test does not fail again.
+/// Runs and diagnoses the minimal test, and stores it in a subfolder of the run's folder. If the test does not fail
+/// again, removes that subfolder and returns `None`.
 ///
-/// After Ctrl-C, the diagnosis is empty, so that the plan is still reported, but without the trace of the full test.
+/// After Ctrl-C, returns an empty diagnosis instead of `None`. The report then still shows the minimal plan, but no
+/// trace.
 fn diagnose_minimal_test(
     config: &TestConfig,
     options: &ReportOptions,
@@ -123,7 +126,7 @@ fn run_and_explain(config: &TestConfig, options: &ReportOptions, folder: &mut Ru
     Some(MinimalDiagnosis { findings: report.findings, trace })
 }
 
-/// Shrinks a failed test within `limits`, and shows the progress.
+/// Shrinks a failed test within `limits`, and shows the progress. Returns `None` if no plan reproduces the failure.
 fn search(
     options: &TestOptions,
     test: &FinishedTest<'_>,
@@ -131,7 +134,7 @@ fn search(
     findings: &Findings,
     limits: Limits,
 ) -> Option<Shrunk> {
-    // The tracer relies on every thread blocking this signal.
+    // The tracer relies on every thread blocking SIGCHLD.
     block_sigchld();
     let bar = bar(options);
     let _activity = Activity::begin("searching for the cause").shown_by(progress(bar.clone(), findings));
@@ -150,7 +153,9 @@ fn search(
     shrunk
 }
 
-/// Returns the display for a long search. It starts with the first finding, so that the user need not wait for that.
+/// Returns the callback that receives the status lines of a long search. It prints them only if `bar` is hidden.
+///
+/// Its first call also prints a preview of the first finding, which the user can read while the search goes on.
 fn progress(bar: ProgressBar, findings: &Findings) -> impl Fn(&str) + Send + use<> {
     let preview = findings.first().map(|it| it.lines(MAX_PREVIEW_LINES)).unwrap_or_default();
     let preview_shown = Once::new();

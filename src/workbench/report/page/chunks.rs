@@ -28,7 +28,9 @@ pub(super) struct ChunkWriter<'a> {
 }
 
 impl<'a> ChunkWriter<'a> {
-    /// Appends a body on a single line. Newlines in JSON are only whitespace, so they become spaces.
+    /// Appends a JSON body to `out` on a single line. Newlines in JSON are only whitespace, so they become spaces.
+    ///
+    /// A long body is split into chunks at some of its commas, so that repeated chunks can be written as references.
     pub(super) fn write(&mut self, body: &'a str, out: &mut String) {
         if body.len() < MIN_CHUNKED_BYTES {
             out.push_str(&body.replace('\n', " "));
@@ -47,6 +49,9 @@ impl<'a> ChunkWriter<'a> {
     }
 
     /// Appends the text of a new chunk, or a reference to a chunk that was written before.
+    ///
+    /// Chunks are numbered in order of their first appearance. A reference holds the difference between the chunk's
+    /// number and the number of the chunk that was referenced last.
     fn write_chunk(&mut self, chunk: &'a str, out: &mut String) {
         out.push(CHUNK_START);
         let next_index = self.indices.len();

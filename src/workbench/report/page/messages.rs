@@ -77,7 +77,10 @@ impl<'a> MessageColumns<'a> {
         (columns, Bodies::of(&records))
     }
 
-    /// Fills the columns of IDs, send times, endpoints and types, and the tables of names that they refer to.
+    /// Fills the columns of IDs, send times, endpoints and types.
+    ///
+    /// IDs and send times are stored as differences from the previous message. Endpoints and types are stored as
+    /// indices into `self.names` and `self.types`, which are filled here too.
     fn add_headers(&mut self, records: &[&'a MessageRecord], journal: &Journal) {
         let mut names = Interner::default();
         let mut types = Interner::default();
@@ -132,7 +135,10 @@ impl EncodedFlight {
 }
 
 impl Bodies {
-    /// Encodes the bodies. Long lists keep their order until [`MAX_ELEMENTS`] is reached, and are then sorted.
+    /// Encodes the message bodies, one per line. The long lists in them are stored separately, as deltas.
+    ///
+    /// The lists keep their order until they have used up a shared budget of [`MAX_ELEMENTS`]. Further lists are sorted
+    /// first, which makes their deltas smaller, and have a second budget of the same size.
     fn of(records: &[&MessageRecord]) -> Self {
         let mut original_encoder = DeltaEncoder::up_to(MAX_ELEMENTS);
         let mut sorted_encoder = DeltaEncoder::up_to(MAX_ELEMENTS);

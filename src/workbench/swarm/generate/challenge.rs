@@ -62,9 +62,12 @@ impl Swarm {
         }
     }
 
-    /// Draws a length that allows [`MIN_OPERATIONS`] at `full_rate`, but is at most the challenge's own. The user's
-    /// time limit takes precedence, and still consumes the draw.
+    /// Draws the time limit of a test. The drawn length is raised to allow [`MIN_OPERATIONS`] at `full_rate`, and then
+    /// capped at the challenge's time limit. The time for the warm-up and the scenario is added on top.
+    ///
+    /// If the user has set `--time-limit`, that value is returned instead.
     fn draw_time_limit(&self, challenge: &Challenge, full_rate: f64, rng: &mut ChaCha8Rng) -> Duration {
+        // Draw before the early return, so that `--time-limit` does not change the later random values.
         let drawn_seconds = f64::from(one_of(&LENGTHS_MS, rng)) / 1e3;
         if self.overrides.has("time-limit") {
             return self.overrides.test.time_limit;

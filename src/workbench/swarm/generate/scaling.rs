@@ -17,20 +17,23 @@ const MIN_INTERVALS: u32 = 4;
 const MAX_LATENCY_MS: u64 = 250;
 
 impl Swarm {
-    /// Lengthens the faults of a test by the measured failover, before the user's options are applied to it. Most tests
-    /// also get a slow clock: a lower rate, more latency and a longer client timeout.
+    /// Adapts a test to a cluster with a slow failover, by multiplying the interval between faults by the failover's
+    /// scale factor. Call this before the user's options are applied.
+    ///
+    /// Most tests are also slowed down as a whole: they get a lower rate, more latency and a longer client timeout. The
+    /// others keep their load, because some bugs show only under a steady load.
     pub(super) fn scale_to_failover(&self, config: &mut TestConfig) {
         let scale = self.failover.scale();
         if scale == 1 || config.nemesis.is_empty() {
             return;
         }
 
-        let has_slow_clock = !config.seed.is_multiple_of(FAST_CLOCK_ONE_IN);
+        let is_slowed_down = !config.seed.is_multiple_of(FAST_CLOCK_ONE_IN);
         let achieved_scale = if self.overrides.has("time-limit") {
             self.lengthen_faults_within_time_limit(config, scale)
         } else {
             config.nemesis_interval *= scale;
-            if has_slow_clock && !self.overrides.has("rate") {
+            if is_slowed_down && !self.overrides.has("rate") {
                 self.spread_load(config, scale);
             } else {
                 // The rate stays, so the test grows only as far as its faults need.
@@ -39,7 +42,7 @@ impl Swarm {
             scale
         };
 
-        if has_slow_clock && achieved_scale > 1 {
+        if is_slowed_down && achieved_scale > 1 {
             self.slow_down_requests(config, achieved_scale);
         }
     }
