@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use gossip_gloomers_runtime::wire::ErrorCode;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 use serde_json::Value as Json;
@@ -12,12 +13,6 @@ use crate::evidence::{ClientOp, Evidence, RecordExt as _, is_service};
 use crate::excerpt::{Focus, excerpt};
 use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, ServiceCall, StepFact};
 use crate::words::not_shown;
-
-/// The error code for a missing key (protocol §2.3).
-const NO_SUCH_KEY: u64 = 20;
-
-/// The error code for a compare-and-set that found a different value.
-const PRECONDITION_FAILED: u64 = 22;
 
 /// The maximum number of findings in an explanation.
 const MAX_FINDINGS: usize = 3;
@@ -213,8 +208,8 @@ fn parse_call<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'
     let member = |name: &str| body.get(name).cloned().unwrap_or_default();
     let action = match (request.header.kind_or_empty(), reply.header.kind_or_empty()) {
         ("read", "read_ok") => CallKind::Read,
-        ("read", "error") if response["code"] == NO_SUCH_KEY => CallKind::Read,
-        ("cas", "error") if response["code"] == PRECONDITION_FAILED => CallKind::Refused(member("to")),
+        ("read", "error") if response["code"] == ErrorCode::KEY_DOES_NOT_EXIST.0 => CallKind::Read,
+        ("cas", "error") if response["code"] == ErrorCode::PRECONDITION_FAILED.0 => CallKind::Refused(member("to")),
         ("write", "write_ok") => CallKind::Write(member("value")),
         ("cas", "cas_ok") => CallKind::Swap { from: member("from"), to: member("to") },
         _ => return None,

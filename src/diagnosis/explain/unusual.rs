@@ -7,6 +7,7 @@ use std::collections::HashSet;
 
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_runtime::wire::ErrorCode;
 use gossip_gloomers_simulator::cluster::crash_output::{cause, own_location};
 use gossip_gloomers_simulator::cluster::warnings::{Warning, Warnings, noteworthy};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord, StepEffect};
@@ -26,8 +27,6 @@ pub(super) const MAX_CANDIDATES: usize = 500;
 const MAX_BODY: usize = 68;
 /// An event about a refusal also names the caller's next message, if that follows within this time.
 pub(super) const MAX_REACTION: Duration = Duration::from_secs(1);
-/// The error code with which a service answers the first read of every key.
-const KEY_DOES_NOT_EXIST: u64 = 20;
 
 /// An event that stands out from the routine of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -175,7 +174,8 @@ impl<'run> EventSearch<'_, 'run> {
             return false;
         }
         let Some(request) = self.evidence.request_of(record) else { return false };
-        let is_missing_key = record.member("code").is_some_and(|code| code == KEY_DOES_NOT_EXIST);
+        // A service answers the first read of every key with this error, so it is not unusual.
+        let is_missing_key = record.member("code").is_some_and(|code| code == ErrorCode::KEY_DOES_NOT_EXIST.0);
         let is_read_of_missing_key = is_missing_key && request.header.kind_or_empty() == "read";
         let is_routine = is_read_of_missing_key || self.evidence.is_client(&record.dest);
         !is_routine || self.is_cited(record)
