@@ -136,7 +136,7 @@ pub struct Explanation {
     /// The command that reproduces the failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// What distinguishes explanations with the same topic.
+    /// The error, output or rule that distinguishes this explanation from others with the same topic.
     #[serde(skip)]
     pub symptom: ObservedSymptom,
     /// The parts that an excerpt of a long message must keep, in addition to the key and the value.

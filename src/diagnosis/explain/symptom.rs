@@ -1,4 +1,4 @@
-//! What distinguishes two explanations with the same topic.
+//! Symptoms distinguish explanations that have the same topic.
 
 use gossip_gloomers_simulator::cluster::assertions::Assertion;
 

@@ -4,7 +4,7 @@ use super::{Convergence, Divergence, Outcome, Phase, Test, TestError};
 use crate::testbed::error::{client_failure, is_requested};
 use crate::workload::Data;
 
-/// What the comparison of the replicas, and the test before it, mean for the remaining checks.
+/// The state of the cluster after its replicas were compared, which decides the checks that still run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ClusterCondition {
     /// The nodes flood the network. More operations would feed the flood.

@@ -20,7 +20,7 @@ const LINK_INDEX: i32 = 2;
 /// The type and the code of the message "port unreachable" in ICMP (`linux/icmp.h`).
 const ICMP_DEST_UNREACH: u8 = 3;
 const ICMP_PORT_UNREACH: u8 = 3;
-/// The same for IPv6 (`linux/icmpv6.h`).
+/// The type and the code of the "port unreachable" message in IPv6 (`linux/icmpv6.h`).
 const ICMPV6_DEST_UNREACH: u8 = 1;
 const ICMPV6_PORT_UNREACH: u8 = 4;
 

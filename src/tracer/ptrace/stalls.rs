@@ -167,7 +167,7 @@ impl Nondeterminism {
     }
 }
 
-/// What the checks of a running thread have found since it was resumed.
+/// The signs of a stall that a running thread has shown since it was resumed.
 struct StallWatch {
     /// The number of consecutive checks that have found the thread asleep.
     asleep_checks: u32,
@@ -528,7 +528,7 @@ impl Tracer {
     }
 }
 
-/// What the kernel's scheduler reports about a thread.
+/// A thread's state and CPU time, as the kernel's scheduler reports them.
 struct SchedulerSample {
     /// A letter such as [`ASLEEP`].
     state: char,

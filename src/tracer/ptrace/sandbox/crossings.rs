@@ -35,7 +35,7 @@ pub(in crate::ptrace) enum Crossing {
     Rename(RenameFlags),
 }
 
-/// What a run has done to a file of the host.
+/// A change that a run has made to a file of the host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::ptrace) enum HostChange {
     Created,

@@ -13,7 +13,7 @@ use crate::folders::TMP;
 /// The number of links that Linux follows in one path (`MAXSYMLINKS`). With more, the call fails.
 const MAX_LINKS: usize = 40;
 
-/// What a lookup does with a symbolic link at the end of its path.
+/// Whether a lookup follows a symbolic link at the end of its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::ptrace) enum FinalLink {
     Follow,

@@ -46,7 +46,7 @@ fn duplicates(input: TxnHistory<'_>, txn_id: u32, index: usize, list: &[u32], co
     collector.add(Anomaly::DuplicateElements, input.read_case(txn_id, index, ReadAnomaly::Duplicates(counts)));
 }
 
-/// What the earlier steps of a transaction imply about its next read of a key.
+/// The list that a transaction's next read of a key must return, given its earlier steps.
 enum ExpectedList {
     /// The previous step read nil. As in Elle, that allows any next read, but an append starts from the empty list.
     Nil,
