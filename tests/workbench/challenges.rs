@@ -3,13 +3,12 @@
 use gossip_gloomers::simulation::{Fault, Shape, Simulation, Value, Workload};
 use gossip_gloomers::time::Duration;
 use test_support::binary;
+use test_support::run::Outcome;
 
 #[test]
 fn every_challenge_is_met_and_the_results_table_is_current() {
-    let output = binary::command().args(["challenges", "--markdown"]).output();
-    let output = output.expect("gloomers starts");
-    let table = String::from_utf8(output.stdout).expect("UTF-8");
-    assert!(output.status.success() && table.lines().count() > 2, "{table}");
+    let Outcome { status, stdout: table, .. } = Outcome::of(binary::command().args(["challenges", "--markdown"]));
+    assert!(status == 0 && table.lines().count() > 2, "{table}");
     let is_met = |row: &&str| row.contains("` | valid | ") || row.contains("` | valid, met | ");
     assert_eq!(table.lines().skip(2).filter(|row| !is_met(row)).collect::<Vec<_>>(), [""; 0]);
     let results = include_str!("../../docs/results.md");

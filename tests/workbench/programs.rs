@@ -59,7 +59,7 @@ use gossip_gloomers::simulation::{Fault, Simulation, Workload};
 use test_support::binary::TRACING_FORBIDDEN;
 use test_support::patience::with_slack;
 use test_support::prose::mentions;
-use test_support::run::Outcome;
+use test_support::run::{Folder, Outcome};
 use test_support::skip::skip;
 use test_support::{binary, built, executables, tools};
 
@@ -228,19 +228,13 @@ fn a_built_in_node_sends_as_many_messages_traced_as_in_process() {
     let options = "-w broadcast --node-count 5 --rate 50 --time-limit 10 --latency 100 --jitter none --json";
     let gloomers = built::binary("gloomers");
     let program = run(&gloomers, 3, options, &["node".as_ref(), "broadcast".as_ref()]);
-    let folder = tempfile::tempdir().expect("create a temporary folder");
-    let in_process = binary::command()
-        .current_dir(folder.path())
-        .args(["test", "--quiet", "--virtual-time", "--seed", "3"])
-        .args(options.split_whitespace())
-        .output()
-        .expect("run gloomers");
+    let in_process = Folder::new().run(&format!("test --quiet --virtual-time --seed 3 {options}"));
     let messages = |json: &str| {
         let results: serde_json::Value = serde_json::from_str(json).expect("valid JSON");
         let count = results.pointer("/net/servers/msgs-per-op").and_then(serde_json::Value::as_f64);
         count.unwrap_or_else(|| panic!("no msgs-per-op in {json}"))
     };
-    let (traced, simulated) = (messages(&program.stdout), messages(&String::from_utf8_lossy(&in_process.stdout)));
+    let (traced, simulated) = (messages(&program.stdout), messages(&in_process.stdout));
     assert!((traced / simulated - 1.0).abs() < 0.02, "{traced} messages per operation, expected {simulated}");
 }
 

@@ -120,10 +120,8 @@ fn the_action_merges_shards_whose_builds_differ_but_a_merge_by_hand_does_not() {
     let merged = run_job("merge");
     assert!(merged.contains("2 of 2 shards"), "{merged}");
 
-    let arguments = ["swarm", "merge", "gloomers-1-1-of-2.json", "gloomers-1-2-of-2.json"];
-    let by_hand = binary::command().args(arguments).current_dir(folder.path()).output().expect("gloomers runs");
-    let text = String::from_utf8_lossy(&[by_hand.stdout, by_hand.stderr].concat()).into_owned();
-    assert!(by_hand.status.code() == Some(254) && text.contains("give every shard one build"), "{text}");
+    let text = folder.run("swarm merge gloomers-1-1-of-2.json gloomers-1-2-of-2.json").expect_status(254);
+    assert!(text.contains("give every shard one build"), "{text}");
 }
 
 #[test]

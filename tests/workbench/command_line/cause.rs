@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::Value;
-use test_support::binary;
 use test_support::run::{Folder, Outcome};
 
 use super::mentions;
@@ -233,6 +232,6 @@ fn a_saved_plan_replays_the_history_of_its_run() {
 fn the_second_run_of_a_determinism_check_saves_no_plan() {
     let folder = Folder::new();
     let line = "test -w echo --virtual-time --time-limit 1 --check-determinism --save-plan plan.toml";
-    let output = binary::shell(folder.path(), &format!("gloomers {line}")).output().expect("the shell starts");
-    assert_eq!(String::from_utf8_lossy(&output.stderr).matches("Saved the plan").count(), 1, "{output:?}");
+    let stderr = folder.run(line).stderr;
+    assert_eq!(stderr.matches("Saved the plan").count(), 1, "{stderr}");
 }

@@ -236,10 +236,8 @@ fn a_value_sent_by_a_scenario_is_not_reported_as_unexpected() {
     assert!(strict.status == 0 && !strict.stdout.contains("1000"), "{}", strict.stdout);
     assert!(folder.stored("history.edn").contains("1000"), "a read should return the value");
     for command in ["explain", "check store/latest -w broadcast --strict"] {
-        let mut later = binary::command();
-        let output = later.args(command.split(' ')).current_dir(folder.path()).output().expect("gloomers starts");
-        let stdout = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && !mentions(&stdout, "no client had"), "{command}: {stdout}");
+        let Outcome { status, stdout, .. } = folder.run(command);
+        assert!(status == 0 && !mentions(&stdout, "no client had"), "{command}: {stdout}");
     }
 }
 

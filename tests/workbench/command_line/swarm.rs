@@ -193,7 +193,7 @@ fn a_slow_seed_is_named_with_its_command_even_in_a_quiet_swarm() {
     let checker = r#"until grep -q 'gloomers test' notes; do sleep 0.1; done; echo '{"valid": true}'"#;
     executables::script(&folder.path().join("checker"), checker);
     let line = "GLOOMERS_PROGRESS_DELAY=0 gloomers swarm -w echo --seeds 1 --quiet --checker checker 2>notes";
-    binary::shell(folder.path(), line).output().expect("the shell starts");
+    folder.shell(line);
     let notes = fs::read_to_string(folder.path().join("notes")).expect("the shell has created the file");
     assert!(notes.starts_with("Seed 1 is still running after ") && notes.contains(" --seed 1 "), "{notes}");
 }

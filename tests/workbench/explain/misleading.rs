@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use test_support::binary;
 use test_support::prose::mentions;
+use test_support::run::Outcome;
 
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, has_part, hints, is_possible};
@@ -128,8 +129,7 @@ fn the_operations_in_a_counterexample_are_not_linearizable_by_themselves() {
             let path = run.file("shown.edn");
             std::fs::write(&path, shown.iter().map(|at| lines[*at]).collect::<Vec<_>>().join("\n")).expect("writable");
             let mut check = binary::command();
-            let output = check.args(["check", "-w", "lin-kv", "--no-stats"]).arg(path).output().expect("gloomers runs");
-            let text = String::from_utf8_lossy(&output.stdout);
+            let text = Outcome::of(check.args(["check", "-w", "lin-kv", "--no-stats"]).arg(path)).stdout;
             // The shown operations must fail for their order, and not because a write is missing.
             assert!(mentions(&text, "no order of these operations"), "{explanation}\n{text}");
         }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use test_support::binary;
+use test_support::run::Outcome;
 
 use super::{Run, program, run_without_search};
 
@@ -161,7 +162,6 @@ fn a_node_that_computes_for_longer_than_the_test_gets_a_warning_that_is_not_in_t
     let Some((folder, node)) = program("loops.py") else { return };
     let mut command = binary::command();
     command.args("test -w g-set --node-count 1 --rate 2000 --time-limit 0.5s --virtual-time --quiet --bin".split(' '));
-    let output = command.arg(node).args(["--", "computes"]).current_dir(&folder).output().expect("run gloomers");
-    let [stdout, stderr] = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
+    let Outcome { stdout, stderr, .. } = Outcome::of(command.arg(node).args(["--", "computes"]).current_dir(&folder));
     assert!(stderr.contains("Computing takes no virtual time") && !stdout.contains("Computing"), "{stdout}{stderr}");
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use gossip_gloomers::simulation::{Simulation, Workload};
-use test_support::binary;
+use test_support::run::Folder;
 
 use super::{ECHO, EXACT_ECHO, assert_linux_agrees, compile_c, program, run, run_trouble, run_trouble_with};
 
@@ -40,8 +40,7 @@ fn a_node_does_not_inherit_the_open_files_of_the_shell() {
     super::script(folder.path(), &format!("test ! -e /proc/self/fd/7 && exec '{}'", echo.display()));
     for clock in ["", "--virtual-time"] {
         let line = format!("gloomers test {ECHO} --bin ./node.sh {clock} 7</dev/null");
-        let output = binary::shell(folder.path(), &line).output().expect("run gloomers");
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stdout));
+        Folder::existing(folder.path()).shell(&line).expect_status(0);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use test_support::binary;
+use test_support::run::Outcome;
 
 use super::{ECHO, EXACT_ECHO, Run, program, run, run_with};
 
@@ -68,8 +69,7 @@ fn logging_does_not_change_a_run() {
 fn the_log_needs_a_program_in_virtual_time() {
     for (options, error) in [(&[][..], "requires --virtual-time"), (&["--virtual-time"], "needs a program")] {
         let mut gloomers = binary::command();
-        let output = gloomers.args(["test", "-w", "echo", "--log-syscalls"]).args(options).output().expect("run it");
-        let printed = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.code() == Some(254) && printed.contains(error), "{printed}");
+        let outcome = Outcome::of(gloomers.args(["test", "-w", "echo", "--log-syscalls"]).args(options));
+        assert!(outcome.status == 254 && outcome.stdout.contains(error), "{outcome:?}");
     }
 }

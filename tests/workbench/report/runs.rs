@@ -2,7 +2,7 @@
 
 use test_support::binary;
 use test_support::binary::can_trace_python;
-use test_support::run::Folder;
+use test_support::run::{Folder, Outcome};
 
 use crate::report::Store;
 use crate::report::browser::Browser;
@@ -41,7 +41,7 @@ fn a_copy_of_the_page_opens_on_the_minimal_test_and_leads_to_the_full_run_and_ba
     let options = "test --virtual-time --quiet -w broadcast --node-count 2 --rate 20 --time-limit 2 --seed 1 --bin";
     let mut command = binary::command();
     command.args(options.split(' ')).arg(format!("{PROGRAMS}/broadcast_local.py"));
-    command.current_dir(store.folder.path()).output().expect("gloomers runs");
+    Outcome::of(command.current_dir(store.folder.path()));
     let Some(mut browser) = open_report(&store) else { return };
     assert_eq!(browser.evaluate("find('files').firstChild.getAttribute('href')"), "minimal/history.txt");
     assert_is_drawn_as_a_plan(&mut browser);
