@@ -114,17 +114,19 @@ impl<'a> Evidence<'a> {
     /// Returns whether, at or after `since_us`, a node was sent messages whose type is not in `known_types`. Such
     /// messages may carry a value in a form that we cannot recognize, such as a range, a delta or compressed data.
     pub(crate) fn has_other_messages(&self, node: &str, since_us: i64, known_types: &[Option<String>]) -> bool {
-        let last_payloads = self.last_payloads.get_or_init(|| {
-            let mut last_sent = HashMap::new();
-            for record in self.server_messages().filter(|record| has_payload(record)) {
-                last_sent.insert((record.dest.to_string(), record.kind()), record.sent);
-            }
-            last_sent
-        });
-
+        let last_payloads = self.last_payloads.get_or_init(|| self.find_last_payloads());
         last_payloads.iter().any(|((receiver, message_type), sent)| {
             receiver == node && self.us(*sent) >= since_us && !known_types.contains(message_type)
         })
+    }
+
+    /// Returns, for each receiver and message type, the send time of the last server message that has a payload.
+    fn find_last_payloads(&self) -> HashMap<(String, Option<String>), Time> {
+        let mut last_sent = HashMap::new();
+        for record in self.server_messages().filter(|record| has_payload(record)) {
+            last_sent.insert((record.dest.to_string(), record.kind()), record.sent);
+        }
+        last_sent
     }
 
     /// Returns whether data may take paths that cannot be traced: over sockets, or in a client program's own protocol.
@@ -153,30 +155,33 @@ impl<'a> Evidence<'a> {
     /// Returns the JSON paths that hold values in messages between servers. `sent_items` extracts the values that a
     /// client operation sends. The result is cached, so only the first call uses its argument.
     pub(crate) fn value_paths(&self, sent_items: impl Fn(&Op) -> Vec<TracedItem>) -> &ValuePaths {
-        self.value_paths.get_or_init(|| {
-            let mut client_values = ClientValues::default();
-            for invocation in self.invocations() {
-                for item in sent_items(invocation) {
-                    client_values.add(self.node_of(invocation), item, self.time_of(invocation));
-                }
-            }
+        self.value_paths.get_or_init(|| self.infer_value_paths(sent_items))
+    }
 
-            // A scenario may send arbitrary numbers, so the maximum is taken before its values are added.
-            let workload_maximum = client_values.running_maximum();
-            let roles = Roles::of(self.setting.workload.descriptor().bodies);
-            client_values.add_requests(&roles, self.scenario_requests());
-            ValuePaths::infer(roles, self.server_messages(), client_values, &workload_maximum)
-        })
+    /// Collects the values that the workload and the scenario sent, and looks for them in the servers' messages.
+    fn infer_value_paths(&self, sent_items: impl Fn(&Op) -> Vec<TracedItem>) -> ValuePaths {
+        let mut client_values = ClientValues::default();
+        for invocation in self.invocations() {
+            for item in sent_items(invocation) {
+                client_values.add(self.node_of(invocation), item, self.time_of(invocation));
+            }
+        }
+
+        // A scenario may send arbitrary numbers, so the maximum is taken before its values are added.
+        let workload_maximum = client_values.running_maximum();
+        let roles = Roles::of(self.setting.workload.descriptor().bodies);
+        client_values.add_requests(&roles, self.scenario_requests());
+        ValuePaths::infer(roles, self.server_messages(), client_values, &workload_maximum)
     }
 
     /// Returns the requests that a scenario sent: those sent after the history started by clients that belong to no
     /// thread.
     fn scenario_requests(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
         let thread_clients: HashSet<usize> = self.journal.threads().iter().map(|(client, _)| *client).collect();
-        self.journal.records().iter().filter(move |record| {
-            let has_no_thread = client_id(&record.src).is_some_and(|client| !thread_clients.contains(&client));
-            has_no_thread && self.is_client(&record.src) && record.sent.as_nanos() >= self.journal.zero_ns()
-        })
+        let has_thread = move |name: &str| client_id(name).is_some_and(|id| thread_clients.contains(&id));
+        let since_start =
+            self.journal.records().iter().filter(|record| record.sent.as_nanos() >= self.journal.zero_ns());
+        since_start.filter(move |record| !has_thread(&record.src) && self.is_client(&record.src))
     }
 
     /// Returns the values that a scenario sent.

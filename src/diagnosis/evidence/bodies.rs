@@ -46,6 +46,10 @@ impl TracedItem {
     pub fn keyed(key: &Value, value: &Value) -> Self {
         Self { key: Some(unquoted(key)), value: text_of(value) }
     }
+
+    fn from_scalar(key: Option<&String>, scalar: &Scalar<'_>) -> Self {
+        Self { key: key.cloned(), value: scalar.text.to_owned() }
+    }
 }
 
 /// Returns a value as JSON text, treating a numeric string such as `"4"` as the number 4.
@@ -58,16 +62,6 @@ fn text_of(value: &Value) -> String {
 
 fn keying_of<'i>(mut items: impl Iterator<Item = &'i TracedItem>) -> Keying {
     if items.any(|item| item.key.is_some()) { Keying::Keyed } else { Keying::Unkeyed }
-}
-
-/// Returns the items that a scalar could represent: one per candidate key, or a single one if values have no keys.
-fn candidate_items(scalar: &Scalar<'_>, keying: Keying) -> impl Iterator<Item = TracedItem> {
-    let keyed = scalar.keys().map(|key| TracedItem { key: Some(key.clone()), value: scalar.text.to_owned() });
-    let unkeyed = match keying {
-        Keying::Keyed => None,
-        Keying::Unkeyed => Some(TracedItem { key: None, value: scalar.text.to_owned() }),
-    };
-    keyed.chain(unkeyed)
 }
 
 /// At a value path, at most one scalar in this many may be something that no client had sent yet.
@@ -129,9 +123,9 @@ impl PathStats {
 
     /// Returns whether the path counts up from 0 or 1 without gaps, and stops well below `largest_anywhere`.
     fn is_counter(&self, largest_anywhere: u64) -> bool {
-        let (Some(&first), Some(&last)) = (self.distinct.first(), self.distinct.last()) else { return false };
-        let has_no_gaps = last - first < self.distinct.len() as u64;
-        self.starts_low() && has_no_gaps && lags_behind(last, largest_anywhere)
+        let (Some(&min), Some(&max)) = (self.distinct.first(), self.distinct.last()) else { return false };
+        let is_consecutive = self.distinct.iter().copied().eq(min..=max);
+        self.starts_low() && is_consecutive && lags_behind(max, largest_anywhere)
     }
 
     /// Counts a scalar of any type, and notes whether the protocol defines it as a value.
@@ -214,11 +208,22 @@ impl<'a> ClientValues<'a> {
     pub(super) fn add_requests(&mut self, roles: &Roles, requests: impl Iterator<Item = &'a MessageRecord>) {
         let keying = keying_of(self.items.keys());
         for request in requests {
-            visit_scalars(roles, keying, request, &mut |scalar| {
-                for item in candidate_items(scalar, keying) {
-                    self.add(&request.dest, item, request.sent);
+            visit_scalars(roles, keying, request, &mut |scalar| match keying {
+                Keying::Unkeyed => self.add(&request.dest, TracedItem::from_scalar(None, scalar), request.sent),
+                Keying::Keyed => {
+                    for key in scalar.keys() {
+                        self.add(&request.dest, TracedItem::from_scalar(Some(key), scalar), request.sent);
+                    }
                 }
             });
+        }
+    }
+
+    /// Returns whether a client had sent the scalar by `until`. If values have keys, any of its possible keys counts.
+    fn was_scalar_sent(&self, scalar: &Scalar<'_>, keying: Keying, until: Time) -> bool {
+        match keying {
+            Keying::Unkeyed => self.was_sent(&TracedItem::from_scalar(None, scalar), until),
+            Keying::Keyed => scalar.keys().any(|key| self.was_sent(&TracedItem::from_scalar(Some(key), scalar), until)),
         }
     }
 
@@ -233,15 +238,7 @@ impl<'a> ClientValues<'a> {
     /// Returns the running maximum of the numbers that have been recorded so far.
     pub(super) fn running_maximum(&self) -> RunningMaximum {
         let numbers = self.items.iter().filter_map(|(item, sent)| Some((*sent, item.value.parse().ok()?)));
-        let mut by_time: Vec<(Time, u64)> = numbers.collect();
-        by_time.sort_unstable();
-
-        let mut maximum = 0;
-        for (_, number) in &mut by_time {
-            maximum = maximum.max(*number);
-            *number = maximum;
-        }
-        RunningMaximum { by_time }
+        RunningMaximum::new(numbers.collect())
     }
 }
 
@@ -251,6 +248,18 @@ pub(super) struct RunningMaximum {
 }
 
 impl RunningMaximum {
+    /// Takes the numbers with their send times, in any order.
+    fn new(mut numbers: Vec<(Time, u64)>) -> Self {
+        numbers.sort_unstable();
+        let mut by_time = Vec::with_capacity(numbers.len());
+        let mut maximum = 0;
+        for (sent, number) in numbers {
+            maximum = maximum.max(number);
+            by_time.push((sent, maximum));
+        }
+        Self { by_time }
+    }
+
     fn at(&self, time: Time) -> u64 {
         let count = self.by_time.partition_point(|(sent, _)| *sent <= time);
         self.by_time[..count].last().map_or(0, |(_, maximum)| *maximum)
@@ -261,45 +270,79 @@ impl RunningMaximum {
     }
 }
 
-/// Gathers the statistics of every path in the messages, which must be in send order. Along the way,
-/// `client_values` learns which numbers each node receives, so that a number that it passes on is not held against it.
+/// Gathers the statistics of every path in the messages, which must be in send order.
 fn path_statistics<'a>(
     roles: &Roles,
     records: impl Iterator<Item = &'a MessageRecord>,
-    mut client_values: ClientValues<'a>,
+    client_values: ClientValues<'a>,
     workload_maximum: &RunningMaximum,
 ) -> BTreeMap<String, PathStats> {
     let keying = keying_of(client_values.items.keys());
-    let mut paths: BTreeMap<String, PathStats> = BTreeMap::new();
-    for (message_index, record) in records.enumerate() {
-        let arrival = record.arrivals().next();
-        let newest = workload_maximum.at(record.sent);
-        visit_scalars(roles, keying, record, &mut |scalar| {
-            // `entry` alone would allocate a key for every scalar.
-            let stats = match paths.get_mut(scalar.path) {
-                Some(stats) => stats,
-                None => paths.entry(scalar.path.to_owned()).or_default(),
-            };
-            let is_client_value = candidate_items(scalar, keying).any(|it| client_values.was_sent(&it, record.sent));
-            stats.add_scalar(scalar.role, is_client_value);
-
-            let Ok(number) = scalar.text.parse() else {
-                stats.non_numbers += 1;
-                return;
-            };
-            let was_received = || client_values.was_received(&record.src, number, record.sent);
-            stats.add_number(message_index, number, was_received);
-            stats.judge_recency(number, newest);
-
-            // If the number may be a value, the receiver can pass it on in later messages.
-            if stats.is_plausible()
-                && let Some(arrival) = arrival
-            {
-                client_values.add_receipt(&record.dest, number, arrival);
-            }
-        });
+    let mut survey = PathSurvey { keying, client_values, paths: BTreeMap::new() };
+    for (index, record) in records.enumerate() {
+        let message = SurveyedMessage {
+            index,
+            record,
+            arrival: record.arrivals().next(),
+            newest_value: workload_maximum.at(record.sent),
+        };
+        visit_scalars(roles, keying, record, &mut |scalar| survey.add_scalar(&message, scalar));
     }
-    paths
+    survey.paths
+}
+
+/// A message, with the facts that apply to all of its scalars.
+struct SurveyedMessage<'a> {
+    index: usize,
+    record: &'a MessageRecord,
+    arrival: Option<Time>,
+    /// The largest value that clients had sent by the time of the message.
+    newest_value: u64,
+}
+
+/// The state of a pass over the messages that gathers the statistics of their paths.
+struct PathSurvey<'a> {
+    keying: Keying,
+    client_values: ClientValues<'a>,
+    paths: BTreeMap<String, PathStats>,
+}
+
+impl<'a> PathSurvey<'a> {
+    /// Adds a scalar to the statistics of its path. A number that may be a value is also recorded as received,
+    /// so that its receiver can pass it on.
+    fn add_scalar(&mut self, message: &SurveyedMessage<'a>, scalar: &Scalar<'_>) {
+        let MessageRecord { src, dest, sent, .. } = message.record;
+        // `entry` alone would allocate a key for every scalar.
+        let stats = match self.paths.get_mut(scalar.path) {
+            Some(stats) => stats,
+            None => self.paths.entry(scalar.path.to_owned()).or_default(),
+        };
+        let is_client_value = self.client_values.was_scalar_sent(scalar, self.keying, *sent);
+        stats.add_scalar(scalar.role, is_client_value);
+
+        let Ok(number) = scalar.text.parse() else {
+            stats.non_numbers += 1;
+            return;
+        };
+        stats.add_number(message.index, number, || self.client_values.was_received(src, number, *sent));
+        stats.judge_recency(number, message.newest_value);
+        if stats.is_plausible()
+            && let Some(arrival) = message.arrival
+        {
+            self.client_values.add_receipt(dest, number, arrival);
+        }
+    }
+}
+
+/// Removes the paths that hold counters or deltas, unless the protocol defines them as holding values.
+fn remove_lookalikes(paths: &mut BTreeMap<String, PathStats>) {
+    let largest = paths.values().filter_map(|stats| stats.distinct.last()).max().copied().unwrap_or_default();
+    // Deltas are suspected only if no path follows the growth of the clients' values.
+    let may_send_deltas = !paths.values().any(PathStats::keeps_up);
+    paths.retain(|_, stats| {
+        let is_lookalike = stats.is_counter(largest) || (may_send_deltas && stats.holds_deltas());
+        stats.is_defined || !is_lookalike
+    });
 }
 
 /// The paths that hold values. A path is a message type followed by a location in the body, such as `gossip.values[]`.
@@ -326,13 +369,7 @@ impl ValuePaths {
             // sent a number in it that the node had never received.
             paths.retain(|_, stats| stats.is_defined || stats.unreceived == 0);
         } else {
-            let largest = paths.values().filter_map(|stats| stats.distinct.last()).max().copied().unwrap_or_default();
-            // Deltas are suspected only if no path follows the growth of the clients' values.
-            let may_send_deltas = !paths.values().any(PathStats::keeps_up);
-            paths.retain(|_, stats| {
-                let is_lookalike = stats.is_counter(largest) || (may_send_deltas && stats.holds_deltas());
-                stats.is_defined || !is_lookalike
-            });
+            remove_lookalikes(&mut paths);
         }
         Self { roles, paths: paths.into_keys().collect() }
     }
@@ -356,34 +393,50 @@ impl ValuePaths {
         items: &[TracedItem],
     ) -> Vec<Vec<usize>> {
         let keying = keying_of(items.iter());
-        let mut items_by_value: HashMap<&str, Vec<usize>> = HashMap::new();
-        for (item_index, item) in items.iter().enumerate() {
-            items_by_value.entry(&item.value).or_default().push(item_index);
-        }
-
+        let lookup = ItemLookup::new(items);
         let mut carriers = vec![Vec::new(); items.len()];
-        for (message_index, record) in records.enumerate() {
-            // A long array is stored outside the body, where the prefilter cannot see it.
-            let is_candidate = record.array.is_some() || items_by_value.keys().any(|text| mentions(&record.body, text));
-            if !is_candidate {
-                continue;
-            }
-
+        for (message_index, record) in records.enumerate().filter(|(_, record)| lookup.may_occur_in(record)) {
             visit_scalars(&self.roles, keying, record, &mut |scalar| {
-                let Some(item_indices) = items_by_value.get(scalar.text) else { return };
-                if !self.paths.contains(scalar.path) {
-                    return;
-                }
-                for &item_index in item_indices {
-                    let matches_key = items[item_index].key.as_ref().is_none_or(|key| scalar.has_key(key));
+                for item_index in lookup.indices_of(scalar, &self.paths) {
                     let is_listed = carriers[item_index].last() == Some(&message_index);
-                    if matches_key && !is_listed {
+                    if !is_listed {
                         carriers[item_index].push(message_index);
                     }
                 }
             });
         }
         carriers
+    }
+}
+
+/// The items to search for, indexed by their values.
+struct ItemLookup<'a> {
+    items: &'a [TracedItem],
+    indices_by_value: HashMap<&'a str, Vec<usize>>,
+}
+
+impl<'a> ItemLookup<'a> {
+    fn new(items: &'a [TracedItem]) -> Self {
+        let mut indices_by_value: HashMap<&str, Vec<usize>> = HashMap::new();
+        for (index, item) in items.iter().enumerate() {
+            indices_by_value.entry(&item.value).or_default().push(index);
+        }
+        Self { items, indices_by_value }
+    }
+
+    /// Returns whether a message may carry any of the items, without parsing its body.
+    fn may_occur_in(&self, record: &MessageRecord) -> bool {
+        // A long array is stored outside the body, where a text search cannot see it.
+        record.array.is_some() || self.indices_by_value.keys().any(|value| mentions(&record.body, value))
+    }
+
+    /// Returns the indices of the items that match a scalar in value and key. A scalar outside `value_paths` has none.
+    fn indices_of(&self, scalar: &Scalar<'_>, value_paths: &BTreeSet<String>) -> impl Iterator<Item = usize> {
+        let candidates = match self.indices_by_value.get(scalar.text) {
+            Some(indices) if value_paths.contains(scalar.path) => indices.as_slice(),
+            Some(_) | None => &[],
+        };
+        candidates.iter().copied().filter(|&index| self.items[index].key.as_ref().is_none_or(|key| scalar.has_key(key)))
     }
 }
 

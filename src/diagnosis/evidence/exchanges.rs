@@ -1,5 +1,6 @@
 //! Links each operation to its own requests, and each request to its replies.
 
+use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use gossip_gloomers_simulator::network::{MessageRecord, client_id};
@@ -35,6 +36,19 @@ impl ClientMessages {
             recorded_requests(evidence)
         };
         Self { by_thread, requests }
+    }
+
+    /// Returns the journal indices of an operation's requests.
+    fn requests_of(&self, operation: ClientOp<'_>) -> &[usize] {
+        self.requests.get(&operation.invocation.index).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Returns the journal indices of the messages of an operation's thread, starting with its first request.
+    fn since_first_request(&self, evidence: &Evidence<'_>, operation: ClientOp<'_>) -> Option<&[usize]> {
+        let thread = evidence.thread(operation.invocation)?;
+        let messages = self.by_thread.get(thread)?;
+        let first_request = self.requests_of(operation).first()?;
+        Some(&messages[messages.partition_point(|index| index < first_request)..])
     }
 }
 
@@ -82,35 +96,39 @@ fn inferred_requests(evidence: &Evidence<'_>, by_thread: &[Vec<usize>]) -> HashM
 
 /// Selects the requests among the journal indices of a thread's messages, without the copies that nodes passed on.
 fn original_requests(evidence: &Evidence<'_>, messages: &[usize]) -> VecDeque<usize> {
-    // Only the built-in clients are known to use each `msg_id` once.
-    let may_reuse_ids = evidence.setting.client_programs.is_some();
+    let records = evidence.journal.records();
+    let requests = messages.iter().copied().filter(|&index| evidence.is_client(&records[index].src));
+    // A copy is recognized by its `msg_id`, but only the built-in clients are known to use each one once.
+    if evidence.setting.client_programs.is_some() {
+        return requests.collect();
+    }
+
     let mut seen = HashSet::new();
-    let mut requests = VecDeque::new();
-    for &index in messages {
-        let record = &evidence.journal.records()[index];
-        if !evidence.is_client(&record.src) {
-            continue;
-        }
-        if may_reuse_ids || seen.insert((&record.src, &record.header.msg_id)) {
-            requests.push_back(index);
+    let mut originals = VecDeque::new();
+    for index in requests {
+        let is_original = seen.insert((&records[index].src, &records[index].header.msg_id));
+        if is_original {
+            originals.push_back(index);
         }
     }
-    requests
+    originals
 }
 
 /// Takes the requests of an operation from the front of its thread's queue, and discards any earlier ones.
 fn take_requests(evidence: &Evidence<'_>, queue: &mut VecDeque<usize>, operation: ClientOp<'_>) -> Vec<usize> {
     let sent_us = |index: usize| evidence.us(evidence.journal.records()[index].sent);
-    while queue.front().is_some_and(|&index| sent_us(index) < operation.start_us()) {
-        queue.pop_front();
-    }
+    let earlier_count = queue.iter().take_while(|&&index| sent_us(index) < operation.start_us()).count();
+    queue.drain(..earlier_count);
 
     let mut requests = Vec::new();
-    while let Some(&index) = queue.front()
-        && sent_us(index) <= operation.end_us()
-    {
-        // A further request at the instant of the completion belongs to the next operation.
-        if !requests.is_empty() && sent_us(index) == operation.end_us() {
+    while let Some(&index) = queue.front() {
+        let belongs_to_operation = match sent_us(index).cmp(&operation.end_us()) {
+            Ordering::Less => true,
+            // A further request at the instant of the completion belongs to the next operation.
+            Ordering::Equal => requests.is_empty(),
+            Ordering::Greater => false,
+        };
+        if !belongs_to_operation {
             break;
         }
         requests.push(index);
@@ -123,15 +141,11 @@ impl<'a> Evidence<'a> {
     /// Returns the messages of an operation, from its first request to its completion. The exchange is empty if the
     /// journal has no request of the operation.
     pub(crate) fn exchange(&self, operation: ClientOp<'_>) -> Exchange<'a> {
-        let ClientMessages { by_thread, requests } = self.client_messages.get_or_init(|| ClientMessages::new(self));
-        let mut exchange = Exchange::default();
-        let Some(thread) = self.thread(operation.invocation) else { return exchange };
-        let Some(thread_messages) = by_thread.get(thread) else { return exchange };
-        let Some(request_indices) = requests.get(&operation.invocation.index) else { return exchange };
-        let Some(first_request) = request_indices.first() else { return exchange };
+        let messages = self.client_messages.get_or_init(|| ClientMessages::new(self));
+        let request_indices = messages.requests_of(operation);
 
-        let start = thread_messages.partition_point(|index| index < first_request);
-        for &index in &thread_messages[start..] {
+        let mut exchange = Exchange::default();
+        for &index in messages.since_first_request(self, operation).unwrap_or_default() {
             let record = &self.journal.records()[index];
             if self.us(record.sent) > operation.end_us() {
                 break;

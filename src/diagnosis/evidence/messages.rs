@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::{MessageRecord, Stderr, StepEffect};
+use gossip_gloomers_simulator::network::{MessageRecord, RequestId, Stderr, StepEffect};
 use gossip_gloomers_simulator::services::Services;
 
 use super::Evidence;
@@ -18,6 +18,9 @@ pub(crate) trait RecordExt {
     /// Returns whether the message has neither arrived nor is still in flight.
     fn is_dropped(&self) -> bool;
 
+    /// Returns whether the message arrived at or before a time.
+    fn has_arrived_by(&self, time: Time) -> bool;
+
     /// Returns whether the message has a `msg_id` and is not itself a reply.
     fn is_request(&self) -> bool;
 
@@ -31,6 +34,10 @@ pub(crate) trait RecordExt {
 impl RecordExt for MessageRecord {
     fn is_dropped(&self) -> bool {
         !self.fates.is_empty() && !self.has_arrived()
+    }
+
+    fn has_arrived_by(&self, time: Time) -> bool {
+        self.arrivals().any(|arrival| arrival <= time)
     }
 
     fn is_request(&self) -> bool {
@@ -53,6 +60,46 @@ pub(crate) struct ClientBacklog {
     pub(crate) arrivals: Vec<Time>,
     /// The time at which the node last handled any request.
     pub(crate) last_handled: Option<Time>,
+}
+
+/// Follows the messages from and to clients, in send order, to find the backlog of one node.
+struct BacklogTracker<'a> {
+    node: &'a str,
+    /// The requests that the node has not handled yet, by client and `msg_id`.
+    open_requests: HashMap<(&'a str, Option<&'a RequestId>), &'a MessageRecord>,
+    last_handled: Option<Time>,
+}
+
+impl<'a> BacklogTracker<'a> {
+    /// Opens a request to the node, or closes one that the node passes on.
+    fn on_request(&mut self, request: &'a MessageRecord) {
+        let key = (&*request.src, request.header.msg_id.as_ref());
+        if &*request.dest == self.node {
+            self.open_requests.insert(key, request);
+            return;
+        }
+
+        // A request that is passed on keeps the client as its sender.
+        let is_passed_on = request.header.msg_id.is_some() && self.open_requests.contains_key(&key);
+        if is_passed_on {
+            self.open_requests.remove(&key);
+            self.last_handled = Some(request.sent);
+        }
+    }
+
+    /// Closes the request that a reply answers, whichever node sends the reply.
+    fn on_reply(&mut self, reply: &'a MessageRecord) {
+        self.open_requests.remove(&(&*reply.dest, reply.header.in_reply_to.as_ref()));
+        if &*reply.src == self.node {
+            self.last_handled = Some(reply.sent);
+        }
+    }
+
+    fn into_backlog(self) -> ClientBacklog {
+        let mut arrivals: Vec<_> = self.open_requests.values().filter_map(|it| it.arrivals().next()).collect();
+        arrivals.sort_unstable();
+        ClientBacklog { arrivals, last_handled: self.last_handled }
+    }
 }
 
 impl<'a> Evidence<'a> {
@@ -127,30 +174,15 @@ impl<'a> Evidence<'a> {
 
     /// Finds the client requests that a node received, but neither replied to nor passed on.
     pub(crate) fn client_backlog(&self, node: &str) -> ClientBacklog {
-        let mut open_requests = HashMap::new();
-        let mut last_handled = None;
+        let mut tracker = BacklogTracker { node, open_requests: HashMap::new(), last_handled: None };
         for record in self.journal.records() {
             if self.is_client(&record.dest) {
-                // A reply closes its request, whichever node sends it.
-                open_requests.remove(&(&record.dest, &record.header.in_reply_to));
-                if &*record.src == node {
-                    last_handled = Some(record.sent);
-                }
+                tracker.on_reply(record);
             } else if self.is_client(&record.src) {
-                let request_key = (&record.src, &record.header.msg_id);
-                if &*record.dest == node {
-                    open_requests.insert(request_key, record);
-                } else if record.header.msg_id.is_some() && open_requests.contains_key(&request_key) {
-                    // A request that is passed on keeps the client as its sender.
-                    open_requests.remove(&request_key);
-                    last_handled = Some(record.sent);
-                }
+                tracker.on_request(record);
             }
         }
-
-        let mut arrivals: Vec<_> = open_requests.values().filter_map(|request| request.arrivals().next()).collect();
-        arrivals.sort_unstable();
-        ClientBacklog { arrivals, last_handled }
+        tracker.into_backlog()
     }
 
     /// Returns what the steps of the scenario did to the message with this ID.

@@ -1,6 +1,6 @@
 //! Visits the numbers, strings and member names in a message body, each with its path and the keys around it.
 
-use gossip_gloomers_simulator::network::MessageRecord;
+use gossip_gloomers_simulator::network::{EmbeddedList, MessageRecord};
 use gossip_gloomers_simulator::workload::roles::{ENVELOPE, Role, Roles};
 use serde_json::{Map, Value as Json};
 
@@ -53,6 +53,8 @@ fn parse_nested_json(value: &mut Json) {
 
 /// Path suffixes for an array within an array. It is treated as a tuple, whose first four elements each get a path.
 const TUPLE_SUFFIXES: [&str; 4] = ["[0]", "[1]", "[2]", "[3]"];
+/// The path segment of every member whose name is a number.
+const NUMERIC_NAME: &str = "*";
 
 /// Parses the fields of a body, apart from its envelope. Returns `None` if the body is not a JSON object.
 fn payload_fields(body: &str) -> Option<Map<String, Json>> {
@@ -71,17 +73,24 @@ pub(super) fn visit_scalars(roles: &Roles, keying: Keying, record: &MessageRecor
 
     // Any field may hold the key of another field, so all keys come into scope before the first visit.
     let mut walk = Walk { keying, keys_in_scope: Vec::new(), visit };
-    let key_indices = walk.push_sibling_keys(fields.iter().map(|(name, value)| (value, role_of(name))));
-    for ((name, value), key_index) in fields.iter().zip(key_indices) {
-        let path = format!("{message_type}.{name}");
-        walk.with_field_name(name, |walk| {
-            // The journal stores a long list outside the body, and leaves an empty array in its place.
-            if value.as_array().is_some_and(Vec::is_empty) {
-                walk.visit_long_list(&path, record, role_of(name));
-            } else {
-                walk.visit_value(&path, value, role_of(name), key_index);
-            }
-        });
+    let values = walk.push_sibling_keys(fields.iter().map(|(name, json)| BodyValue::new(json, role_of(name))));
+    for (name, value) in fields.keys().zip(values) {
+        walk.visit_field(&format!("{message_type}.{name}"), name, value, record);
+    }
+}
+
+/// A JSON value at any depth of a message body.
+#[derive(Clone, Copy)]
+struct BodyValue<'j> {
+    json: &'j Json,
+    role: Option<Role>,
+    /// The value's own index among the keys in scope, if it is one of them.
+    key_index: Option<usize>,
+}
+
+impl<'j> BodyValue<'j> {
+    const fn new(json: &'j Json, role: Option<Role>) -> Self {
+        Self { json, role, key_index: None }
     }
 }
 
@@ -94,13 +103,20 @@ struct Walk<'v> {
 }
 
 impl Walk<'_> {
-    /// Runs `visit_field` with the name of a field in scope, because it may be the key of the values in that field.
-    fn with_field_name(&mut self, name: &str, visit_field: impl FnOnce(&mut Self)) {
+    /// Visits a top-level field of `record`. The field's name is in scope meanwhile, because it may be a key.
+    fn visit_field(&mut self, path: &str, name: &str, value: BodyValue<'_>, record: &MessageRecord) {
         let outer_key_count = self.keys_in_scope.len();
         if self.keying == Keying::Keyed {
             self.keys_in_scope.push(name.to_owned());
         }
-        visit_field(self);
+
+        // The journal stores a long list outside the body, and leaves an empty array in its place.
+        let is_empty_array = value.json.as_array().is_some_and(Vec::is_empty);
+        if !is_empty_array {
+            self.visit_value(path, value);
+        } else if let Some(long_list) = &record.array {
+            self.visit_long_list(path, long_list, value.role);
+        }
         self.keys_in_scope.truncate(outer_key_count);
     }
 
@@ -118,12 +134,14 @@ impl Walk<'_> {
         Some(self.keys_in_scope.len() - 1)
     }
 
-    /// Calls [`Self::push_key`] for each sibling. This precedes their visits, because a key may follow its value.
-    fn push_sibling_keys<'j>(
-        &mut self,
-        siblings: impl Iterator<Item = (&'j Json, Option<Role>)>,
-    ) -> Vec<Option<usize>> {
-        siblings.map(|(sibling, role)| self.push_key(sibling, role)).collect()
+    /// Brings the siblings that can be keys into scope, and returns all siblings with their `key_index` set. This must
+    /// precede their visits, because a key may follow its value.
+    fn push_sibling_keys<'j>(&mut self, siblings: impl Iterator<Item = BodyValue<'j>>) -> Vec<BodyValue<'j>> {
+        let mut siblings: Vec<_> = siblings.collect();
+        for sibling in &mut siblings {
+            sibling.key_index = self.push_key(sibling.json, sibling.role);
+        }
+        siblings
     }
 
     /// Passes a scalar to the visitor, unless the protocol defines it as something other than a value.
@@ -133,13 +151,12 @@ impl Walk<'_> {
         }
     }
 
-    /// Visits the scalars in a value, and then drops the keys found in it. `key_index` is the value's own index among
-    /// the keys in scope.
-    fn visit_value(&mut self, path: &str, value: &Json, role: Option<Role>, key_index: Option<usize>) {
+    /// Visits the scalars in a value, and then drops the keys found in it.
+    fn visit_value(&mut self, path: &str, BodyValue { json, role, key_index }: BodyValue<'_>) {
         let outer_key_count = self.keys_in_scope.len();
-        match value {
+        match json {
             Json::String(text) if is_number(text) => self.visit_scalar(path, text, role, key_index),
-            Json::Number(_) | Json::String(_) => self.visit_scalar(path, &value.to_string(), role, key_index),
+            Json::Number(_) | Json::String(_) => self.visit_scalar(path, &json.to_string(), role, key_index),
             Json::Array(elements) => self.visit_array(path, elements, role),
             Json::Object(members) => self.visit_object(path, members, role),
             Json::Null | Json::Bool(_) => {}
@@ -147,38 +164,31 @@ impl Walk<'_> {
         self.keys_in_scope.truncate(outer_key_count);
     }
 
-    /// Visits the integers that the journal stores outside the body of a message, if there are any.
-    fn visit_long_list(&mut self, path: &str, record: &MessageRecord, role: Option<Role>) {
-        let Some(array) = &record.array else { return };
+    /// Visits the integers of a long list at `path[]`. All get the role of the first element, and none is a key.
+    fn visit_long_list(&mut self, path: &str, long_list: &EmbeddedList, role: Option<Role>) {
         let element_path = format!("{path}[]");
         let element_role = role.and_then(|role| role.of_element(0));
-        array.list().iter().for_each(|element| {
+        long_list.list().iter().for_each(|element| {
             self.visit_scalar(&element_path, itoa::Buffer::new().format(element), element_role, None);
         });
     }
 
     /// Visits the elements of an array at `path[]`. An array within an array is treated as a tuple, whose first
     /// elements are visited at `path[0]`, `path[1]` and so on.
-    fn visit_array(&mut self, path: &str, elements: &[Json], role: Option<Role>) {
-        // The end of the path names the parent: `.*` is a member with a numeric name, and `[…]` is another array.
-        let is_under_numeric_name = path.ends_with('*');
-        let is_tuple = path.ends_with(']');
-
+    fn visit_array(&mut self, path: &str, array: &[Json], role: Option<Role>) {
         let role_of = |index| role?.of_element(index);
-        let key_indices = if is_under_numeric_name {
-            // In `{"9": [1, 4, 8]}`, the numbers are values of key 9, not keys for each other.
-            vec![None; elements.len()]
-        } else {
-            self.push_sibling_keys(elements.iter().enumerate().map(|(index, element)| (element, role_of(index))))
-        };
+        let elements = array.iter().enumerate().map(|(index, json)| BodyValue::new(json, role_of(index)));
+        // In `{"9": [1, 4, 8]}`, the numbers are values of key 9, not keys for each other.
+        let elements = if path.ends_with(NUMERIC_NAME) { elements.collect() } else { self.push_sibling_keys(elements) };
 
+        let is_within_array = path.ends_with(']');
         let shared_path = format!("{path}[]");
-        for (index, element) in elements.iter().enumerate() {
-            let element_path = match TUPLE_SUFFIXES.get(index) {
-                Some(suffix) if is_tuple => &format!("{path}{suffix}"),
-                Some(_) | None => &shared_path,
-            };
-            self.visit_value(element_path, element, role_of(index), key_indices[index]);
+        for (index, element) in elements.into_iter().enumerate() {
+            if is_within_array && let Some(suffix) = TUPLE_SUFFIXES.get(index) {
+                self.visit_value(&format!("{path}{suffix}"), element);
+            } else {
+                self.visit_value(&shared_path, element);
+            }
         }
     }
 
@@ -187,20 +197,25 @@ impl Walk<'_> {
         let name_role = role.and_then(Role::of_names);
         let member_role = role.and_then(Role::of_members);
         let name_path = format!("{path}{{}}");
-        let key_indices = self.push_sibling_keys(members.values().map(|member| (member, member_role)));
-        let shared_key_count = self.keys_in_scope.len();
+        let values = self.push_sibling_keys(members.values().map(|json| BodyValue::new(json, member_role)));
 
-        for ((name, member), key_index) in members.iter().zip(key_indices) {
+        for (name, value) in members.keys().zip(values) {
             // A name may itself be a value, or the key of its own member.
             let name_as_json = Json::from(name.as_str());
-            self.visit_value(&name_path, &name_as_json, name_role, None);
-            self.push_key(&name_as_json, name_role);
+            let name_as_value = BodyValue::new(&name_as_json, name_role);
+            self.visit_value(&name_path, name_as_value);
 
-            let segment = if is_number(name) { "*" } else { name };
-            self.visit_value(&format!("{path}.{segment}"), member, member_role, key_index);
-            // The name goes out of scope, while the sibling keys stay for the next member.
-            self.keys_in_scope.truncate(shared_key_count);
+            let segment = if is_number(name) { NUMERIC_NAME } else { name };
+            self.visit_under_key(&format!("{path}.{segment}"), name_as_value, value);
         }
+    }
+
+    /// Visits a value with one more candidate key in scope.
+    fn visit_under_key(&mut self, path: &str, key: BodyValue<'_>, value: BodyValue<'_>) {
+        let outer_key_count = self.keys_in_scope.len();
+        self.push_key(key.json, key.role);
+        self.visit_value(path, value);
+        self.keys_in_scope.truncate(outer_key_count);
     }
 }
 

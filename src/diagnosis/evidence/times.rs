@@ -54,8 +54,10 @@ impl Evidence<'_> {
     /// rounds both its own time and the start of the history down to microseconds.
     pub(crate) fn latest_report_time(&self, reported_us: i64) -> Time {
         let ns_per_us = NS_PER_US.cast_unsigned();
-        let clock_us = (self.journal.zero_ns() / ns_per_us).saturating_add_signed(reported_us);
-        Time::from_nanos(clock_us.saturating_mul(ns_per_us).saturating_add(ns_per_us - 1))
+        let history_start_us = self.journal.zero_ns() / ns_per_us;
+        let earliest_ns = history_start_us.saturating_add_signed(reported_us).saturating_mul(ns_per_us);
+        let max_rounding_ns = ns_per_us - 1;
+        Time::from_nanos(earliest_ns.saturating_add(max_rounding_ns))
     }
 
     /// Returns the time of the last operation.
