@@ -49,14 +49,15 @@ impl<'a> FinishedTest<'a> {
     /// Returns whether a minority had been cut off by the last event of a finding. For a crash, the cut must precede
     /// all crashes of the run.
     pub(crate) fn follows_cut(&self, finding: &Explanation) -> bool {
-        let Some(cut_at) = self.outcome.extended.first_cut_at else { return false };
+        let Some(cut_offset) = self.outcome.extended.first_cut_at else { return false };
         let journal = &self.outcome.journal;
-        let cut_at = journal.zero() + cut_at;
+        let cut_at = journal.zero() + cut_offset;
         if finding.topic == Topic::Crashed {
-            return journal.crashes().iter().all(|crash| crash.at > cut_at);
+            journal.crashes().iter().all(|crash| crash.at > cut_at)
+        } else {
+            let cut_us = self.evidence().us(cut_at);
+            finding.steps.iter().filter_map(|step| step.time_us).any(|step_us| step_us > cut_us)
         }
-        let cut_us = self.evidence().us(cut_at);
-        finding.steps.iter().any(|step| step.time_us > Some(cut_us))
     }
 
     /// Returns whether the user or the caller stopped the test.
@@ -145,22 +146,26 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
         return Diagnosis::default();
     }
 
-    let mut findings = explain(test, &evidence, judgement);
+    let findings = explain(test, &evidence, judgement);
     // A stopped test has failed only if its partial history is already invalid.
     if test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, trace: Vec::new() };
     }
+    diagnose_failure(test, &evidence, findings)
+}
 
-    let trace = ShortTrace::new(&evidence, findings.trace_subject());
-    let trace_rows = rows(&trace, &evidence, &Locations::default());
+/// Completes the findings of a failed test with a short trace, the unusual events and, if needed, a story.
+fn diagnose_failure(test: &FinishedTest<'_>, evidence: &Evidence<'_>, mut findings: Findings) -> Diagnosis {
+    let trace = ShortTrace::new(evidence, findings.trace_subject());
+    let trace_rows = rows(&trace, evidence, &Locations::default());
     if findings.first().is_some_and(|first| needs_story(test, first.topic, trace_rows.len())) {
-        findings.story = Story::for_subject(&evidence, &findings.trace_subject());
+        findings.story = Story::for_subject(evidence, &findings.trace_subject());
     }
 
     // A plan that needs no story is small enough for its trace to supply the unusual events.
     let is_small_plan = test.config.scenario.plan().is_some() && findings.story.is_none();
-    let ranked = if is_small_plan { trace.ranked_messages() } else { Vec::new() };
-    findings.add_events(&evidence, &ranked);
+    let event_candidates = if is_small_plan { trace.ranked_messages() } else { Vec::new() };
+    findings.add_events(evidence, &event_candidates);
     Diagnosis { has_failed: true, findings, trace: trace_rows }
 }
 

@@ -14,6 +14,8 @@ use crate::words::unquoted;
 const MIN_CHARS: usize = 24;
 /// The depth below which JSON is simply cut off. Each level shortens a part twice, so this also limits the time.
 const MAX_DEPTH: usize = 6;
+/// The punctuation for which an excerpt of a list or an object reserves space.
+const FRAME: &str = "[…,…]";
 
 /// A part of some JSON that an excerpt must keep.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,18 +69,9 @@ struct FocusedPart {
 fn best_matches(json: &Json, key: Option<&str>, value: Option<&str>) -> Vec<FocusedPart> {
     let parts = parts(json);
     let qualities: Vec<_> = parts.iter().map(|part| match_quality(json, *part, key, value)).collect();
-    let best = qualities.iter().copied().max().unwrap_or(MatchQuality::Unrelated);
-    if best == MatchQuality::Unrelated {
-        return Vec::new();
-    }
-
-    let mut best_indices: Vec<_> = (0..parts.len()).filter(|&index| qualities[index] == best).collect();
-    if let [first, .., last] = best_indices[..] {
-        best_indices = vec![first, last];
-    }
 
     let mut focused = Vec::new();
-    for index in best_indices {
+    for index in first_and_last_best(&qualities) {
         // Within the data of the key, only the value remains to be found.
         let is_key_found = key.is_some_and(|key| parts[index].belongs_to(json, key));
         let remaining_key = if is_key_found { None } else { key.map(str::to_owned) };
@@ -86,6 +79,17 @@ fn best_matches(json: &Json, key: Option<&str>, value: Option<&str>) -> Vec<Focu
         focused.push(FocusedPart { index, focus });
     }
     focused
+}
+
+/// Returns the first and the last index of the best quality, without repetition. Unrelated parts never count.
+fn first_and_last_best(qualities: &[MatchQuality]) -> Vec<usize> {
+    let best = qualities.iter().copied().max().unwrap_or(MatchQuality::Unrelated);
+    if best == MatchQuality::Unrelated {
+        return Vec::new();
+    }
+
+    let indices: Vec<_> = (0..qualities.len()).filter(|&index| qualities[index] == best).collect();
+    if let [first, .., last] = indices[..] { vec![first, last] } else { indices }
 }
 
 /// How well a part matches a [`Focus::Item`], from worst to best.
@@ -212,43 +216,65 @@ struct ShownPart {
     text: String,
 }
 
+/// The order in which the parts of a container get space, lowest first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum PartRank {
+    Focused,
+    MessageType,
+    /// Any other member of an object, with the length of its value.
+    Member {
+        length: usize,
+    },
+    /// Any other element of a list, with its distance to the nearest focus, or else to the nearer end.
+    Element {
+        distance: usize,
+    },
+}
+
 impl LongContainer<'_> {
     fn is_focused(&self, index: usize) -> bool {
         self.focused.iter().any(|it| it.index == index)
     }
 
-    /// Returns a sort key that is lowest for the parts in focus. In an object, the type and the shortest members come
-    /// next. In a list, the elements nearest to the focus do, or else those nearest to either end.
-    fn rank(&self, index: usize) -> usize {
+    /// Returns a sort key that is lowest for the part that most deserves to be shown.
+    fn rank(&self, index: usize) -> PartRank {
         let part = self.parts[index];
         if self.is_focused(index) {
-            0
+            PartRank::Focused
         } else if part.is_message_type() {
-            1
+            PartRank::MessageType
         } else if part.name.is_some() {
-            1 + part.value.to_string().len()
+            PartRank::Member { length: part.value.to_string().len() }
         } else {
             let distance_to_focus = self.focused.iter().map(|it| it.index.abs_diff(index)).min();
             let distance_to_end = index.min(self.parts.len() - 1 - index);
-            distance_to_focus.unwrap_or(distance_to_end)
+            PartRank::Element { distance: distance_to_focus.unwrap_or(distance_to_end) }
         }
+    }
+
+    fn indices_by_rank(&self) -> Vec<usize> {
+        let mut indices: Vec<usize> = (0..self.parts.len()).collect();
+        indices.sort_by_cached_key(|&index| self.rank(index));
+        indices
+    }
+
+    /// Formats a part in the space that it gets at first, if the whole container may take `container_chars`.
+    fn short_form(&self, index: usize, container_chars: usize) -> String {
+        // Each part in focus gets one share of the space, and one share is left for all other parts.
+        let shares = self.focused.len() + 1;
+        let max_chars = if self.is_focused(index) { container_chars / shares } else { MIN_CHARS };
+        self.format_part(index, max_chars)
     }
 
     /// Chooses the parts to show, and shortens them so that together they take about `max_chars` characters.
     fn select(&self, max_chars: usize) -> Vec<ShownPart> {
-        let mut by_rank: Vec<usize> = (0..self.parts.len()).collect();
-        by_rank.sort_by_cached_key(|&index| self.rank(index));
-        // Each part in focus gets one share of the space, and one share is left for all other parts.
-        let focused_chars = max_chars / (self.focused.len() + 1);
-        let mut spare_chars = max_chars.saturating_sub("[…,…]".chars().count());
-
-        // Take as many parts as fit in their short form. The focus, the type and at least one part always stay.
+        let mut spare_chars = max_chars.saturating_sub(FRAME.chars().count());
         let mut shown = Vec::new();
-        for index in by_rank {
-            let is_focused = self.is_focused(index);
-            let text = self.format_part(index, if is_focused { focused_chars } else { MIN_CHARS });
+        for index in self.indices_by_rank() {
+            let text = self.short_form(index, max_chars);
             let length_with_comma = text.chars().count() + 1;
-            let is_required = is_focused || shown.is_empty() || self.parts[index].is_message_type();
+            // The required parts rank first, so the loop cannot end before it has taken them all.
+            let is_required = shown.is_empty() || self.is_focused(index) || self.parts[index].is_message_type();
             if length_with_comma > spare_chars && !is_required {
                 break;
             }

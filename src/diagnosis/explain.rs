@@ -53,6 +53,7 @@ mod unexplained;
 mod unusual;
 
 use std::any::Any;
+use std::collections::HashSet;
 use std::mem::{Discriminant, discriminant};
 
 use serde::Serialize;
@@ -405,6 +406,14 @@ fn sort_by_time(steps: &mut Vec<ExplanationStep>) {
     steps.extend(timed.into_iter().map(|(_, step)| step));
 }
 
+/// Mentions the causes that are common to many workloads: nodes that never communicated, and a kill without a disk.
+fn add_general_causes(evidence: &Evidence<'_>, explanation: &mut Explanation) {
+    explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
+    if explanation.topic.anomaly_row().is_some_and(|row| row.may_follow(Disturbance::Kill)) {
+        hosts::mention_kill_without_disk(evidence, explanation);
+    }
+}
+
 /// Returns a hint if the steps involve several nodes that must agree but did not communicate.
 fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<Hint> {
     // Unique IDs need no agreement.
@@ -414,9 +423,9 @@ fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> 
 
     // A node that merely had a fault in the meantime is not involved.
     let involved = steps.iter().filter(|step| step.op.is_some() || !step.messages.is_empty());
-    let mut nodes = involved.filter_map(|step| step.node.as_ref()).filter(|name| evidence.is_node(name));
-    let first_node = nodes.next()?;
-    if nodes.all(|node| node == first_node) {
+    let nodes: HashSet<_> =
+        involved.filter_map(|step| step.node.as_ref()).filter(|name| evidence.is_node(name)).collect();
+    if nodes.len() <= 1 {
         return None;
     }
     Some(Hint::NoCommunication { has_ended_early: evidence.setting.has_ended_early() })
@@ -444,20 +453,17 @@ impl ExplainedAnomalies {
     #[must_use]
     pub fn explain(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
         let has_crashes = !evidence.journal.crashes().is_empty();
-        let mut cases = match report {
+        let mut anomalies = match report {
             Some(report) if !has_crashes || Self::is_invalid_despite_crash(evidence, report) => {
                 Self::from_report(evidence, report)
             }
             Some(_) | None => Self::default(),
         };
 
-        for explanation in &mut cases.explanations {
-            explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
-            if explanation.topic.anomaly_row().is_some_and(|row| row.may_follow(Disturbance::Kill)) {
-                hosts::mention_kill_without_disk(evidence, explanation);
-            }
+        for explanation in &mut anomalies.explanations {
+            add_general_causes(evidence, explanation);
         }
-        priority::combine(evidence, cases, added)
+        priority::combine(evidence, anomalies, added)
     }
 
     /// Returns whether a node has crashed, and the report has an anomaly that the crash cannot have caused.
@@ -473,28 +479,29 @@ impl ExplainedAnomalies {
 
     /// Explains the checker's anomalies using the messages, or else using the history alone.
     fn from_report(evidence: &Evidence<'_>, report: &dyn CheckReport) -> Self {
-        let Some(mut cases) = Self::from_messages(evidence, report).filter(|it| !it.explanations.is_empty()) else {
+        let mut anomalies = Self::from_messages(evidence, report).unwrap_or_default();
+        if anomalies.explanations.is_empty() {
             return Self::from_history(evidence, report);
-        };
-        for explanation in &mut cases.explanations {
+        }
+
+        for explanation in &mut anomalies.explanations {
             sockets::add_context(evidence, &mut explanation.steps);
             hosts::add_context(evidence, &mut explanation.steps);
         }
-        cases
+        anomalies
     }
 
     /// Explains a history that fails Maelstrom's checks or the extended checks, without tracing any value.
     fn from_history(evidence: &Evidence<'_>, report: &dyn CheckReport) -> Self {
         let passes_maelstrom = report.verdict() == Verdict::True;
-        if passes_maelstrom && report.extended_verdict() != Some(Verdict::False) {
+        let fails_extended_checks = report.extended_verdict() == Some(Verdict::False);
+        if passes_maelstrom && !fails_extended_checks {
             return Self::default();
         }
 
-        let mut cases = Self::explain_first(report.paragraphs(), |it| Some(Explanation::with_operations(evidence, it)));
-        if passes_maelstrom {
-            cases.decisive = 0;
-        }
-        cases
+        let anomalies = Self::explain_first(report.paragraphs(), |it| Some(Explanation::with_operations(evidence, it)));
+        // An anomaly that only the extended checks find does not decide Maelstrom's verdict.
+        if passes_maelstrom { Self { decisive: 0, ..anomalies } } else { anomalies }
     }
 
     /// Explains the checker's anomalies using the messages. Returns `None` if the workload's data cannot be traced, or
@@ -527,12 +534,18 @@ impl ExplainedAnomalies {
         })
     }
 
-    /// Explains the first `MAX_EXPLAINED` anomalies and counts the rest.
+    /// Explains the first `MAX_EXPLAINED` anomalies for which `explain` succeeds, and counts those after them as
+    /// omitted. All explanations count as decisive for the verdict.
     fn explain_first<T>(anomalies: impl IntoIterator<Item = T>, explain: impl FnMut(T) -> Option<Explanation>) -> Self {
         let mut remaining = anomalies.into_iter();
         let explanations: Vec<_> = remaining.by_ref().filter_map(explain).take(MAX_EXPLAINED).collect();
-        let decisive = explanations.len();
-        Self { explanations, omitted: remaining.count(), decisive, strict: 0, has_workload_anomalies: decisive > 0 }
+        Self {
+            omitted: remaining.count(),
+            decisive: explanations.len(),
+            strict: 0,
+            has_workload_anomalies: !explanations.is_empty(),
+            explanations,
+        }
     }
 }
 

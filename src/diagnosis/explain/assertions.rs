@@ -51,13 +51,20 @@ pub(super) fn steps_before_violation(evidence: &Evidence<'_>, host: &str, time_u
         steps.push(ExplanationStep::outage(evidence, outage));
     }
 
-    if evidence.is_recorded_until(time_us) {
-        let end = evidence.latest_report_time(time_us);
-        let inputs = last_input_steps(evidence, host, end, &format!("{host} received"));
-        let oldest_us = time_us.saturating_sub(MAX_INPUT_AGE_US);
-        steps.extend(inputs.into_iter().filter(|step| step.time_us.is_some_and(|us| us >= oldest_us)));
+    steps.extend(recent_input_steps(evidence, host, time_us));
+    sort_by_time(&mut steps);
+    steps
+}
+
+/// Lists a host's last input, if the journal has it and it came shortly before the violation.
+fn recent_input_steps(evidence: &Evidence<'_>, host: &str, violation_us: i64) -> Vec<ExplanationStep> {
+    if !evidence.is_recorded_until(violation_us) {
+        return Vec::new();
     }
 
-    sort_by_time(&mut steps);
+    let reported_by = evidence.latest_report_time(violation_us);
+    let oldest_us = violation_us.saturating_sub(MAX_INPUT_AGE_US);
+    let mut steps = last_input_steps(evidence, host, reported_by, &format!("{host} received"));
+    steps.retain(|step| step.time_us.is_some_and(|us| us >= oldest_us));
     steps
 }

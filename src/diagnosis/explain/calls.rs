@@ -14,8 +14,8 @@ use crate::excerpt::{Focus, excerpt};
 use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, ServiceCall, StepFact};
 use crate::words::not_shown;
 
-/// The maximum number of findings in an explanation.
-const MAX_FINDINGS: usize = 3;
+/// The maximum number of problems in an explanation.
+const MAX_PROBLEMS: usize = 3;
 
 /// The maximum number of characters quoted from a value, which may be an entire database.
 const MAX_VALUE_CHARS: usize = 60;
@@ -64,20 +64,31 @@ impl KvCall<'_> {
         }
     }
 
+    /// Returns the last client request that the node had received when it made the call.
+    fn last_client_request<'e>(&self, evidence: &Evidence<'e>) -> Option<&'e MessageRecord> {
+        evidence
+            .messages_before(self.request)
+            .iter()
+            .filter(|it| &*it.dest == self.node && evidence.is_client(&it.src))
+            .rfind(|request| request.has_arrived_by(self.request.sent))
+    }
+
     /// Pairs the call's request or reply with the time at which the service handled the call.
-    const fn handled(&self, record: &MessageRecord) -> MessageAt {
+    const fn cite(&self, record: &MessageRecord) -> MessageAt {
         MessageAt { message: record.id, time_us: self.at_us }
     }
 
     /// Returns the value that the call tried to store for a workload key. The node may use one service key per workload
     /// key, or a single service key that holds a map of all workload keys.
-    fn attempted_value(&self, key: &str) -> Option<&Json> {
-        let attempted = if let CallKind::Refused(value) = &self.action { value } else { self.stored()? };
-        match attempted.get(key) {
-            Some(entry) => Some(entry),
-            None if names_key(&self.key, key) => Some(attempted),
-            None => None,
+    fn attempted_value(&self, workload_key: &str) -> Option<&Json> {
+        let value = match &self.action {
+            CallKind::Write(value) | CallKind::Swap { to: value, .. } | CallKind::Refused(value) => value,
+            CallKind::Read => return None,
+        };
+        if let Some(map_entry) = value.get(workload_key) {
+            return Some(map_entry);
         }
+        if names_key(&self.key, workload_key) { Some(value) } else { None }
     }
 
     /// Returns whether the call tried to store this item, alone or in a list.
@@ -100,16 +111,29 @@ struct KvVersion<'a> {
     write: &'a KvCall<'a>,
 }
 
-/// The versions of one key.
+/// The versions and the reads of one key.
 #[derive(Default)]
 struct KeyHistory<'a> {
     /// The versions in the order in which they were written.
     versions: Vec<KvVersion<'a>>,
     /// For each value, the index of the last version with that value.
     last_index: HashMap<&'a Json, usize>,
+    /// The latest read by each node.
+    last_reads: HashMap<&'a str, &'a KvCall<'a>>,
 }
 
 impl<'a> KeyHistory<'a> {
+    /// Returns the version that a call would add to this history, if any.
+    fn version_from(&self, call: &'a KvCall<'a>) -> Option<KvVersion<'a>> {
+        // A cas from a value to itself adds no version to an existing key, because seq-kv may have applied it to an
+        // older state.
+        let is_no_op_cas = matches!(&call.action, CallKind::Swap { from, to } if from == to);
+        if is_no_op_cas && !self.versions.is_empty() {
+            return None;
+        }
+        call.stored().map(|value| KvVersion { value, write: call })
+    }
+
     fn push(&mut self, version: KvVersion<'a>) {
         self.last_index.insert(version.value, self.versions.len());
         self.versions.push(version);
@@ -125,7 +149,7 @@ impl<'a> KeyHistory<'a> {
 /// A problem in the calls to a service that may explain a wrong result.
 #[derive(Debug, Clone)]
 pub(super) struct CallProblem {
-    kind: FindingKind,
+    kind: CallProblemKind,
     pub(super) key: Json,
     pub(super) step: ExplanationStep,
     /// The faulty call, starting with the read that it was based on if it lost an update.
@@ -157,7 +181,7 @@ impl CallSpan {
 
 /// The kinds of problem in a service call, in the order of their hints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum FindingKind {
+enum CallProblemKind {
     /// A write overwrote a value that its node had not read.
     LostUpdate,
     /// A cas succeeded although its expected value had already been replaced.
@@ -170,12 +194,26 @@ enum FindingKind {
     StaleRead { is_missing: bool },
 }
 
+impl CallProblemKind {
+    /// Returns the hint for `count` problems of this kind.
+    const fn hint(self, count: usize) -> Hint {
+        match self {
+            Self::LostUpdate => Hint::LostUpdates { count },
+            Self::StaleSwap => Hint::StaleSwaps { count },
+            Self::InitRace => Hint::InitRaces { count },
+            Self::Decrease => Hint::FallingCounter { count },
+            Self::StaleRead { is_missing: false } => Hint::StaleReads { count },
+            Self::StaleRead { is_missing: true } => Hint::StaleMissingKeys { count },
+        }
+    }
+}
+
 impl CallProblem {
     pub(super) const fn is_stale(&self) -> bool {
-        matches!(self.kind, FindingKind::StaleRead { .. })
+        matches!(self.kind, CallProblemKind::StaleRead { .. })
     }
 
-    /// Returns whether one of the finding's calls, including any read that it was based on, happened during one of
+    /// Returns whether one of the problem's calls, including any read that it was based on, happened during one of
     /// `ops`.
     fn is_part_of(&self, evidence: &Evidence<'_>, ops: &[ClientOp<'_>]) -> bool {
         // Where clients overwrite values by design, being overwritten is normal, so only the overwriting call counts.
@@ -184,7 +222,7 @@ impl CallProblem {
         is_within_ops(&self.culprit) || (victim_counts && is_within_ops(&self.victim))
     }
 
-    fn new(kind: FindingKind, culprit: &KvCall<'_>, victim: &KvCall<'_>, fact: StepFact, messages: &[u64]) -> Self {
+    fn new(kind: CallProblemKind, culprit: &KvCall<'_>, victim: &KvCall<'_>, fact: StepFact, messages: &[u64]) -> Self {
         let step = fact.step().at(culprit.at_us).on(culprit.node).with_messages(messages.iter().copied());
         Self { kind, key: culprit.key.clone(), step, culprit: CallSpan::new(culprit), victim: CallSpan::new(victim) }
     }
@@ -200,28 +238,31 @@ fn contrasted(value: &Json, other: &Json) -> String {
     excerpt(&value.to_string(), MAX_VALUE_CHARS, &[Focus::Difference(other.clone())])
 }
 
-/// Parses a request and its reply. Returns `None` if either is malformed, or if the reply is an unexpected error.
+/// Parses a request and its reply. Returns `None` if either is malformed, the request never arrived, or the reply is
+/// an unexpected error.
 fn parse_call<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a MessageRecord) -> Option<KvCall<'a>> {
-    let body: Json = serde_json::from_str(&request.body).ok()?;
-    let response: Json = serde_json::from_str(&reply.body).ok()?;
+    let request_body: Json = serde_json::from_str(&request.body).ok()?;
+    let reply_body: Json = serde_json::from_str(&reply.body).ok()?;
+    let arrival = request.arrivals().next()?;
 
-    let member = |name: &str| body.get(name).cloned().unwrap_or_default();
+    let error_code = &reply_body["code"];
+    let argument = |name: &str| request_body.get(name).cloned().unwrap_or_default();
     let action = match (request.header.kind_or_empty(), reply.header.kind_or_empty()) {
         ("read", "read_ok") => CallKind::Read,
-        ("read", "error") if response["code"] == ErrorCode::KEY_DOES_NOT_EXIST.0 => CallKind::Read,
-        ("cas", "error") if response["code"] == ErrorCode::PRECONDITION_FAILED.0 => CallKind::Refused(member("to")),
-        ("write", "write_ok") => CallKind::Write(member("value")),
-        ("cas", "cas_ok") => CallKind::Swap { from: member("from"), to: member("to") },
+        ("read", "error") if *error_code == ErrorCode::KEY_DOES_NOT_EXIST.0 => CallKind::Read,
+        ("cas", "error") if *error_code == ErrorCode::PRECONDITION_FAILED.0 => CallKind::Refused(argument("to")),
+        ("write", "write_ok") => CallKind::Write(argument("value")),
+        ("cas", "cas_ok") => CallKind::Swap { from: argument("from"), to: argument("to") },
         _ => return None,
     };
 
     Some(KvCall {
         node: &request.src,
         service: &request.dest,
-        key: member("key"),
+        key: argument("key"),
         action,
-        at_us: request.arrivals().next().map(|at| evidence.us(at))?,
-        value: response.get("value").cloned(),
+        at_us: evidence.us(arrival),
+        value: reply_body.get("value").cloned(),
         request,
         reply,
     })
@@ -229,17 +270,17 @@ fn parse_call<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'
 
 /// Returns all calls in the order in which the services handled them.
 pub(super) fn reconstruct<'a>(evidence: &Evidence<'a>) -> Vec<KvCall<'a>> {
+    // A request is identified by its node, its service and its `msg_id`.
     let mut open_requests: HashMap<(&str, &str, _), &MessageRecord> = HashMap::new();
     let mut calls = Vec::new();
     for record in evidence.journal.records().iter().filter(|record| record.involves_service()) {
         if is_service(&record.dest) {
-            if let Some(id) = &record.header.msg_id {
-                open_requests.insert((&record.src, &record.dest, id), record);
-            }
-        } else if let Some(id) = &record.header.in_reply_to
-            && let Some(request) = open_requests.remove(&(&*record.dest, &*record.src, id))
-        {
-            calls.extend(parse_call(evidence, request, record));
+            let Some(msg_id) = &record.header.msg_id else { continue };
+            open_requests.insert((&record.src, &record.dest, msg_id), record);
+        } else {
+            let Some(msg_id) = &record.header.in_reply_to else { continue };
+            let request = open_requests.remove(&(&*record.dest, &*record.src, msg_id));
+            calls.extend(request.and_then(|request| parse_call(evidence, request, record)));
         }
     }
 
@@ -248,14 +289,16 @@ pub(super) fn reconstruct<'a>(evidence: &Evidence<'a>) -> Vec<KvCall<'a>> {
 }
 
 /// Returns the calls that an operation's node made during the operation. Some may belong to concurrent operations.
+/// `calls` must be in time order.
 pub(super) fn during<'c, 'a>(
     evidence: &Evidence<'_>,
     calls: &'c [KvCall<'a>],
     op: ClientOp<'_>,
 ) -> Vec<&'c KvCall<'a>> {
-    let later = calls[calls.partition_point(|call| call.at_us < op.start_us())..].iter();
-    later
-        .take_while(|call| op.span_us().contains(&call.at_us))
+    let start = calls.partition_point(|call| call.at_us < op.start_us());
+    calls[start..]
+        .iter()
+        .take_while(|call| call.at_us <= op.end_us())
         .filter(|call| call.node == evidence.node_of(op.invocation))
         .collect()
 }
@@ -264,36 +307,25 @@ pub(super) fn during<'c, 'a>(
 pub(super) fn find_problems(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<CallProblem> {
     let must_grow = evidence.workload_data() == Data::Counter && evidence.has_only_increments();
     let mut histories: HashMap<_, KeyHistory<'_>> = HashMap::new();
-    let mut last_reads = HashMap::new();
     let mut problems = Vec::new();
 
     for call in calls {
-        let key = call.key.to_string();
-        let history = histories.entry((call.service, key.clone())).or_default();
-        let key_on_node = (call.node, call.service, key);
-        match &call.action {
-            CallKind::Read => {
-                problems.extend(stale_read(call, history));
-                last_reads.insert(key_on_node, call);
+        let history = histories.entry((call.service, call.key.to_string())).or_default();
+        if call.action == CallKind::Read {
+            problems.extend(stale_read(call, history));
+            history.last_reads.insert(call.node, call);
+        } else if let Some(new) = history.version_from(call) {
+            if let Some(&old) = history.versions.last() {
+                let last_read = history.last_reads.get(call.node).copied();
+                problems.extend(KeyOverwrite { old, new, must_grow }.find_problem(evidence, last_read));
             }
-            // A cas from a value to itself adds no version to an existing key, because seq-kv may have applied it to
-            // an older state.
-            CallKind::Swap { from, to } if from == to && !history.versions.is_empty() => {}
-            CallKind::Refused(_) => {}
-            CallKind::Write(value) | CallKind::Swap { to: value, .. } => {
-                let new = KvVersion { value, write: call };
-                if let Some(&old) = history.versions.last() {
-                    let last_read = last_reads.get(&key_on_node).copied();
-                    problems.extend(KeyOverwrite { old, new, must_grow }.find_problem(evidence, last_read));
-                }
-                history.push(new);
-            }
+            history.push(new);
         }
     }
     problems
 }
 
-/// Returns the findings related to these operations. A stale read counts only if the node relied on it, that is, if the
+/// Returns the problems related to these operations. A stale read counts only if the node relied on it, that is, if the
 /// read was the node's last call for that key during the operation.
 pub(super) fn problems_during(
     evidence: &Evidence<'_>,
@@ -340,17 +372,17 @@ pub(super) fn never_stored(
     item: &TracedItem,
 ) -> Option<Hint> {
     let acknowledgment = op.success()?;
-    let refused = during(evidence, calls, op).into_iter().rfind(|call| call.tries_to_store(item))?;
+    let last_attempt = during(evidence, calls, op).into_iter().rfind(|call| call.tries_to_store(item))?;
     // A truncated journal may lack the call that stored the value.
     if evidence.is_truncated() || calls.iter().any(|call| call.stores(item)) {
         return None;
     }
 
     Some(Hint::ValueNeverStored {
-        node: refused.node.to_owned(),
+        node: last_attempt.node.to_owned(),
         key: item.key.clone()?,
         value: item.value.clone(),
-        cas: evidence.when(refused.request),
+        cas: evidence.when(last_attempt.request),
         op: acknowledgment.index,
     })
 }
@@ -368,11 +400,11 @@ fn stale_read(read: &KvCall<'_>, history: &KeyHistory<'_>) -> Option<CallProblem
         service: read.service.to_owned(),
         key: read.key.to_string(),
         value: read.value.as_ref().map(|value| contrasted(value, newer.value)),
-        reply: read.handled(read.reply),
+        reply: read.cite(read.reply),
         writer: newer.write.node.to_owned(),
         age_us: read.at_us - newer.write.at_us,
     };
-    let kind = FindingKind::StaleRead { is_missing: read.value.is_none() };
+    let kind = CallProblemKind::StaleRead { is_missing: read.value.is_none() };
     Some(CallProblem::new(kind, read, newer.write, fact, &[read.request.id, read.reply.id]))
 }
 
@@ -388,22 +420,28 @@ impl KeyOverwrite<'_> {
     /// Returns the problem with the new version, if it has one. `last_read` is its writer's latest read of the key.
     fn find_problem(&self, evidence: &Evidence<'_>, last_read: Option<&KvCall<'_>>) -> Option<CallProblem> {
         let known_read = last_read.filter(|read| self.writer_knows(evidence, read));
-        let specific_problem = match (&self.new.write.action, known_read) {
-            (CallKind::Swap { from, .. }, _) if from != self.old.value => {
-                let fault = BadWrite::StaleSwap { from: contrasted(from, self.old.value) };
-                Some(self.problem(FindingKind::StaleSwap, fault, None))
-            }
-            (CallKind::Write(_), Some(read)) => self.lost_update(read),
-            (CallKind::Write(_), None) => self.init_race(evidence),
-            _ => None,
+        let specific_problem = if let CallKind::Swap { from, .. } = &self.new.write.action {
+            self.stale_swap(from)
+        } else if let Some(read) = known_read {
+            self.lost_update(read)
+        } else {
+            self.init_race(evidence)
         };
         specific_problem.or_else(|| self.decrease(evidence, known_read))
+    }
+
+    /// Returns a problem if a cas succeeded although it `expected` a value other than the one that it replaced.
+    fn stale_swap(&self, expected: &Json) -> Option<CallProblem> {
+        if expected == self.old.value {
+            return None;
+        }
+        Some(self.problem(BadWrite::StaleSwap { from: contrasted(expected, self.old.value) }))
     }
 
     /// Returns whether the result of a read reached the writer before its write, and no kill erased it.
     fn writer_knows(&self, evidence: &Evidence<'_>, read: &KvCall<'_>) -> bool {
         let KvCall { node, request, .. } = self.new.write;
-        read.reply.arrivals().any(|at| at <= request.sent)
+        read.reply.has_arrived_by(request.sent)
             && evidence.faults().kills_overlapping(node, read.at_us, evidence.us(request.sent)).next().is_none()
     }
 
@@ -413,28 +451,33 @@ impl KeyOverwrite<'_> {
 
     /// Returns whether the write replaces an element of a list without extending it, or lowers a growing counter.
     fn undoes_old_write(&self) -> bool {
-        match (self.new.value, self.old.value) {
-            (Json::Array(new), Json::Array(old)) => new.len() <= old.len() && !old.starts_with(new),
-            (new, old) => self.must_grow && new.as_i64() < old.as_i64(),
+        if let (Json::Array(new), Json::Array(old)) = (self.new.value, self.old.value) {
+            let is_longer = new.len() > old.len();
+            let is_prefix = old.starts_with(new);
+            return !is_longer && !is_prefix;
         }
+        // A value that is not an integer counts as lower than any integer.
+        self.must_grow && self.new.value.as_i64() < self.old.value.as_i64()
+    }
+
+    /// Returns whether the writer knew the old value, because its `read` returned it or because it had written it.
+    fn knew_old_value(&self, read: &KvCall<'_>) -> bool {
+        if read.value.as_ref() == Some(self.old.value) {
+            return true;
+        }
+        // A node knows about its own writes, unless two of its handlers both read before either one writes.
+        let have_handlers_raced = read.at_us <= self.old.write.at_us && self.undoes_old_write();
+        self.has_same_writer() && !have_handlers_raced
     }
 
     /// Returns a problem if the write replaced a value other than the one that its node had `read`.
     fn lost_update(&self, read: &KvCall<'_>) -> Option<CallProblem> {
-        if read.value.as_ref() == Some(self.old.value) {
-            return None;
-        }
-        // A node knows about its own writes, unless two of its handlers both read before either one writes.
-        let have_handlers_raced = read.at_us <= self.old.write.at_us && self.undoes_old_write();
-        if self.has_same_writer() && !have_handlers_raced {
+        if self.knew_old_value(read) {
             return None;
         }
 
-        let fault = BadWrite::LostUpdate {
-            value: read.value.as_ref().map(|value| contrasted(value, self.old.value)),
-            reply: read.handled(read.reply),
-        };
-        let mut problem = self.problem(FindingKind::LostUpdate, fault, Some(read.reply));
+        let value = read.value.as_ref().map(|value| contrasted(value, self.old.value));
+        let mut problem = self.problem(BadWrite::LostUpdate { value, reply: read.cite(read.reply) });
         // The faulty update began with the read.
         problem.culprit.first_us = read.at_us;
         Some(problem)
@@ -446,22 +489,18 @@ impl KeyOverwrite<'_> {
             return None;
         }
 
-        let write = self.new.write;
-        let last_request = evidence
-            .messages_before(write.request)
-            .iter()
-            .filter(|it| &*it.dest == write.node && evidence.is_client(&it.src))
-            .rfind(|it| it.arrivals().any(|at| at <= write.request.sent))?;
+        let last_request = self.new.write.last_client_request(evidence)?;
         if last_request.kind().as_deref() != Some("init") {
             return None;
         }
-        Some(self.problem(FindingKind::InitRace, BadWrite::InitRace { init: last_request.id }, Some(last_request)))
+        Some(self.problem(BadWrite::InitRace { init: last_request.id }))
     }
 
     /// Returns a problem if the write lowered a number that must grow.
     fn decrease(&self, evidence: &Evidence<'_>, known_read: Option<&KvCall<'_>>) -> Option<CallProblem> {
         let Self { old, new, must_grow } = self;
-        if !must_grow || new.value.as_i64()? >= old.value.as_i64()? {
+        let (Some(old_number), Some(new_number)) = (old.value.as_i64(), new.value.as_i64()) else { return None };
+        if !must_grow || new_number >= old_number {
             return None;
         }
 
@@ -471,59 +510,54 @@ impl KeyOverwrite<'_> {
         } else {
             None
         };
-        Some(self.problem(FindingKind::Decrease, BadWrite::Fall { restart }, None))
+        Some(self.problem(BadWrite::Fall { restart }))
     }
 
-    /// Creates a problem whose step cites the `proof`, followed by both writes.
-    fn problem(&self, kind: FindingKind, fault: BadWrite, proof: Option<&MessageRecord>) -> CallProblem {
+    /// Creates a problem whose step cites the message that proves the fault, if there is one, and then both writes.
+    fn problem(&self, fault: BadWrite) -> CallProblem {
         let Self { old, new, .. } = self;
+        let (kind, mut messages) = match &fault {
+            BadWrite::LostUpdate { reply, .. } => (CallProblemKind::LostUpdate, vec![reply.message]),
+            BadWrite::InitRace { init } => (CallProblemKind::InitRace, vec![*init]),
+            BadWrite::StaleSwap { .. } => (CallProblemKind::StaleSwap, Vec::new()),
+            BadWrite::Fall { .. } => (CallProblemKind::Decrease, Vec::new()),
+        };
+        messages.extend([old.write.request.id, new.write.request.id]);
+
         let fact = StepFact::Overwrite {
             node: new.write.node.to_owned(),
             service: new.write.service.to_owned(),
             key: new.write.key.to_string(),
             value: contrasted(new.value, old.value),
-            write: new.write.handled(new.write.request),
+            write: new.write.cite(new.write.request),
             old_value: contrasted(old.value, new.value),
             old_writer: old.write.node.to_owned(),
-            old_write: old.write.handled(old.write.request),
+            old_write: old.write.cite(old.write.request),
             fault,
         };
-
-        let mut messages = Vec::from_iter(proof.map(|it| it.id));
-        messages.extend([old.write.request.id, new.write.request.id]);
         CallProblem::new(kind, new.write, old.write, fact, &messages)
     }
 }
 
 /// Returns the steps of the first problems, and a step that counts any others.
 pub(super) fn problem_steps(problems: &[CallProblem]) -> Vec<ExplanationStep> {
-    let mut steps: Vec<_> = problems.iter().take(MAX_FINDINGS).map(|problem| problem.step.clone()).collect();
-    steps.extend(not_shown(problems.len(), MAX_FINDINGS, "suspicious service call").map(ExplanationStep::remark));
+    let mut steps: Vec<_> = problems.iter().take(MAX_PROBLEMS).map(|problem| problem.step.clone()).collect();
+    steps.extend(not_shown(problems.len(), MAX_PROBLEMS, "suspicious service call").map(ExplanationStep::remark));
     steps
 }
 
-/// Returns one hint for each kind of problem, in the order of [`FindingKind`].
+/// Returns one hint for each kind of problem, in the order of [`CallProblemKind`].
 pub(super) fn hints(problems: &[CallProblem]) -> Vec<Hint> {
-    let mut counts: BTreeMap<FindingKind, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<CallProblemKind, usize> = BTreeMap::new();
     for problem in problems {
         *counts.entry(problem.kind).or_default() += 1;
     }
     // A write counts as a decrease only if it has no more specific problem. If any write has one, the count of
     // decreases may be too low, so it is omitted.
-    let has_specific_write_problem = problems.iter().any(|it| !it.is_stale() && it.kind != FindingKind::Decrease);
+    let has_specific_write_problem = problems.iter().any(|it| !it.is_stale() && it.kind != CallProblemKind::Decrease);
     if has_specific_write_problem {
-        counts.remove(&FindingKind::Decrease);
+        counts.remove(&CallProblemKind::Decrease);
     }
 
-    counts
-        .into_iter()
-        .map(|(kind, count)| match kind {
-            FindingKind::LostUpdate => Hint::LostUpdates { count },
-            FindingKind::StaleSwap => Hint::StaleSwaps { count },
-            FindingKind::InitRace => Hint::InitRaces { count },
-            FindingKind::Decrease => Hint::FallingCounter { count },
-            FindingKind::StaleRead { is_missing: false } => Hint::StaleReads { count },
-            FindingKind::StaleRead { is_missing: true } => Hint::StaleMissingKeys { count },
-        })
-        .collect()
+    counts.into_iter().map(|(kind, count)| kind.hint(count)).collect()
 }

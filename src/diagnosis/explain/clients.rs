@@ -6,10 +6,10 @@
 use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_simulator::runner::ClientFailure;
 
-use crate::evidence::{ClientOp, Evidence};
+use crate::evidence::{ClientOp, Evidence, OpTime as _};
 use crate::excerpt::excerpt;
 use crate::explain::operations::error_of;
-use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
+use crate::explain::{Explanation, ExplanationStep, Topic};
 use crate::words::outcome_in_words;
 
 /// The maximum number of operations that are listed for one anomaly.
@@ -38,41 +38,47 @@ pub(super) fn failure(evidence: &Evidence<'_>) -> Option<Explanation> {
 /// Returns steps for the invocation and the completion of the operations with these history indices, in time order.
 /// Only the first `MAX_OPERATIONS` distinct operations are included.
 pub(super) fn operations(evidence: &Evidence<'_>, indices: impl IntoIterator<Item = u64>) -> Vec<ExplanationStep> {
-    let mut listed: Vec<ClientOp<'_>> = Vec::new();
+    let mut entries: Vec<_> = first_distinct(evidence, indices).into_iter().flat_map(ClientOp::entries).collect();
+    entries.sort_by_key(|op| (op.time_us(), op.index));
+    entries.into_iter().map(|op| ExplanationStep::from_op(evidence, op, |node| describe(evidence, op, node))).collect()
+}
+
+/// Returns the first `MAX_OPERATIONS` distinct operations that have these history indices.
+fn first_distinct<'a>(evidence: &Evidence<'a>, indices: impl IntoIterator<Item = u64>) -> Vec<ClientOp<'a>> {
+    let mut distinct: Vec<ClientOp<'_>> = Vec::new();
     for operation in indices.into_iter().filter_map(|index| evidence.operation(index)) {
-        let is_new = listed.iter().all(|it| it.invocation.index != operation.invocation.index);
-        if is_new && listed.len() < MAX_OPERATIONS {
-            listed.push(operation);
+        let is_new = distinct.iter().all(|it| it.invocation.index != operation.invocation.index);
+        if is_new && distinct.len() < MAX_OPERATIONS {
+            distinct.push(operation);
         }
     }
-
-    // Entries with the same time stay in history order.
-    let mut entries: Vec<_> = listed.into_iter().flat_map(ClientOp::entries).collect();
-    entries.sort_by_key(|op| op.index);
-    let mut steps = entries
-        .into_iter()
-        .map(|op| ExplanationStep::from_op(evidence, op, |node| describe(evidence, op, node)))
-        .collect();
-    sort_by_time(&mut steps);
-    steps
+    distinct
 }
 
 /// Describes an entry of the history, such as `c2 invoked enqueue 5 on n0` or `c2's read completed as ok with [3]`.
 fn describe(evidence: &Evidence<'_>, op: &Op, node: &str) -> String {
     let client = evidence.client_of(op).cloned().unwrap_or_else(|| process_name(op));
     let name = &op.f;
-    let value = excerpt(&op.value.to_json(), MAX_VALUE, &[]);
     if op.kind == OpKind::Invoke {
-        let argument = if op.value.is_nil() { String::new() } else { format!(" {value}") };
-        return format!("{client} invoked {name}{argument}{}", on_node(evidence, node));
+        let argument = if op.value.is_nil() { String::new() } else { format!(" {}", quote_value(op)) };
+        format!("{client} invoked {name}{argument}{}", on_node(evidence, node))
+    } else {
+        format!("{client}'s {name} completed as {}", describe_outcome(evidence, op))
     }
+}
 
-    let outcome = outcome_in_words(op.kind, None);
+/// Describes an outcome with its result and its error, such as `ok with [3]`.
+fn describe_outcome(evidence: &Evidence<'_>, completion: &Op) -> String {
+    let outcome = outcome_in_words(completion.kind, None);
     // A completion that only repeats the argument has no result.
-    let is_result = evidence.operation(op.index).is_some_and(|it| it.invocation.value != op.value);
-    let result = if is_result { format!(" with {value}") } else { String::new() };
-    let error = error_of(op).map(|error| format!(": {error}")).unwrap_or_default();
-    format!("{client}'s {name} completed as {outcome}{result}{error}")
+    let has_result = evidence.operation(completion.index).is_some_and(|it| it.invocation.value != completion.value);
+    let result = if has_result { format!(" with {}", quote_value(completion)) } else { String::new() };
+    let error = error_of(completion).map(|error| format!(": {error}")).unwrap_or_default();
+    format!("{outcome}{result}{error}")
+}
+
+fn quote_value(op: &Op) -> String {
+    excerpt(&op.value.to_json(), MAX_VALUE, &[])
 }
 
 fn process_name(op: &Op) -> String {

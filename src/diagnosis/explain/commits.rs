@@ -16,45 +16,45 @@ use crate::explain::operations::written_items;
 pub(super) fn hint(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txns: &[ClientOp<'_>]) -> Option<Hint> {
     txns.iter()
         .find_map(|txn| misreported_write(evidence, calls, *txn))
-        .or_else(|| txns.iter().find_map(|txn| retried(evidence, calls, *txn)))
+        .or_else(|| txns.iter().find_map(|txn| reads_of_earlier_attempt(evidence, calls, *txn)))
         .or_else(|| interleaved(evidence, calls, txns))
 }
 
 /// Returns a hint if a failed transaction stored one of its writes, or a successful one did not.
 fn misreported_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> Option<Hint> {
     written_items(txn.invocation).iter().find_map(|item| {
-        aborted(evidence, calls, txn, item).or_else(|| calls::never_stored(evidence, calls, txn, item))
+        written_before_abort(evidence, calls, txn, item).or_else(|| calls::never_stored(evidence, calls, txn, item))
     })
 }
 
 /// Returns a hint if a transaction stored a write and then failed.
-fn aborted(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>, item: &TracedItem) -> Option<Hint> {
-    let end = txn.completion.filter(|end| end.kind == OpKind::Fail)?;
-    let stored = calls::during(evidence, calls, txn).into_iter().find(|it| it.stores(item))?;
+fn written_before_abort(
+    evidence: &Evidence<'_>,
+    calls: &[KvCall<'_>],
+    txn: ClientOp<'_>,
+    item: &TracedItem,
+) -> Option<Hint> {
+    let abort = txn.completion.filter(|it| it.kind == OpKind::Fail)?;
+    let write = calls::during(evidence, calls, txn).into_iter().find(|it| it.stores(item))?;
     Some(Hint::WrittenBeforeAbort {
-        node: stored.node.to_owned(),
+        node: write.node.to_owned(),
         key: item.key.clone()?,
         value: item.value.clone(),
-        service: stored.service.to_owned(),
-        write: evidence.when(stored.request),
-        op: end.index,
+        service: write.service.to_owned(),
+        write: evidence.when(write.request),
+        op: abort.index,
     })
 }
 
 /// Returns a hint if a retried transaction stored a map of all keys, and the map has a value that the transaction's
 /// reads omit.
-fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> Option<Hint> {
+fn reads_of_earlier_attempt(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> Option<Hint> {
     let completion = txn.completion?;
     let writes = written_items(txn.invocation);
-    let last_write = writes.last()?;
-
-    // An attempt is recognized by the last write. The first attempt must have failed, and a later one succeeded.
-    let mut attempts = calls::during(evidence, calls, txn).into_iter().filter(|call| call.tries_to_store(last_write));
-    let failed = attempts.next().filter(|call| call.stored().is_none())?;
-    let succeeded = attempts.find(|call| call.stored().is_some())?;
+    let RetriedCommit { failed, succeeded, database } = RetriedCommit::find(evidence, calls, txn, &writes)?;
 
     // The value must have come from another transaction, between the two attempts.
-    let missed = unread_items(completion, succeeded.stored()?)
+    let missed = unread_items(completion, database)
         .into_iter()
         .find(|item| !writes.contains(item) && !failed.tries_to_store(item))?;
     Some(Hint::ReadsOfEarlierAttempt {
@@ -65,6 +65,34 @@ fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: ClientOp<'_>) -> 
         value: missed.value,
         op: completion.index,
     })
+}
+
+/// A transaction's first attempt to store its writes, which failed, and the first later one that succeeded.
+struct RetriedCommit<'a> {
+    failed: &'a KvCall<'a>,
+    succeeded: &'a KvCall<'a>,
+    /// The value that the successful attempt stored.
+    database: &'a Json,
+}
+
+impl<'a> RetriedCommit<'a> {
+    /// Returns `None` unless the first attempt failed and a retry succeeded. The last write identifies an attempt.
+    fn find(
+        evidence: &Evidence<'_>,
+        calls: &'a [KvCall<'a>],
+        txn: ClientOp<'_>,
+        writes: &[TracedItem],
+    ) -> Option<Self> {
+        let last_write = writes.last()?;
+        let txn_calls = calls::during(evidence, calls, txn);
+        let first_attempt = txn_calls.iter().find(|call| call.tries_to_store(last_write))?;
+        if first_attempt.stored().is_some() {
+            return None;
+        }
+
+        let succeeded = txn_calls.iter().find(|call| call.stores(last_write))?;
+        Some(Self { failed: first_attempt, succeeded, database: succeeded.stored()? })
+    }
 }
 
 /// Returns the values that a map of all keys holds, but that a transaction's reads of their keys did not return.
@@ -91,27 +119,29 @@ fn elements(value: &Json) -> &[Json] {
 /// conflicting call in between.
 fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txns: &[ClientOp<'_>]) -> Option<Hint> {
     let calls_by_txn: Vec<_> = txns.iter().map(|txn| calls_for(evidence, calls, *txn)).collect();
-    calls_by_txn.iter().find_map(|txn_calls| {
-        let first = txn_calls.first()?;
-        let last = txn_calls.iter().rfind(|call| call.key != first.key)?;
+    let all_calls = calls_by_txn.concat();
+    calls_by_txn.iter().find_map(|txn_calls| conflict_between_keys(txn_calls, &all_calls))
+}
 
-        let between = calls_by_txn
-            .iter()
-            .flatten()
-            .find(|other| (first.at_us..=last.at_us).contains(&other.at_us) && conflicts_with(other, txn_calls))?;
-        Some(Hint::KeyByKey {
-            first: first.to_service_call(),
-            last: last.to_service_call(),
-            between: between.to_service_call(),
-        })
+/// Returns a hint if a conflicting call came between a transaction's first call and its last call for another key.
+fn conflict_between_keys(txn_calls: &[&KvCall<'_>], all_calls: &[&KvCall<'_>]) -> Option<Hint> {
+    let first = txn_calls.first()?;
+    let last = txn_calls.iter().rfind(|call| call.key != first.key)?;
+    let between = all_calls
+        .iter()
+        .filter(|other| (first.at_us..=last.at_us).contains(&other.at_us))
+        .filter(|other| txn_calls.iter().all(|call| call.request.id != other.request.id))
+        .find(|other| txn_calls.iter().any(|call| are_in_conflict(call, other)))?;
+    Some(Hint::KeyByKey {
+        first: first.to_service_call(),
+        last: last.to_service_call(),
+        between: between.to_service_call(),
     })
 }
 
-/// Returns whether `other` is not among a transaction's calls, but shares a key with one, and either of the two writes.
-fn conflicts_with(other: &KvCall<'_>, txn_calls: &[&KvCall<'_>]) -> bool {
-    let is_foreign = txn_calls.iter().all(|call| call.request.id != other.request.id);
-    let mut on_same_key = txn_calls.iter().filter(|call| call.key == other.key);
-    is_foreign && on_same_key.any(|call| call.stored().is_some() || other.stored().is_some())
+/// Returns whether two calls access the same key, and at least one of them writes it.
+fn are_in_conflict(call: &KvCall<'_>, other: &KvCall<'_>) -> bool {
+    call.key == other.key && (call.stored().is_some() || other.stored().is_some())
 }
 
 /// Returns the calls during a transaction that read one of its keys or stored one of its writes.

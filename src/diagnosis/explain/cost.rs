@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::workload::Data;
 
 use crate::evidence::times::ms_to_us;
 use crate::evidence::{Evidence, OpTime as _};
-use crate::explain::journey::Journey;
+use crate::explain::journey::{FirstReceipt, Journey};
 use crate::explain::sets::trace_elements;
 use crate::explain::{Explanation, ExplanationStep, StepFact, Topic, TypeCount};
 use crate::words::duration;
@@ -17,7 +17,7 @@ use crate::words::duration;
 /// The maximum number of values whose messages are counted. The slowest values are chosen.
 const MAX_VALUES: usize = 100;
 /// The maximum number of message types listed.
-const MAX_KINDS: usize = 3;
+const MAX_TYPES: usize = 3;
 
 /// A message type counts as growing if its mean size increases by this factor and reaches `MIN_GROWN_BYTES`.
 const MIN_GROWTH_FACTOR: usize = 5;
@@ -35,31 +35,32 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
         return None;
     }
     let stable = stable_elements(evidence.history);
-    let StableElement { value: slowest, latency_ms } = stable.last()?;
-    let latency_us = ms_to_us(*latency_ms);
+    let slowest = stable.last()?;
 
+    let name = slowest.value.to_json();
+    let title = title(&name, ms_to_us(slowest.latency_ms));
+    let steps = cost_steps(evidence, &stable, slowest);
+    Some(Explanation { value: Some(name), ..Explanation::new(Topic::Cost, title, steps) })
+}
+
+/// Breaks down the delay of the `slowest` of the `stable` values, and then the number and the size of the messages.
+fn cost_steps(evidence: &Evidence<'_>, stable: &[StableElement], slowest: &StableElement) -> Vec<ExplanationStep> {
     let truncated_us = evidence.journal.truncated_at().servers.map(|end| evidence.us(end));
-    let added_by_us = match truncated_us {
-        // A value that was added later may still have been spreading when the journal was truncated.
-        Some(end_us) => end_us - latency_us,
-        None => i64::MAX,
-    };
-    let values = slowest_values(evidence, &stable, added_by_us);
+    // A value that was added later may still have been spreading when the journal was truncated.
+    let added_by_us = truncated_us.map_or(i64::MAX, |end_us| end_us - ms_to_us(slowest.latency_ms));
+    let values = slowest_values(evidence, stable, added_by_us);
     let traced = trace_elements(evidence, &values);
     let journeys: Vec<_> = traced.iter().map(|it| &it.journey).collect();
 
     let mut steps = Vec::new();
-    let is_slowest_traced = values.first() == Some(slowest);
+    let is_slowest_traced = values.first() == Some(&slowest.value);
     if is_slowest_traced && let Some(journey) = journeys.first() {
         steps.extend(delay_breakdown(evidence, journey));
     }
     steps.push(frequent_types(evidence, truncated_us));
     steps.extend(count_copies(evidence, &journeys));
     steps.extend(growing_types(evidence));
-
-    let name = slowest.to_json();
-    let title = title(&name, latency_us);
-    Some(Explanation { value: Some(name), ..Explanation::new(Topic::Cost, title, steps) })
+    steps
 }
 
 /// Returns the slowest values that were added by a time, slowest first. `stable` is in ascending order of latency.
@@ -86,41 +87,68 @@ fn title(name: &str, latency_us: i64) -> String {
 /// Splits the time that a value took to reach the last node into time in transit and time waiting on nodes.
 fn delay_breakdown(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<ExplanationStep> {
     let (last_node, last_receipt) = journey.holders.iter().max_by_key(|(name, receipt)| (receipt.time, *name))?;
+    let hops = hops_back_to_client(evidence, journey, *last_receipt)?;
+    let longest_hold = hops.iter().max_by_key(|hop| (hop.held_us, hop.sender))?;
 
-    // Follow the value back to the client's request.
-    let mut in_transit_us = 0;
-    let mut holds = Vec::new();
-    let mut receipt = *last_receipt;
-    while !evidence.is_client(&receipt.message.src) {
-        let message = receipt.message;
-        let sender_receipt = journey.first_receipt(&message.src).filter(|it| it.time <= message.sent)?;
-        in_transit_us += evidence.us(receipt.time) - evidence.us(message.sent);
-        let held_us = evidence.us(message.sent) - evidence.us(sender_receipt.time);
-        holds.push((held_us, &*message.src));
-
-        // A path with more hops than nodes is a cycle.
-        if holds.len() > journey.holders.len() {
-            return None;
-        }
-        receipt = sender_receipt;
-    }
-
-    let &(longest_hold_us, longest_holder) = holds.iter().max()?;
     let time_us = evidence.us(last_receipt.time);
     let arrival = StepFact::LastArrival {
         node: (*last_node).to_owned(),
         time_us,
-        hops: holds.len(),
-        in_transit_us,
-        held_us: holds.iter().map(|(held_us, _)| held_us).sum(),
-        longest_hold_us,
-        longest_holder: longest_holder.to_owned(),
+        hops: hops.len(),
+        in_transit_us: hops.iter().map(|hop| hop.in_transit_us).sum(),
+        held_us: hops.iter().map(|hop| hop.held_us).sum(),
+        longest_hold_us: longest_hold.held_us,
+        longest_holder: longest_hold.sender.to_owned(),
     };
     Some(arrival.step().at(time_us).on(last_node))
 }
 
-/// Counts the most frequent message types between servers, up to the time at which the journal was truncated.
+/// The passage of a value from one server to the next.
+struct ValueHop<'a> {
+    sender: &'a str,
+    /// The time for which the sender had the value before it sent it.
+    held_us: i64,
+    in_transit_us: i64,
+}
+
+/// Follows a value from a receipt back to the client's request. Returns `None` if the path has a gap or a cycle.
+fn hops_back_to_client<'a>(
+    evidence: &Evidence<'_>,
+    journey: &Journey<'a>,
+    mut receipt: FirstReceipt<'a>,
+) -> Option<Vec<ValueHop<'a>>> {
+    let mut hops = Vec::new();
+    while !evidence.is_client(&receipt.message.src) {
+        let message = receipt.message;
+        let sender_receipt = journey.first_receipt(&message.src).filter(|it| it.time <= message.sent)?;
+        hops.push(ValueHop {
+            sender: &message.src,
+            held_us: evidence.us(message.sent) - evidence.us(sender_receipt.time),
+            in_transit_us: evidence.us(receipt.time) - evidence.us(message.sent),
+        });
+
+        // A path with more hops than nodes is a cycle.
+        if hops.len() > journey.holders.len() {
+            return None;
+        }
+        receipt = sender_receipt;
+    }
+    Some(hops)
+}
+
+/// Relates the most frequent message types to the number of operations. If the journal was truncated at `until_us`,
+/// later operations are not counted, because their messages are missing.
 fn frequent_types(evidence: &Evidence<'_>, until_us: Option<i64>) -> ExplanationStep {
+    let mut counts = count_by_type(evidence);
+    let omitted = counts.len().saturating_sub(MAX_TYPES);
+    counts.truncate(MAX_TYPES);
+
+    let operations = evidence.invocations().filter(|op| until_us.is_none_or(|us| op.time_us() <= us)).count();
+    StepFact::MessagesPerOperation { operations, until_us, counts, omitted }.step()
+}
+
+/// Counts the messages between servers by type, in descending order of count and then of name.
+fn count_by_type(evidence: &Evidence<'_>) -> Vec<TypeCount> {
     let mut by_type: BTreeMap<String, usize> = BTreeMap::new();
     for record in evidence.server_messages() {
         *by_type.entry(record.kind().unwrap_or_default()).or_default() += 1;
@@ -130,11 +158,7 @@ fn frequent_types(evidence: &Evidence<'_>, until_us: Option<i64>) -> Explanation
         by_type.into_iter().map(|(message_type, count)| TypeCount { message_type, count }).collect();
     counts.sort_by_key(|it| it.count);
     counts.reverse();
-    let omitted = counts.len().saturating_sub(MAX_KINDS);
-    counts.truncate(MAX_KINDS);
-
-    let operations = evidence.invocations().filter(|op| until_us.is_none_or(|us| op.time_us() <= us)).count();
-    StepFact::MessagesPerOperation { operations, until_us, counts, omitted }.step()
+    counts
 }
 
 /// Counts how often the values were sent, and how many of those copies were redundant.
@@ -144,18 +168,19 @@ fn count_copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<Ex
         return None;
     }
 
-    let mut redundant = 0;
-    for journey in journeys {
-        for carrier in &journey.carriers {
-            if journey.first_receipt(&carrier.dest).is_some_and(|receipt| receipt.message.id != carrier.id) {
-                redundant += 1;
-            }
-        }
-    }
-
+    let redundant = journeys.iter().copied().map(redundant_copies).sum();
     // One node gets the value from a client, and each other node needs a copy.
     let needed_per_value = evidence.setting.nodes.len() - 1;
     Some(StepFact::Copies { values: journeys.len(), copies, redundant, needed_per_value }.step())
+}
+
+/// Counts the copies of a value whose receiver first got the value in another message.
+fn redundant_copies(journey: &Journey<'_>) -> usize {
+    journey
+        .carriers
+        .iter()
+        .filter(|copy| journey.first_receipt(&copy.dest).is_some_and(|first| first.message.id != copy.id))
+        .count()
 }
 
 /// Reports message types whose size grows over time, which is typical of nodes that send their full state.

@@ -52,45 +52,55 @@ impl<'a> CrashGroup<'a> {
     }
 
     /// Returns ` at 1.31 s` for one node, or `, starting at 1.31 s` for several.
-    fn when(&self, evidence: &Evidence<'_>) -> String {
-        let first = if self.nodes.len() > 1 { ", starting" } else { "" };
-        format!("{first} at {}", seconds(evidence.us(self.first.at)))
+    fn time_phrase(&self, evidence: &Evidence<'_>) -> String {
+        let time = seconds(evidence.us(self.first.at));
+        if self.nodes.len() > 1 { format!(", starting at {time}") } else { format!(" at {time}") }
     }
 
-    /// Lists possible triggers of the first crash: the messages received just before it, and a request without a reply.
-    fn trigger_steps(&self, evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
-        let crash = self.first;
-        let crash_us = evidence.us(crash.at);
-        if !evidence.is_recorded_until(crash_us) {
-            return Vec::new();
-        }
-
-        let inputs = inputs_before_crash(evidence, crash);
-        let input_us = inputs.first().and_then(|step| step.time_us);
-        let has_recent_input = input_us.is_some_and(|us| crash_us - us < MAX_CRASH_DELAY_US);
-        let Some(request) = unanswered_request(evidence, crash, has_recent_input) else { return inputs };
-
-        let waited = duration(crash_us - evidence.us(request.sent));
-        let suffix = format!(". {} crashed {waited} after sending it, with no reply yet", crash.node);
-        let mut steps = vec![message_step_with_suffix(evidence, request, &suffix)];
-        // Beside an unanswered request, an old input is too unlikely a trigger to show.
-        if has_recent_input {
-            steps.extend(inputs);
-        }
-        steps
-    }
-
-    fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
-        let CrashRecord { node, status, stderr_excerpt, .. } = self.first;
+    /// Returns a clause such as `n0 crashed at 1.31 s (exit status: 1): KeyError: 'n1'`.
+    fn summarize(&self, evidence: &Evidence<'_>) -> String {
         let nodes = node_list(&self.nodes, &evidence.setting.hosts());
-        let title = format!("{nodes} crashed ({status}){}", self.when(evidence));
-
-        let log = StepFact::LogFile { node: node.to_string() }.step();
-        let steps = stderr_steps(node, stderr_excerpt).chain(self.trigger_steps(evidence)).chain([log]);
-        let steps = steps.map(|step| step.on(node)).collect();
-        let symptom = ObservedSymptom::Output(CrashIdentity::report_group(stderr_excerpt, status));
-        Explanation { symptom, ..Explanation::new(Topic::Crashed, title, steps) }
+        let error = cause(&self.first.stderr_excerpt).map(|error| format!(": {error}")).unwrap_or_default();
+        format!("{nodes} crashed{} ({}){error}", self.time_phrase(evidence), self.first.status)
     }
+
+    /// Names all nodes of the group in the title, and shows the first crash in the steps.
+    fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
+        let CrashRecord { status, stderr_excerpt, .. } = self.first;
+        let nodes = node_list(&self.nodes, &evidence.setting.hosts());
+        let title = format!("{nodes} crashed ({status}){}", self.time_phrase(evidence));
+        let symptom = ObservedSymptom::Output(CrashIdentity::report_group(stderr_excerpt, status));
+        Explanation { symptom, ..Explanation::new(Topic::Crashed, title, crash_steps(evidence, self.first)) }
+    }
+}
+
+/// Shows a crashed node's stderr, the possible triggers of the crash, and the node's log file.
+fn crash_steps(evidence: &Evidence<'_>, crash: &CrashRecord) -> Vec<ExplanationStep> {
+    let mut steps: Vec<_> = stderr_steps(&crash.node, &crash.stderr_excerpt).collect();
+    if evidence.is_recorded_until(evidence.us(crash.at)) {
+        steps.extend(trigger_steps(evidence, crash));
+    }
+    steps.push(StepFact::LogFile { node: crash.node.to_string() }.step());
+    steps.into_iter().map(|step| step.on(&crash.node)).collect()
+}
+
+/// Lists possible triggers of a crash: a request without a reply, and the messages received just before the crash.
+fn trigger_steps(evidence: &Evidence<'_>, crash: &CrashRecord) -> Vec<ExplanationStep> {
+    let requests = recent_requests(evidence, crash);
+    let mut steps = inputs_before_crash(evidence, crash);
+    let input_us = steps.first().and_then(|step| step.time_us);
+    let has_recent_input = input_us.is_some_and(|us| evidence.us(crash.at) - us < MAX_CRASH_DELAY_US);
+
+    if has_recent_input {
+        // The input may explain the crash, so a request that is merely pending does not count.
+        if let Some(request) = requests.iter().find(|it| is_request_or_reply_dropped(evidence, it)) {
+            steps.insert(0, unanswered_step(evidence, crash, request));
+        }
+    } else if let Some(request) = requests.iter().find(|it| !is_answered_by(evidence, it, crash.at)) {
+        // Beside an unanswered request, an old input is too unlikely a trigger to show.
+        return vec![unanswered_step(evidence, crash, request)];
+    }
+    steps
 }
 
 /// Lists the last messages that a node received before its crash, unless socket data followed them.
@@ -124,19 +134,20 @@ fn recent_requests<'a>(evidence: &Evidence<'a>, crash: &CrashRecord) -> Vec<&'a 
     requests
 }
 
-/// Returns the oldest of a crashed node's recent requests that had no reply. If the node `has_recent_input`, which may
-/// explain the crash, a request counts only if it or its reply was dropped.
-fn unanswered_request<'a>(
-    evidence: &Evidence<'a>,
-    crash: &CrashRecord,
-    has_recent_input: bool,
-) -> Option<&'a MessageRecord> {
-    recent_requests(evidence, crash).into_iter().find(|request| {
-        let reply = evidence.reply_to(request);
-        let is_lost = request.is_dropped() || reply.is_some_and(MessageRecord::is_dropped);
-        let is_pending = reply.is_none_or(|it| it.arrivals().all(|arrival| arrival > crash.at));
-        is_lost || (is_pending && !has_recent_input)
-    })
+/// Returns whether the reply to a request had arrived by a time.
+fn is_answered_by(evidence: &Evidence<'_>, request: &MessageRecord, time: Time) -> bool {
+    evidence.reply_to(request).is_some_and(|reply| reply.has_arrived_by(time))
+}
+
+fn is_request_or_reply_dropped(evidence: &Evidence<'_>, request: &MessageRecord) -> bool {
+    request.is_dropped() || evidence.reply_to(request).is_some_and(MessageRecord::is_dropped)
+}
+
+/// Shows a request, and how long its sender had waited for the reply when it crashed.
+fn unanswered_step(evidence: &Evidence<'_>, crash: &CrashRecord, request: &MessageRecord) -> ExplanationStep {
+    let waited = duration(evidence.us(crash.at) - evidence.us(request.sent));
+    let suffix = format!(". {} crashed {waited} after sending it, with no reply yet", crash.node);
+    message_step_with_suffix(evidence, request, &suffix)
 }
 
 /// Returns an excerpt from a node's stderr as a heading and one step per line.
@@ -157,25 +168,16 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanati
 #[must_use]
 pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
     let groups = CrashGroup::all_in(evidence.journal);
-    let mut clauses = Vec::new();
-    for group in groups.iter().take(MAX_CAUSES) {
-        let nodes = node_list(&group.nodes, &evidence.setting.hosts());
-        let error = cause(&group.first.stderr_excerpt).map(|error| format!(": {error}")).unwrap_or_default();
-        clauses.push(format!("{nodes} crashed{} ({}){error}", group.when(evidence), group.first.status));
-    }
-
+    let mut clauses: Vec<_> = groups.iter().take(MAX_CAUSES).map(|group| group.summarize(evidence)).collect();
     let omitted: usize = groups.iter().skip(MAX_CAUSES).map(|group| group.nodes.len()).sum();
     if omitted > 0 {
         clauses.push(format!("{omitted} more crashed for other reasons"));
     }
 
     let summary = clauses.join("; ");
-    let crashed = evidence.journal.crashes().iter().filter(|crash| evidence.is_node(&crash.node)).count();
-    if crashed > 1 && crashed == evidence.setting.nodes.len() {
-        format!("all nodes are down: {summary}")
-    } else {
-        summary
-    }
+    let crashed_nodes = evidence.journal.crashes().iter().filter(|crash| evidence.is_node(&crash.node)).count();
+    let is_cluster_down = crashed_nodes > 1 && crashed_nodes == evidence.setting.nodes.len();
+    if is_cluster_down { format!("all nodes are down: {summary}") } else { summary }
 }
 
 /// One delivery of a message to a node. A duplicated message has two.
@@ -187,13 +189,18 @@ struct DeliveredInput<'a> {
 impl DeliveredInput<'_> {
     /// Quotes the message, and says whether it repeats one of the `earlier` inputs.
     fn describe(&self, earlier: &[Self]) -> String {
-        let MessageRecord { id, src, header, .. } = self.message;
+        let MessageRecord { id, src, .. } = self.message;
         let body = body_excerpt(self.message, MAX_BODY, &[]);
         let bytes = self.message.body_length();
         let size = if bytes > MAX_BODY { format!(" ({bytes} bytes)") } else { String::new() };
+        format!("{body}{size} from {src} (message {id}){}", self.repetition_suffix(earlier))
+    }
 
+    /// Returns a suffix if the message duplicates an `earlier` input or answers the same request, and else nothing.
+    fn repetition_suffix(&self, earlier: &[Self]) -> String {
+        let MessageRecord { id, src, header, .. } = self.message;
         let from_same_sender = || earlier.iter().map(|it| it.message).filter(|it| it.src == *src);
-        let repetition = if from_same_sender().any(|it| it.id == *id) {
+        if from_same_sender().any(|it| it.id == *id) {
             " for the second time".to_owned()
         } else if let Some(msg_id) = &header.in_reply_to
             && from_same_sender().any(|it| it.header.in_reply_to == header.in_reply_to)
@@ -201,8 +208,7 @@ impl DeliveredInput<'_> {
             format!(", a second reply to msg_id {msg_id}")
         } else {
             String::new()
-        };
-        format!("{body}{size} from {src} (message {id}){repetition}")
+        }
     }
 }
 
@@ -216,18 +222,19 @@ fn inputs_until<'a>(evidence: &Evidence<'a>, node: &str, end: Time) -> Vec<Deliv
     inputs
 }
 
-/// Lists the last messages delivered to a node at or before `end`. If several arrived at the same instant, all are
+/// Lists the last messages delivered to a node at or before `end`. Up to `MAX_RECEIVED` simultaneous ones are
 /// listed, because we cannot tell which one the node read last. The first sentence starts with `opening`.
 pub(super) fn last_input_steps(evidence: &Evidence<'_>, node: &str, end: Time, opening: &str) -> Vec<ExplanationStep> {
     let inputs = inputs_until(evidence, node, end);
     let Some(last) = inputs.last() else { return Vec::new() };
-    let earlier_count = inputs.partition_point(|input| input.time < last.time);
+    let simultaneous = inputs.iter().enumerate().filter(|(_, input)| input.time == last.time);
     let time_us = evidence.us(last.time);
 
     let mut steps = Vec::new();
-    for (position, input) in inputs.iter().enumerate().skip(earlier_count).take(MAX_RECEIVED) {
-        let opening = if steps.is_empty() { opening } else { "At the same instant, it received" };
-        let sentence = format!("{opening} {}.", input.describe(&inputs[..position]));
+    for (position, input) in simultaneous.take(MAX_RECEIVED) {
+        let earlier_inputs = &inputs[..position];
+        let prefix = if steps.is_empty() { opening } else { "At the same instant, it received" };
+        let sentence = format!("{prefix} {}.", input.describe(earlier_inputs));
         steps.push(ExplanationStep::new(Claim::Had, sentence).at(time_us).on(node).with_messages([input.message.id]));
     }
     steps

@@ -59,17 +59,23 @@ struct ComparedReads<'a> {
     difference: Option<i64>,
 }
 
-/// Compares the final reads, of which each client thread has one. Returns `None` if a read that did not succeed comes
-/// before any difference.
-fn compare_final_reads<'a>(evidence: &Evidence<'a>) -> Option<ComparedReads<'a>> {
-    let reads: Vec<_> = evidence.operations_named("read").collect();
-    let final_start = reads.len().checked_sub(evidence.setting.concurrency)?;
-    let (&first, others) = reads[final_start..].split_first()?;
+/// Returns the last reads of the history, one for each client thread, or `None` if there are too few.
+fn final_reads<'a>(evidence: &Evidence<'a>) -> Option<Vec<ClientOp<'a>>> {
+    let mut reads: Vec<_> = evidence.operations_named("read").collect();
+    let earlier_count = reads.len().checked_sub(evidence.setting.concurrency)?;
+    Some(reads.split_off(earlier_count))
+}
 
-    let expected = returned_numbers(first.success()?);
+/// Compares the first final read with the others. Returns `None` if a read that did not succeed comes before any
+/// difference.
+fn compare_final_reads<'a>(evidence: &Evidence<'a>) -> Option<ComparedReads<'a>> {
+    let reads = final_reads(evidence)?;
+    let (&first, others) = reads.split_first()?;
+
+    let first_numbers = returned_numbers(first.success()?);
     for &other in others {
-        let actual = returned_numbers(other.success()?);
-        if let Some(&number) = expected.symmetric_difference(&actual).next() {
+        let other_numbers = returned_numbers(other.success()?);
+        if let Some(&number) = first_numbers.symmetric_difference(&other_numbers).next() {
             return Some(ComparedReads { reads: vec![first, other], difference: Some(number) });
         }
     }
@@ -106,11 +112,13 @@ impl<'a> UnreplicatedWrite<'a> {
             .max_by_key(|write| (!write.has_arrived(), write.invocation.index))
     }
 
+    /// Follows a write through the messages. Returns `None` if no transaction wrote this value to the key.
     fn trace(evidence: &Evidence<'a>, key: Value, value: Value, lacking_node: &'a str) -> Option<Self> {
         let txn = evidence.operations().find(|txn| txn_writes(txn.invocation).any(|it| it == (&key, &value)))?;
         let wanted = ValueToTrace { item: TracedItem::keyed(&key, &value), adds: vec![txn] };
-        let traced = TracedValue::trace_all(evidence, written_items, &[wanted]).pop()?;
-        Some(Self { invocation: txn.invocation, key, value, lacking_node, journey: traced.journey })
+        let TracedValue { journey, .. } =
+            TracedValue::trace_all(evidence, written_items, &[wanted]).into_iter().next()?;
+        Some(Self { invocation: txn.invocation, key, value, lacking_node, journey })
     }
 
     fn has_arrived(&self) -> bool {
@@ -148,9 +156,12 @@ fn was_never_sent(evidence: &Evidence<'_>, journey: &Journey<'_>, node: &str, si
     if !journey.carriers.is_empty() || evidence.is_truncated() || evidence.has_unknown_paths() {
         return false;
     }
+    !evidence.has_other_messages(node, since_us, &traceable_types(evidence))
+}
 
+/// Returns the types of the messages between servers in which written values can be recognized.
+fn traceable_types(evidence: &Evidence<'_>) -> Vec<Option<String>> {
     let paths = evidence.value_paths(written_items);
     let types: BTreeSet<_> = evidence.server_messages().filter_map(MessageRecord::kind).collect();
-    let known_types: Vec<_> = types.into_iter().filter(|kind| paths.are_in(kind)).map(Some).collect();
-    !evidence.has_other_messages(node, since_us, &known_types)
+    types.into_iter().filter(|message_type| paths.are_in(message_type)).map(Some).collect()
 }

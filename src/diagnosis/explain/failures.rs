@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use gossip_gloomers_checker::check::stats::{self, StatsReport};
 use gossip_gloomers_checker::history::{Op, OpKind};
 
-use crate::evidence::Evidence;
+use crate::evidence::{ClientOp, Evidence};
 use crate::explain::operations::error_of;
 use crate::explain::requests::{explain_operation, is_ordinary};
 use crate::explain::{Explanation, MAX_EXPLAINED, ObservedSymptom, Topic};
@@ -40,40 +40,44 @@ impl FailedOperations {
     /// Explains one example of each group of failures, and classifies it by its effect on the verdict.
     pub(super) fn explain(evidence: &Evidence<'_>) -> Self {
         let stats = stats::check(evidence.history);
-        let must_all_succeed = evidence.setting.is_total;
         let groups = most_telling(evidence, group_failures(evidence, &stats));
 
         let mut failed = Self::default();
         for group in groups {
-            let Some(explanation) = group.explain(evidence, &stats) else { continue };
-            if is_ordinary(&group.error) && !must_all_succeed {
-                failed.refused.push(Explanation { topic: Topic::Refused, ..explanation });
-            } else if group.is_decisive {
-                failed.decisive.push(explanation);
-            } else if group.malformed_reply.is_some() {
-                failed.malformed = Some(explanation);
-            } else {
-                failed.others.push(explanation);
+            if let Some(explanation) = group.explain(evidence, &stats) {
+                failed.add(evidence, &group, explanation);
             }
         }
 
-        if evidence.setting.settled_at_ns.is_some() {
-            // The test was cut short, and its rest might have had the missing successes.
+        let was_cut_short = evidence.setting.settled_at_ns.is_some();
+        if was_cut_short {
+            // The rest of the test might have had the missing successes, but could not have undone a malformed reply.
             failed.decisive.retain(|it| it.topic == Topic::MalformedReply);
             failed.refused.clear();
         }
         failed
+    }
+
+    /// Files the explanation of a group under the group's effect on the verdict.
+    fn add(&mut self, evidence: &Evidence<'_>, group: &FailureGroup<'_>, explanation: Explanation) {
+        let must_all_succeed = evidence.setting.is_total;
+        if is_ordinary(&group.error) && !must_all_succeed {
+            self.refused.push(Explanation { topic: Topic::Refused, ..explanation });
+        } else if group.is_decisive {
+            self.decisive.push(explanation);
+        } else if group.malformed_reply.is_some() {
+            self.malformed = Some(explanation);
+        } else {
+            self.others.push(explanation);
+        }
     }
 }
 
 /// Returns up to [`MAX_EXPLAINED`] groups that are worth explaining, most important first.
 fn most_telling<'a>(evidence: &Evidence<'_>, mut groups: Vec<FailureGroup<'a>>) -> Vec<FailureGroup<'a>> {
     let must_all_succeed = evidence.setting.is_total;
-    // An error that a correct node may return says little if operations of the same name also got another one.
     if !must_all_succeed {
-        let names_with_unusual_error: HashSet<_> =
-            groups.iter().filter(|it| !is_ordinary(&it.error)).map(|it| &it.example.f).collect();
-        groups.retain(|it| !is_ordinary(&it.error) || !names_with_unusual_error.contains(&it.example.f));
+        remove_overshadowed(&mut groups);
     }
 
     // The groups that fail a check come first, so that the limit never drops them in favor of others.
@@ -86,42 +90,73 @@ fn most_telling<'a>(evidence: &Evidence<'_>, mut groups: Vec<FailureGroup<'a>>) 
     groups
 }
 
+/// Removes the groups with an ordinary error, which says little, if operations of that name also got an unusual one.
+fn remove_overshadowed(groups: &mut Vec<FailureGroup<'_>>) {
+    let names_with_unusual_error: HashSet<_> =
+        groups.iter().filter(|it| !is_ordinary(&it.error)).map(|it| &it.example.f).collect();
+    groups.retain(|group| {
+        let is_overshadowed = is_ordinary(&group.error) && names_with_unusual_error.contains(&group.example.f);
+        !is_overshadowed
+    });
+}
+
 /// Groups the failures that are decisive or unexpected, in the order of their first occurrence.
 fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<FailureGroup<'a>> {
     let never_succeeded: Vec<_> = stats.never_succeeded().map(|(f, _)| f).collect();
+    let failures = evidence.operations().filter_map(|op| FailureGroup::from_operation(evidence, op, &never_succeeded));
+
     let mut groups: Vec<FailureGroup<'_>> = Vec::new();
-    let mut positions = HashMap::new();
-    for operation in evidence.operations() {
-        let Some(end) = operation.completion.filter(|end| end.kind != OpKind::Ok) else { continue };
-        let Some(error) = error_of(end) else { continue };
-
-        let is_decisive = evidence.setting.is_total || never_succeeded.contains(&&*end.f);
-        // A client program reports a definite failure for any request that a correct server may reject.
-        let is_rejected = end.kind == OpKind::Fail && evidence.client_of(end).is_some();
-        if !is_decisive && (is_rejected || is_ordinary(&error)) {
-            continue;
-        }
-
-        let position = *positions.entry((&*end.f, error.clone())).or_insert(groups.len());
-        let is_new_group = position == groups.len();
-        if is_new_group {
-            groups.push(FailureGroup { example: end, error, count: 0, is_decisive, malformed_reply: None });
-        }
-        let group = &mut groups[position];
-        group.count += 1;
-
-        // The run describes only one malformed reply, so its operation becomes the group's example.
-        if let Some(reply) = &evidence.setting.malformed_reply
-            && reply.operation == operation.invocation.index
-        {
-            group.example = end;
-            group.malformed_reply = Some(&reply.description);
+    let mut positions: HashMap<_, usize> = HashMap::new();
+    for failure in failures {
+        let key = (&*failure.example.f, failure.error.clone());
+        if let Some(&position) = positions.get(&key) {
+            groups[position].merge(&failure);
+        } else {
+            positions.insert(key, groups.len());
+            groups.push(failure);
         }
     }
     groups
 }
 
-impl FailureGroup<'_> {
+/// Returns whether a correct node may cause this unsuccessful completion.
+fn is_expected(evidence: &Evidence<'_>, completion: &Op, error: &str) -> bool {
+    // A client program reports a definite failure for any request that a correct server may reject.
+    let is_rejected = completion.kind == OpKind::Fail && evidence.client_of(completion).is_some();
+    is_rejected || is_ordinary(error)
+}
+
+impl<'a> FailureGroup<'a> {
+    /// Returns a group of one operation, if it ended with an error that is decisive or unexpected.
+    fn from_operation(evidence: &Evidence<'a>, operation: ClientOp<'a>, never_succeeded: &[&str]) -> Option<Self> {
+        let completion = operation.completion.filter(|it| it.kind != OpKind::Ok)?;
+        let error = error_of(completion)?;
+        let must_all_succeed = evidence.setting.is_total;
+        let is_decisive = must_all_succeed || never_succeeded.contains(&&*completion.f);
+        if !is_decisive && is_expected(evidence, completion, &error) {
+            return None;
+        }
+
+        let malformed_reply = evidence
+            .setting
+            .malformed_reply
+            .as_ref()
+            .filter(|reply| reply.operation == operation.invocation.index)
+            .map(|reply| reply.description.as_str());
+        Some(Self { example: completion, error, count: 1, is_decisive, malformed_reply })
+    }
+
+    /// Adds later operations with the same name and error.
+    fn merge(&mut self, later: &Self) {
+        self.count += later.count;
+        // The run describes only one malformed reply, so its operation becomes the group's example.
+        if later.malformed_reply.is_some() {
+            self.example = later.example;
+            self.malformed_reply = later.malformed_reply;
+        }
+    }
+
+    /// Explains the group's example. The title describes its malformed reply, or else covers the whole group.
     fn explain(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> Option<Explanation> {
         let mut explanation = explain_operation(evidence, self.example.index)?;
         explanation.symptom =
@@ -129,7 +164,7 @@ impl FailureGroup<'_> {
         if let Some(description) = self.malformed_reply {
             explanation.topic = Topic::MalformedReply;
             description.clone_into(&mut explanation.title);
-            // The last step would repeat the title.
+            // The step for the completion would repeat the title.
             explanation.steps.retain(|step| step.op != Some(self.example.index));
         } else if self.count > 1 {
             explanation.title = self.title(evidence, stats);
@@ -141,13 +176,15 @@ impl FailureGroup<'_> {
     fn title(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> String {
         let Self { example: Op { f, .. }, error, count, .. } = self;
         let invoked = evidence.operations_named(f).count();
-        let has_other_failures = count + stats.by_f[&**f].ok < invoked;
-        if *count == invoked {
-            format!("none of the {invoked} {f} operations succeeded ({error}). The first was:")
+        let succeeded = stats.by_f[&**f].ok;
+        let has_other_failures = succeeded + count < invoked;
+        let summary = if *count == invoked {
+            format!("none of the {invoked} {f} operations succeeded")
         } else if has_other_failures {
-            format!("{count} of {invoked} {f} operations ended with the same error ({error}). The first was:")
+            format!("{count} of {invoked} {f} operations ended with the same error")
         } else {
-            format!("{count} of {invoked} {f} operations did not succeed ({error}). The first was:")
-        }
+            format!("{count} of {invoked} {f} operations did not succeed")
+        };
+        format!("{summary} ({error}). The first was:")
     }
 }

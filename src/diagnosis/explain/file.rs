@@ -135,17 +135,10 @@ struct StoredStderr {
 impl StoredStderr {
     fn new(node: &str, stderr: &Stderr) -> Self {
         let Stderr { text, times, printed_before, left, traces } = stderr;
-        let mut previous_ns = 0;
-        let mut after_ns = Vec::with_capacity(times.len());
-        for time in times {
-            after_ns.push(time.as_nanos() - previous_ns);
-            previous_ns = time.as_nanos();
-        }
-
         Self {
             node: node.to_owned(),
             text: text.clone(),
-            after_ns,
+            after_ns: times_to_deltas(times),
             printed_before: printed_before.clone(),
             left: *left,
             traces: traces.iter().map(|(at, lines)| (at.as_nanos(), lines.clone())).collect(),
@@ -153,17 +146,33 @@ impl StoredStderr {
     }
 
     fn restored(self) -> (Rc<str>, Stderr) {
-        let mut now_ns = 0_u64;
-        let mut times = Vec::with_capacity(self.after_ns.len());
-        for delta_ns in self.after_ns {
-            now_ns = now_ns.saturating_add(delta_ns);
-            times.push(Time::from_nanos(now_ns));
-        }
-
+        let times = deltas_to_times(&self.after_ns);
         let traces = self.traces.into_iter().map(|(ns, lines)| (Time::from_nanos(ns), lines)).collect();
         let stderr = Stderr { text: self.text, times, printed_before: self.printed_before, left: self.left, traces };
         (self.node.into(), stderr)
     }
+}
+
+/// Encodes ascending times, each as the nanoseconds since the previous one.
+fn times_to_deltas(times: &[Time]) -> Vec<u64> {
+    let mut previous_ns = 0;
+    let mut deltas_ns = Vec::with_capacity(times.len());
+    for time in times {
+        deltas_ns.push(time.as_nanos() - previous_ns);
+        previous_ns = time.as_nanos();
+    }
+    deltas_ns
+}
+
+/// Reverses `times_to_deltas`. The sum saturates, because a file may hold any numbers.
+fn deltas_to_times(deltas_ns: &[u64]) -> Vec<Time> {
+    let mut now_ns = 0_u64;
+    let mut times = Vec::with_capacity(deltas_ns.len());
+    for &delta_ns in deltas_ns {
+        now_ns = now_ns.saturating_add(delta_ns);
+        times.push(Time::from_nanos(now_ns));
+    }
+    times
 }
 
 #[derive(Serialize, Deserialize)]
@@ -265,6 +274,15 @@ struct StoredList {
     new: Vec<i64>,
 }
 
+impl StoredList {
+    /// Encodes a message's long list. Returns `None` if it has none, or if the list would exceed the encoder's limit.
+    fn encode<'a>(record: &'a MessageRecord, lists: &mut DeltaEncoder<'a>) -> Option<Self> {
+        let array = record.array.as_deref()?;
+        let delta = lists.encode(&record.src, array.list())?;
+        Some(Self { at: array.offset(), length: array.text_length(), keep: delta.shared_len, new: delta.added })
+    }
+}
+
 /// Serializes a journal to uncompressed JSON lines.
 ///
 /// # Errors
@@ -289,15 +307,7 @@ pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
 impl<'a> StoredMessage<'a> {
     /// Converts a message. `lists` remembers its long list as the base for the sender's next one.
     fn encode(record: &'a MessageRecord, lists: &mut DeltaEncoder<'a>) -> io::Result<Self> {
-        let list = record.array.as_deref().and_then(|array| {
-            let delta = lists.encode(&record.src, array.list())?;
-            Some(StoredList {
-                at: array.offset(),
-                length: array.text_length(),
-                keep: delta.shared_len,
-                new: delta.added,
-            })
-        });
+        let list = StoredList::encode(record, lists);
         let fates = record.fates.iter().map(|(at, fate)| (at.as_nanos(), fate.name().into())).collect();
         Ok(Self {
             id: record.id,
@@ -333,32 +343,48 @@ pub fn read(from: impl Read) -> io::Result<StoredJournal> {
 
 /// Reads the decompressed text of a journal.
 fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJournal> {
-    // The extra byte distinguishes a text that exceeds the limit from one that just reaches it.
-    let mut reader = io::BufReader::new(text).take(limits.text_bytes + 1);
-    // Replaces `line` with the next line, and returns whether there was one.
-    let mut next_line = |line: &mut String| -> io::Result<bool> {
-        line.clear();
-        let result = reader.read_line(line);
-        // The limit is checked first, because it may have cut a character in two.
-        if reader.limit() == 0 {
-            return Err(ExceededLimit::Text(limits.text_bytes).into());
-        }
-        Ok(result? > 0)
-    };
-
-    let mut line = String::new();
-    next_line(&mut line)?;
-    let header: StoredHeader = serde_json::from_str(&line)?;
-    let warning = format::unknown_keys_note(&serde_json::from_str(&line)?, &header);
+    let mut lines = LimitedLines::new(text, limits.text_bytes);
+    // An empty text fails to parse, like any other invalid header.
+    let header_line = lines.next_line()?.unwrap_or_default();
+    let header: StoredHeader = serde_json::from_str(header_line)?;
+    let untyped_header = serde_json::from_str(header_line)?;
+    let warning = format::unknown_keys_note(&untyped_header, &header);
 
     let mut messages = RestoredMessages::default();
-    while next_line(&mut line)? {
+    while let Some(line) = lines.next_line()? {
         if messages.count() == limits.messages {
             return Err(ExceededLimit::Messages(limits.messages).into());
         }
-        messages.add(serde_json::from_str(&line)?)?;
+        let message = serde_json::from_str(line)?;
+        messages.add(message)?;
     }
     Ok(header.into_journal(messages, warning))
+}
+
+/// Reads the lines of a text that may have at most `max_bytes` in total.
+struct LimitedLines<R> {
+    reader: io::Take<io::BufReader<R>>,
+    max_bytes: u64,
+    line: String,
+}
+
+impl<R: Read> LimitedLines<R> {
+    fn new(text: R, max_bytes: u64) -> Self {
+        // The extra byte distinguishes a text that exceeds the limit from one that just reaches it.
+        Self { reader: io::BufReader::new(text).take(max_bytes + 1), max_bytes, line: String::new() }
+    }
+
+    /// Returns the next line, or `None` at the end of the text. Fails once the text exceeds the limit.
+    fn next_line(&mut self) -> io::Result<Option<&str>> {
+        self.line.clear();
+        let result = self.reader.read_line(&mut self.line);
+        // The limit is checked first, because it may have cut a character in two.
+        if self.reader.limit() == 0 {
+            return Err(ExceededLimit::Text(self.max_bytes).into());
+        }
+        let length = result?;
+        Ok(if length == 0 { None } else { Some(&self.line) })
+    }
 }
 
 /// The messages that have been read from a file so far.
