@@ -92,18 +92,34 @@ fn example_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Vec<Ex
     let times: Vec<_> = messages.iter().map(|message| evidence.us(message.sent)).collect();
     let later = &messages[first_shown(&times)..];
     // The later messages may have been held until the end of the test, so the earlier ones are searched as well.
-    if let Some(steps) = loop_steps(evidence, later).or_else(|| loop_steps(evidence, messages)) {
-        return steps;
-    }
+    loop_steps(evidence, later)
+        .or_else(|| loop_steps(evidence, messages))
+        .unwrap_or_else(|| first_link_steps(evidence, later))
+}
 
-    let first = later[0];
+/// Shows the first message and its successors on the same link, each with the error that refused it, if any.
+fn first_link_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Vec<ExplanationStep> {
+    let Some(first) = messages.first() else { return Vec::new() };
     let mut steps = Vec::new();
-    for message in later.iter().filter(|it| it.src == first.src && it.dest == first.dest).take(EXAMPLE_COUNT) {
-        let error = evidence.reply_to(message).filter(|it| it.header.kind_or_empty() == "error");
-        let refusal = error.map(|error| format!(", and refused with {}", error_text(error)));
-        steps.push(message_step_with_suffix(evidence, message, &refusal.unwrap_or_default()));
+    for message in messages.iter().filter(|it| is_same_link(it, first)).take(EXAMPLE_COUNT) {
+        let refusal = match evidence.reply_to(message) {
+            Some(reply) if reply.header.kind_or_empty() == "error" => {
+                format!(", and refused with {}", error_text(reply))
+            }
+            Some(_) | None => String::new(),
+        };
+        steps.push(message_step_with_suffix(evidence, message, &refusal));
     }
     steps
+}
+
+fn is_same_link(one: &MessageRecord, other: &MessageRecord) -> bool {
+    one.src == other.src && one.dest == other.dest
+}
+
+/// Returns whether `message` was sent after `earlier` had arrived. Within one instant, the IDs give the order.
+fn follows_arrival(message: &MessageRecord, earlier: &MessageRecord) -> bool {
+    message.id > earlier.id && earlier.arrivals().next().is_some_and(|arrived| message.sent >= arrived)
 }
 
 /// Returns the steps in which a node sends a message, receives a copy, and sends the message on the same link again.
@@ -111,25 +127,20 @@ fn loop_steps(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> Option<Ve
     // A receiver that sends nothing is no part of the loop.
     let senders: HashSet<_> = messages.iter().map(|it| &it.src).collect();
     let first = messages.iter().find(|it| it.has_arrived() && senders.contains(&it.dest))?;
-    let copies = messages.iter().filter(|it| it.header.fingerprint == first.header.fingerprint);
 
-    // Each message must follow the arrival of the one before. Within one instant, the IDs give the order.
-    let delivered_at = first.arrivals().next()?;
-    let received = copies
-        .clone()
-        .find(|it| it.dest == first.src && it.sent >= delivered_at && it.id > first.id && it.has_arrived())?;
-    let received_at = received.arrivals().next()?;
-    let mut on_first_link = copies.filter(|it| it.src == first.src && it.dest == first.dest);
-    let again = on_first_link.find(|it| it.sent >= received_at && it.id > received.id)?;
+    let copies = || messages.iter().filter(|it| it.header.fingerprint == first.header.fingerprint);
+    let received = copies().find(|it| it.dest == first.src && follows_arrival(it, first) && it.has_arrived())?;
+    let resent = copies().find(|it| is_same_link(it, first) && follows_arrival(it, received))?;
 
     Some(vec![
         message_step(evidence, first),
         message_step_with_suffix(evidence, received, &format!(", so {} got the same message back", first.src)),
-        message_step(evidence, again),
+        message_step(evidence, resent),
     ])
 }
 
-/// Returns the index of the first message to show, given the times of all. The first ones may be legitimate.
+/// Returns the index of the first message to show, given the send times of all, which must not be empty. The first
+/// messages may be legitimate, so up to half of all are skipped.
 fn first_shown(times: &[i64]) -> usize {
     let middle = times.len() / 2;
     // The first half of a flood takes about as long as the second, so much older messages are normal traffic.

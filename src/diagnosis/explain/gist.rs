@@ -2,7 +2,7 @@
 
 use gossip_gloomers_simulator::cluster::crash_output::cause;
 
-use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, SiteEvent, StepFact, Topic};
+use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Place, Site, SiteEvent, StepFact, Topic};
 use crate::trace::Story;
 
 /// The maximum number of sites in a gist. A deadlock has at least two.
@@ -23,11 +23,16 @@ impl Explanation {
     #[must_use]
     pub fn without_innocent_sites(&self) -> Self {
         let mut kept = self.clone();
-        kept.sites.retain(|site| !self.is_innocent(site));
-        for step in &mut kept.steps {
-            step.sites.retain(|site| !self.is_innocent(site));
-        }
+        kept.remove_sites(|site| self.is_innocent(site));
         kept
+    }
+
+    /// Removes the selected sites from the explanation and from its steps.
+    fn remove_sites(&mut self, is_removed: impl Fn(&Site) -> bool) {
+        self.sites.retain(|site| !is_removed(site));
+        for step in &mut self.steps {
+            step.sites.retain(|site| !is_removed(site));
+        }
     }
 
     /// Removes the steps about messages that may belong to concurrent requests, provided that a site shows where the
@@ -50,9 +55,11 @@ impl Explanation {
         self
     }
 
+    /// Returns whether a site says nothing about the bug: it shows only the thread that writes all messages, or a
+    /// routine reply.
     fn is_innocent(&self, site: &Site) -> bool {
-        let is_writer = matches!(site.event, SiteEvent::Written { .. }) && !site.places.is_empty();
-        is_writer || site.message().is_some_and(|id| self.routine_replies.contains(&id))
+        let shows_writing_thread = matches!(site.event, SiteEvent::Written { .. }) && !site.places.is_empty();
+        shows_writing_thread || site.message().is_some_and(|id| self.routine_replies.contains(&id))
     }
 
     /// Returns the places in the program to look at first, apart from those of the unusual events.
@@ -60,14 +67,18 @@ impl Explanation {
     pub fn main_sites(&self) -> Vec<Site> {
         let mut main: Vec<Site> = Vec::new();
         for site in self.telling_sites() {
-            let is_of_event =
-                self.events.iter().any(|event| event.place.is_some() && event.place.as_ref() == site.origin());
-            if !is_of_event && main.iter().all(|earlier| earlier.places != site.places) {
+            let is_repeated = main.iter().any(|earlier| earlier.places == site.places);
+            let is_shown_by_event = site.origin().is_some_and(|origin| self.has_event_at(origin));
+            if !is_repeated && !is_shown_by_event {
                 main.push(site.clone());
             }
         }
         main.truncate(MAX_SITES);
         main
+    }
+
+    fn has_event_at(&self, place: &Place) -> bool {
+        self.events.iter().any(|event| event.place.as_ref() == Some(place))
     }
 
     /// Returns the sites that have a place and may be related to the bug, most promising first.
@@ -97,9 +108,13 @@ impl Explanation {
     /// switch is always kept.
     #[must_use]
     pub fn beside_trace(&self) -> Self {
-        let has_switch =
-            |step: &ExplanationStep| step.sites.iter().any(|site| matches!(site.event, SiteEvent::Switched { .. }));
-        let is_in_trace = |step: &ExplanationStep| match step.claim {
+        let is_switch = |site: &Site| matches!(site.event, SiteEvent::Switched { .. });
+        self.without_steps(|step| self.retells_trace(step) && !step.sites.iter().any(is_switch))
+    }
+
+    /// Returns whether a step adds nothing to the trace of this explanation.
+    fn retells_trace(&self, step: &ExplanationStep) -> bool {
+        match step.claim {
             // The messages of a flood are its decisive events.
             Claim::Sent { .. } | Claim::Had => self.topic != Topic::Flood,
             Claim::Operation { .. } | Claim::Has | Claim::Lacks => {
@@ -107,8 +122,7 @@ impl Explanation {
             }
             Claim::Remark { .. } => matches!(step.fact(), Some(StepFact::AnsweredNobody { .. })),
             Claim::NotSent | Claim::Outage => false,
-        };
-        self.without_steps(|step| is_in_trace(step) && !has_switch(step))
+        }
     }
 
     /// Returns the explanation without the last input of a node, if the story has that.
@@ -134,37 +148,39 @@ impl Explanation {
     #[must_use]
     pub fn split(&self, fits: impl Fn(&Self) -> bool) -> SplitExplanation {
         let mut details = self.without_repetitions();
-        let mut gist = self.extract_gist(&mut details);
+        let mut gist = details.take_lead();
+        gist.steps.extend(self.error_remark());
+        gist.sites = self.main_sites();
+        gist.events.clone_from(&self.events);
         gist.shorten_until(fits);
 
-        // The details keep the sites and events for which the gist has no room. It drops events from the end.
-        details.sites.retain(|site| !gist.sites.contains(site));
-        for step in &mut details.steps {
-            step.sites.retain(|site| !gist.sites.contains(site));
-        }
-        details.events = self.events[gist.events.len()..].to_vec();
+        // The details keep the sites and events for which the gist has no room. Shortening drops events from the end.
+        details.remove_sites(|site| gist.sites.contains(site));
+        details.events.drain(..gist.events.len());
         SplitExplanation { details, gist }
     }
 
-    /// Builds the unshortened gist. The events, the leading hints and the main step are moved out of `details`.
-    fn extract_gist(&self, details: &mut Self) -> Self {
-        let mut gist = Self::new(self.topic, self.title.clone(), Vec::new());
-        gist.sites = self.main_sites();
-        gist.events = std::mem::take(&mut details.events);
-        gist.hint_of_full_test = details.hint_of_full_test.take();
+    /// Moves the leading hints and the main step, without its sites, into a new explanation with the same title.
+    fn take_lead(&mut self) -> Self {
+        let mut lead = Self::new(self.topic, self.title.clone(), Vec::new());
+        lead.hint_of_full_test = self.hint_of_full_test.take();
+        if !self.hints.is_empty() {
+            let first_hint = self.hints.remove(0);
+            lead.hints.push(first_hint);
+        }
+        if let Some(position) = self.main_step_position() {
+            let mut step = self.steps.remove(position);
+            step.sites.clear();
+            lead.steps.push(step);
+        }
+        lead
+    }
 
-        if !details.hints.is_empty() {
-            gist.hints.push(details.hints.remove(0));
-        }
-        if let Some(position) = details.main_step() {
-            gist.steps.push(ExplanationStep { sites: Vec::new(), ..details.steps.remove(position) });
-        }
-        if let Some((node, stderr)) = self.quoted_stderr()
-            && let Some(error) = cause(&stderr)
-        {
-            gist.steps.push(ExplanationStep::remark(format!("The error on {node} was: {error}")));
-        }
-        gist
+    /// Returns a remark that names the error in the stderr that the explanation quotes.
+    fn error_remark(&self) -> Option<ExplanationStep> {
+        let (node, stderr) = self.quoted_stderr()?;
+        let error = cause(&stderr)?;
+        Some(ExplanationStep::remark(format!("The error on {node} was: {error}")))
     }
 
     /// Abbreviates the places of a gist and then drops its least useful parts, until it `fits` or cannot shrink.
@@ -181,7 +197,7 @@ impl Explanation {
     }
 
     /// Returns the position of the step without which the title is hard to understand.
-    fn main_step(&self) -> Option<usize> {
+    fn main_step_position(&self) -> Option<usize> {
         if self.introduces_example() {
             return Some(0);
         }
@@ -195,13 +211,14 @@ impl Explanation {
     /// event beside the last site.
     fn without_least_part(&self) -> Option<Self> {
         let mut gist = self.clone();
-        if gist.events.len() > gist.sites.len().max(1) {
+        let has_surplus_events = gist.events.len() > 1 && gist.events.len() > gist.sites.len();
+        if has_surplus_events {
             gist.events.pop();
         } else if let Some(site) = gist.sites.iter_mut().rfind(|site| site.places.len() > 1) {
             site.places.pop();
         } else if gist.sites.len() > 1 {
             gist.sites.pop();
-        } else if gist.sites.len() + gist.events.len() > 1 {
+        } else if gist.sites.len() == 1 && gist.events.len() == 1 {
             gist.events.pop();
         } else {
             return None;
@@ -213,7 +230,6 @@ impl Explanation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::Place;
 
     #[test]
     fn a_gist_has_a_few_distinct_sites_and_the_details_have_the_rest() {

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use gossip_gloomers_simulator::nemesis::{Family, HistoryPoint};
+use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, HistoryPoint};
 
 use crate::evidence::Evidence;
 use crate::explain::{Explanation, ExplanationStep, Outage, StepFact, Topic};
@@ -21,23 +21,26 @@ pub(super) fn fault_steps(
     let mut steps = Vec::new();
     for span in evidence.faults().spans.all() {
         let Some(node) = span.host.as_ref().filter(|host| is_selected(host)) else { continue };
-        let from_us = span.start.us();
-
-        if let Family::Disk(fault) = span.kind.family() {
-            let until_us = span.over().map(HistoryPoint::us);
-            let overlaps = from_us <= *during.end() && until_us.is_none_or(|us| us >= *during.start());
-            if overlaps {
-                steps.push(StepFact::DiskFault { node: node.clone(), fault, until_us }.step().at(from_us).on(node));
-            }
-        } else if let Some(back_us) = span.back_us()
-            && during.contains(&from_us)
-        {
-            steps.push(StepFact::ClockBack { node: node.clone(), back_us }.step().at(from_us).on(node));
+        if let Some(fact) = fault_fact(span, node, &during) {
+            steps.push(fact.step().at(span.start.us()).on(node));
         }
     }
-
     steps.sort_by_key(ExplanationStep::time_order);
     steps
+}
+
+/// Describes a fault of `node` if it is a disk fault that overlaps the interval, or a backward clock jump within it.
+fn fault_fact(span: &FaultSpan, node: &str, during: &RangeInclusive<i64>) -> Option<StepFact> {
+    let from_us = span.start.us();
+    if let Family::Disk(fault) = span.kind.family() {
+        let until_us = span.over().map(HistoryPoint::us);
+        let overlaps = from_us <= *during.end() && until_us.is_none_or(|us| us >= *during.start());
+        if overlaps { Some(StepFact::DiskFault { node: node.to_owned(), fault, until_us }) } else { None }
+    } else if during.contains(&from_us) {
+        span.back_us().map(|back_us| StepFact::ClockBack { node: node.to_owned(), back_us })
+    } else {
+        None
+    }
 }
 
 /// Returns the interval from the earliest to the latest step, or `None` if no step has a time.
@@ -48,19 +51,18 @@ pub(super) fn time_span<'s>(steps: impl Iterator<Item = &'s ExplanationStep> + C
 
 /// Inserts the faults that the nodes of an explanation had between its first and its last step. If the paths of values
 /// are unknown, any node may have stored the value, so the faults of all nodes count.
-pub(super) fn add_context(evidence: &Evidence<'_>, explained: &mut Vec<ExplanationStep>) {
-    let Some(span_us) = time_span(explained.iter()) else { return };
+pub(super) fn add_context(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationStep>) {
+    let Some(span_us) = time_span(steps.iter()) else { return };
     let has_unknown_paths = evidence.has_unknown_paths();
-    let is_involved = |node: &str| has_unknown_paths || explained.iter().any(|step| step.node.as_deref() == Some(node));
-    let mut added = fault_steps(evidence, is_involved, span_us);
-    added.retain(|step| !explained.contains(step));
+    let mut faults = fault_steps(evidence, |node| has_unknown_paths || has_step_on(steps, node), span_us);
+    faults.retain(|fault| !steps.contains(fault));
 
-    let omitted = not_shown(added.len(), MAX_FAULTS, "disk or clock fault");
-    for step in added.into_iter().take(MAX_FAULTS) {
-        let later = explained.iter().position(|other| other.time_us >= step.time_us);
-        explained.insert(later.unwrap_or(explained.len()), step);
+    let omission_note = not_shown(faults.len(), MAX_FAULTS, "disk or clock fault");
+    for fault in faults.into_iter().take(MAX_FAULTS) {
+        let position = steps.iter().position(|step| step.time_us >= fault.time_us).unwrap_or(steps.len());
+        steps.insert(position, fault);
     }
-    explained.extend(omitted.map(ExplanationStep::remark));
+    steps.extend(omission_note.map(ExplanationStep::remark));
 }
 
 /// If the nodes have no disks, prefixes the title of an explanation with the kill that best explains its lost write. A
@@ -87,21 +89,21 @@ fn closest_kill<'e>(evidence: &'e Evidence<'_>, explanation: &Explanation) -> Op
     let nodes = evidence.setting.nodes.iter();
     let kills = nodes.flat_map(|node| evidence.faults().kills_overlapping(node, i64::MIN, end_us));
     kills.filter(|kill| may_explain_loss(explanation, kill, write_us)).min_by_key(|kill| {
-        let is_bystander = !names_node(explanation, &kill.node);
+        let is_bystander = !has_step_on(&explanation.steps, &kill.node);
         let precedes_write = kill.from_us < write_us;
         (is_bystander, precedes_write, kill.from_us.abs_diff(write_us))
     })
 }
 
-/// Returns whether a kill may have caused the loss of the explanation's first operation, a write at `write_us`.
+/// Returns whether a kill may have caused the loss of the explanation's first operation, a write at `write_us`. Kills
+/// are ruled out only for lost values and for registers.
 fn may_explain_loss(explanation: &Explanation, kill: &Outage, write_us: i64) -> bool {
     let follows_write = kill.from_us >= write_us;
     if explanation.topic == Topic::Anomaly("lost") {
-        let write_step = explanation.steps.iter().find(|step| step.op.is_some());
-        let is_writer_killed = write_step.is_some_and(|step| step.node.as_ref() == Some(&kill.node));
+        let is_writer_killed = first_operation_node(&explanation.steps) == Some(&kill.node);
         // The steps name every node that had the value. A kill before the write erased no copy, but it may have made
         // the writer forget where to send the value.
-        is_writer_killed || (follows_write && names_node(explanation, &kill.node))
+        is_writer_killed || (follows_write && has_step_on(&explanation.steps, &kill.node))
     } else if explanation.topic == Topic::NotLinearizable {
         // A write replaces the whole value of a register, so only a later kill can erase it.
         follows_write
@@ -110,6 +112,11 @@ fn may_explain_loss(explanation: &Explanation, kill: &Outage, write_us: i64) -> 
     }
 }
 
-fn names_node(explanation: &Explanation, node: &str) -> bool {
-    explanation.steps.iter().any(|step| step.node.as_deref() == Some(node))
+fn has_step_on(steps: &[ExplanationStep], node: &str) -> bool {
+    steps.iter().any(|step| step.node.as_deref() == Some(node))
+}
+
+/// Returns the node of the first step that is about an operation.
+fn first_operation_node(steps: &[ExplanationStep]) -> Option<&str> {
+    steps.iter().find(|step| step.op.is_some())?.node.as_deref()
 }

@@ -15,6 +15,8 @@ use crate::words::{list, not_shown, times};
 
 /// The maximum number of requests listed.
 const MAX_REQUESTS: usize = 4;
+/// The maximum number of IDs after a restart that are compared with those before it.
+const MAX_COMPARED_IDS: usize = 4;
 
 /// 2^53, above which a 64-bit float cannot hold every integer.
 const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
@@ -29,56 +31,81 @@ const TICK_TOLERANCE_NS: i128 = 1_000_000;
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> ExplainedAnomalies {
     let calls = calls::reconstruct(evidence);
     let problems = calls::find_problems(evidence, &calls);
-    let float_hint = as_floats(evidence);
+    let float_hint = float_precision_hint(evidence);
     ExplainedAnomalies::explain_first(&report.duplicated, |(id, _)| {
-        let mut explanation = explain(evidence, &calls, &problems, id);
-        // Equal IDs on all nodes may be a result of rounding to floats, so that hint does not establish the cause.
-        let is_cause_unknown = matches!(explanation.hints[..], [] | [Hint::SameIdsOnEachNode { .. }]);
-        if is_cause_unknown && let Some(hint) = &float_hint {
+        let ops = operations_returning(evidence, id);
+        let mut explanation = describe_generation(evidence, Topic::DuplicateId, id, &ops);
+        add_causes(evidence, &calls, &problems, &ops, &mut explanation);
+        if let Some(hint) = &float_hint
+            && is_cause_unknown(&explanation.hints)
+        {
             explanation.hints.insert(0, hint.clone());
         }
         Some(explanation)
     })
 }
 
-/// Shows which nodes generated an ID. Returns `None` if no node did.
-pub(super) fn explain_value(evidence: &Evidence<'_>, id: &Value) -> Option<Explanation> {
-    let explanation = explain(evidence, &[], &[], id);
-    match explanation.steps.len() {
-        0 => None,
-        1 => Some(Explanation { topic: Topic::Id, ..explanation }),
-        _ => Some(explanation),
-    }
+/// Returns whether the hints leave open why an ID was duplicated. Equal IDs on all nodes establish no cause, because
+/// they may be a result of rounding to floats.
+const fn is_cause_unknown(hints: &[Hint]) -> bool {
+    matches!(hints, [] | [Hint::SameIdsOnEachNode { .. }])
 }
 
-/// Lists the operations that returned an ID and, if there are several, looks for the cause.
-fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], run_problems: &[CallProblem], id: &Value) -> Explanation {
-    let ops: Vec<_> = evidence.operations().filter(|op| op.success().is_some_and(|end| end.value == *id)).collect();
+/// Shows which nodes generated an ID, without examining their service calls. Returns `None` if no node did.
+pub(super) fn explain_value(evidence: &Evidence<'_>, id: &Value) -> Option<Explanation> {
+    let ops = operations_returning(evidence, id);
+    let topic = match ops.len() {
+        0 => return None,
+        1 => Topic::Id,
+        _ => Topic::DuplicateId,
+    };
+    let mut explanation = describe_generation(evidence, topic, id, &ops);
+    add_causes(evidence, &[], &[], &ops, &mut explanation);
+    Some(explanation)
+}
+
+fn operations_returning<'a>(evidence: &Evidence<'a>, id: &Value) -> Vec<ClientOp<'a>> {
+    evidence.operations().filter(|op| op.success().is_some_and(|end| end.value == *id)).collect()
+}
+
+/// Lists the operations that returned an ID, without a cause.
+fn describe_generation(evidence: &Evidence<'_>, topic: Topic, id: &Value, ops: &[ClientOp<'_>]) -> Explanation {
     let completions: Vec<&Op> = ops.iter().filter_map(|op| op.completion).collect();
     let nodes: BTreeSet<&str> = completions.iter().map(|end| evidence.node_of(end)).collect();
 
-    let name = id.to_json();
-    let title = format!("ID {name} was generated {} on {}", times(completions.len()), list(&nodes));
-    let mut steps = generation_steps(evidence, &completions, &name);
-    let mut hints = Vec::new();
-    if let [first, second, ..] = completions[..] {
-        if let Some(kill) = kill_before_repetition(evidence, &completions) {
-            // The kill goes between the steps of `first` and `second`.
-            steps.insert(1, ExplanationStep::outage(evidence, kill));
-            hints.extend(repeated_after_restart(evidence, kill));
-        }
+    let id_text = id.to_json();
+    let title = format!("ID {id_text} was generated {} on {}", times(completions.len()), list(&nodes));
+    let steps = generation_steps(evidence, &completions, &id_text);
+    Explanation { value: Some(id_text), ..Explanation::new(topic, title, steps) }
+}
 
-        let problems = calls::problems_during(evidence, calls, run_problems, &ops);
-        steps.extend(problems.first().map(|problem| problem.step.clone()));
-        hints.extend(calls::hints(&problems));
-        hints.extend(ops.iter().find_map(|op| after_failed_cas(evidence, calls, *op)));
+/// If several `ops` returned one ID, adds the likely causes to an explanation whose steps list those operations.
+fn add_causes(
+    evidence: &Evidence<'_>,
+    calls: &[KvCall<'_>],
+    run_problems: &[CallProblem],
+    ops: &[ClientOp<'_>],
+    explanation: &mut Explanation,
+) {
+    let Explanation { steps, hints, .. } = explanation;
+    let completions: Vec<&Op> = ops.iter().filter_map(|op| op.completion).collect();
+    let [first, second, ..] = completions[..] else { return };
 
-        // A pattern in the IDs is mentioned only if no event of the run accounts for the duplicate.
-        if hints.is_empty() {
-            hints.extend(clock_based(evidence, first, second).or_else(|| same_sequence(evidence, first, second)));
-        }
+    if let Some(kill) = kill_before_repetition(evidence, &completions) {
+        // The kill goes between the steps of `first` and `second`.
+        steps.insert(1, ExplanationStep::outage(evidence, kill));
+        hints.extend(restart_hint(evidence, kill));
     }
-    Explanation { value: Some(name), hints, ..Explanation::new(Topic::DuplicateId, title, steps) }
+
+    let problems = calls::problems_during(evidence, calls, run_problems, ops);
+    steps.extend(problems.first().map(|problem| problem.step.clone()));
+    hints.extend(calls::hints(&problems));
+    hints.extend(ops.iter().find_map(|op| failed_cas_hint(evidence, calls, *op)));
+
+    // A pattern in the IDs is mentioned only if no event of the run accounts for the duplicate.
+    if hints.is_empty() {
+        hints.extend(clock_hint(evidence, first, second).or_else(|| same_sequence_hint(evidence, first, second)));
+    }
 }
 
 /// If a single node generated all copies of an ID, returns a kill of that node between the first two.
@@ -113,7 +140,7 @@ fn successes_on<'e>(evidence: &'e Evidence<'_>, node: &'e str) -> impl DoubleEnd
 }
 
 /// Returns a hint if the ID was returned right after a failed cas, and the node stored nothing during the operation.
-fn after_failed_cas(evidence: &Evidence<'_>, calls: &[KvCall<'_>], op: ClientOp<'_>) -> Option<Hint> {
+fn failed_cas_hint(evidence: &Evidence<'_>, calls: &[KvCall<'_>], op: ClientOp<'_>) -> Option<Hint> {
     let op_calls = calls::during(evidence, calls, op);
     let last = op_calls.last()?;
     if !matches!(last.action, CallKind::Refused(_)) || op_calls.iter().any(|call| call.stored().is_some()) {
@@ -127,12 +154,14 @@ fn after_failed_cas(evidence: &Evidence<'_>, calls: &[KvCall<'_>], op: ClientOp<
 }
 
 /// Returns a hint if, after a kill, the node repeated earlier IDs in the same order.
-fn repeated_after_restart(evidence: &Evidence<'_>, kill: &Outage) -> Option<Hint> {
+fn restart_hint(evidence: &Evidence<'_>, kill: &Outage) -> Option<Hint> {
     let (before, after): (Vec<_>, Vec<_>) =
         successes_on(evidence, &kill.node).partition(|op| op.time_us() <= kill.from_us);
     let next = after.first()?;
     let repeat_start = before.iter().position(|op| op.value == next.value)?;
-    if before[repeat_start..].iter().zip(&after).take(MAX_REQUESTS).any(|(old, new)| old.value != new.value) {
+    let mut pairs = before[repeat_start..].iter().zip(&after).take(MAX_COMPARED_IDS);
+    let is_same_order = pairs.all(|(old, new)| old.value == new.value);
+    if !is_same_order {
         return None;
     }
 
@@ -145,10 +174,12 @@ fn repeated_after_restart(evidence: &Evidence<'_>, kill: &Outage) -> Option<Hint
 }
 
 /// Returns a hint if the longest number in a node's IDs advances like a clock, and both duplicates fall in one tick.
-fn clock_based(evidence: &Evidence<'_>, first: &Op, second: &Op) -> Option<Hint> {
+fn clock_hint(evidence: &Evidence<'_>, first: &Op, second: &Op) -> Option<Hint> {
     let node = evidence.node_of(first);
     let mut generated = successes_on(evidence, node);
-    let rate = ticks_per_second(generated.next()?, generated.next_back()?)?;
+    let earliest = generated.next()?;
+    let latest = generated.next_back()?;
+    let rate = ticks_per_second(earliest, latest)?;
 
     let tick_ns = NS_PER_SECOND / rate;
     let apart_ns = (second.time - first.time).abs();
@@ -166,8 +197,10 @@ fn clock_based(evidence: &Evidence<'_>, first: &Op, second: &Op) -> Option<Hint>
 /// of ten, from seconds to nanoseconds.
 fn ticks_per_second(earlier: &Op, later: &Op) -> Option<i128> {
     let start = longest_number(&earlier.value)?;
-    let ticks = longest_number(&later.value)?.checked_sub(start)?;
-    if start <= MIN_TIMESTAMP || ticks <= 1 {
+    let end = longest_number(&later.value)?;
+    let ticks = end.checked_sub(start)?;
+    let is_advancing_timestamp = start > MIN_TIMESTAMP && ticks > 1;
+    if !is_advancing_timestamp {
         return None;
     }
 
@@ -175,7 +208,10 @@ fn ticks_per_second(earlier: &Op, later: &Op) -> Option<i128> {
     let tolerance = 1 + ticks / 100;
     let elapsed_ns = i128::from(later.time - earlier.time);
     let mut rates = (0..=NS_PER_SECOND.ilog10()).map(|power| 10_i128.pow(power));
-    rates.find(|rate| (ticks - elapsed_ns * rate / NS_PER_SECOND).abs() <= tolerance)
+    rates.find(|rate| {
+        let expected_ticks = elapsed_ns * rate / NS_PER_SECOND;
+        (ticks - expected_ticks).abs() <= tolerance
+    })
 }
 
 fn longest_number(id: &Value) -> Option<i128> {
@@ -183,7 +219,7 @@ fn longest_number(id: &Value) -> Option<i128> {
 }
 
 /// Returns a hint if every ID is an integer above 2^53 with exactly the digits that printing a float gives.
-fn as_floats(evidence: &Evidence<'_>) -> Option<Hint> {
+fn float_precision_hint(evidence: &Evidence<'_>) -> Option<Hint> {
     let is_float = |id: String| id.parse().is_ok_and(|float: f64| float > MAX_EXACT_FLOAT && float.to_string() == id);
     if !evidence.successes().map(|op| op.value.to_json()).all(is_float) {
         return None;
@@ -192,7 +228,7 @@ fn as_floats(evidence: &Evidence<'_>) -> Option<Hint> {
 }
 
 /// Returns a hint if the nodes of two operations generate the same IDs in the same order.
-fn same_sequence(evidence: &Evidence<'_>, first: &Op, second: &Op) -> Option<Hint> {
+fn same_sequence_hint(evidence: &Evidence<'_>, first: &Op, second: &Op) -> Option<Hint> {
     let first_node = evidence.node_of(first);
     let second_node = evidence.node_of(second);
     if first_node == second_node {

@@ -69,15 +69,11 @@ impl<'a> TracedValue<'a> {
     ) -> Vec<Self> {
         let paths = evidence.value_paths(items_of);
         let items: Vec<_> = wanted.iter().map(|value| value.item.clone()).collect();
+        let carriers_by_item = evidence.carriers(paths, &items);
 
         let mut traced = Vec::new();
-        for (ValueToTrace { adds, .. }, mut carriers) in wanted.iter().zip(evidence.carriers(paths, &items)) {
-            // A match in a message sent before the first add is a coincidence.
-            let first_add_us = adds.iter().map(|add| add.start_us()).min().unwrap_or_default();
-            carriers.retain(|record| evidence.us(record.sent) >= first_add_us);
-
-            let requests: Vec<_> = adds.iter().flat_map(|add| evidence.exchange(*add).requests).collect();
-            let journey = Journey::follow(&requests, carriers);
+        for (ValueToTrace { adds, .. }, carriers) in wanted.iter().zip(carriers_by_item) {
+            let journey = Journey::follow(evidence, adds, carriers);
             traced.push(Self { adds: adds.clone(), journey, is_traceable: !paths.is_empty() });
         }
         traced
@@ -90,44 +86,32 @@ impl<'a> TracedValue<'a> {
 
     /// Explains how the value reached each node.
     pub(super) fn explain_path(&self, evidence: &Evidence<'_>, name: &str) -> Explanation {
-        let mut steps = Vec::new();
-        let invoked_us = self.adds.first().map_or(0, |it| it.start_us());
-        if let Some(ClientOp { invocation: add, .. }) = self.adds.first() {
-            let node = evidence.node_of(add);
-            let sentence = format!("A client sent value {name} to {node} (operation {}).", add.index);
-            steps.push(ExplanationStep::operation(add, node, sentence));
-        }
+        let first_add = self.adds.first().copied();
+        let invoked_us = first_add.map_or(0, ClientOp::start_us);
 
+        let mut steps = Vec::from_iter(first_add.map(|add| invocation_step(evidence, add, name)));
         steps.extend(self.journey.hop_steps(evidence, invoked_us));
         steps.extend(self.journey.unknown_source(evidence));
         if !self.is_traceable && evidence.has_server_messages() {
             steps.push(StepFact::ValuesNotVisible.step());
         }
-
-        if let Some(end) = self.adds.first().and_then(|it| it.completion) {
-            let took = duration(end.time_us() - invoked_us);
-            let mut step = outcome_step(evidence.node_of(end), end, name);
-            step.sentence = format!("{} The operation took {took}.", step.sentence);
-            steps.push(step);
-        }
-
+        steps.extend(first_add.and_then(|add| completion_step(evidence, add, name)));
         steps.sort_by_key(ExplanationStep::time_order);
+
         let title = format!("how value {name} spread");
         Explanation { value: Some(name.to_owned()), ..Explanation::new(Topic::Journey, title, steps) }
     }
 }
 
 impl<'a> Journey<'a> {
-    /// Follows a value from the client requests that added it through the `carriers`, which are in send order.
-    fn follow(requests: &[&'a MessageRecord], carriers: Vec<&'a MessageRecord>) -> Self {
-        let mut holders: BTreeMap<&str, FirstReceipt<'_>> = BTreeMap::new();
-        for &message in requests.iter().chain(&carriers) {
-            let Some(time) = message.arrivals().min() else { continue };
-            let is_first = holders.get(&*message.dest).is_none_or(|it| (time, message.id) < (it.time, it.message.id));
-            if is_first {
-                holders.insert(&message.dest, FirstReceipt { time, message });
-            }
-        }
+    /// Follows a value from the operations that added it through the `carriers`, which are in send order.
+    fn follow(evidence: &Evidence<'a>, adds: &[ClientOp<'a>], mut carriers: Vec<&'a MessageRecord>) -> Self {
+        // A match in a message sent before the first add is a coincidence.
+        let first_add_us = adds.iter().map(|add| add.start_us()).min().unwrap_or_default();
+        carriers.retain(|record| evidence.us(record.sent) >= first_add_us);
+
+        let requests = adds.iter().flat_map(|add| evidence.exchange(*add).requests);
+        let holders = first_receipts(requests.chain(carriers.iter().copied()));
 
         // A node may pass the value on in the instant in which it receives it.
         let precedes_receipt =
@@ -181,29 +165,64 @@ impl<'a> Journey<'a> {
     /// Describes one or more simultaneous deliveries from one sender, with the type and the delays of the first.
     fn hop_step(&self, evidence: &Evidence<'_>, receipts: &[FirstReceipt<'_>], invoked_us: i64) -> ExplanationStep {
         let FirstReceipt { time, message } = receipts[0];
-        let sender = &message.src;
-        let sent_us = evidence.us(message.sent);
         let arrived_us = evidence.us(time);
         let ids: Vec<_> = receipts.iter().map(|it| it.message.id).collect();
-
-        let held = match self.first_receipt(sender) {
-            Some(receipt) => format!(" held it for {} and then", duration(sent_us - evidence.us(receipt.time))),
-            None => String::new(),
-        };
-        let kind = match message.kind() {
-            Some(kind) => format!("`{kind}`"),
-            None => "a message".to_owned(),
-        };
-        let citation = format!("{} {}", singular_or_plural(ids.len(), "message", "messages"), list(&ids));
         let sentence = format!(
-            "{receivers} received the value {delay} after the invocation. {sender}{held} sent {kind} ({citation}), \
+            "{receivers} received the value {delay} after the invocation. {sending} ({citation}), \
              which took {transit}.",
             receivers = list(receipts.iter().map(|it| &it.message.dest)),
             delay = duration(arrived_us - invoked_us),
-            transit = duration(arrived_us - sent_us)
+            sending = self.describe_sending(evidence, message),
+            citation = cite_messages(&ids),
+            transit = duration(arrived_us - evidence.us(message.sent))
         );
 
         let step = ExplanationStep::new(Claim::Had, sentence).at(arrived_us).with_messages(ids);
         if receipts.len() == 1 { step.on(&message.dest) } else { step }
     }
+
+    /// Says who sent a message with the value, and for how long the sender had held the value, if that is known.
+    fn describe_sending(&self, evidence: &Evidence<'_>, message: &MessageRecord) -> String {
+        let sender = &message.src;
+        let kind = match message.kind() {
+            Some(kind) => format!("`{kind}`"),
+            None => "a message".to_owned(),
+        };
+        let Some(receipt) = self.first_receipt(sender) else { return format!("{sender} sent {kind}") };
+        let held = duration(evidence.us(message.sent) - evidence.us(receipt.time));
+        format!("{sender} held it for {held} and then sent {kind}")
+    }
+}
+
+/// Returns the first of the `messages` to arrive at each receiver. Within one instant, the IDs give the order.
+fn first_receipts<'a>(messages: impl Iterator<Item = &'a MessageRecord>) -> BTreeMap<&'a str, FirstReceipt<'a>> {
+    let mut receipts: BTreeMap<&str, FirstReceipt<'_>> = BTreeMap::new();
+    for message in messages {
+        let Some(time) = message.arrivals().min() else { continue };
+        let is_first = receipts.get(&*message.dest).is_none_or(|it| (time, message.id) < (it.time, it.message.id));
+        if is_first {
+            receipts.insert(&message.dest, FirstReceipt { time, message });
+        }
+    }
+    receipts
+}
+
+/// Says that a client asked to add the value `name`.
+fn invocation_step(evidence: &Evidence<'_>, add: ClientOp<'_>, name: &str) -> ExplanationStep {
+    let node = evidence.node_of(add.invocation);
+    let sentence = format!("A client sent value {name} to {node} (operation {}).", add.invocation.index);
+    ExplanationStep::operation(add.invocation, node, sentence)
+}
+
+/// Says how the add of the value `name` ended and how long it took, unless it is still open.
+fn completion_step(evidence: &Evidence<'_>, add: ClientOp<'_>, name: &str) -> Option<ExplanationStep> {
+    let completion = add.completion?;
+    let took = duration(completion.time_us() - add.start_us());
+    let outcome = outcome_step(evidence.node_of(completion), completion, name);
+    Some(ExplanationStep { sentence: format!("{} The operation took {took}.", outcome.sentence), ..outcome })
+}
+
+/// Refers to messages by their IDs, as in `message 7`.
+fn cite_messages(ids: &[u64]) -> String {
+    format!("{} {}", singular_or_plural(ids.len(), "message", "messages"), list(ids))
 }

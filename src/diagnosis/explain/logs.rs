@@ -26,6 +26,9 @@ use crate::explain::requests::local_reply;
 use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, Topic};
 use crate::words::unquoted;
 
+/// The maximum number of sends that are examined for forwarding.
+const MAX_EXAMINED_SENDS: usize = 100;
+
 /// The classes of cases, starting with the one that is most likely to be the root cause.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum LogCaseRank {
@@ -56,17 +59,20 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &KafkaReport) -
     findings.sort_by_key(|it| (it.anomaly.is_allowed(), it.rank));
     let decisive_count = findings.iter().take(MAX_EXPLAINED).filter(|it| !it.anomaly.is_allowed()).count();
 
+    // Every finding gets an explanation, up to the limit, so the decisive explanations come first as well.
+    let mut explained = ExplainedAnomalies { decisive: decisive_count, ..explain_findings(evidence, findings) };
+    // Wrong commits fail a test with `--strict`, so they go between the decisive and the allowed anomalies.
+    explained.explanations.splice(decisive_count..decisive_count, explain_wrong_commits(report));
+    explained
+}
+
+/// Explains the first `MAX_EXPLAINED` findings in their order, and counts the rest.
+fn explain_findings<'a>(evidence: &'a Evidence<'a>, mut findings: Vec<LogFinding<'a>>) -> ExplainedAnomalies {
     let calls = calls::reconstruct(evidence);
     let problems = calls::find_problems(evidence, &calls);
     let index = LogIndex::new(evidence);
     attach_journeys(&index, &mut findings);
-    let mut cases = ExplainedAnomalies::explain_first(findings, |it| it.explain(&index, &calls, &problems));
-
-    // Wrong commits fail a test with `--strict`, so they go between the decisive and the allowed anomalies.
-    let allowed = cases.explanations.split_off(decisive_count);
-    cases.explanations.extend(wrong_commits(report));
-    cases.explanations.extend(allowed);
-    ExplainedAnomalies { decisive: decisive_count, ..cases }
+    ExplainedAnomalies::explain_first(findings, |it| it.explain(&index, &calls, &problems))
 }
 
 /// Returns the findings for the cases of one anomaly. Cases that name no log entry have none.
@@ -102,20 +108,24 @@ fn attach_journeys<'a>(index: &LogIndex<'a>, findings: &mut [LogFinding<'a>]) {
     let mut traced_findings = Vec::new();
     for finding in findings.iter_mut().take(MAX_EXPLAINED) {
         let Some(message) = finding.missed_message() else { continue };
-        let item = TracedItem::keyed(finding.key, message);
-        wanted.push(ValueToTrace { item, adds: index.sends(finding.key, message) });
+        wanted.push(entry_to_trace(index, finding.key, message));
         traced_findings.push(finding);
     }
     if wanted.is_empty() {
         return;
     }
 
+    // The traces are in the order of `wanted`.
     let traces = TracedValue::trace_all(index.evidence, sent_items, &wanted);
     for (finding, trace) in traced_findings.into_iter().zip(traces) {
         if trace.is_traceable {
             finding.journey = Some(trace.journey);
         }
     }
+}
+
+fn entry_to_trace<'a>(index: &LogIndex<'a>, key: &Value, message: &Value) -> ValueToTrace<'a> {
+    ValueToTrace { item: TracedItem::keyed(key, message), adds: index.sends(key, message) }
 }
 
 impl LogFinding<'_> {
@@ -139,23 +149,35 @@ impl LogFinding<'_> {
         let title = narrative::title(self.case, self.key, self.messages)?;
         let narrator = LogNarrator { index, key: self.key, journey: self.journey.as_ref() };
         let mut steps = narrator.case_steps(self.case, self.messages);
-
-        let log = unquoted(self.key);
-        let mut suspects = self.sends(index);
-        suspects.extend(self.suspect_poll(index, &steps));
-        let mut problems = calls::problems_during(index.evidence, calls, run_problems, &suspects);
-        // A stale read matters only if it is about this log.
-        problems.retain(|it| !it.is_stale() || calls::names_key(&it.key, &log));
+        let problems = self.related_problems(index, calls, run_problems, &steps);
         steps.extend(problems.first().map(|problem| problem.step.clone()));
 
-        let mut hints = Vec::from_iter(self.never_stored_hint(index, calls).or_else(|| self.offset_hint(index)));
+        let main_hint = self.never_stored_hint(index, calls).or_else(|| self.offset_hint(index));
+        let mut hints = Vec::from_iter(main_hint);
         hints.extend(calls::hints(&problems));
         Some(Explanation {
-            key: Some(log),
+            key: Some(unquoted(self.key)),
             value: self.main_message().map(Value::to_json),
             hints,
             ..Explanation::new(Topic::Anomaly(self.anomaly.name()), title, steps)
         })
+    }
+
+    /// Returns the problems in the service calls during the finding's sends, and during a suspect poll in its `steps`.
+    fn related_problems(
+        &self,
+        index: &LogIndex<'_>,
+        calls: &[KvCall<'_>],
+        run_problems: &[CallProblem],
+        steps: &[ExplanationStep],
+    ) -> Vec<CallProblem> {
+        let log = unquoted(self.key);
+        let mut suspects = self.sends(index);
+        suspects.extend(self.suspect_poll(index, steps));
+        let mut problems = calls::problems_during(index.evidence, calls, run_problems, &suspects);
+        // A stale read matters only if it is about this log.
+        problems.retain(|it| !it.is_stale() || calls::names_key(&it.key, &log));
+        problems
     }
 
     /// For an entry that was acknowledged but never polled, returns the last poll that the `steps` cite. Returns `None`
@@ -164,9 +186,10 @@ impl LogFinding<'_> {
         if !matches!(self.case, LogCase::Unseen(_)) {
             return None;
         }
-        let poll =
-            steps.iter().filter_map(|step| index.evidence.operation(step.op?)).rfind(|op| op.name() == "poll")?;
-        if is_displaced(index, self.key, self.main_message()?) { None } else { Some(poll) }
+        let message = self.main_message()?;
+        let mut cited_ops = steps.iter().filter_map(|step| index.evidence.operation(step.op?));
+        let last_poll = cited_ops.rfind(|op| op.name() == "poll")?;
+        if is_displaced(index, self.key, message) { None } else { Some(last_poll) }
     }
 
     /// Returns a hint if one of the messages was acknowledged, but never stored in a service.
@@ -193,14 +216,13 @@ impl LogFinding<'_> {
 }
 
 /// Explains the wrong replies to `list_committed_offsets` for which the checker's report has a paragraph.
-fn wrong_commits(report: &KafkaReport) -> Vec<Explanation> {
+fn explain_wrong_commits(report: &KafkaReport) -> Vec<Explanation> {
     let mut unexplained: Vec<_> = report.wrong_offsets.iter().collect();
     let mut explanations = Vec::new();
     for paragraph in report.paragraphs() {
-        // The paragraphs of an anomaly are in the same order as its wrong replies.
-        let Some(position) = unexplained.iter().position(|it| it.anomaly().name() == paragraph.anomaly) else {
-            continue;
-        };
+        // The paragraphs of an anomaly are in the same order as its wrong replies. Other paragraphs match no reply.
+        let next_of_anomaly = unexplained.iter().position(|reply| reply.anomaly().name() == paragraph.anomaly);
+        let Some(position) = next_of_anomaly else { continue };
         let reply = unexplained.remove(position);
 
         let mut title_ops: Vec<_> = reply.forgotten.iter().map(|commit| commit.poll_index).collect();
@@ -225,16 +247,16 @@ pub(super) fn explain_value(evidence: &Evidence<'_>, key: &Value, message: &Valu
         None => key,
     };
     let index = LogIndex::new(evidence);
-    let sends = index.sends(key, message);
-    if sends.is_empty() {
+    let wanted = entry_to_trace(&index, key, message);
+    if wanted.adds.is_empty() {
         return None;
     }
 
-    let wanted = ValueToTrace { item: TracedItem::keyed(key, message), adds: sends };
     let traced = TracedValue::trace_all(evidence, sent_items, &[wanted]).pop()?;
     let mut explanation = traced.explain_path(evidence, &unquoted(message));
     explanation.key = Some(unquoted(key));
-    explanation.steps.extend(LogNarrator { index: &index, key, journey: None }.poll_steps(message, None));
+    let narrator = LogNarrator { index: &index, key, journey: None };
+    explanation.steps.extend(narrator.poll_steps(message, None));
     Some(explanation)
 }
 
@@ -255,7 +277,8 @@ fn two_owners_hint(evidence: &Evidence<'_>, sends: &[ClientOp<'_>]) -> Option<Hi
     let first = local_acknowledgment(evidence, first_send)?;
     let second = local_acknowledgment(evidence, second_send)?;
     let offset_of = |op: &Op| sent_entries(op).next().map(|entry| entry.offset);
-    if evidence.node_of(first) == evidence.node_of(second) || offset_of(first) != offset_of(second) {
+    let has_two_owners = evidence.node_of(first) != evidence.node_of(second) && offset_of(first) == offset_of(second);
+    if !has_two_owners {
         return None;
     }
 
@@ -271,7 +294,7 @@ fn two_owners_hint(evidence: &Evidence<'_>, sends: &[ClientOp<'_>]) -> Option<Hi
 /// needs a search of the journal.
 fn first_forwarded_send<'a>(evidence: &Evidence<'a>) -> Option<ClientOp<'a>> {
     let acknowledged = evidence.operations_named("send").filter(|send| send.has_succeeded());
-    acknowledged.take(MAX_EXPLAINED).find(|send| local_reply(evidence, *send).is_none())
+    acknowledged.take(MAX_EXAMINED_SENDS).find(|send| local_reply(evidence, *send).is_none())
 }
 
 /// Returns a hint if a poll reply skipped an entry's offset but included later offsets.
@@ -279,16 +302,13 @@ fn skipped_offset_hint(index: &LogIndex<'_>, key: &Value, message: &Value) -> Op
     let acknowledgment = index.acknowledgment(key, message)?;
     let offset = assigned_offset(acknowledgment, key, message)?;
     let polls = index.polls(key);
-    let skips_offset = |poll: &&Poll<'_>| {
-        poll.exchange.from <= offset && poll.first_offset_after(offset).is_some() && !poll.returned.contains(&offset)
-    };
-    let first = polls.iter().find(skips_offset)?;
-    let last = polls.iter().rfind(skips_offset)?;
+    let first_skip = polls.iter().find(|poll| poll.skips(offset))?;
+    let last_skip = polls.iter().rfind(|poll| poll.skips(offset))?;
 
-    // The entry was merely late if it was skipped only during its send, and some poll did return it.
-    let was_late = last.invoked_ns < acknowledgment.time && polls.iter().any(|poll| poll.returned.contains(&offset));
-    let poll = first.exchange.clone();
-    let next = first.first_offset_after(offset)?;
+    let is_skipped_only_during_send = last_skip.invoked_ns < acknowledgment.time;
+    let was_late = is_skipped_only_during_send && polls.iter().any(|poll| poll.returned.contains(&offset));
+    let poll = first_skip.exchange.clone();
+    let next = first_skip.first_offset_after(offset)?;
     Some(if was_late { Hint::PollAcrossGap { poll, offset, next } } else { Hint::OffsetLeftOut { poll, offset, next } })
 }
 

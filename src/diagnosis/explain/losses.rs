@@ -6,13 +6,14 @@ use std::collections::{HashMap, HashSet};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_checker::json;
+use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Map;
 
 use crate::evidence::bodies::TracedItem;
 use crate::evidence::{Evidence, OpTime as _};
 use crate::explain::journey::{FirstReceipt, Journey, TracedValue};
-use crate::explain::operations::{added_items, read_includes};
+use crate::explain::operations::{added_items, is_add, read_includes};
 use crate::explain::{BatchValue, Claim, ExplanationStep, Hint, Witness, stuck};
 
 /// A sender that has been silent for less than this multiple of its longest retry interval may just be backing off.
@@ -64,10 +65,22 @@ fn find_disappearance<'a>(
     let lacking_read = *reads.iter().find(|read| !read_includes(read, value))?;
     let lacked_us = lacking_read.time_us();
 
+    let confirming_reads = reads.iter().filter(|read| read.time_us() < lacked_us && read_includes(read, value));
+    let read_witnesses = confirming_reads.map(|read| (read.time_us(), Witness::Op(read.index)));
+    let message_witnesses = message_witnesses(evidence, journey, node, received_us, lacked_us);
+    let (had_us, witness) = read_witnesses.chain(message_witnesses).max()?;
+    Some(Disappearance { had_us, witness, lacking_read })
+}
+
+/// Returns the messages which prove that a node stored the value between two times, each with its send time.
+fn message_witnesses(
+    evidence: &Evidence<'_>,
+    journey: &Journey<'_>,
+    node: &str,
+    received_us: i64,
+    lacked_us: i64,
+) -> Vec<(i64, Witness)> {
     let mut witnesses = Vec::new();
-    for read in reads.iter().filter(|read| read.time_us() < lacked_us && read_includes(read, value)) {
-        witnesses.push((read.time_us(), Witness::Op(read.index)));
-    }
     for message in journey.carriers.iter().filter(|it| &*it.src == node) {
         let sent_us = evidence.us(message.sent);
         // Forwarding a value immediately, or on its own, does not prove that the node stored it.
@@ -75,9 +88,7 @@ fn find_disappearance<'a>(
             witnesses.push((sent_us, Witness::Message(message.id)));
         }
     }
-
-    let (had_us, witness) = witnesses.into_iter().max()?;
-    Some(Disappearance { had_us, witness, lacking_read })
+    witnesses
 }
 
 /// Returns a hint if a node demonstrably had the value, and then lost it after receiving a message that lacked it.
@@ -117,10 +128,16 @@ pub(super) fn early_reply(evidence: &Evidence<'_>, subject: &TracedValue<'_>) ->
     let acknowledgment = subject.acknowledgment()?;
     let node = evidence.node_of(acknowledgment);
     let replied_us = acknowledgment.time_us();
-    let killed_us = evidence.faults().kill_of(node, replied_us, i64::MAX).filter(|kill| !kill.is_fail_stop)?.from_us;
+    let kill = evidence.faults().kill_of(node, replied_us, i64::MAX)?;
+    // A node that exited by itself after a disk error does not count as killed.
+    if kill.is_fail_stop {
+        return None;
+    }
 
+    let killed_us = kill.from_us;
     let copies = subject.journey.carriers.iter().filter(|it| &*it.src == node);
-    if copies.flat_map(|it| it.arrivals()).any(|at| evidence.us(at) <= killed_us) {
+    let was_replicated = copies.flat_map(|it| it.arrivals()).any(|at| evidence.us(at) <= killed_us);
+    if was_replicated {
         return None;
     }
     Some(Hint::ReplyBeforeReplication { node: node.to_owned(), replied_us, killed_us })
@@ -139,11 +156,12 @@ pub(super) fn not_forwarded(evidence: &Evidence<'_>, journey: &Journey<'_>, orig
     let MessageRecord { src, dest, .. } = batch;
 
     // A message of another type may have carried the value in a form that we cannot recognize.
-    if evidence.has_other_messages(dest, 0, &[batch.kind()]) {
+    let history_start_us = 0;
+    if evidence.has_other_messages(dest, history_start_us, &[batch.kind()]) {
         return None;
     }
     let received = journey.first_receipt(src)?.time;
-    if !evidence.is_node(src) || !stuck::is_healthy(evidence, src, received) {
+    if !could_send_after(evidence, src, received) {
         return None;
     }
 
@@ -156,6 +174,11 @@ pub(super) fn not_forwarded(evidence: &Evidence<'_>, journey: &Journey<'_>, orig
     })
 }
 
+/// Returns whether a server is a node, and no known problem kept it from sending after `time`.
+fn could_send_after(evidence: &Evidence<'_>, server: &str, time: Time) -> bool {
+    evidence.is_node(server) && stuck::is_healthy(evidence, server, time)
+}
+
 /// Finds the first delivered batch from a server that had the value to a node that never got it. A batch from `origin`
 /// is preferred.
 fn batch_without_value<'a>(
@@ -163,22 +186,20 @@ fn batch_without_value<'a>(
     journey: &Journey<'_>,
     origin: Option<&str>,
 ) -> Option<&'a MessageRecord> {
-    let mut first_batch = None;
-    for message in evidence.server_messages() {
-        let sender_had_value = journey.first_receipt(&message.src).is_some_and(|receipt| receipt.time < message.sent);
-        if !sender_had_value {
-            continue;
-        }
+    let mut batches = evidence.server_messages().filter(|it| omits_value(evidence, journey, it)).peekable();
+    let first = *batches.peek()?;
+    let first_from_origin = batches.find(|batch| origin == Some(&*batch.src));
+    Some(first_from_origin.unwrap_or(first))
+}
 
-        let receiver_lacks_value = journey.first_receipt(&message.dest).is_none() && evidence.is_node(&message.dest);
-        if receiver_lacks_value && message.has_arrived() && type_holds_values(evidence, message) {
-            if origin == Some(&*message.src) {
-                return Some(message);
-            }
-            first_batch = first_batch.or(Some(message));
-        }
+/// Returns whether a message is a delivered batch from a server that had the value to a node that never got it.
+fn omits_value(evidence: &Evidence<'_>, journey: &Journey<'_>, message: &MessageRecord) -> bool {
+    let sender_had_value = journey.first_receipt(&message.src).is_some_and(|receipt| receipt.time < message.sent);
+    if !sender_had_value {
+        return false;
     }
-    first_batch
+    let receiver_lacks_value = journey.first_receipt(&message.dest).is_none() && evidence.is_node(&message.dest);
+    receiver_lacks_value && message.has_arrived() && type_holds_values(evidence, message)
 }
 
 /// Returns a hint if a node received the value in a small batch and kept only part of the batch.
@@ -212,12 +233,12 @@ fn values_known_before(evidence: &Evidence<'_>, node: &str, receipt: FirstReceip
         .filter(|it| &*it.dest == node && it.id != message.id && it.kind() == message.kind())
         .filter(|it| it.arrivals().any(|at| at <= time))
         .collect();
-    let received = earlier_batches.into_iter().rev().take(MAX_COMPARED).flat_map(lists_in).flatten();
+    let recent_batches = earlier_batches.into_iter().rev().take(MAX_COMPARED);
+    let from_servers = recent_batches.flat_map(lists_in).flatten();
 
-    let earlier_ops =
-        evidence.successes().filter(|op| op.time_us() < evidence.us(time) && evidence.node_of(op) == node);
-    let added = earlier_ops.filter(|op| !added_items(op).is_empty()).map(|op| op.value.clone());
-    received.chain(added).collect()
+    let local_adds = evidence.successes().filter(|op| is_add(op) && evidence.node_of(op) == node);
+    let from_clients = local_adds.filter(|add| add.time_us() < evidence.us(time)).map(|add| add.value.clone());
+    from_servers.chain(from_clients).collect()
 }
 
 /// Returns whether a read returned a value that no client added on the read's own node.
@@ -278,15 +299,14 @@ pub(super) fn failed_delivery_hint(
         return None;
     }
 
-    // `Journey::step_after_failure` dates its step after the last attempt only if a partition healed at that time.
-    let healed_us = not_sent_step.time_us.filter(|us| *us > last_us);
+    let healed_us = Journey::healing_time_us(not_sent_step, last_us);
     Some(Hint::GaveUp { to: node.to_owned(), count: attempts.len(), last_us, healed_us })
 }
 
 /// Returns whether every sender is a node that stayed healthy after its last attempt.
 fn could_all_senders_retry(evidence: &Evidence<'_>, attempts: &[&MessageRecord]) -> bool {
     let last_by_sender: HashMap<_, _> = attempts.iter().map(|attempt| (&attempt.src, attempt.sent)).collect();
-    last_by_sender.iter().all(|(sender, sent)| evidence.is_node(sender) && stuck::is_healthy(evidence, sender, *sent))
+    last_by_sender.iter().all(|(sender, sent)| could_send_after(evidence, sender, *sent))
 }
 
 /// Returns the longest time between two successive attempts of one sender, or `None` if no sender retried.
@@ -294,8 +314,10 @@ fn longest_retry_interval_us(evidence: &Evidence<'_>, attempts: &[&MessageRecord
     let mut last_by_sender = HashMap::new();
     let mut retry_intervals_us = Vec::new();
     for attempt in attempts {
-        if let Some(previous) = last_by_sender.insert(&attempt.src, attempt.sent) {
-            retry_intervals_us.push(evidence.us(attempt.sent) - evidence.us(previous));
+        let sent_us = evidence.us(attempt.sent);
+        let previous_us = last_by_sender.insert(&attempt.src, sent_us);
+        if let Some(previous_us) = previous_us {
+            retry_intervals_us.push(sent_us - previous_us);
         }
     }
     retry_intervals_us.into_iter().max()

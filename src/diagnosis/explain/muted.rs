@@ -28,13 +28,17 @@ fn explain_mute(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
     }
     steps.extend(ignored_messages_step(evidence, node));
 
-    let when = if muted_us < 0 { "during its start".to_owned() } else { format!("at {}", seconds(muted_us)) };
-    let title = format!("{node} was muted {when}, so all of its later output was ignored");
     Explanation {
         hints,
         symptom: ObservedSymptom::Output(line.clone()),
-        ..Explanation::new(Topic::Muted, title, steps)
+        ..Explanation::new(Topic::Muted, title(node, muted_us), steps)
     }
+}
+
+fn title(node: &str, muted_us: i64) -> String {
+    let precedes_history = muted_us < 0;
+    let when = if precedes_history { "during its start".to_owned() } else { format!("at {}", seconds(muted_us)) };
+    format!("{node} was muted {when}, so all of its later output was ignored")
 }
 
 /// If a node was muted for writing to a client that no longer exists, returns that client's last request to the node,

@@ -12,22 +12,35 @@ const MAX_ERROR: usize = 300;
 /// Returns the name of an operation's error. For a malformed reply, returns only what is wrong with the reply.
 pub(super) fn error_of(end: &Op) -> Option<String> {
     let error = end.error.as_ref()?;
-    if let Some(fault) = end.extra("exception").and_then(|exception| exception.get("data")?.get("fault")?.as_str()) {
-        return Some(truncate_chars(fault, MAX_ERROR));
-    }
+    Some(match reply_fault(end) {
+        Some(fault) => truncate_chars(fault, MAX_ERROR),
+        None => short_error_name(error),
+    })
+}
 
-    // An error is usually a keyword, a list that starts with one, or a string.
+/// Returns what is wrong with the reply to an operation, if the reply was malformed.
+fn reply_fault(end: &Op) -> Option<&str> {
+    end.extra("exception")?.get("data")?.get("fault")?.as_str()
+}
+
+/// Names an error that is a keyword, a list that starts with one, or a string. Any other error is printed as JSON.
+fn short_error_name(error: &Value) -> String {
     let first_item = error.items().and_then(|mut items| items.next());
-    let name = error.as_keyword().or_else(|| first_item.as_ref()?.as_keyword()).or_else(|| error.as_str());
-    Some(match name {
+    let leading_keyword = first_item.as_deref().and_then(Value::as_keyword);
+    match error.as_keyword().or(leading_keyword).or_else(|| error.as_str()) {
         Some(name) => truncate_chars(name, MAX_ERROR),
         None => truncate_chars(&error.to_json(), MAX_ERROR),
-    })
+    }
+}
+
+/// Returns whether an operation adds its value to a set.
+pub(super) fn is_add(op: &Op) -> bool {
+    matches!(&*op.f, "add" | "broadcast")
 }
 
 /// Returns the values that an operation adds to a set.
 pub(super) fn added_items(op: &Op) -> Vec<TracedItem> {
-    if matches!(&*op.f, "add" | "broadcast") { vec![TracedItem::unkeyed(&op.value)] } else { Vec::new() }
+    if is_add(op) { vec![TracedItem::unkeyed(&op.value)] } else { Vec::new() }
 }
 
 /// Returns whether a read of a set returned the value.

@@ -20,20 +20,23 @@ use crate::words::{counted, duration, seconds};
 /// cas succeeds about one time in five.
 const MIN_CAS_SUCCESSES: usize = 5;
 
-/// Explains the violation for each key.
+/// Explains the violation for each key, and then the first key that vanished.
 pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &LinearizableReport) -> ExplainedAnomalies {
-    let violations = report.keys.iter().filter_map(|key| match &key.outcome {
-        KeyOutcome::Violation(violation) => Some((&key.key, violation)),
+    let violations = report.keys.iter().filter_map(|register| match &register.outcome {
+        KeyOutcome::Violation(violation) => Some((&register.key, violation)),
         KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_) => None,
     });
     let calls = calls::reconstruct(evidence);
     let problems = calls::find_problems(evidence, &calls);
-    let mut cases = ExplainedAnomalies::explain_first(violations, |(key, violation)| {
+    let mut explained = ExplainedAnomalies::explain_first(violations, |(key, violation)| {
         Some(RegisterCase::new(evidence, key, violation).explain(&calls, &problems))
     });
-    // Vanished keys affect the verdict only with `--strict`.
-    cases.explanations.extend(report.vanished.first().and_then(|first| explain_vanished(evidence, first)));
-    cases
+
+    // A vanished key affects the verdict only with `--strict`, so it is not counted as decisive.
+    if let Some(vanished) = report.vanished.first() {
+        explained.explanations.extend(explain_vanished(evidence, vanished));
+    }
+    explained
 }
 
 /// Explains a vanished key by showing the last write before the key was first reported missing, and the
@@ -159,14 +162,14 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
         let positions = violation.window_invocations.iter();
         let mut operations: Vec<_> = positions.map(|it| ClientOp::at_position(evidence.history, *it)).collect();
         operations.extend(failed_write);
-        // The culprit goes last, where `Self::hints` expects it.
+        // The culprit goes last, after the operations that it contradicts.
         operations.sort_by_key(|op| (is_culprit(violation, *op), op.invocation.index));
         Self { evidence, violation, key: key.to_json(), culprit_node, operations, failed_write }
     }
 
     /// Shows the operations, the suspicious service calls during them, and the values that the key could have held.
-    fn explain(&self, calls: &[KvCall<'_>], all_problems: &[CallProblem]) -> Explanation {
-        let mut problems = calls::problems_during(self.evidence, calls, all_problems, &self.operations);
+    fn explain(&self, calls: &[KvCall<'_>], run_problems: &[CallProblem]) -> Explanation {
+        let mut problems = calls::problems_during(self.evidence, calls, run_problems, &self.operations);
         problems.retain(|problem| calls::names_key(&problem.key, &self.key));
 
         let mut steps = self.operation_steps();
@@ -198,21 +201,25 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
     fn operation_steps(&self) -> Vec<ExplanationStep> {
         let mut steps = Vec::new();
         for &operation in &self.operations {
-            let suffix = if self.is_failed_write(operation) {
-                ". It failed with a definite error, so it should have had no effect"
-            } else if !is_culprit(self.violation, operation) {
-                ""
-            } else if self.violation.is_window_complete {
-                ". No order of these operations allows this result"
-            } else {
-                ". No order of the operations on this key allows this result; only some are shown"
-            };
-            steps.push(op_step(self.evidence, operation, suffix));
+            steps.push(op_step(self.evidence, operation, self.verdict_suffix(operation)));
             if let Some(message) = self.network_fault(operation) {
                 steps.push(message_step(self.evidence, message));
             }
         }
         steps
+    }
+
+    /// Returns the text that marks the step of the failed write or of the culprit. Other operations get none.
+    fn verdict_suffix(&self, operation: ClientOp<'_>) -> &'static str {
+        if self.is_failed_write(operation) {
+            ". It failed with a definite error, so it should have had no effect"
+        } else if !is_culprit(self.violation, operation) {
+            ""
+        } else if self.violation.is_window_complete {
+            ". No order of these operations allows this result"
+        } else {
+            ". No order of the operations on this key allows this result; only some are shown"
+        }
     }
 
     /// Finds a network fault during a client's write: the first request from the node that was duplicated or, if the
@@ -249,17 +256,22 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
     fn hints(&self, calls: &[KvCall<'_>], problems: &[CallProblem]) -> Vec<Hint> {
         let mut hints = Vec::new();
         hints.extend(self.operations.iter().rev().find_map(|op| self.cas_as_read_and_write(calls, *op)));
-        if let Some(&culprit) = self.operations.last()
-            && culprit.name() == "cas"
-        {
-            hints.extend(self.cas_created_key(calls, culprit).or_else(|| cas_never_refused(self.evidence)));
-        }
+        hints.extend(self.wrongly_accepted_cas(calls));
         hints.extend(self.stale_replica());
         hints.extend(self.unconfirmed_write());
         hints.extend(calls::hints(problems));
         // Clients write only five values, so a matching failed write is often nearby by chance. Its hint comes last.
         hints.extend(self.false_definite_error());
         hints
+    }
+
+    /// If the culprit, which is the last operation, is a cas, returns a hint about why it was not refused.
+    fn wrongly_accepted_cas(&self, calls: &[KvCall<'_>]) -> Option<Hint> {
+        let culprit = *self.operations.last()?;
+        if culprit.name() != "cas" {
+            return None;
+        }
+        self.cas_created_key(calls, culprit).or_else(|| cas_never_refused(self.evidence))
     }
 
     /// Returns a hint if a read was answered locally after a write that bypassed the culprit's node.
@@ -313,15 +325,7 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
 
     /// Returns a hint if a node implemented a client's cas as a service read followed by an unconditional write.
     fn cas_as_read_and_write(&self, calls: &[KvCall<'_>], cas: ClientOp<'_>) -> Option<Hint> {
-        let RegisterEffect { observed, stored } = RegisterEffect::new(cas);
-        let from: Json = observed?.to_json().parse().ok()?;
-        let to: Json = stored?.to_json().parse().ok()?;
-
-        // Both searches use one iterator, so the write follows the read.
-        let mut key_calls =
-            calls::during(self.evidence, calls, cas).into_iter().filter(|call| calls::names_key(&call.key, &self.key));
-        let read = key_calls.find(|call| call.value.as_ref() == Some(&from))?;
-        let write = key_calls.find(|call| call.stored() == Some(&to))?;
+        let (read, write) = self.read_and_write_of(calls, cas)?;
         let is_unconditional = matches!(write.action, CallKind::Write(_));
         // Any cas on this key, successful or not, shows that the program does use the service's cas.
         let is_key_ever_swapped =
@@ -337,6 +341,25 @@ impl<'e, 'a> RegisterCase<'e, 'a> {
             read: read.request.id,
             write: write.request.id,
         })
+    }
+
+    /// Finds the service call that read the value which a client's cas expected, and a later one that stored its new
+    /// value. Returns `None` for reads and writes, which lack one of these values.
+    fn read_and_write_of<'c>(
+        &self,
+        calls: &'c [KvCall<'c>],
+        cas: ClientOp<'_>,
+    ) -> Option<(&'c KvCall<'c>, &'c KvCall<'c>)> {
+        let RegisterEffect { observed, stored } = RegisterEffect::new(cas);
+        let from: Json = observed?.to_json().parse().ok()?;
+        let to: Json = stored?.to_json().parse().ok()?;
+
+        // Both searches use one iterator, so the write follows the read.
+        let mut key_calls =
+            calls::during(self.evidence, calls, cas).into_iter().filter(|call| calls::names_key(&call.key, &self.key));
+        let read = key_calls.find(|call| call.value.as_ref() == Some(&from))?;
+        let write = key_calls.find(|call| call.stored() == Some(&to))?;
+        Some((read, write))
     }
 
     /// Returns a hint if the key cannot have existed when a cas succeeded.
@@ -360,10 +383,11 @@ fn is_culprit(violation: &RegisterViolation, operation: ClientOp<'_>) -> bool {
 /// Replaces the process in a row of the checker's timeline with `node`. A row has the form `PROCESS CALL  BAR`, with at
 /// least two spaces before the bar.
 fn relabel_row(row: &str, node: &str) -> Option<String> {
-    let (process, call_and_bar) = row.split_once(' ')?;
+    let (_process, call_and_bar) = row.split_once(' ')?;
     // Process numbers differ in width, so the gap takes up the removed width to keep the bars aligned.
-    let gap = " ".repeat(process.len() + 1);
-    Some(format!("{node:<4}{}", call_and_bar.replacen("  ", &gap, 1)))
+    let removed_width = row.len() - call_and_bar.len();
+    let realigned = call_and_bar.replacen("  ", &" ".repeat(removed_width), 1);
+    Some(format!("{node:<4}{realigned}"))
 }
 
 /// Returns whether `node` may have learned of a write. It cannot have if the write's node contacted no other server.

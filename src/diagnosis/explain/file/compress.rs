@@ -46,30 +46,33 @@ impl Matcher for GreedyMatcher {
 
     fn skip_matching(&mut self) {}
 
+    /// Emits the block as a series of matches, each preceded by the literal bytes since the previous match.
     fn start_matching(&mut self, mut emit: impl for<'a> FnMut(Sequence<'a>)) {
         let block = &self.block[..];
-        // For each hash, the last position at which a word had that hash.
-        let mut latest = vec![0; 1 << TABLE_BITS];
-        let mut emitted = 0;
+        let mut last_position_by_hash = vec![0; 1 << TABLE_BITS];
+        let mut literals_start = 0;
         // The first byte has nothing before it to match.
         let mut position = 1;
 
         while let Some(word) = word_at(block, position) {
-            let candidate = std::mem::replace(&mut latest[hash(word)], position);
+            let slot = &mut last_position_by_hash[hash(word)];
+            let candidate = *slot;
+            *slot = position;
+            // The slot may have been unused, or filled by another word with the same hash.
             if word_at(block, candidate) != Some(word) {
                 position += 1;
                 continue;
             }
 
             let offset = position - candidate;
-            let Range { start, end } = extend_match(block, position, offset, emitted);
-            emit(Sequence::Triple { literals: &block[emitted..start], offset, match_len: end - start });
-            emitted = end;
+            let Range { start, end } = extend_match(block, position, offset, literals_start);
+            emit(Sequence::Triple { literals: &block[literals_start..start], offset, match_len: end - start });
+            literals_start = end;
             position = end;
         }
 
-        if emitted < block.len() {
-            emit(Sequence::Literals { literals: &block[emitted..] });
+        if literals_start < block.len() {
+            emit(Sequence::Literals { literals: &block[literals_start..] });
         }
     }
 

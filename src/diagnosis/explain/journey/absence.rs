@@ -3,7 +3,7 @@
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
-use super::Journey;
+use super::{FirstReceipt, Journey};
 use crate::evidence::Evidence;
 use crate::evidence::faults::{Outage, OutageKind, PartitionSpan};
 use crate::explain::requests::describe_fate;
@@ -41,14 +41,19 @@ impl<'a> Journey<'a> {
         let mut steps = self.holder_steps(evidence, phrase);
         let to_unreached = self.carriers.iter().copied().filter(|record| self.first_receipt(&record.dest).is_none());
         steps.extend(undelivered_steps(evidence, to_unreached.filter(has_failed), phrase));
-        steps.push(match self.carriers_to(node).next() {
-            Some(late) => too_late(evidence, late),
-            None if evidence.has_socket_data() => {
-                self.socket_silence(evidence, node).unwrap_or_else(|| StepFact::OwnSockets.step())
-            }
-            None => self.never_sent(evidence, node),
-        });
+        steps.push(self.step_without_failure(evidence, node));
         steps
+    }
+
+    /// Says why a node lacked the value although no message to it failed: a copy came too late, or none is recorded.
+    fn step_without_failure(&self, evidence: &Evidence<'_>, node: &str) -> ExplanationStep {
+        if let Some(late) = self.carriers_to(node).next() {
+            too_late_step(evidence, late)
+        } else if evidence.has_socket_data() {
+            self.socket_silence_step(evidence, node).unwrap_or_else(|| StepFact::OwnSockets.step())
+        } else {
+            self.never_sent_step(evidence, node)
+        }
     }
 
     /// Says what followed the last failed attempt to send the value to a node: a copy that came too late, or nothing.
@@ -56,29 +61,35 @@ impl<'a> Journey<'a> {
         let node = &*attempt.dest;
         let is_retry = |record: &MessageRecord| (record.sent, record.id) > (attempt.sent, attempt.id);
         if let Some(late) = self.carriers_to(node).find(|it| is_retry(it) || it.has_arrived()) {
-            return too_late(evidence, late);
+            return too_late_step(evidence, late);
         }
 
         let sent_us = evidence.us(attempt.sent);
         let healed_us = dropping_partition(evidence, attempt).and_then(|partition| partition.to_us);
         let when = if healed_us.is_some() { " after the partition healed" } else { "" };
         let sentence = format!("The value was never resent to {node}{when}.");
-        self.not_sent(evidence, node, sent_us, sentence).at(healed_us.unwrap_or(sent_us))
+        self.not_sent_step(evidence, node, sent_us, sentence).at(healed_us.unwrap_or(sent_us))
+    }
+
+    /// Returns when the partition that dropped the last attempt healed, given the step from `step_after_failure`. That
+    /// step has the time of the healing if there was one, and otherwise the time of the attempt.
+    pub(in crate::explain) fn healing_time_us(not_sent_step: &ExplanationStep, last_attempt_us: i64) -> Option<i64> {
+        not_sent_step.time_us.filter(|us| *us > last_attempt_us)
     }
 
     /// Says which nodes the value reached, and that none of them sent it to `node`.
-    fn never_sent(&self, evidence: &Evidence<'_>, node: &str) -> ExplanationStep {
+    fn never_sent_step(&self, evidence: &Evidence<'_>, node: &str) -> ExplanationStep {
         let since_us = self.holders.values().map(|receipt| evidence.us(receipt.time)).min().unwrap_or_default();
         let holders: Vec<_> = self.holders.keys().filter(|name| evidence.is_node(name)).collect();
 
         let reached = if holders.is_empty() { "no node".to_owned() } else { list(holders) };
         let sentence = format!("The value reached {reached} but was never sent to {node}.");
-        self.not_sent(evidence, node, since_us, sentence).at(since_us)
+        self.not_sent_step(evidence, node, since_us, sentence).at(since_us)
     }
 
     /// Returns a step with the sentence `full_claim`, which says that the value was not sent to a node after
     /// `since_us`. If the run cannot prove that claim, the step says why instead.
-    fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since_us: i64, full_claim: String) -> ExplanationStep {
+    fn not_sent_step(&self, evidence: &Evidence<'_>, node: &str, since_us: i64, full_claim: String) -> ExplanationStep {
         if evidence.is_truncated() {
             return StepFact::JournalIncomplete.step();
         }
@@ -100,12 +111,9 @@ impl<'a> Journey<'a> {
 
     /// Reports for how long no socket data reached `node` from the value's holder. Returns `None` unless exactly one
     /// holder uses sockets, and the journal proves a long gap.
-    fn socket_silence(&self, evidence: &Evidence<'_>, node: &str) -> Option<ExplanationStep> {
+    fn socket_silence_step(&self, evidence: &Evidence<'_>, node: &str) -> Option<ExplanationStep> {
+        let (holder, receipt) = self.sole_holder_with_sockets(evidence)?;
         let transfers = evidence.journal.transfers();
-        let uses_sockets = |name: &str| transfers.iter().any(|transfer| &*transfer.src == name);
-        let holders: Vec<_> = self.holders.iter().filter(|(name, _)| uses_sockets(name)).collect();
-        let [(&holder, receipt)] = holders[..] else { return None };
-
         let on_link = transfers.iter().filter(|transfer| &*transfer.src == holder && &*transfer.dest == node);
         let next_arrival = on_link.flat_map(MessageRecord::arrivals).filter(|at| *at >= receipt.time).min();
         let how_long = match next_arrival {
@@ -117,6 +125,14 @@ impl<'a> Journey<'a> {
 
         let sentence = format!("No socket data from {holder} reached {node} {how_long}.");
         Some(ExplanationStep::new(Claim::NotSent, sentence).on(node).at(evidence.us(receipt.time)))
+    }
+
+    /// Returns the holder that sent socket data, and its receipt of the value, if there is exactly one such holder.
+    fn sole_holder_with_sockets(&self, evidence: &Evidence<'_>) -> Option<(&'a str, FirstReceipt<'a>)> {
+        let uses_sockets = |name: &str| evidence.journal.transfers().iter().any(|transfer| &*transfer.src == name);
+        let holders: Vec<_> = self.holders.iter().filter(|(name, _)| uses_sockets(name)).collect();
+        let [(&holder, &receipt)] = holders[..] else { return None };
+        Some((holder, receipt))
     }
 
     /// Explains how a node that had received the value lost it by `until_us`. `phrase` refers to the value.
@@ -136,17 +152,22 @@ impl<'a> Journey<'a> {
             // The node may have passed the value on to another node, in data that is not recorded.
             steps.push(StepFact::OwnSockets.step());
         } else if let Some(last_kill) = kills.last() {
-            let restarted_us = last_kill.to_us.unwrap_or(until_us);
-            if let Some(step) = self.received_again(evidence, node, restarted_us) {
-                steps.push(step);
-            } else {
-                steps.push(self.not_received_again(evidence, node, restarted_us));
-                steps.extend(self.other_holders(evidence, node, until_us));
-            }
+            steps.extend(self.steps_after_kill(evidence, last_kill, until_us));
         } else if evidence.faults().outages.iter().any(|outage| outage.stop == OutageKind::Killed) {
             // The run has kills, so rule them out as the cause.
             steps.push(StepFact::NotKilled { node: node.to_owned() }.step());
         }
+        steps
+    }
+
+    /// Shows that a killed node got the value back, or else that it did not, and who else had the value by `until_us`.
+    fn steps_after_kill(&self, evidence: &Evidence<'_>, kill: &Outage, until_us: i64) -> Vec<ExplanationStep> {
+        let restarted_us = kill.to_us.unwrap_or(until_us);
+        if let Some(step) = self.received_again(evidence, &kill.node, restarted_us) {
+            return vec![step];
+        }
+        let mut steps = vec![self.not_received_again(evidence, &kill.node, restarted_us)];
+        steps.extend(self.other_holders_step(evidence, &kill.node, until_us));
         steps
     }
 
@@ -166,11 +187,11 @@ impl<'a> Journey<'a> {
         } else {
             format!("After that, {node} was sent the value in {}, but never received it.", counted(attempts, "message"))
         };
-        self.not_sent(evidence, node, restarted_us, sentence).at(restarted_us)
+        self.not_sent_step(evidence, node, restarted_us, sentence).at(restarted_us)
     }
 
     /// Names the other nodes that had the value and survived until `until_us`, or else those that were killed.
-    fn other_holders(&self, evidence: &Evidence<'_>, node: &str, until_us: i64) -> Option<ExplanationStep> {
+    fn other_holders_step(&self, evidence: &Evidence<'_>, node: &str, until_us: i64) -> Option<ExplanationStep> {
         let mut killed = Vec::new();
         let mut survivors = Vec::new();
         for (&holder, receipt) in &self.holders {
@@ -196,7 +217,7 @@ impl<'a> Journey<'a> {
 }
 
 /// Returns a step for a message that carried the value but did not deliver it in time.
-fn too_late(evidence: &Evidence<'_>, record: &MessageRecord) -> ExplanationStep {
+fn too_late_step(evidence: &Evidence<'_>, record: &MessageRecord) -> ExplanationStep {
     let MessageRecord { id, src, dest, .. } = record;
     let outcome = match record.arrivals().next() {
         Some(at) => format!("it arrived too late, at {}", seconds(evidence.us(at))),
@@ -234,12 +255,11 @@ struct DeliveryObstacle<'a> {
     partition: Option<&'a PartitionSpan>,
 }
 
-/// Lists undelivered messages, with one step for all that met the same obstacle.
-fn undelivered_steps<'a>(
+/// Groups undelivered messages by the obstacle that they met, in order of first occurrence. No group is empty.
+fn group_by_obstacle<'a>(
     evidence: &Evidence<'_>,
     records: impl Iterator<Item = &'a MessageRecord>,
-    phrase: &str,
-) -> Vec<ExplanationStep> {
+) -> Vec<Vec<&'a MessageRecord>> {
     let mut groups: Vec<(DeliveryObstacle<'_>, Vec<&MessageRecord>)> = Vec::new();
     for record in records {
         let obstacle = DeliveryObstacle {
@@ -253,9 +273,18 @@ fn undelivered_steps<'a>(
             None => groups.push((obstacle, vec![record])),
         }
     }
+    groups.into_iter().map(|(_, attempts)| attempts).collect()
+}
 
+/// Lists undelivered messages, with one step for all that met the same obstacle.
+fn undelivered_steps<'a>(
+    evidence: &Evidence<'_>,
+    records: impl Iterator<Item = &'a MessageRecord>,
+    phrase: &str,
+) -> Vec<ExplanationStep> {
+    let groups = group_by_obstacle(evidence, records);
     let mut steps: Vec<_> =
-        groups.iter().take(MAX_GROUPS).map(|(_, attempts)| attempts_step(evidence, attempts, phrase)).collect();
+        groups.iter().take(MAX_GROUPS).map(|attempts| attempts_step(evidence, attempts, phrase)).collect();
     if groups.len() > MAX_GROUPS {
         steps.push(StepFact::MoreFailures { count: groups.len() - MAX_GROUPS }.step());
     }
@@ -265,17 +294,22 @@ fn undelivered_steps<'a>(
 /// Describes one or more messages that met the same obstacle. `phrase` refers to the value that they carried.
 fn attempts_step(evidence: &Evidence<'_>, attempts: &[&MessageRecord], phrase: &str) -> ExplanationStep {
     let first @ MessageRecord { src, dest, .. } = attempts[0];
-    let ids: Vec<_> = attempts.iter().map(|record| record.id).collect();
-    let citation = if attempts.len() == 1 {
-        format!("(message {})", first.id)
-    } else {
-        let send_times = attempts.iter().map(|record| seconds(evidence.us(record.sent)));
-        format!("{}, at {} (messages {})", times(attempts.len()), list(send_times), list(&ids))
-    };
-
+    let citation = cite_attempts(evidence, attempts);
     let they_were = subject_and_verb(attempts.len());
     let fate = describe_fate(evidence, first);
     let reason = blocking_outage(evidence, first).map(|outage| format!(": {}", outage.describe())).unwrap_or_default();
     let sentence = format!("{src} sent {phrase} to {dest} {citation}. {they_were} {fate}{reason}.");
-    ExplanationStep { messages: ids, ..ExplanationStep::sent(evidence, first, sentence).on(src) }
+
+    let messages = attempts.iter().map(|record| record.id).collect();
+    ExplanationStep { messages, ..ExplanationStep::sent(evidence, first, sentence).on(src) }
+}
+
+/// Cites messages by their IDs and, if there are several, by their number and their send times.
+fn cite_attempts(evidence: &Evidence<'_>, attempts: &[&MessageRecord]) -> String {
+    if let [only] = attempts {
+        return format!("(message {})", only.id);
+    }
+    let send_times = list(attempts.iter().map(|record| seconds(evidence.us(record.sent))));
+    let ids = list(attempts.iter().map(|record| record.id));
+    format!("{}, at {send_times} (messages {ids})", times(attempts.len()))
 }

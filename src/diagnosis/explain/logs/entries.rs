@@ -27,8 +27,10 @@ fn arguments_of<const N: usize>(op: &Op, name: &str) -> Vec<[Value; N]> {
     let mut arguments = Vec::new();
     for step in op.value.items().into_iter().flatten() {
         let Some(mut parts) = step.items() else { continue };
-        if parts.next().is_some_and(|function| function.as_keyword() == Some(name)) {
-            arguments.push(std::array::from_fn(|_| parts.next().unwrap_or_default().into_owned()));
+        let Some(function) = parts.next() else { continue };
+        if function.as_keyword() == Some(name) {
+            let step_arguments = std::array::from_fn(|_| parts.next().unwrap_or_default().into_owned());
+            arguments.push(step_arguments);
         }
     }
     arguments
@@ -39,6 +41,7 @@ fn offset_and_message(pair: &Value) -> Option<(i64, Value)> {
     Some((parts.next()?.as_int()?, parts.next()?.into_owned()))
 }
 
+/// Returns the entries that an operation sent. An acknowledged send has `[offset, message]` in place of its message.
 pub(super) fn sent_entries(op: &Op) -> impl Iterator<Item = SentEntry> {
     arguments_of(op, "send").into_iter().map(|[key, argument]| match offset_and_message(&argument) {
         Some((offset, message)) => SentEntry { key, offset: Some(offset), message },

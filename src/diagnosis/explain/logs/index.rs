@@ -59,6 +59,7 @@ impl<'a> LogIndex<'a> {
     /// Returns the operations that send an entry.
     pub(super) fn sends(&self, key: &Value, message: &Value) -> Vec<ClientOp<'a>> {
         let candidates = self.sends.get(&[key.identity(), message.identity()]).into_iter().flatten().copied();
+        // Values that differ may have the same identity.
         candidates.filter(|op| sent_entries(op.invocation).any(|it| it.key == *key && it.message == *message)).collect()
     }
 
@@ -74,6 +75,7 @@ impl<'a> LogIndex<'a> {
 
     /// Returns the entries of a log that successful polls returned.
     pub(super) fn polled(&self, key: &Value) -> impl Iterator<Item = &PolledEntry<'a>> {
+        // Values that differ may have the same identity.
         self.polled.get(&key.identity()).into_iter().flatten().filter(move |entry| entry.key == *key)
     }
 }

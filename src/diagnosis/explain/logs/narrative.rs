@@ -86,8 +86,8 @@ impl LogNarrator<'_> {
             }
             LogCase::PrecommittedRead { op, .. } => vec![self.event_step(op, "The operation completed")],
             LogCase::Sequence(pair) => self.sequence_steps(pair),
-            LogCase::LostWrite { value, max_read, .. } => self.never_polled(value, max_read.as_deref()),
-            LogCase::Unseen(_) => messages.iter().flat_map(|message| self.never_polled(message, None)).collect(),
+            LogCase::LostWrite { value, max_read, .. } => self.never_polled_steps(value, max_read.as_deref()),
+            LogCase::Unseen(_) => messages.iter().flat_map(|message| self.never_polled_steps(message, None)).collect(),
             LogCase::CycleExists { .. } | LogCase::EmptyGraph => Vec::new(),
         }
     }
@@ -127,12 +127,20 @@ impl LogNarrator<'_> {
     /// the test ran to its end, says so.
     pub(super) fn poll_steps(&self, message: &Value, offset: Option<i64>) -> Vec<ExplanationStep> {
         let evidence = self.index.evidence;
-        let mut seen_nodes = HashSet::new();
-        let matching =
-            self.index.polled(self.key).filter(|it| it.message == *message && offset.is_none_or(|at| at == it.offset));
-        let first_per_node = matching.filter(|entry| seen_nodes.insert(evidence.node_of(entry.op)));
+        let is_wanted =
+            |entry: &&PolledEntry<'_>| entry.message == *message && offset.is_none_or(|at| at == entry.offset);
+        let mut listed_nodes = HashSet::new();
+        let mut steps = Vec::new();
+        for entry in self.index.polled(self.key).filter(is_wanted) {
+            let is_first_on_node = listed_nodes.insert(evidence.node_of(entry.op));
+            if is_first_on_node {
+                steps.push(self.polled_step(entry));
+            }
+            if steps.len() == MAX_LISTED {
+                break;
+            }
+        }
 
-        let mut steps: Vec<_> = first_per_node.take(MAX_LISTED).map(|entry| self.polled_step(entry)).collect();
         if steps.is_empty() && !evidence.setting.has_ended_early() {
             steps.push(StepFact::NotPolled { value: unquoted(message), offset }.step());
         }
@@ -141,25 +149,24 @@ impl LogNarrator<'_> {
 
     /// Explains operations that skipped entries or went backward, and shows the sends of the skipped entries.
     fn sequence_steps(&self, pair: &MessagePair) -> Vec<ExplanationStep> {
-        let evidence = self.index.evidence;
         let MessagePair { values: [_, second_value], skipped, ops, .. } = pair;
         let mut steps: Vec<_> = skipped.iter().take(MAX_LISTED).flat_map(|message| self.send_steps(message)).collect();
-        let Some(last_op) = ops.last() else { return steps };
+        let Some((last_op, earlier_ops)) = ops.split_last() else { return steps };
 
         if let Some(message) = skipped.first() {
             steps.extend(self.missing_receipt_steps(message, last_op));
         }
-
-        for op in ops {
-            if op == last_op {
-                steps.extend(self.quote_reply(op, second_value));
-            }
-            let process = op.process.to_value();
-            let activity = describe_activity(pair, op);
-            steps
-                .push(ExplanationStep::from_op(evidence, op, |node| format!("Process {process} on {node} {activity}")));
-        }
+        steps.extend(earlier_ops.iter().map(|op| self.activity_step(pair, op)));
+        steps.extend(self.quote_reply(last_op, second_value));
+        steps.push(self.activity_step(pair, last_op));
         steps
+    }
+
+    /// Says which process ran one of a pair's operations, and what it polled or sent.
+    fn activity_step(&self, pair: &MessagePair, op: &Op) -> ExplanationStep {
+        let process = op.process.to_value();
+        let activity = describe_activity(pair, op);
+        ExplanationStep::from_op(self.index.evidence, op, |node| format!("Process {process} on {node} {activity}"))
     }
 
     /// Shows why a traced message had not reached an operation's node by its completion. Returns no steps if it had.
@@ -183,12 +190,13 @@ impl LogNarrator<'_> {
     }
 
     /// Explains why no poll returned an acknowledged entry. `furthest_poll` is given if polls moved past the entry.
-    fn never_polled(&self, message: &Value, furthest_poll: Option<&Op>) -> Vec<ExplanationStep> {
+    fn never_polled_steps(&self, message: &Value, furthest_poll: Option<&Op>) -> Vec<ExplanationStep> {
         let blamed = self.blamed_poll(message);
-        let skipping_poll = match blamed {
+        let skipping_poll = match (furthest_poll, blamed) {
+            (None, _) => None,
             // The furthest poll may not have asked for the entry's offset, whereas the blamed poll did.
-            Some(BlamedPoll { poll, .. }) if furthest_poll.is_some() => Some(poll.end),
-            Some(_) | None => furthest_poll,
+            (Some(_), Some(blamed)) => Some(blamed.poll.end),
+            (Some(furthest), None) => Some(furthest),
         };
 
         let mut steps = self.send_steps(message);
@@ -206,7 +214,7 @@ impl LogNarrator<'_> {
     fn blamed_poll(&self, message: &Value) -> Option<BlamedPoll<'_>> {
         let acknowledgment = self.index.acknowledgment(self.key, message)?;
         let offset = assigned_offset(acknowledgment, self.key, message)?;
-        let poll = polls::missing(self.index.polls(self.key), offset, acknowledgment.time)?;
+        let poll = polls::most_to_blame(self.index.polls(self.key), offset, acknowledgment.time)?;
         Some(BlamedPoll { poll, offset })
     }
 
@@ -257,21 +265,26 @@ impl LogNarrator<'_> {
         let phrase = value_phrase(message);
         if let Some(BlamedPoll { poll, offset }) = blamed {
             let sentence = |node: &str| format!("That poll on {node} did not return {phrase}");
-            return vec![poll.step(evidence, offset), ExplanationStep::from_op(evidence, poll.end, sentence)];
+            vec![poll.step(evidence, offset), ExplanationStep::from_op(evidence, poll.end, sentence)]
+        } else if let Some(poll) = furthest_poll {
+            vec![self.progress_step(poll, &phrase)]
+        } else if let Some(last_poll) = self.index.polls(self.key).last() {
+            // The last poll shows what the clients asked for instead.
+            vec![last_poll.step(evidence, last_poll.exchange.from)]
+        } else {
+            Vec::new()
         }
+    }
 
-        if let Some(op) = furthest_poll {
-            let offsets = polled_entries(op).into_iter().filter(|it| it.key == *self.key).map(|it| it.offset);
-            let progress = match offsets.max() {
-                Some(offset) => format!("reached offset {offset}"),
-                None => "moved on".to_owned(),
-            };
-            let sentence = |node: &str| format!("A poll on {node} {progress} without returning {phrase}");
-            return vec![ExplanationStep::from_op(evidence, op, sentence)];
-        }
-
-        // The last poll shows what the clients asked for instead.
-        Vec::from_iter(self.index.polls(self.key).last().map(|last| last.step(evidence, last.exchange.from)))
+    /// Says how far a poll got in the log without returning the value that `phrase` refers to.
+    fn progress_step(&self, poll: &Op, phrase: &str) -> ExplanationStep {
+        let offsets = polled_entries(poll).into_iter().filter(|it| it.key == *self.key).map(|it| it.offset);
+        let progress = match offsets.max() {
+            Some(offset) => format!("reached offset {offset}"),
+            None => "moved on".to_owned(),
+        };
+        let sentence = |node: &str| format!("A poll on {node} {progress} without returning {phrase}");
+        ExplanationStep::from_op(self.index.evidence, poll, sentence)
     }
 }
 
@@ -289,13 +302,11 @@ fn describe_activity(pair: &MessagePair, op: &Op) -> String {
 
     // A long list is truncated when printed, so if one poll has both values, the list starts at the first of them.
     let has_both_values = ops.len() == 1;
-    if has_both_values
-        && let Some(start) = polled.iter().position(|entry| entry.message == *first_value)
-        && start > 0
-    {
-        return format!("polled earlier entries, then {}", list_entries(&polled[start..]));
+    let start = if has_both_values { polled.iter().position(|entry| entry.message == *first_value) } else { None };
+    match start {
+        None | Some(0) => format!("polled {}", list_entries(&polled)),
+        Some(start) => format!("polled earlier entries, then {}", list_entries(&polled[start..])),
     }
-    format!("polled {}", list_entries(&polled))
 }
 
 /// Describes an operation that polled nothing from the log `key` by the messages that it sent there, if any.

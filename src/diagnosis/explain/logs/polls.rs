@@ -30,6 +30,11 @@ impl Poll<'_> {
         self.returned.iter().copied().find(|returned| *returned > offset)
     }
 
+    /// Returns whether the poll asked for `offset` and went beyond it without returning it.
+    pub(super) fn skips(&self, offset: i64) -> bool {
+        self.exchange.from <= offset && self.first_offset_after(offset).is_some() && !self.returned.contains(&offset)
+    }
+
     /// Returns a step with the requested offset and the reply. A long reply keeps the entries around `offset`.
     pub(super) fn step(&self, evidence: &Evidence<'_>, offset: i64) -> ExplanationStep {
         let PollExchange { node, log, request, reply, .. } = &self.exchange;
@@ -48,7 +53,7 @@ impl Poll<'_> {
 /// 2. started after the send and returned the offset,
 /// 3. went beyond the offset, or
 /// 4. started after the send.
-pub(super) fn missing<'p, 'a>(polls: &'p [Poll<'a>], offset: i64, sent_ns: i64) -> Option<&'p Poll<'a>> {
+pub(super) fn most_to_blame<'p, 'a>(polls: &'p [Poll<'a>], offset: i64, sent_ns: i64) -> Option<&'p Poll<'a>> {
     let candidates = || polls.iter().filter(|poll| poll.exchange.from <= offset && poll.end.kind == OpKind::Ok);
     let follows_send = |poll: &&Poll<'_>| poll.invoked_ns >= sent_ns;
     let goes_beyond = |poll: &&Poll<'_>| poll.first_offset_after(offset).is_some();
@@ -73,21 +78,15 @@ pub(super) fn by_log<'a>(evidence: &Evidence<'a>) -> HashMap<String, Vec<Poll<'a
 
 /// Returns one poll for each log in an operation's first `poll` request, or `None` if that got no proper reply.
 fn parse_polls<'a>(evidence: &Evidence<'a>, operation: ClientOp<'a>) -> Option<Vec<Poll<'a>>> {
-    let Exchange { requests, replies, .. } = evidence.exchange(operation);
-    let (request, reply) = requests.iter().zip(replies).find(|(it, _)| it.kind().as_deref() == Some("poll"))?;
-    if !reply.header.replies_to(&request.header) {
-        return None;
-    }
+    let (request, reply) = poll_request_and_reply(evidence, operation)?;
     let Json::Object(requested_offsets) = request.member("offsets")? else { return None };
     let entries_by_log = reply.member("msgs")?;
 
     let mut polls = Vec::new();
     for (log, from) in requested_offsets {
         let Some(from) = from.as_i64() else { continue };
-        // Each entry is `[offset, message]`.
-        let entries = entries_by_log[&log].as_array().into_iter().flatten();
         polls.push(Poll {
-            returned: entries.filter_map(|entry| entry[0].as_i64()).collect(),
+            returned: offsets_of(&entries_by_log[&log]),
             exchange: PollExchange { node: request.dest.to_string(), log, from, request: request.id, reply: reply.id },
             invoked_ns: operation.invocation.time,
             end: operation.last_entry(),
@@ -95,4 +94,19 @@ fn parse_polls<'a>(evidence: &Evidence<'a>, operation: ClientOp<'a>) -> Option<V
         });
     }
     Some(polls)
+}
+
+/// Returns an operation's first `poll` request and the reply at the same position, if that reply answers the request.
+fn poll_request_and_reply<'a>(
+    evidence: &Evidence<'a>,
+    operation: ClientOp<'a>,
+) -> Option<(&'a MessageRecord, &'a MessageRecord)> {
+    let Exchange { requests, replies, .. } = evidence.exchange(operation);
+    let (request, reply) = requests.into_iter().zip(replies).find(|(it, _)| it.kind().as_deref() == Some("poll"))?;
+    if reply.header.replies_to(&request.header) { Some((request, reply)) } else { None }
+}
+
+/// Returns the offsets in a list of `[offset, message]` entries, ignoring whatever is malformed.
+fn offsets_of(entries: &Json) -> Vec<i64> {
+    entries.as_array().into_iter().flatten().filter_map(|entry| entry[0].as_i64()).collect()
 }
