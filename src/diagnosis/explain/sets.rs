@@ -5,7 +5,7 @@ use gossip_gloomers_checker::check::set_full::{self, SetAnomaly, SetCase, SetRep
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_simulator::judge::AnomalyRow;
-use gossip_gloomers_simulator::network::Fate;
+use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
 use crate::evidence::bodies::TracedItem;
 use crate::evidence::{ClientOp, Evidence, LastRead, OpTime as _};
@@ -53,7 +53,8 @@ fn wrong_elements(report: &SetReport) -> Vec<WrongElement<'_>> {
     let mut violations: Vec<_> = report.extended.iter().collect();
     violations.sort_by_key(|violation| {
         let is_warning = !AnomalyRow::of(AnomalyKind::Set(violation.anomaly)).misses_challenge();
-        (is_warning, violation.anomaly != SetAnomaly::Missing)
+        let is_missing = violation.anomaly == SetAnomaly::Missing;
+        (is_warning, !is_missing)
     });
 
     let mut elements: Vec<_> = report.lost.iter().map(WrongElement::Lost).collect();
@@ -68,20 +69,25 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &SetReport) -> 
     let mut elements = wrong_elements(report);
     let omitted = elements.len().saturating_sub(MAX_EXPLAINED);
     elements.truncate(MAX_EXPLAINED);
-
-    let values: Vec<_> = elements.iter().map(|element| element.value().clone()).collect();
-    let traced = trace_elements(evidence, &values);
-    let mut explained = ExplainedAnomalies::explain_first(elements.into_iter().zip(&traced), |(wrong, subject)| {
-        Some(SetElement { evidence, value: wrong.value(), subject }.explain(wrong))
-    });
-    explained.omitted = omitted;
+    let mut explanations = explain_elements(evidence, &elements);
 
     // Only the lost values decide the verdict, so they must stay ahead of the others.
-    explained.decisive = report.lost.len().min(MAX_EXPLAINED);
-    let (lost, others) = explained.explanations.split_at_mut(explained.decisive);
+    let decisive = report.lost.len().min(explanations.len());
+    let (lost, others) = explanations.split_at_mut(decisive);
     move_hinted_first(lost);
     move_hinted_first(others);
-    explained
+    ExplainedAnomalies { explanations, omitted, decisive, strict: 0, has_workload_anomalies: !elements.is_empty() }
+}
+
+/// Returns one explanation for each element, in the same order.
+fn explain_elements(evidence: &Evidence<'_>, elements: &[WrongElement<'_>]) -> Vec<Explanation> {
+    let values: Vec<_> = elements.iter().map(|element| element.value().clone()).collect();
+    let traces = trace_elements(evidence, &values);
+    elements
+        .iter()
+        .zip(&traces)
+        .map(|(&wrong, trace)| SetElement { evidence, value: wrong.value(), trace }.explain(wrong))
+        .collect()
 }
 
 /// Moves the explanations with hints to the front, unless they make up less than a quarter and are thus atypical.
@@ -106,17 +112,11 @@ pub(super) fn trace_elements<'e>(evidence: &'e Evidence<'_>, values: &[Value]) -
 /// Explains a value's anomaly, if it has one, and its path from the first request to the reads. Returns an empty list
 /// if no client added the value.
 pub(super) fn explain_value(evidence: &Evidence<'_>, value: &Value) -> Vec<Explanation> {
-    let subjects = trace_elements(evidence, std::slice::from_ref(value));
-    let Some(subject) = subjects.first().filter(|subject| !subject.adds.is_empty()) else { return Vec::new() };
-    let element = SetElement { evidence, value, subject };
+    let traces = trace_elements(evidence, std::slice::from_ref(value));
+    let Some(trace) = traces.first().filter(|trace| !trace.adds.is_empty()) else { return Vec::new() };
+    let element = SetElement { evidence, value, trace };
 
-    let mut explanations = Vec::new();
-    if let Ok(report) = set_full::check(evidence.history) {
-        let report = report.without_invented(&evidence.scenario_values());
-        if let Some(wrong) = wrong_elements(&report).into_iter().find(|it| it.value() == value) {
-            explanations.push(element.explain(wrong));
-        }
-    }
+    let mut explanations = Vec::from_iter(element.explain_anomaly());
     explanations.push(element.explain_path());
     explanations
 }
@@ -128,6 +128,7 @@ fn with_other_json_type(read: &Op, value: &Value) -> Option<String> {
 }
 
 /// The steps and the hints that say why a read lacks a value.
+#[derive(Default)]
 struct AbsenceCause {
     steps: Vec<ExplanationStep>,
     hints: Vec<Hint>,
@@ -137,12 +138,21 @@ struct AbsenceCause {
 struct SetElement<'e, 'a> {
     evidence: &'e Evidence<'a>,
     value: &'e Value,
-    subject: &'e TracedValue<'e>,
+    trace: &'e TracedValue<'e>,
 }
 
 impl SetElement<'_, '_> {
     fn name(&self) -> String {
         self.value.to_json()
+    }
+
+    /// Checks the history, and explains the value's anomaly. Returns `None` if the value has none, or if the history
+    /// cannot be checked.
+    fn explain_anomaly(&self) -> Option<Explanation> {
+        let full_report = set_full::check(self.evidence.history).ok()?;
+        let report = full_report.without_invented(&self.evidence.scenario_values());
+        let wrong = wrong_elements(&report).into_iter().find(|it| it.value() == self.value)?;
+        Some(self.explain(wrong))
     }
 
     fn explain(&self, wrong: WrongElement<'_>) -> Explanation {
@@ -155,31 +165,33 @@ impl SetElement<'_, '_> {
 
     /// Returns whether a read omits the value, although it completed after an add had been invoked.
     fn lacks(&self, read: &Op) -> bool {
-        let is_later = self.subject.adds.iter().any(|it| it.invocation.time < read.time);
+        let is_later = self.trace.adds.iter().any(|it| it.invocation.time < read.time);
         is_later && !read_includes(read, self.value)
     }
 
     /// Explains why the value is missing from the last reads of some nodes.
     fn explain_missing(&self, anomaly: &'static str) -> Explanation {
-        let evidence = self.evidence;
-        let mut lacking: Vec<_> = evidence.last_reads().into_iter().filter(|last| self.lacks(last.read)).collect();
-        // The title lists the nodes in cluster order, so it is written before they are sorted.
+        let lacking: Vec<_> = self.evidence.last_reads().into_iter().filter(|last| self.lacks(last.read)).collect();
         let title = self.missing_title(&lacking);
-        self.sort_by_receipt(&mut lacking);
+        let AbsenceCause { steps: cause_steps, hints } = self.explain_lacking_reads(lacking);
 
         let mut steps = Vec::from_iter(self.origin_step());
-        let mut hints = Vec::new();
-        if let Some(&LastRead { node, read }) = lacking.first() {
-            let cause = self.find_cause(node, read);
-            steps.extend(cause.steps);
-            steps.extend(lacking_steps(&lacking));
-            hints.extend(cause.hints);
-            hints.extend(losses::early_reply(evidence, self.subject));
-        }
-        if evidence.setting.has_ended_early() {
-            hints.retain(|hint| !hint.needs_whole_run());
-        }
+        steps.extend(cause_steps);
         Explanation { value: Some(self.name()), hints, ..Explanation::new(Topic::Anomaly(anomaly), title, steps) }
+    }
+
+    /// Finds the cause on the node that got the value first, and then lists the reads that lack the value.
+    fn explain_lacking_reads(&self, mut lacking: Vec<LastRead<'_>>) -> AbsenceCause {
+        self.sort_by_receipt(&mut lacking);
+        let Some(first) = lacking.first() else { return AbsenceCause::default() };
+
+        let mut cause = self.find_cause(first.node, first.read);
+        cause.steps.extend(lacking_steps(&lacking));
+        cause.hints.extend(losses::early_reply(self.evidence, self.trace));
+        if self.evidence.setting.has_ended_early() {
+            cause.hints.retain(|hint| !hint.needs_whole_run());
+        }
+        cause
     }
 
     fn missing_title(&self, lacking: &[LastRead<'_>]) -> String {
@@ -191,9 +203,9 @@ impl SetElement<'_, '_> {
         };
 
         let name = self.name();
-        if self.subject.acknowledgment().is_some() {
+        if self.trace.acknowledgment().is_some() {
             format!("value {name} was acknowledged but is missing from the {reads}")
-        } else if self.subject.adds.is_empty() {
+        } else if self.trace.adds.is_empty() {
             format!("value {name} is missing from the {reads}")
         } else {
             format!("value {name} was seen by a read but is missing from the {reads}")
@@ -203,22 +215,22 @@ impl SetElement<'_, '_> {
     /// Returns a step for the acknowledgment of the value, or else for the first attempt to add it.
     fn origin_step(&self) -> Option<ExplanationStep> {
         let name = self.name();
-        if let Some(completion) = self.subject.acknowledgment() {
+        if let Some(completion) = self.trace.acknowledgment() {
             return Some(ExplanationStep::from_op(self.evidence, completion, |node| {
                 format!("{node} acknowledged value {name}")
             }));
         }
-        let add = self.subject.adds.first()?.invocation;
+        let add = self.trace.adds.first()?.invocation;
         Some(outcome_step(self.evidence.node_of(add), add, &name))
     }
 
     fn acknowledging_node(&self) -> Option<&str> {
-        self.subject.acknowledgment().map(|completion| self.evidence.node_of(completion))
+        self.trace.acknowledgment().map(|completion| self.evidence.node_of(completion))
     }
 
     /// Returns the time at which a message first brought the value to a node.
     fn receipt_us(&self, node: &str) -> Option<i64> {
-        self.subject.journey.first_receipt(node).map(|receipt| self.evidence.us(receipt.time))
+        self.trace.journey.first_receipt(node).map(|receipt| self.evidence.us(receipt.time))
     }
 
     /// Sorts reads by when their nodes got the value, starting with the node that acknowledged it. The earliest node
@@ -242,11 +254,11 @@ impl SetElement<'_, '_> {
         let read_end_us = read.time_us();
         let read_start_us = evidence.operation(read.index).map_or(read_end_us, ClientOp::start_us);
         let was_received = self.receipt_us(node).is_some_and(|us| us < read_start_us);
-        let may_be_encoded = !self.subject.is_traceable && evidence.has_server_messages();
+        let may_be_encoded = !self.trace.is_traceable && evidence.has_server_messages();
 
         if was_received {
             let hints = Vec::from_iter(self.forgetting_hint(node, read));
-            let steps = self.subject.journey.explain_forgotten(evidence, node, "the value", read_end_us);
+            let steps = self.trace.journey.explain_forgotten(evidence, node, "the value", read_end_us);
             AbsenceCause { steps, hints }
         } else if may_be_encoded {
             AbsenceCause { steps: self.summarize_traffic(node, read_end_us), hints: Vec::new() }
@@ -258,7 +270,7 @@ impl SetElement<'_, '_> {
     /// Finds out why no message had brought the value to `node` by `until_us`.
     fn delivery_failure(&self, node: &str, until_us: i64) -> AbsenceCause {
         let evidence = self.evidence;
-        let journey = &self.subject.journey;
+        let journey = &self.trace.journey;
         let mut steps = journey.explain_missing(evidence, node, "the value", until_us);
         let mut hints = Vec::from_iter(losses::failed_delivery_hint(evidence, node, &journey.carriers, &steps));
         hints.extend(losses::not_forwarded(evidence, journey, self.acknowledging_node()));
@@ -268,7 +280,7 @@ impl SetElement<'_, '_> {
 
     /// Returns the first hint that applies to a node whose read lacks a value that the node had received.
     fn forgetting_hint(&self, node: &str, read: &Op) -> Option<Hint> {
-        let Self { evidence, value, subject: TracedValue { journey, .. } } = *self;
+        let Self { evidence, value, trace: TracedValue { journey, .. } } = *self;
         losses::replaced(evidence, journey, value, node)
             .or_else(|| losses::in_batch(evidence, journey, value, read))
             .or_else(|| losses::never_returned(evidence, journey, value, read))
@@ -281,56 +293,49 @@ impl SetElement<'_, '_> {
             return vec![StepFact::JournalIncomplete.step()];
         }
 
-        let since_us = self.subject.acknowledgment().map_or(0, Op::time_us);
+        let since_us = self.trace.acknowledgment().map_or(0, Op::time_us);
         let to_node = evidence.server_messages().filter(|record| &*record.dest == node);
         let messages: Vec<_> = to_node.filter(|it| (since_us..=until_us).contains(&evidence.us(it.sent))).collect();
-        let count_with_fate =
-            |wanted: Fate| messages.iter().filter(|it| it.fates.iter().any(|(_, fate)| *fate == wanted)).count();
-        let failed: Vec<_> = messages.iter().filter(|it| !it.has_arrived()).map(|it| it.id).take(MAX_FAILED).collect();
-
-        let deliveries = StepFact::Deliveries {
-            node: node.to_owned(),
-            since_us,
-            count: messages.len(),
-            arrived: messages.iter().filter(|it| it.has_arrived()).count(),
-            refused: count_with_fate(Fate::Partitioned),
-            lost: count_with_fate(Fate::Lost),
-            failed: failed.clone(),
-        };
-        vec![StepFact::LossNotTraceable.step(), deliveries.step().with_messages(failed)]
+        vec![StepFact::LossNotTraceable.step(), deliveries_step(node, since_us, &messages)]
     }
 
     /// Explains a value that a read should not contain, or should contain only once.
     fn explain_unexpected(&self, anomaly: SetAnomaly, case: &SetCase) -> Explanation {
-        let evidence = self.evidence;
-        let name = self.name();
-        let read = evidence.history_entry(case.read_index);
-        let node = read.map_or("?", |read| evidence.node_of(read));
-        let title = match anomaly {
-            SetAnomaly::Duplicated => format!("value {name} appears {} in a read on {node}", times(case.times)),
-            SetAnomaly::Failed => format!("a read on {node} returned {name}, although adding it had failed"),
-            SetAnomaly::Invented | SetAnomaly::Missing => {
-                format!("a read on {node} returned {name}, which no client had tried to add")
-            }
-        };
+        let read = self.evidence.history_entry(case.read_index);
+        let node = read.map_or("?", |read| self.evidence.node_of(read));
+        let title = self.unexpected_title(anomaly, case, node);
 
-        let mut steps = Vec::new();
-        for add in self.subject.adds.iter().take(MAX_ADDS) {
-            let outcome = add.last_entry();
-            steps.push(outcome_step(evidence.node_of(outcome), outcome, &name));
-        }
+        let mut steps = self.attempt_steps();
         if anomaly == SetAnomaly::Duplicated {
-            steps.extend(self.receipts_step(node, read.map_or(i64::MAX, Op::time_us)));
+            let until_us = read.map_or(i64::MAX, Op::time_us);
+            steps.extend(self.receipts_step(node, until_us));
         }
         if let Some(read) = read {
             steps.push(self.result_step(node, read));
         }
-        Explanation { value: Some(name), ..Explanation::new(Topic::Anomaly(anomaly.name()), title, steps) }
+        Explanation { value: Some(self.name()), ..Explanation::new(Topic::Anomaly(anomaly.name()), title, steps) }
+    }
+
+    fn unexpected_title(&self, anomaly: SetAnomaly, case: &SetCase, node: &str) -> String {
+        let name = self.name();
+        match anomaly {
+            SetAnomaly::Duplicated => format!("value {name} appears {} in a read on {node}", times(case.times)),
+            SetAnomaly::Failed => format!("a read on {node} returned {name}, although adding it had failed"),
+            SetAnomaly::Invented => format!("a read on {node} returned {name}, which no client had tried to add"),
+            SetAnomaly::Missing => unreachable!("`explain` passes a missing value to `explain_missing`"),
+        }
+    }
+
+    /// Returns the outcomes of the first attempts to add the value.
+    fn attempt_steps(&self) -> Vec<ExplanationStep> {
+        let name = self.name();
+        let outcomes = self.trace.adds.iter().take(MAX_ADDS).map(|add| add.last_entry());
+        outcomes.map(|outcome| outcome_step(self.evidence.node_of(outcome), outcome, &name)).collect()
     }
 
     /// Lists the messages that had brought the value to a node by this time, if there are any.
     fn receipts_step(&self, node: &str, until_us: i64) -> Option<ExplanationStep> {
-        let to_node = self.subject.journey.carriers.iter().filter(|record| &*record.dest == node);
+        let to_node = self.trace.journey.carriers.iter().filter(|record| &*record.dest == node);
         let delivered: Vec<_> = to_node.filter(|it| it.arrivals().any(|at| self.evidence.us(at) <= until_us)).collect();
         if delivered.is_empty() {
             return None;
@@ -350,14 +355,14 @@ impl SetElement<'_, '_> {
 
     /// Explains how the value reached each node, and which read was the last to miss it.
     fn explain_path(&self) -> Explanation {
-        let conclusion = match self.subject.acknowledgment() {
+        let conclusion = match self.trace.acknowledgment() {
             None => StepFact::NeverAcknowledged.step(),
             Some(acknowledgment) => match self.last_stale_read(acknowledgment) {
                 Some(read) => stale_read_step(self.evidence, read, acknowledgment),
                 None => StepFact::InEveryRead.step(),
             },
         };
-        let mut explanation = self.subject.explain_path(self.evidence, &self.name());
+        let mut explanation = self.trace.explain_path(self.evidence, &self.name());
         explanation.steps.push(conclusion);
         explanation
     }
@@ -368,6 +373,24 @@ impl SetElement<'_, '_> {
         let later = self.evidence.operations().filter(|op| op.invocation.time > acknowledgment.time);
         later.filter(|op| op.success().is_some_and(is_stale)).last()
     }
+}
+
+/// Counts by their fate the `messages` that were sent to a node, and cites the first that did not arrive.
+fn deliveries_step(node: &str, since_us: i64, messages: &[&MessageRecord]) -> ExplanationStep {
+    let count_with_fate =
+        |wanted: Fate| messages.iter().filter(|it| it.fates.iter().any(|(_, fate)| *fate == wanted)).count();
+    let failed: Vec<_> = messages.iter().filter(|it| !it.has_arrived()).map(|it| it.id).take(MAX_FAILED).collect();
+
+    let deliveries = StepFact::Deliveries {
+        node: node.to_owned(),
+        since_us,
+        count: messages.len(),
+        arrived: messages.iter().filter(|it| it.has_arrived()).count(),
+        refused: count_with_fate(Fate::Partitioned),
+        lost: count_with_fate(Fate::Lost),
+        failed: failed.clone(),
+    };
+    deliveries.step().with_messages(failed)
 }
 
 fn stale_read_step(evidence: &Evidence<'_>, read: ClientOp<'_>, acknowledgment: &Op) -> ExplanationStep {

@@ -79,6 +79,27 @@ pub enum SiteEvent {
     Unreached { lines: usize },
 }
 
+impl SiteEvent {
+    /// Returns whether the event tells the reader nothing new after an earlier event at the same place.
+    fn repeats(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            (Self::Sent { message_type, .. }, Self::Sent { message_type: earlier_type, .. })
+            | (Self::Woken { message_type, .. }, Self::Woken { message_type: earlier_type, .. }) => {
+                message_type == earlier_type
+            }
+            (
+                Self::Written { reason, woken_at, .. },
+                Self::Written { reason: earlier_reason, woken_at: earlier_woken_at, .. },
+            ) => {
+                let has_new_place = woken_at.is_some() && woken_at != earlier_woken_at;
+                reason == earlier_reason && !has_new_place
+            }
+            (Self::Switched { .. }, Self::Switched { .. }) => true,
+            _ => false,
+        }
+    }
+}
+
 /// An event and the place at which it happened.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Site {
@@ -110,44 +131,33 @@ impl Site {
         if matches!(self.event, SiteEvent::Sent { .. } | SiteEvent::Woken { .. }) { self.places.first() } else { None }
     }
 
-    /// Returns whether both sites are about messages of the same type from the same place, about messages that lack an
-    /// origin for the same reason, or about threads that were suspended at the same place. A printed explanation shows
-    /// only the first of them.
+    /// Returns whether the site adds nothing to an earlier one, so that a printed explanation can omit it.
     pub(super) fn repeats(&self, earlier: &Self) -> bool {
-        let is_alike = match (&self.event, &earlier.event) {
-            (SiteEvent::Sent { message_type, .. }, SiteEvent::Sent { message_type: earlier_type, .. })
-            | (SiteEvent::Woken { message_type, .. }, SiteEvent::Woken { message_type: earlier_type, .. }) => {
-                message_type == earlier_type
-            }
-            (
-                SiteEvent::Written { reason, woken_at, .. },
-                SiteEvent::Written { reason: earlier_reason, woken_at: earlier_waker, .. },
-            ) => {
-                let adds_waker = woken_at.is_some() && woken_at != earlier_waker;
-                reason == earlier_reason && !adds_waker
-            }
-            (SiteEvent::Switched { .. }, SiteEvent::Switched { .. }) => true,
-            _ => false,
-        };
-        is_alike && self.places == earlier.places
+        self.event.repeats(&earlier.event) && self.places == earlier.places
     }
 
     /// Returns one line of text for each place, or the reason why there is no place.
     pub fn lines(&self) -> impl Iterator<Item = String> {
-        let mut lines = Vec::new();
-        if let Some((place, callers)) = self.places.split_first() {
-            lines.push(format!("{} {place}", self.introduction()));
-            let relation = if matches!(self.event, SiteEvent::Unreached { .. }) { "within" } else { "called from" };
-            lines.extend(callers.iter().map(|caller| format!("  {relation} {caller}")));
-        } else if matches!(self.event, SiteEvent::Written { .. }) {
-            // Only this event says why it has no place.
-            lines.push(self.introduction());
-        }
-
-        if let SiteEvent::Written { woken_at: Some(place), .. } = &self.event {
-            lines.push(format!("  in a thread that was woken at {place}"));
+        let mut lines = self.place_lines();
+        if let SiteEvent::Written { woken_at, .. } = &self.event {
+            if self.places.is_empty() {
+                // The introduction of this event says why it has no place.
+                lines.push(self.introduction());
+            }
+            if let Some(place) = woken_at {
+                lines.push(format!("  in a thread that was woken at {place}"));
+            }
         }
         lines.into_iter()
+    }
+
+    /// Returns a line with the event and its place, and an indented line for each further place.
+    fn place_lines(&self) -> Vec<String> {
+        let Some((place, outer_places)) = self.places.split_first() else { return Vec::new() };
+        let relation = if matches!(self.event, SiteEvent::Unreached { .. }) { "within" } else { "called from" };
+        let mut lines = vec![format!("{} {place}", self.introduction())];
+        lines.extend(outer_places.iter().map(|outer| format!("  {relation} {outer}")));
+        lines
     }
 
     /// Describes the event in words that the first place can follow.

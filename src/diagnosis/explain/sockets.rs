@@ -4,6 +4,7 @@
 //! that stored the value. The explanation therefore shows where the node sent data, and all faults in the meantime.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use crate::evidence::Evidence;
 use crate::explain::hosts::time_span;
@@ -12,9 +13,11 @@ use crate::explain::{Claim, ExplanationStep, StepFact, sort_by_time};
 /// The maximum number of faults that are added to one explanation.
 const MAX_FAULTS: usize = 4;
 
-/// Inserts the peers of the first acknowledged operation, and the faults between the first and the last step.
+/// If values cannot be traced, inserts the peers of the first acknowledged operation, and the faults between the first
+/// and the last step.
 pub(super) fn add_context(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationStep>) {
-    if evidence.has_unknown_paths() && steps.iter().any(|step| step.time_us.is_some()) {
+    let has_time_span = steps.iter().any(|step| step.time_us.is_some());
+    if evidence.has_unknown_paths() && has_time_span {
         steps.extend(peers_step(evidence, steps));
         add_faults(evidence, steps);
     }
@@ -27,15 +30,18 @@ pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSte
     let mut new_faults = faults_between(evidence, *span_us.start(), *span_us.end());
     new_faults.retain(|fault| !steps.iter().any(|step| is_same_event(step, fault)));
 
-    // Some steps pass through this function twice. The new faults of the second pass are those that the first pass
-    // omitted, so the step that counted them is removed.
+    // An earlier call may have omitted these very faults, and left a step that counts them.
     let outdated_count = StepFact::OmittedFaults { count: new_faults.len() };
     steps.retain(|step| step.fact() != Some(&outdated_count));
+    insert_faults(evidence, steps, new_faults);
+}
 
-    // If there are too many faults, keep the kills, because only they erase a node's state.
-    new_faults.sort_by_key(|step| (!is_kill(evidence, step), step.time_order()));
-    let omitted = new_faults.len().saturating_sub(MAX_FAULTS);
-    steps.extend(new_faults.into_iter().take(MAX_FAULTS));
+/// Inserts up to `MAX_FAULTS` faults by time, and counts the others in a last step.
+fn insert_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationStep>, mut faults: Vec<ExplanationStep>) {
+    // Kills are preferred, because only they erase a node's state.
+    faults.sort_by_key(|fault| (!is_kill(evidence, fault), fault.time_order()));
+    let omitted = faults.len().saturating_sub(MAX_FAULTS);
+    steps.extend(faults.into_iter().take(MAX_FAULTS));
     sort_by_time(steps);
     if omitted > 0 {
         steps.push(StepFact::OmittedFaults { count: omitted }.step());
@@ -74,14 +80,17 @@ fn peers_step(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<Expl
     let op = acknowledgment.op?;
     let span_us = evidence.operation(op)?.span_us();
 
-    let sent =
-        evidence.journal.transfers().iter().filter(|it| &*it.src == node && span_us.contains(&evidence.us(it.sent)));
-    let peers: BTreeSet<&str> =
-        sent.map(|it| &*it.dest).filter(|dest| *dest != node && evidence.is_node(dest)).collect();
+    let peers = contacted_peers(evidence, node, &span_us);
     if peers.is_empty() {
         return None;
     }
-
-    let peers = peers.into_iter().map(str::to_owned).collect();
     Some(StepFact::SocketPeers { node: node.to_owned(), op, peers }.step().at(*span_us.end()))
+}
+
+/// Returns the other nodes to which a node sent socket data during the span, sorted by name.
+fn contacted_peers(evidence: &Evidence<'_>, node: &str, span_us: &RangeInclusive<i64>) -> Vec<String> {
+    let transfers = evidence.journal.transfers().iter().filter(|it| &*it.src == node);
+    let receivers = transfers.filter(|it| span_us.contains(&evidence.us(it.sent))).map(|it| &*it.dest);
+    let peers: BTreeSet<&str> = receivers.filter(|host| *host != node && evidence.is_node(host)).collect();
+    peers.into_iter().map(str::to_owned).collect()
 }

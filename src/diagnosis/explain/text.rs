@@ -3,6 +3,7 @@
 use gossip_gloomers_checker::quote::one_line;
 
 use crate::excerpt::both_ends;
+use crate::explain::unusual::UnusualEvent;
 use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, StepFact};
 pub use crate::trace::INDENT;
 use crate::trace::Story;
@@ -63,27 +64,16 @@ impl Explanation {
 
     /// Merges the unusual events into the steps by time. An event is skipped if a step already cites its message.
     fn steps_with_events(&self) -> Vec<ExplanationStep> {
-        let mut steps = self.steps.clone();
-        // If the title introduces the first step, that step is set aside, so that no event can precede it.
-        let example = if self.introduces_example() { Some(steps.remove(0)) } else { None };
-
+        // No event may come between the title and the step that it introduces.
+        let (example, later_steps) = self.steps.split_at(usize::from(self.introduces_example()));
+        let mut merged = later_steps.to_vec();
         for event in &self.events {
-            let is_reported = event.message.is_some_and(|id| self.steps.iter().any(|step| step.messages.contains(&id)));
-            if is_reported {
-                continue;
-            }
-
-            let position = steps.iter().position(|step| follows_event(step, event.time_us)).unwrap_or(steps.len());
-            steps.insert(position, ExplanationStep::remark(event.sentence.clone()).at(event.time_us));
-            if let Some(place) = &event.place {
-                steps.insert(position + 1, ExplanationStep::remark(format!("at {}", place.abbreviated())));
+            let is_cited = event.message.is_some_and(|id| self.steps.iter().any(|step| step.messages.contains(&id)));
+            if !is_cited {
+                insert_event(&mut merged, event);
             }
         }
-
-        if let Some(example) = example {
-            steps.insert(0, example);
-        }
-        steps
+        example.iter().cloned().chain(merged).collect()
     }
 
     /// Returns the explanation without the steps that a hint already states.
@@ -97,6 +87,7 @@ impl Explanation {
         self.hints.iter().any(|hint| match (hint, &step.claim) {
             (Hint::NoRetry { to, .. }, Claim::NotSent) => step.node.as_ref() == Some(to),
             (Hint::IdsRepeatAfterRestart { outage, .. }, Claim::Outage) => {
+                // Only the step lists the changes that a power failure undid.
                 step.time_us == Some(outage.from_us) && outage.undone.is_empty()
             }
             _ => false,
@@ -110,21 +101,15 @@ impl Explanation {
     #[must_use]
     pub fn lines(&self, max_lines: usize) -> Vec<ReportLine> {
         let steps = self.steps_with_events();
-        let event_lines = steps.len() - self.steps.len();
+        let steps_added_for_events = steps.len() - self.steps.len();
 
         let mut entries = self.title_and_hints();
         entries.extend(step_entries(steps.iter().filter(|step| !self.is_in_hint(step))));
-        omit_middle(&mut entries, max_lines.saturating_add(event_lines));
+        omit_middle(&mut entries, max_lines.saturating_add(steps_added_for_events));
 
         let mut lines = expand_sites(entries);
         lines.extend(self.closing_lines());
-
-        // Sentences quote types, keys and values from the nodes, which may contain control characters.
-        for line in &mut lines {
-            if let ReportLine::Title(text) | ReportLine::Step(text) | ReportLine::Command(text) = line {
-                *text = one_line(text).into_owned();
-            }
-        }
+        escape_control_characters(&mut lines);
         lines
     }
 
@@ -156,6 +141,15 @@ impl Explanation {
     }
 }
 
+/// Inserts a step for an event by its time, and another one for its source line if that is known.
+fn insert_event(steps: &mut Vec<ExplanationStep>, event: &UnusualEvent) {
+    let position = steps.iter().position(|step| follows_event(step, event.time_us)).unwrap_or(steps.len());
+    steps.insert(position, ExplanationStep::remark(event.sentence.clone()).at(event.time_us));
+    if let Some(place) = &event.place {
+        steps.insert(position + 1, ExplanationStep::remark(format!("at {}", place.abbreviated())));
+    }
+}
+
 /// Returns whether a step belongs after an event. The claim that nothing was sent from the event's time on does too.
 fn follows_event(step: &ExplanationStep, event_us: i64) -> bool {
     let Some(step_us) = step.time_us else { return false };
@@ -166,6 +160,15 @@ fn follows_event(step: &ExplanationStep, event_us: i64) -> bool {
 struct LineWithSites<'a> {
     line: ReportLine,
     sites: &'a [Site],
+}
+
+/// Escapes the control characters in the types, keys and values that sentences quote from the nodes.
+fn escape_control_characters(lines: &mut [ReportLine]) {
+    for line in lines {
+        if let ReportLine::Title(text) | ReportLine::Step(text) | ReportLine::Command(text) = line {
+            *text = one_line(text).into_owned();
+        }
+    }
 }
 
 fn indented(text: &str) -> ReportLine {
@@ -186,23 +189,27 @@ fn step_entries<'a>(steps: impl Iterator<Item = &'a ExplanationStep>) -> Vec<Lin
     let mut entries = Vec::new();
     let mut last_shown_us = i64::MIN;
     for step in steps {
-        // A claim such as "no node sent the value" holds from some time onward. If that time precedes the previous
-        // step, showing it would only confuse the reader. Other steps always need their time, because their
-        // sentences omit it.
-        let is_interval = step.claim == Claim::NotSent
-            || matches!(step.fact(), Some(StepFact::OtherMessages { .. } | StepFact::JournalIncomplete));
-        let shown_us = step.time_us.filter(|us| !is_interval || *us >= last_shown_us);
-        if let Some(us) = shown_us {
-            last_shown_us = us;
+        let mut label = String::new();
+        if let Some(time_us) = time_to_show(step, last_shown_us) {
+            label = seconds(time_us);
+            last_shown_us = time_us;
         }
-
-        let time = shown_us.map(seconds).unwrap_or_default();
-        entries.push(LineWithSites { line: labeled(&time, &step.sentence), sites: &step.sites });
+        entries.push(LineWithSites { line: labeled(&label, &step.sentence), sites: &step.sites });
     }
     entries
 }
 
+/// Returns the time for a step's label. A claim such as "no node sent the value" holds from some time onward, and that
+/// time would only confuse the reader if it precedes the last one shown.
+fn time_to_show(step: &ExplanationStep, last_shown_us: i64) -> Option<i64> {
+    let time_us = step.time_us?;
+    let is_interval = step.claim == Claim::NotSent
+        || matches!(step.fact(), Some(StepFact::OtherMessages { .. } | StepFact::JournalIncomplete));
+    if is_interval && time_us < last_shown_us { None } else { Some(time_us) }
+}
+
 /// Shortens the entries to `max_lines` by replacing the middle with a count. The end stays, as it has the conclusion.
+/// `max_lines` must be positive.
 fn omit_middle(entries: &mut Vec<LineWithSites<'_>>, max_lines: usize) {
     if entries.len() <= max_lines {
         return;

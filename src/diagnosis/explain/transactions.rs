@@ -44,12 +44,10 @@ pub(super) fn explain_anomalies(evidence: &Evidence<'_>, report: &TxnReport) -> 
     let cases = ordered_cases(report);
     let decisive_count = count_decisive(report, &cases);
 
-    let calls = calls::reconstruct(evidence);
-    let problems = calls::find_problems(evidence, &calls);
-    let traced = TracedWrites::new(evidence, cases.iter().flat_map(|it| writes_to_trace(it.case)).collect());
+    let traffic = TxnTraffic::new(evidence, &cases);
     let explained = ExplainedAnomalies::explain_first(cases, |reported| {
         let mut explanation = reported.explain(evidence);
-        add_causes(evidence, &mut explanation, reported.case, &traced, &calls, &problems);
+        traffic.add_causes(evidence, reported.case, &mut explanation);
         Some(explanation)
     });
     ExplainedAnomalies { decisive: decisive_count.min(explained.explanations.len()), ..explained }
@@ -62,8 +60,8 @@ fn count_decisive(report: &TxnReport, cases: &[ReportedTxnCase<'_>]) -> usize {
     if count == 0 && report.verdict() != Verdict::True { cases.len() } else { count }
 }
 
-/// Returns the cases that can be explained, starting with the decisive ones. Every anomaly's first case comes before
-/// any anomaly's second case, and cases with fewer transactions come first.
+/// Returns the cases that can be explained, starting with the decisive ones. The anomalies take turns, and each starts
+/// with its case of the fewest transactions.
 fn ordered_cases(report: &TxnReport) -> Vec<ReportedTxnCase<'_>> {
     let mut cases: Vec<_> =
         report.reported_cases().map(|(anomaly, case, lines)| ReportedTxnCase { anomaly, case, lines }).collect();
@@ -72,7 +70,13 @@ fn ordered_cases(report: &TxnReport) -> Vec<ReportedTxnCase<'_>> {
     // conflicting orders.
     cases.sort_by_key(|it| (transaction_count(it.case), matches!(it.case, TxnCase::Cycle(_))));
 
-    // Number the cases of each anomaly. The second sort is stable, so equal numbers keep the order from above.
+    let mut interleaved = interleave_anomalies(cases);
+    interleaved.sort_by_key(|it| !report.is_decisive(it.anomaly));
+    interleaved
+}
+
+/// Puts every anomaly's first case before any anomaly's second case, and so on. Each round keeps the given order.
+fn interleave_anomalies(cases: Vec<ReportedTxnCase<'_>>) -> Vec<ReportedTxnCase<'_>> {
     let mut counts_by_anomaly: HashMap<&str, usize> = HashMap::new();
     let mut numbered = Vec::new();
     for case in cases {
@@ -80,31 +84,39 @@ fn ordered_cases(report: &TxnReport) -> Vec<ReportedTxnCase<'_>> {
         *count += 1;
         numbered.push((*count, case));
     }
-    numbered.sort_by_key(|(number, case)| (!report.is_decisive(case.anomaly), *number));
+    numbered.sort_by_key(|(number, _)| *number);
     numbered.into_iter().map(|(_, case)| case).collect()
 }
 
-/// Adds the steps and the hints that the messages between servers give about a case.
-fn add_causes(
-    evidence: &Evidence<'_>,
-    explanation: &mut Explanation,
-    case: &TxnCase,
-    traced: &TracedWrites<'_>,
-    calls: &[KvCall<'_>],
-    all_problems: &[CallProblem],
-) {
-    let Explanation { steps, hints, .. } = explanation;
-    steps.extend(wrong_reads(case).iter().find_map(|read| receipt_step(evidence, traced, read)));
+/// The messages between servers that may explain the reported cases.
+struct TxnTraffic<'a> {
+    calls: Vec<KvCall<'a>>,
+    problems: Vec<CallProblem>,
+    writes: TracedWrites<'a>,
+}
 
-    let transactions: Vec<_> = steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
-    hints.extend(commits::hint(evidence, calls, &transactions));
-    hints.extend(partial_transaction_hint(evidence, traced, case));
+impl<'a> TxnTraffic<'a> {
+    fn new(evidence: &Evidence<'a>, cases: &[ReportedTxnCase<'_>]) -> Self {
+        let calls = calls::reconstruct(evidence);
+        let problems = calls::find_problems(evidence, &calls);
+        let writes = TracedWrites::new(evidence, cases.iter().flat_map(|it| writes_to_trace(it.case)).collect());
+        Self { calls, problems, writes }
+    }
 
-    // Without a hint about whole transactions, fall back on the problems of single service calls.
-    if hints.is_empty() {
-        let problems = calls::problems_during(evidence, calls, all_problems, &transactions);
-        steps.extend(problems.first().map(|problem| problem.step.clone()));
-        hints.extend(calls::hints(&problems));
+    /// Adds the steps and the hints that the messages give about a case, whose transactions the explanation quotes.
+    fn add_causes(&self, evidence: &Evidence<'_>, case: &TxnCase, explanation: &mut Explanation) {
+        let Explanation { steps, hints, .. } = explanation;
+        let quoted: Vec<_> = steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
+        steps.extend(wrong_reads(case).iter().find_map(|read| receipt_step(evidence, &self.writes, read)));
+        hints.extend(commits::hint(evidence, &self.calls, &quoted));
+        hints.extend(partial_transaction_hint(evidence, &self.writes, case));
+
+        // Without a hint about whole transactions, fall back on the problems of single service calls.
+        if hints.is_empty() {
+            let problems = calls::problems_during(evidence, &self.calls, &self.problems, &quoted);
+            steps.extend(problems.first().map(|problem| problem.step.clone()));
+            hints.extend(calls::hints(&problems));
+        }
     }
 }
 
@@ -237,14 +249,8 @@ impl<'r> LabeledEdge<'r> {
         let proof = self.edge.evidence.as_ref()?;
         let element = proof.next.as_ref()?;
 
-        let later_reads: Vec<_> = evidence
-            .operations()
-            .filter(|op| op.invocation.index > self.target.index)
-            .filter_map(ClientOp::success)
-            .flat_map(|completion| txn_steps(&completion.value))
-            .filter(|step| step.is_read() && *step.key == proof.key)
-            .collect();
-        let mut elements_read = later_reads.iter().filter_map(|read| read.value.items()).flatten();
+        let later_reads = values_read_after(evidence, self.target, &proof.key);
+        let mut elements_read = later_reads.iter().filter_map(|list| list.items()).flatten();
         if later_reads.is_empty() || elements_read.any(|it| *it == *element) {
             return None;
         }
@@ -261,6 +267,13 @@ impl<'r> LabeledEdge<'r> {
             seconds(self.target.time_us())
         ))
     }
+}
+
+/// Returns the values of `key` that were read by the successful transactions invoked after `completion`.
+fn values_read_after<'a>(evidence: &Evidence<'a>, completion: &Op, key: &Value) -> Vec<&'a Value> {
+    let later = evidence.operations().filter(|op| op.invocation.index > completion.index);
+    let steps = later.filter_map(ClientOp::success).flat_map(|success| txn_steps(&success.value));
+    steps.filter(|step| step.is_read() && step.key == key).map(|read| read.value).collect()
 }
 
 impl ReportedTxnCase<'_> {
@@ -297,11 +310,7 @@ impl ReportedTxnCase<'_> {
         let focus = focus(self.case);
         let transactions = involved_transactions(evidence, self.case);
         let mut steps = self.checker_steps(&transactions, &focus);
-        if let TxnCase::IncompatibleOrder { values, .. } = self.case
-            && let Some(elements) = elements_at_fork(values)
-        {
-            steps.push(StepFact::Fork { elements: elements.map(|element| element.to_json()) }.step());
-        }
+        steps.extend(fork_step(self.case));
         steps.extend((1..).zip(transactions).map(|(number, op)| transaction_step(evidence, number, op, &focus)));
 
         let meaning = self.anomaly.description();
@@ -325,14 +334,9 @@ impl ReportedTxnCase<'_> {
 /// Returns the distinct transactions that show a case other than a cycle.
 fn involved_transactions<'a>(evidence: &Evidence<'a>, case: &'a TxnCase) -> Vec<&'a Op> {
     let mut transactions: Vec<&Op> = match case {
-        TxnCase::IncompatibleOrder { key, values } => {
-            let readers = values.iter().filter_map(|list| reader(evidence, key, list));
-            let diverging = elements_at_fork(values).into_iter().flatten();
-            let writers = diverging.filter_map(|element| writer(evidence, key, &element));
-            readers.chain(writers).collect()
-        }
+        TxnCase::IncompatibleOrder { key, values } => transactions_at_fork(evidence, key, values),
         TxnCase::CyclicVersions { key, values } => {
-            values.iter().take(MAX_WRITERS).filter_map(|value| writer(evidence, key, value)).collect()
+            values.iter().take(MAX_WRITERS).filter_map(|value| find_writer(evidence, key, value)).collect()
         }
         TxnCase::Read { op, fault: ReadAnomaly::Dirty { writer, .. }, .. }
         | TxnCase::DirtyUpdate { aborted: op, writer, .. } => vec![writer, op],
@@ -381,6 +385,7 @@ fn wrong_reads(case: &TxnCase) -> Vec<WrongTxnRead<'_>> {
     reads
 }
 
+/// Returns the case's dirty read with the write that it saw: the element of a list, or else the whole value read.
 fn dirty_read(case: &TxnCase) -> Option<WrongTxnRead<'_>> {
     let TxnCase::Read { op, mop_index, fault: ReadAnomaly::Dirty { element, .. } } = case else { return None };
     let read = txn_steps(&op.value).nth(*mop_index)?;
@@ -419,7 +424,9 @@ fn writes_to_trace(case: &TxnCase) -> Vec<KeyedWrite> {
 /// the transaction's last write.
 fn partial_transaction_hint(evidence: &Evidence<'_>, traced: &TracedWrites<'_>, case: &TxnCase) -> Option<Hint> {
     let IntermediateTxnRead { reader, seen, last } = intermediate_read(case)?;
-    let saw_final_value = seen.value.to_json() == last.value.to_json();
+    let seen_json = seen.value.to_json();
+    let last_json = last.value.to_json();
+    let saw_final_value = seen_json == last_json;
     if saw_final_value {
         return None;
     }
@@ -427,20 +434,23 @@ fn partial_transaction_hint(evidence: &Evidence<'_>, traced: &TracedWrites<'_>, 
     let node = evidence.node_of(reader);
     let seen_receipt = traced.receipt_from_peer(evidence, &seen, node)?;
     let last_receipt = traced.receipt_from_peer(evidence, &last, node)?;
-    // Within one instant, the message IDs give the order.
-    let was_overtaken = (last_receipt.time, last_receipt.message.id) < (seen_receipt.time, seen_receipt.message.id);
-    if was_overtaken {
+    if arrived_before(&last_receipt, &seen_receipt) {
         return None;
     }
 
     Some(Hint::PartOfTransaction {
         node: node.to_owned(),
         key: seen.key.to_json(),
-        seen: seen.value.to_json(),
+        seen: seen_json,
         seen_message: seen_receipt.message.id,
-        last: last.value.to_json(),
+        last: last_json,
         last_message: last_receipt.message.id,
     })
+}
+
+/// Returns whether one message arrived before another. Within one instant, the message IDs give the order.
+fn arrived_before(receipt: &FirstReceipt<'_>, other: &FirstReceipt<'_>) -> bool {
+    (receipt.time, receipt.message.id) < (other.time, other.message.id)
 }
 
 /// Returns a step that says when the reader's node received the value that the reader missed or should not have seen.
@@ -466,6 +476,22 @@ fn receipt_step(
     Some(ExplanationStep::new(Claim::Had, sentence).at(receipt_us).on(node).with_messages([*id]))
 }
 
+/// Returns a step that shows where two lists diverge, if the case is an incompatible order.
+fn fork_step(case: &TxnCase) -> Option<ExplanationStep> {
+    let TxnCase::IncompatibleOrder { values, .. } = case else { return None };
+    let elements = elements_at_fork(values)?.map(|element| element.to_json());
+    Some(StepFact::Fork { elements }.step())
+}
+
+/// Returns the readers of two incompatible lists, and the writers of the elements at which the lists diverge.
+fn transactions_at_fork<'a>(evidence: &Evidence<'a>, key: &Value, lists: &[Value; 2]) -> Vec<&'a Op> {
+    let mut transactions: Vec<_> = lists.iter().filter_map(|list| find_reader(evidence, key, list)).collect();
+    if let Some(elements) = elements_at_fork(lists) {
+        transactions.extend(elements.iter().filter_map(|element| find_writer(evidence, key, element)));
+    }
+    transactions
+}
+
 /// Returns the element of each list at the first index where the two differ.
 fn elements_at_fork([left_list, right_list]: &[Value; 2]) -> Option<[Value; 2]> {
     let (left, right) = left_list.items()?.zip(right_list.items()?).find(|(left, right)| left != right)?;
@@ -473,14 +499,14 @@ fn elements_at_fork([left_list, right_list]: &[Value; 2]) -> Option<[Value; 2]> 
 }
 
 /// Returns the first transaction that read `value` from `key`.
-fn reader<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
+fn find_reader<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
     evidence
         .successes()
         .find(|op| txn_steps(&op.value).any(|step| step.is_read() && step.key == key && step.value == value))
 }
 
 /// Returns the transaction that wrote `value` to `key`.
-fn writer<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
+fn find_writer<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
     evidence.successes().find(|op| txn_writes(op).any(|write| write == (key, value)))
 }
 
@@ -496,17 +522,7 @@ impl<'a> TracedWrites<'a> {
             return Self { paths: Vec::new() };
         }
 
-        let items = writes.iter().map(|write| TracedItem::keyed(&write.key, &write.value));
-        let mut wanted: Vec<_> = items.map(|item| ValueToTrace { item, adds: Vec::new() }).collect();
-        for operation in evidence.operations() {
-            let requested: Vec<_> = txn_writes(operation.invocation).collect();
-            for (KeyedWrite { key, value }, to_trace) in writes.iter().zip(&mut wanted) {
-                if requested.contains(&(key, value)) {
-                    to_trace.adds.push(operation);
-                }
-            }
-        }
-
+        let wanted = values_to_trace(evidence, &writes);
         let paths = TracedValue::trace_all(evidence, written_items, &wanted);
         Self { paths: writes.into_iter().zip(paths).collect() }
     }
@@ -521,6 +537,21 @@ impl<'a> TracedWrites<'a> {
     fn receipt_from_peer(&self, evidence: &Evidence<'_>, write: &KeyedWrite, node: &str) -> Option<FirstReceipt<'a>> {
         self.get(write)?.journey.first_receipt(node).filter(|receipt| evidence.is_node(&receipt.message.src))
     }
+}
+
+/// Pairs each write with the transactions that requested it, in a single pass over the history.
+fn values_to_trace<'a>(evidence: &Evidence<'a>, writes: &[KeyedWrite]) -> Vec<ValueToTrace<'a>> {
+    let items = writes.iter().map(|write| TracedItem::keyed(&write.key, &write.value));
+    let mut wanted: Vec<_> = items.map(|item| ValueToTrace { item, adds: Vec::new() }).collect();
+    for operation in evidence.operations() {
+        let requested: Vec<_> = txn_writes(operation.invocation).collect();
+        for (KeyedWrite { key, value }, to_trace) in writes.iter().zip(&mut wanted) {
+            if requested.contains(&(key, value)) {
+                to_trace.adds.push(operation);
+            }
+        }
+    }
+    wanted
 }
 
 /// Traces a value that a transaction wrote. Returns `None` if no transaction wrote it.

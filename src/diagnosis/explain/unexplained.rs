@@ -30,18 +30,21 @@ pub(super) fn undecided(evidence: &Evidence<'_>, error: &CheckError) -> Option<E
         return None;
     }
 
-    let CheckError::Impossible { ops, key, value, .. } = error else {
-        // Without a list of the contradicting operations, quote samples from the history.
-        let steps = quote_operations(evidence, samples(evidence), &[]);
-        return Some(Explanation::new(Topic::Impossible, error.to_string(), steps));
+    let (operations, focus) = if let CheckError::Impossible { ops, key, value, .. } = error {
+        let contradicting = ops.iter().filter_map(|index| evidence.operation(*index)).collect();
+        (contradicting, vec![parse_focus(key.as_deref(), value.as_deref())])
+    } else {
+        (samples(evidence), Vec::new())
     };
-
-    let key = key.as_ref().and_then(|text| json::value(text).ok());
-    let value = value.as_ref().and_then(|text| json::value(text).ok());
-    let focus = vec![Focus::item(key.as_ref(), value.as_ref())];
-    let operations = ops.iter().filter_map(|index| evidence.operation(*index)).collect();
     let steps = quote_operations(evidence, operations, &focus);
     Some(Explanation { focus, ..Explanation::new(Topic::Impossible, error.to_string(), steps) })
+}
+
+/// Returns the focus on a key and a value in JSON. A focus only guides excerpts, so invalid JSON is left out.
+fn parse_focus(key: Option<&str>, value: Option<&str>) -> Focus {
+    let key = key.and_then(|text| json::value(text).ok());
+    let value = value.and_then(|text| json::value(text).ok());
+    Focus::item(key.as_ref(), value.as_ref())
 }
 
 /// Explains a check that did not pass for the reason `why`.
@@ -63,17 +66,18 @@ struct FinalStall<'a> {
 }
 
 impl<'a> FinalStall<'a> {
-    /// Finds the stall of the whole cluster, or else the longest one of a node or of one function on a node.
+    /// Finds the stall of the whole cluster, or else of one node.
     fn find(evidence: &Evidence<'a>) -> Option<Self> {
         let mut operations: Vec<_> = evidence.operations().filter(is_for_node).collect();
         operations.sort_by_key(|it| it.invocation.index);
-        if let Some(stall) = Self::at_end_of(&operations) {
-            return Some(stall);
-        }
+        Self::at_end_of(&operations).or_else(|| Self::on_one_node(evidence, &operations))
+    }
 
+    /// Finds the longest stall of a node, or of one function on a node.
+    fn on_one_node(evidence: &Evidence<'a>, operations: &[ClientOp<'a>]) -> Option<Self> {
         // The group without a function has all operations of its node.
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for operation in operations {
+        for &operation in operations {
             let node = evidence.node_of(operation.invocation);
             groups.entry((node, None)).or_default().push(operation);
             groups.entry((node, Some(operation.name()))).or_default().push(operation);
@@ -83,20 +87,23 @@ impl<'a> FinalStall<'a> {
         stalls.max_by_key(|stall| (stall.last_served.is_some(), stall.unserved.len()))
     }
 
+    /// Returns the stall that follows the last served one of the `operations`, if enough of them follow it.
     fn at_end_of(operations: &[ClientOp<'a>]) -> Option<Self> {
-        let length = operations.iter().rev().take_while(|it| !it.completion.is_some_and(is_served)).count();
-        if length < MIN_STALLED {
+        let (last_served, unserved) = match operations.iter().rposition(|it| it.completion.is_some_and(is_served)) {
+            Some(index) => (operations[index].completion, &operations[index + 1..]),
+            None => (None, operations),
+        };
+        if unserved.len() < MIN_STALLED {
             return None;
         }
-        let (earlier, unserved) = operations.split_at(operations.len() - length);
-        Some(Self { last_served: earlier.last().and_then(|it| it.completion), unserved: unserved.to_vec() })
+        Some(Self { last_served, unserved: unserved.to_vec() })
     }
 
     /// Returns the first unserved operation on the node that served last, or else on any node.
     fn example(&self, evidence: &Evidence<'_>) -> ClientOp<'a> {
         let last_node = self.last_served.map(|completion| evidence.node_of(completion));
         let on_last_node = self.unserved.iter().find(|it| Some(evidence.node_of(it.invocation)) == last_node);
-        *on_last_node.unwrap_or(&self.unserved[0])
+        *on_last_node.or_else(|| self.unserved.first()).expect("a stall has unserved operations")
     }
 
     /// Shows how the stall began: the last operation that was served, one that was not, and the last message and log
@@ -130,6 +137,7 @@ fn last_server_message<'a>(evidence: &Evidence<'a>, until_us: i64) -> Option<&'a
 
 /// Returns the last line that a node had logged by a time, provided that the journal has its whole stderr.
 fn last_log_line<'a>(evidence: &Evidence<'a>, node: &str, until_us: i64) -> Option<(Time, &'a str)> {
+    // `left` counts the lines that the journal omitted.
     let complete_logs = evidence.stderr_of(node).filter(|stderr| stderr.left == 0);
     let lines = complete_logs.flat_map(|stderr| stderr.times.iter().copied().zip(stderr.text.lines()));
     lines.take_while(|(time, _)| evidence.us(*time) <= until_us).last()
@@ -148,12 +156,12 @@ fn is_for_node(operation: &ClientOp<'_>) -> bool {
 /// Returns the first operations that did not succeed, or the last operations if all succeeded.
 fn samples<'a>(evidence: &Evidence<'a>) -> Vec<ClientOp<'a>> {
     let unsuccessful = evidence.operations().filter(|it| !it.has_succeeded());
-    let mut operations: Vec<_> = unsuccessful.filter(is_for_node).take(MAX_OPERATIONS).collect();
-    if operations.is_empty() {
-        operations
-            .extend(evidence.successes().rev().take(MAX_OPERATIONS).filter_map(|end| evidence.operation(end.index)));
+    let first_unsuccessful: Vec<_> = unsuccessful.filter(is_for_node).take(MAX_OPERATIONS).collect();
+    if !first_unsuccessful.is_empty() {
+        return first_unsuccessful;
     }
-    operations
+    let last_successes = evidence.successes().rev().take(MAX_OPERATIONS);
+    last_successes.filter_map(|completion| evidence.operation(completion.index)).collect()
 }
 
 /// Returns the requests, the replies and the outcome of each operation, in the order of their invocations.

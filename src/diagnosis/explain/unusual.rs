@@ -83,16 +83,16 @@ pub(crate) fn unusual_events<'a>(
     let is_small_plan = !ranked.is_empty();
     let search = EventSearch { evidence, finding, cited: cited_messages(evidence, finding), is_small_plan };
     let candidates = if is_small_plan { ranked } else { &search.cited };
-    let mut message_events = search.message_events(candidates).into_iter();
-    let mut log_events = search.log_events().into_iter();
+    select_events(search.message_events(candidates), search.log_events())
+}
 
-    // The first event of each source leads, so that a series of messages cannot displace a node's own warning.
-    let mut events = Vec::new();
-    events.extend(message_events.next());
-    events.extend(log_events.next());
-    events.extend(message_events.chain(log_events));
-    events.truncate(MAX_EVENTS);
-    events
+/// Selects up to `MAX_EVENTS` events. The first of each source leads, so that a series of messages cannot displace a
+/// node's own warning.
+fn select_events(message_events: Vec<UnusualEvent>, log_events: Vec<UnusualEvent>) -> Vec<UnusualEvent> {
+    let mut from_messages = message_events.into_iter();
+    let mut from_logs = log_events.into_iter();
+    let leading = [from_messages.next(), from_logs.next()];
+    leading.into_iter().flatten().chain(from_messages).chain(from_logs).take(MAX_EVENTS).collect()
 }
 
 fn cited_messages<'a>(evidence: &Evidence<'a>, finding: &Explanation) -> Vec<&'a MessageRecord> {
@@ -120,36 +120,39 @@ impl<'run> EventSearch<'_, 'run> {
         for &record in candidates.iter().take(MAX_CANDIDATES) {
             let Some(oddity) = self.oddity(record) else { continue };
             let request = self.evidence.request_of(record).unwrap_or(record);
-            if !seen.insert((oddity, request.kind())) {
-                continue;
+            let is_first = seen.insert((oddity, request.kind()));
+            if is_first {
+                events.push(self.message_event(oddity, record, request));
             }
-            // A service has no source code, so its reply leads to the line that called it.
-            let origin = if self.evidence.is_node(&record.src) { record } else { request };
-            events.push(UnusualEvent {
-                time_us: self.evidence.us(record.sent),
-                sentence: self.describe(oddity, record, request),
-                message: Some(record.id),
-                origin: EventOrigin::Message(origin.id),
-                place: None,
-            });
         }
         events
     }
 
+    /// Returns the event for an unusual message. `request` is the request that it answers, or else the message itself.
+    fn message_event(&self, oddity: Oddity, record: &MessageRecord, request: &MessageRecord) -> UnusualEvent {
+        // A service has no source code, so its reply leads to the line that called it.
+        let origin = if self.evidence.is_node(&record.src) { record } else { request };
+        UnusualEvent {
+            time_us: self.evidence.us(record.sent),
+            sentence: self.describe(oddity, record, request),
+            message: Some(record.id),
+            origin: EventOrigin::Message(origin.id),
+            place: None,
+        }
+    }
+
     /// Returns the first way in which a message is unusual, in the order of the variants of [`Oddity`].
     fn oddity(&self, record: &MessageRecord) -> Option<Oddity> {
-        let has_effect = |effect: StepEffect| self.evidence.step_effects(record.id).any(|it| it == effect);
-        if record.fates.iter().all(|(_, fate)| *fate == Fate::Ignored) {
-            // The message is still in flight, or its sender is muted.
+        let is_in_flight = record.fates.is_empty();
+        let is_from_muted_node = record.fates.iter().all(|(_, fate)| *fate == Fate::Ignored);
+        if is_in_flight || is_from_muted_node {
             return None;
         }
         if !record.has_arrived() {
-            // The steps of a timeout list all that the node sent meanwhile, including messages that expect no reply.
-            let is_one_way = record.header.msg_id.is_none() && !record.header.is_reply();
-            let is_incidental = is_one_way && self.finding.topic.is_unsuccessful() && !self.is_small_plan;
-            return if is_incidental { None } else { Some(Oddity::Dropped) };
+            return if self.is_incidental_drop(record) { None } else { Some(Oddity::Dropped) };
         }
 
+        let has_effect = |effect: StepEffect| self.evidence.step_effects(record.id).any(|it| it == effect);
         if record.is_duplicated || has_effect(StepEffect::Postponed) {
             Some(Oddity::Mistimed)
         } else if has_effect(StepEffect::StaleReply) {
@@ -163,6 +166,13 @@ impl<'run> EventSearch<'_, 'run> {
         }
     }
 
+    /// Returns whether a dropped message expects no reply, and is a candidate only because the steps of a timeout list
+    /// all that the node sent meanwhile.
+    fn is_incidental_drop(&self, record: &MessageRecord) -> bool {
+        let is_one_way = record.header.msg_id.is_none() && !record.header.is_reply();
+        is_one_way && self.finding.topic.is_unsuccessful() && !self.is_small_plan
+    }
+
     fn is_cited(&self, record: &MessageRecord) -> bool {
         self.cited.iter().any(|it| it.id == record.id)
     }
@@ -174,7 +184,7 @@ impl<'run> EventSearch<'_, 'run> {
             return false;
         }
         let Some(request) = self.evidence.request_of(record) else { return false };
-        // A service answers the first read of every key with this error, so it is not unusual.
+
         let is_missing_key = record.member("code").is_some_and(|code| code == ErrorCode::KEY_DOES_NOT_EXIST.0);
         let is_read_of_missing_key = is_missing_key && request.header.kind_or_empty() == "read";
         let is_routine = is_read_of_missing_key || self.evidence.is_client(&record.dest);
@@ -183,24 +193,26 @@ impl<'run> EventSearch<'_, 'run> {
 
     /// Returns whether a message is a request that needed a reply and got none.
     fn is_unanswered(&self, request: &MessageRecord) -> bool {
-        let Self { evidence, finding, .. } = self;
+        let evidence = self.evidence;
         // An incomplete journal may lack the reply, and a crashed or muted node cannot send one.
         if !request.is_request() || !evidence.journal.is_complete() || evidence.has_crashed_or_is_muted(&request.dest) {
             return false;
         }
+        self.is_missing_reply_notable(request) && !evidence.messages_since(request).iter().any(|it| it.answers(request))
+    }
 
-        let is_about_waiting = finding.topic.is_unsuccessful() || finding.topic == Topic::Waiting;
-        let is_awaited = if evidence.is_client(&request.src) {
-            // A client always expects a reply. But open requests are normal if the test ended early, and a request that
-            // the finding already shows as unsuccessful need not be reported again.
-            let is_example = finding.topic.is_unsuccessful() && self.is_cited(request);
-            !evidence.setting.has_ended_early() && !is_example
+    /// Returns whether the lack of a reply to this request would be worth reporting.
+    fn is_missing_reply_notable(&self, request: &MessageRecord) -> bool {
+        let topic = self.finding.topic;
+        if self.evidence.is_client(&request.src) {
+            let is_already_shown = topic.is_unsuccessful() && self.is_cited(request);
+            // Open requests are normal if the test ended early.
+            !self.evidence.setting.has_ended_early() && !is_already_shown
         } else {
-            // Gossip between servers may have a `msg_id` without expecting a reply. So the request counts only if a
-            // finding about waiting cites it.
+            // Gossip between servers may have a `msg_id` without expecting a reply.
+            let is_about_waiting = topic.is_unsuccessful() || topic == Topic::Waiting;
             is_about_waiting && self.is_cited(request)
-        };
-        is_awaited && !evidence.messages_since(request).iter().any(|it| it.answers(request))
+        }
     }
 
     /// Returns the first message that the receiver of a reply sent within `MAX_REACTION` of its arrival. Returns `None`
@@ -219,15 +231,11 @@ impl<'run> EventSearch<'_, 'run> {
     fn describe(&self, oddity: Oddity, record: &MessageRecord, request: &MessageRecord) -> String {
         let MessageRecord { src, dest, .. } = record;
         match oddity {
-            Oddity::Mistimed if !record.is_duplicated => {
-                format!(
-                    "{src}'s {} to {dest} was postponed, and {}.",
-                    noun(record),
-                    describe_fate(self.evidence, record)
-                )
-            }
             Oddity::Dropped | Oddity::Mistimed => {
-                format!("{src}'s {} to {dest} was {}.", noun(record), describe_fate(self.evidence, record))
+                // The fate shows a drop or a duplicate, but not a delay.
+                let is_postponed = oddity == Oddity::Mistimed && !record.is_duplicated;
+                let delay = if is_postponed { "postponed, and " } else { "" };
+                format!("{src}'s {} to {dest} was {delay}{}.", noun(record), describe_fate(self.evidence, record))
             }
             Oddity::Stale => format!("{src} answered {dest}'s {} from an old state.", noun(request)),
             Oddity::Unanswered => {
@@ -245,28 +253,35 @@ impl<'run> EventSearch<'_, 'run> {
 
     /// Returns the warnings and exceptions in the nodes' logs, unless the finding already quotes a log.
     fn log_events(&self) -> Vec<UnusualEvent> {
-        let journal = self.evidence.journal;
         // Servers with sockets log an exception whenever a peer is unreachable.
-        if self.finding.quoted_stderr().is_some() || !journal.transfers().is_empty() {
+        let uses_sockets = !self.evidence.journal.transfers().is_empty();
+        if self.finding.quoted_stderr().is_some() || uses_sockets {
             return Vec::new();
         }
+        self.relevant_warnings().iter().filter_map(|warning| self.warning_event(warning)).collect()
+    }
+
+    /// Returns the noteworthy warnings. For a small plan, the routine ones follow, because they react to faults that
+    /// are part of the failure.
+    fn relevant_warnings(&self) -> Vec<Warning> {
+        let journal = self.evidence.journal;
         let mut warnings: Vec<_> = noteworthy(journal).collect();
         if self.is_small_plan {
-            // Include routine warnings too. They are usually just reactions to unrelated faults, but the few faults of
-            // a small plan are part of the failure.
             let mut logged = Warnings::default();
             logged.add_stderr(journal);
-            logged.kept.retain(|it| warnings.iter().all(|known| known.text != it.text));
-            warnings.extend(logged.kept);
+            let is_new = |warning: &Warning| warnings.iter().all(|known| known.text != warning.text);
+            let routine: Vec<_> = logged.kept.into_iter().filter(is_new).collect();
+            warnings.extend(routine);
         }
-        warnings.iter().filter_map(|warning| self.warning_event(warning)).collect()
+        warnings
     }
 
     /// Returns an event for the first occurrence of a warning, or `None` if its time and node are unknown.
     fn warning_event(&self, warning: &Warning) -> Option<UnusualEvent> {
         let first = warning.first.as_ref()?;
+        let history_start = self.evidence.journal.zero();
         Some(UnusualEvent {
-            time_us: self.evidence.us(self.evidence.journal.zero() + first.at),
+            time_us: self.evidence.us(history_start + first.at),
             sentence: format!("{} logged: {}", first.node, warning.text),
             message: None,
             origin: self.warning_origin(warning),
