@@ -34,6 +34,9 @@ pub const MINIMAL_TEST: &str = "minimal";
 /// The start of the title of the minimal test's explanation.
 const IN_MINIMAL_TEST: &str = "in the minimal test, ";
 
+/// The start of the titles that follow the cause.
+const IN_FULL_TEST: &str = "in the full test, ";
+
 /// The explanations of a run.
 #[derive(Debug, Clone, Default)]
 pub struct Findings {
@@ -85,35 +88,36 @@ impl SelectedFindings {
     }
 }
 
+/// The part of a short report between the main finding and the timeline.
+struct ShortReportContext {
+    lines: Vec<ReportLine>,
+    /// The number of explanations that the lines show as whole paragraphs.
+    paragraph_count: usize,
+}
+
 impl Findings {
     /// Explains a history and its messages, and decides how many explanations a short report may show. `results` are
     /// the checkers' reports, if the history was checked.
     pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, is_strict: bool) -> Self {
         let added = AddedFindings::of(results.map_or(&[], |results| &results.added));
         let report = results.map(|results| &*results.workload);
-        let ExplainedAnomalies { explanations, omitted, decisive: decisive_count, strict: strict_count, .. } =
-            ExplainedAnomalies::explain(evidence, report, added);
-
-        // The explanations are sorted: those that decide the verdict lead, and the strict findings follow.
-        let failing_count = if is_strict { decisive_count + strict_count } else { decisive_count };
-        let important_count = match count_crash_findings(evidence, report, &explanations) {
-            // The other findings may be mere consequences of a crash, so only those about the crash are shown.
-            Some(count) => count,
-            None if failing_count > 0 => failing_count.min(explanations.len()),
-            // No explanation accounts for the verdict, so any of them may be relevant.
-            None => explanations.len(),
+        let explained = ExplainedAnomalies::explain(evidence, report, added);
+        let important = if may_stem_from_crash(evidence, report, &explained.explanations) {
+            count_crash_findings(evidence, &explained.explanations)
+        } else {
+            count_verdict_findings(&explained, is_strict)
         };
-        Self { explanations, omitted, important: important_count, ..Self::default() }
+        Self { explanations: explained.explanations, omitted: explained.omitted, important, ..Self::default() }
     }
 
-    /// Returns every available explanation, even for a valid run.
+    /// Returns every available explanation. A run without anomalies and crashes also gets a summary of its cost.
     pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
         let ExplainedAnomalies { mut explanations, omitted, has_workload_anomalies, .. } =
             ExplainedAnomalies::explain(evidence, report, added);
         if !has_workload_anomalies && evidence.journal.crashes().is_empty() {
             explanations.extend(cost(evidence));
         }
-        Self { important: explanations.len(), explanations, omitted, ..Self::default() }
+        Self { omitted, ..Self::from(explanations) }
     }
 
     /// Explains a history for which no message journal is available. The anomalies that decide the verdict come first.
@@ -162,12 +166,12 @@ impl Findings {
         groups
     }
 
-    /// Adds places in the program's source code to the explanations. Call this before [`Findings::add_cause`].
+    /// Adds places in the program's source code to the explanations, and leads with a thread that never stopped
+    /// computing, if there is one. Call this before [`Findings::add_cause`].
     pub fn add_locations(&mut self, evidence: &Evidence<'_>, locations: &Locations) {
         locations.annotate(evidence, &mut self.explanations);
         if let Some(computation) = locations.endless_computation() {
-            self.explanations.insert(0, computation);
-            self.important += 1;
+            self.lead_with(computation);
         }
     }
 
@@ -176,35 +180,39 @@ impl Findings {
         if failures.is_empty() {
             return;
         }
-        // If only the majority's check failed, all other findings are mere warnings.
-        if let [only] = failures
-            && only.check() == Some(Check::Majority)
-            && let Some(stall) = stalled_majority(evidence, &only.reason)
-        {
+        if let Some(stall) = sole_majority_stall(evidence, failures) {
+            // No other check failed, so the other findings are mere warnings.
             self.insert_as_only_important(stall);
-            return;
+        } else if let Some(progress) = failures.iter().find(|it| it.name == Check::Progress.name()) {
+            self.add_failed_progress(evidence, failures, &progress.reason);
+        } else if !self.has_definite_explanation(failures) {
+            self.lead_with_checks(evidence, failures);
         }
+    }
 
-        // This comes first because `stall_behind_refusal` examines the leading explanation.
-        let failed_progress = failures.iter().find(|it| it.name == Check::Progress.name());
-        if let Some(progress) = failed_progress {
-            self.lead_with_unserved_requests(evidence);
-            self.retitle_leading_silence(evidence, &progress.reason);
-        }
+    /// Accounts for `failures` that include the check of progress, which failed for this `reason`.
+    fn add_failed_progress(&mut self, evidence: &Evidence<'_>, failures: &[CheckFailure<'_>], reason: &str) {
+        // The move comes first, because the later steps examine the leading explanation.
+        self.lead_with_unserved_requests(evidence);
+        self.retitle_leading_silence(evidence, reason);
         if self.has_definite_explanation(failures) {
             return;
         }
-
-        if let Some(stall) = failed_progress.and_then(|it| self.stall_behind_refusal(evidence, &it.reason)) {
-            self.insert_as_only_important(stall);
-        } else {
-            self.lead_with_checks(evidence, failures);
+        match self.stall_behind_refusal(evidence, reason) {
+            Some(stall) => self.insert_as_only_important(stall),
+            None => self.lead_with_checks(evidence, failures),
         }
     }
 
     /// Returns whether an explanation bears on the `failures`, and says more than that operations did not succeed.
     fn has_definite_explanation(&self, failures: &[CheckFailure<'_>]) -> bool {
         self.explanations.iter().any(|it| !is_incidental(it.topic, failures) && !it.topic.is_unsuccessful())
+    }
+
+    /// Inserts an important explanation at the front.
+    fn lead_with(&mut self, explanation: Explanation) {
+        self.explanations.insert(0, explanation);
+        self.important += 1;
     }
 
     fn insert_as_only_important(&mut self, explanation: Explanation) {
@@ -228,7 +236,7 @@ impl Findings {
         })
     }
 
-    /// Inserts an explanation of each failed check at the front, and recounts the important explanations.
+    /// Inserts an explanation of each failed check at the front, and demotes the unsuccessful operations.
     ///
     /// Does nothing if an existing finding is relevant to the checks. Missed requirements, and replicas or final reads
     /// that differ, get their own explanations even then, because unsuccessful operations cannot explain them.
@@ -242,26 +250,34 @@ impl Findings {
 
         let added = failures.iter().zip(disagreements).map(|(failure, found)| explain_check(evidence, failure, found));
         self.explanations.splice(..0, added);
+        self.demote_unsuccessful();
+    }
 
-        // The operations that did not succeed move to the end, where a short report omits them.
+    /// Moves the explanations of unsuccessful operations to the end, and counts exactly the others as important.
+    fn demote_unsuccessful(&mut self) {
         self.explanations.sort_by_key(|it| it.topic.is_unsuccessful());
         self.important = self.explanations.partition_point(|it| !it.topic.is_unsuccessful());
     }
 
-    /// Moves the explanation of unserved requests to the front and counts it as important, if the current first finding
-    /// may be just a consequence of a stall. Requests without a reply are preferred to those that failed.
+    /// Promotes the explanation of unserved requests, if the first finding may be just a consequence of a stall.
     fn lead_with_unserved_requests(&mut self, evidence: &Evidence<'_>) {
-        if !self.first().is_some_and(|first| first.topic.may_follow_stall()) {
-            return;
+        let may_follow_stall = self.first().is_some_and(|first| first.topic.may_follow_stall());
+        if may_follow_stall && let Some(index) = self.index_of_unserved_requests(evidence) {
+            self.promote(index);
         }
+    }
 
+    /// Finds the explanation of requests that got no reply, or else of requests that failed.
+    fn index_of_unserved_requests(&self, evidence: &Evidence<'_>) -> Option<usize> {
         let is_failure = |it: &Explanation| it.topic == Topic::NoSuccess && !may_be_from_follower(evidence, it);
         let silence = self.explanations.iter().position(|it| shows_lasting_silence(evidence, it));
-        let Some(position) = silence.or_else(|| self.explanations.iter().position(is_failure)) else { return };
+        silence.or_else(|| self.explanations.iter().position(is_failure))
+    }
 
-        let was_important = position < self.important;
-        let unserved = self.explanations.remove(position);
-        self.explanations.insert(0, unserved);
+    /// Moves an explanation to the front, where it counts as important.
+    fn promote(&mut self, index: usize) {
+        let was_important = index < self.important;
+        self.explanations[..=index].rotate_right(1);
         if !was_important {
             self.important += 1;
         }
@@ -279,8 +295,7 @@ impl Findings {
     pub fn add_cause(&mut self, cause: Explanation, minimal: Option<&Self>) {
         self.of_minimal_test = minimal.and_then(Self::first).cloned();
         self.story_of_minimal_test = minimal.and_then(|it| it.story.clone());
-        self.explanations.insert(0, cause);
-        self.important += 1;
+        self.lead_with(cause);
     }
 
     /// Returns the important explanations, skipping any that has the same cause as an earlier one. The explanation with
@@ -295,33 +310,39 @@ impl Findings {
 
     /// Selects the parts of a short report: the main finding, its context and the timeline. The caller adds the command
     /// that reproduces the failure.
-    ///
-    /// The other findings get whole paragraphs, unless the report has a cause or a timeline. Then they get only titles.
     pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> SelectedFindings {
         let finding = self.abridged_finding(trace);
         let timeline = self.timeline(trace, run);
+        let mut context = self.context(finding.as_ref(), &timeline);
 
-        let topic = finding.as_ref().map(|it| it.topic);
-        let others = self.secondary_findings();
-        let cause = self.explanations.iter().find(|it| it.topic.is_cause());
-        let (mut context, context_paragraphs) = match cause {
-            Some(cause) => {
-                let mut lines = self.cause_paragraph(cause, topic);
-                lines.extend(other_titles(topic, others, "in the full test, "));
-                (lines, 1)
-            }
-            None if timeline.is_empty() => (other_paragraphs(finding.as_ref(), &others), others.len()),
-            None => (other_titles(topic, others, ""), 0),
-        };
-
-        // An explanation of the full test counts as hidden unless it got a whole paragraph.
-        let is_finding_from_full_test = finding.is_some() && self.of_minimal_test.is_none();
-        let shown = if is_finding_from_full_test { context_paragraphs + 1 } else { context_paragraphs };
-        let hidden = self.explanations.len() + self.omitted - shown;
+        let hidden = self.count_hidden(finding.as_ref(), &context);
         if hidden > 0 {
-            context.extend([ReportLine::Blank, ReportLine::Title(self.advice_to_see(hidden, run))]);
+            context.lines.extend(heading(self.advice_to_see(hidden, run)));
         }
-        SelectedFindings { finding, context, timeline }
+        SelectedFindings { finding, context: context.lines, timeline }
+    }
+
+    /// Formats the cause and the findings beside the `main` one. Those findings get whole paragraphs, unless a cause or
+    /// a timeline takes the room. Then they get only titles.
+    fn context(&self, main: Option<&Explanation>, timeline: &[ReportLine]) -> ShortReportContext {
+        let main_topic = main.map(|it| it.topic);
+        let others = self.secondary_findings();
+        if let Some(cause) = self.explanations.iter().find(|it| it.topic.is_cause()) {
+            let mut lines = self.cause_paragraph(cause, main_topic);
+            lines.extend(other_titles(main_topic, others, IN_FULL_TEST));
+            ShortReportContext { lines, paragraph_count: 1 }
+        } else if timeline.is_empty() {
+            ShortReportContext { lines: other_paragraphs(main, &others), paragraph_count: others.len() }
+        } else {
+            ShortReportContext { lines: other_titles(main_topic, others, ""), paragraph_count: 0 }
+        }
+    }
+
+    /// Counts the findings of the full test that get no whole paragraph in a short report.
+    fn count_hidden(&self, main: Option<&Explanation>, context: &ShortReportContext) -> usize {
+        let is_main_from_full_test = main.is_some() && self.of_minimal_test.is_none();
+        let shown = context.paragraph_count + usize::from(is_main_from_full_test);
+        self.explanations.len() + self.omitted - shown
     }
 
     /// Returns the main finding in the short form that stands beside the story, or else beside the `trace`.
@@ -345,6 +366,7 @@ impl Findings {
         if self.of_minimal_test.is_some() { self.story_of_minimal_test.as_ref() } else { self.story.as_ref() }
     }
 
+    /// Formats the cause without its command, which is printed separately. The story of a crash leaves it less room.
     fn cause_paragraph(&self, cause: &Explanation, main_topic: Option<Topic>) -> Vec<ReportLine> {
         let has_story_of_crash = self.main_story().is_some() && main_topic == Some(Topic::Crashed);
         let max_lines = if has_story_of_crash { MAX_CAUSE_LINES_BESIDE_STORY } else { MAX_CAUSE_LINES };
@@ -358,13 +380,11 @@ impl Findings {
 
         let mut lines = Vec::new();
         if let Some(story) = self.main_story() {
-            let heading = format!("story: {} (`{command}` has all):", story.title());
-            lines.extend([ReportLine::Blank, ReportLine::Title(heading)]);
+            lines.extend(heading(format!("story: {} (`{command}` has all):", story.title())));
             lines.extend(story.lines().map(ReportLine::Row));
         } else if !trace.is_empty() {
-            let heading =
-                format!("trace (`{command}` prints all of it; {MARK} marks what the finding or a fault refers to):");
-            lines.extend([ReportLine::Blank, ReportLine::Title(heading)]);
+            let legend = format!("{MARK} marks what the finding or a fault refers to");
+            lines.extend(heading(format!("trace (`{command}` prints all of it; {legend}):")));
             lines.extend_from_slice(trace);
         }
         lines
@@ -380,10 +400,11 @@ impl Findings {
         format!("Run `gloomers explain {}` to see {more}.", shell_word(&run.display().to_string()))
     }
 
-    /// Returns the first finding, preferably in the minimal test. A hint may need more operations than that test has.
+    /// Returns the first finding of the minimal test, or else of the full test.
     fn main_finding(&self) -> Option<Explanation> {
         let Some(minimal) = &self.of_minimal_test else { return self.first().cloned() };
         let mut finding = prefixed(IN_MINIMAL_TEST, minimal);
+        // A hint may need more operations than the minimal test has.
         if finding.hints.is_empty()
             && let Some(full) = self.first().filter(|full| full.topic == finding.topic)
         {
@@ -420,8 +441,7 @@ impl Findings {
             }
         }
         if self.omitted > 0 {
-            let omitted = format!("{} not shown.", counted(self.omitted, "more finding"));
-            lines.extend([ReportLine::Blank, ReportLine::Title(omitted)]);
+            lines.extend(heading(format!("{} not shown.", counted(self.omitted, "more finding"))));
         }
         lines
     }
@@ -432,33 +452,49 @@ fn count_crashes(explanations: &[Explanation]) -> usize {
     explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Client | Topic::Flood)).count()
 }
 
+/// Explains the stall of a majority, if that is the only check that failed.
+fn sole_majority_stall(evidence: &Evidence<'_>, failures: &[CheckFailure<'_>]) -> Option<Explanation> {
+    match failures {
+        [only] if only.check() == Some(Check::Majority) => stalled_majority(evidence, &only.reason),
+        _ => None,
+    }
+}
+
 /// Returns whether each known check among the `failures` is a requirement of a challenge or of availability.
 fn are_requirements(failures: &[CheckFailure<'_>]) -> bool {
     let mut checks = failures.iter().filter_map(CheckFailure::check);
     checks.all(|it| matches!(it.row().required_by, RequiredBy::Challenge | RequiredBy::Availability))
 }
 
-/// Returns whether a topic says nothing about the `failed` checks. In a valid history, an anomaly is only a warning.
-fn is_incidental(topic: Topic, failed: &[CheckFailure<'_>]) -> bool {
-    let mut checks = failed.iter().filter_map(CheckFailure::check);
+/// Returns whether a topic says nothing about the `failures`. In a valid history, an anomaly is only a warning.
+fn is_incidental(topic: Topic, failures: &[CheckFailure<'_>]) -> bool {
+    let mut checks = failures.iter().filter_map(CheckFailure::check);
     let is_history_invalid = checks.any(|it| matches!(it.row().subject, Subject::History | Subject::Requested));
     let is_warning = !is_history_invalid && matches!(topic, Topic::Anomaly(_) | Topic::Vanished);
     is_warning || matches!(topic, Topic::Cost | Topic::Exception)
 }
 
-/// If crashes may have caused the other findings, counts the crashes and the violated assertions and facts, which may
-/// in turn have caused the crashes. Otherwise returns `None`.
-fn count_crash_findings(
+/// Returns whether the `explanations` start with a crash, of which the others may be mere consequences. A run with a
+/// confirmed flood does not count.
+fn may_stem_from_crash(
     evidence: &Evidence<'_>,
     report: Option<&dyn CheckReport>,
     explanations: &[Explanation],
-) -> Option<usize> {
+) -> bool {
     let is_invalid_anyway = report.is_some_and(|it| ExplainedAnomalies::is_invalid_despite_crash(evidence, it));
-    let crashes = count_crashes(explanations);
-    if crashes == 0 || is_invalid_anyway || evidence.setting.has_slow_flood {
-        return None;
-    }
-    Some(crashes + evidence.setting.violations.len() + evidence.setting.fact_violations.len())
+    count_crashes(explanations) > 0 && !is_invalid_anyway && !evidence.setting.has_slow_flood
+}
+
+/// Counts the crashes, and the violated assertions and facts that may have caused them.
+fn count_crash_findings(evidence: &Evidence<'_>, explanations: &[Explanation]) -> usize {
+    count_crashes(explanations) + evidence.setting.violations.len() + evidence.setting.fact_violations.len()
+}
+
+/// Counts the leading explanations that decide the verdict. If none does, any may be relevant, so all count.
+fn count_verdict_findings(explained: &ExplainedAnomalies, is_strict: bool) -> usize {
+    let failing = if is_strict { explained.decisive + explained.strict } else { explained.decisive };
+    let total = explained.explanations.len();
+    if failing == 0 { total } else { failing.min(total) }
 }
 
 /// Explains a failed check by the `disagreement` of the nodes' data, if there is one. A check of the whole cluster is
@@ -476,15 +512,16 @@ fn explain_check(
     }
 }
 
-/// Formats one title, starting with `scope`, for each further topic. Failed and refused operations are left out.
+/// Formats one title, starting with `scope`, for each series of findings with the same topic. The main topic and the
+/// unsuccessful operations are left out.
 fn other_titles(main_topic: Option<Topic>, mut others: Vec<&Explanation>, scope: &str) -> Vec<ReportLine> {
-    others.retain(|it| Some(it.topic) != main_topic && !matches!(it.topic, Topic::NoSuccess | Topic::Refused));
+    others.retain(|it| Some(it.topic) != main_topic && !it.topic.is_unsuccessful());
     others.dedup_by_key(|other| other.topic);
 
     let mut lines = Vec::new();
     for other in others {
         let title = format!("{}: {scope}{}", other.topic.label(), other.title);
-        lines.extend([ReportLine::Blank, ReportLine::Title(one_line(&title).into_owned())]);
+        lines.extend(heading(one_line(&title).into_owned()));
     }
     lines
 }
@@ -509,6 +546,11 @@ pub fn paragraph(explanation: &Explanation, max_lines: usize) -> Vec<ReportLine>
     lines
 }
 
+/// Formats a title after a blank line.
+const fn heading(title: String) -> [ReportLine; 2] {
+    [ReportLine::Blank, ReportLine::Title(title)]
+}
+
 fn prefixed(prefix: &str, explanation: &Explanation) -> Explanation {
     Explanation { title: format!("{prefix}{}", explanation.title), ..explanation.clone() }
 }
@@ -520,57 +562,4 @@ impl From<Vec<Explanation>> for Findings {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::explain::ExplanationStep;
-
-    fn explanation(topic: Topic, title: &str) -> Explanation {
-        Explanation::new(topic, title.to_owned(), vec![ExplanationStep::remark(title).at(0)])
-    }
-
-    #[test]
-    fn a_short_report_has_the_finding_then_the_plan_then_other_findings_then_the_trace() {
-        let mut findings =
-            Findings::from(vec![explanation(Topic::WrongSum, "large"), explanation(Topic::Vanished, "key")]);
-        let minimal = Findings::from(vec![explanation(Topic::WrongSum, "small"), explanation(Topic::NoSuccess, "cas")]);
-        findings.add_cause(explanation(Topic::Cause { needs_no_fault: true }, "plan"), Some(&minimal));
-        let lines = findings.short_report(&[ReportLine::Step("row".to_owned())], Path::new("run")).lines();
-        let titles: Vec<_> =
-            lines.iter().filter(|line| matches!(line, ReportLine::Title(_))).map(ReportLine::text).collect();
-        let expected = [
-            "wrong sum: in the minimal test, small",
-            "cause: plan",
-            "vanished: in the full test, key",
-            "Run `gloomers explain run` to see 2 findings of the full test.",
-            "trace (`gloomers trace run/minimal` prints all of it; > marks what the finding or a fault refers to):",
-        ];
-        assert_eq!(titles, expected);
-    }
-
-    #[test]
-    fn a_hint_that_several_findings_share_is_given_once() {
-        let hinted = |topic| Explanation {
-            hints: vec![Hint::NoCommunication { has_ended_early: false }],
-            ..explanation(topic, "title")
-        };
-        let findings = Findings::from(vec![hinted(Topic::NotLinearizable), hinted(Topic::Vanished)]);
-        let lines = findings.short_report(&[], Path::new("run")).lines();
-        assert_eq!(lines.iter().filter(|line| line.text().contains("hint:")).count(), 1);
-    }
-
-    #[test]
-    fn explanations_are_grouped_by_topic_hints_and_symptom_and_not_by_wording() {
-        let failed = |title, symptom: &str| Explanation {
-            symptom: crate::explain::ObservedSymptom::Output(symptom.to_owned()),
-            ..explanation(Topic::NoSuccess, title)
-        };
-        let findings = Findings::from(vec![
-            failed("one wording", "KeyError: 4"),
-            failed("one wording", "TypeError"),
-            failed("another wording", "KeyError: 17"),
-            Explanation { hints: vec![Hint::LostUpdates { count: 1 }], ..failed("one wording", "TypeError") },
-            Explanation { topic: Topic::Silent, ..failed("one wording", "TypeError") },
-        ]);
-        assert_eq!(findings.groups(), [0, 1, 0, 3, 4]);
-    }
-}
+mod tests;

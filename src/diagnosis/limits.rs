@@ -97,10 +97,15 @@ impl Limits {
         Self::with_work(runs, threads, FLOOD_WORK)
     }
 
+    /// Returns the limits of a search with a budget of `work`. Above `MAX_RUNS` runs, the budget grows in proportion.
     fn with_work(runs: usize, threads: usize, work: u64) -> Self {
-        let scaled = |work: u64| (work / MAX_RUNS as u64).saturating_mul(runs.max(MAX_RUNS) as u64);
-        let min_runs = runs.max(MAX_RUNS).saturating_mul(MIN_RUNS) / MAX_RUNS;
-        let budget = Budget { work: scaled(work), startup_work: scaled(MAX_STARTUP_WORK), min_runs };
+        let funded_runs = runs.max(MAX_RUNS);
+        let scale = |base_work: u64| (base_work / MAX_RUNS as u64).saturating_mul(funded_runs as u64);
+        let budget = Budget {
+            work: scale(work),
+            startup_work: scale(MAX_STARTUP_WORK),
+            min_runs: funded_runs.saturating_mul(MIN_RUNS) / MAX_RUNS,
+        };
         Self { runs, budget, threads }
     }
 
@@ -114,10 +119,11 @@ impl Limits {
         let share = |used: u64, limit: u64| used.saturating_mul(whole) / limit.max(1);
         let Budget { work, startup_work, min_runs } = self.budget;
 
+        let run_share = share(1, self.runs as u64);
+        let work_share = share(cost.work, work);
         // The limit on startup work applies only after `min_runs`, so the smaller of those two shares counts.
         let startup_share = share(cost.startup_work, startup_work).min(share(1, min_runs as u64));
-        let budget_share = share(cost.work, work).max(startup_share);
-        budget_share.max(share(1, self.runs as u64))
+        run_share.max(work_share).max(startup_share)
     }
 }
 

@@ -78,29 +78,18 @@ impl Locations {
         let mut sources = Sources::new(&config.executables());
         let mut sites = stack_trace_sites(explanations, &mut sources);
 
-        let messages = sends::messages_to_locate(evidence, explanations, traced);
-        let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
-        let suspicions: Vec<_> = inspected.iter().flat_map(|it| it.suspicions(evidence)).collect();
-        let needs_replay = !messages.is_empty() || !suspicions.is_empty() || is_cut_short || has_incidents(evidence);
+        let targets = ReplayTargets::select(config, evidence, explanations, traced);
+        let needs_replay = !targets.is_empty() || is_cut_short || has_incidents(evidence);
         if !config.virtual_time || !needs_replay {
             return Self { sites, ..Self::default() };
         }
 
-        let recorder = Rc::new(RefCell::new(recorder_for(config, evidence, &messages, &suspicions)));
+        let recorder = Rc::new(RefCell::new(targets.recorder()));
         if let Err(diverged) = replay::repeat(config, evidence, &recorder) {
             return Self { sites, missing: Some(diverged.to_string()), ..Self::default() };
         }
-
         let recorder = recorder.borrow();
-        sites.extend(sends::sites(evidence, &messages, &recorder, &mut sources));
-        // This may replace some of the sites that `sends::sites` has just added.
-        literals::replace_flood_sites(&mut sites, evidence, explanations, &config.executables(), &mut sources);
-        sites.extend(waits::sites(evidence, &suspicions, &recorder, &mut sources));
-        sites.extend(switches::sites(evidence, inspected, &recorder, &mut sources));
-        sites.extend(busy_thread_site(config, &recorder, &mut sources));
-        sites.extend(recorder.reports.sites(&mut sources));
-        sites.extend(waits::client_sites(evidence, &recorder, &mut sources));
-        sites.extend(exits_without_trace(evidence, &recorder, &mut sources));
+        targets.add_sites(&mut sites, &recorder, &mut sources);
         Self { sites, missing: recorder.missing(), ..Self::default() }
     }
 
@@ -120,20 +109,7 @@ impl Locations {
             return Self::default();
         }
         let mut sources = Sources::new(&config.executables());
-        let sites = if let Some((name, output_tail)) = culprit(error) {
-            if let Some(site) = stack_trace_site(name, &output_tail.stderr, &mut sources) {
-                vec![site]
-            } else {
-                let host = config.hosts().iter().position(|host| host == name);
-                replay_failed_start(config, error, host, &mut sources)
-            }
-        } else if matches!(error, TestError::Halt(Halt::Io(_))) {
-            // Such an error names no host, but the replay may find a thread that never stops computing.
-            replay_failed_start(config, error, None, &mut sources)
-        } else {
-            Vec::new()
-        };
-        Self { sites, ..Self::default() }
+        Self { sites: failed_start_sites(config, error, &mut sources), ..Self::default() }
     }
 
     /// Returns all places as lines of text.
@@ -174,8 +150,8 @@ impl Locations {
         })
     }
 
-    /// Adds the source lines to the explanations, steps and events that they belong to, and marks the replies whose
-    /// lines are not worth showing. If stacks could not be read, the first explanation gets the reason.
+    /// Attaches each site to the explanations that it belongs to, and marks their routine replies. If stacks could not
+    /// be read, the first explanation gets the reason.
     pub fn annotate(&self, evidence: &Evidence<'_>, explanations: &mut [Explanation]) {
         if let Some(first) = explanations.first_mut() {
             first.missing_sites.clone_from(&self.missing);
@@ -185,51 +161,57 @@ impl Locations {
         }
 
         for (index, explanation) in explanations.iter_mut().enumerate() {
-            // A message that both a hint and a step name is located at the step.
-            let mut hinted: Vec<_> = explanation.hints.iter().flat_map(Hint::messages).collect();
-            for step in &mut explanation.steps {
-                let messages = sends::of_step(evidence, step);
-                hinted.retain(|message| !messages.contains(message));
-                step.sites = self.step_sites(step, &messages);
-            }
-
+            // The replay has inspected threads only for the first explanations.
             let suspicions = if index < MAX_INSPECTED { explanation.suspicions(evidence) } else { Vec::new() };
-            let sites = self.explanation_sites(evidence, explanation, &suspicions, &hinted);
-            explanation.sites.extend(sites);
+            self.attach_sites(evidence, explanation, &suspicions);
             explanation.routine_replies = sends::routine_replies(evidence, explanation);
-            for event in &mut explanation.events {
-                event.place = self.place_of(&event.origin).cloned();
-            }
+        }
+    }
+
+    /// Attaches the sites to an explanation's steps, to the explanation as a whole, and to its events.
+    fn attach_sites(&self, evidence: &Evidence<'_>, explanation: &mut Explanation, suspicions: &[Suspicion]) {
+        let mut step_messages = Vec::new();
+        for step in &mut explanation.steps {
+            let messages = sends::of_step(evidence, step);
+            step.sites = self.step_sites(step, &messages);
+            step_messages.extend(messages);
+        }
+
+        let hint_messages = explanation.hints.iter().flat_map(Hint::messages);
+        let hint_only_messages: Vec<_> = hint_messages.filter(|id| !step_messages.contains(id)).collect();
+        let sites = self.explanation_sites(evidence, explanation, suspicions, &hint_only_messages);
+        explanation.sites.extend(sites);
+
+        for event in &mut explanation.events {
+            event.place = self.place_of(&event.origin).cloned();
         }
     }
 
     /// Returns the sites of a step that names these `messages`.
     #[expect(clippy::wildcard_enum_match_arm, reason = "any other site belongs to a step only through its message")]
     fn step_sites(&self, step: &ExplanationStep, messages: &[u64]) -> Vec<Site> {
-        self.matching(|site| match &site.event {
+        self.sites_where(|site| match &site.event {
             SiteEvent::Switched { op, .. } => step.op == Some(*op),
             SiteEvent::Printed { node } => step.quotes_invalid_line() && step.node.as_ref() == Some(node),
             _ => site.message().is_some_and(|id| messages.contains(&id)),
         })
     }
 
-    /// Returns the sites that belong to an explanation as a whole. `hinted` are the messages that only its hints name.
+    /// Returns the sites that belong to an explanation as a whole, and not to one of its steps.
     #[expect(clippy::wildcard_enum_match_arm, reason = "any other site belongs to a hint only through its message")]
     fn explanation_sites(
         &self,
         evidence: &Evidence<'_>,
         explanation: &Explanation,
         suspicions: &[Suspicion],
-        hinted: &[u64],
+        hint_only_messages: &[u64],
     ) -> Vec<Site> {
         let stack_trace = QuotedTraceEnd::of(explanation);
         let first_node = explanation.steps.first().and_then(|step| step.node.as_ref());
+        let is_client_program = |host: &str| !evidence.is_node(host);
 
-        self.matching(|site| match &site.event {
-            // A host that is not a node is a client program.
-            SiteEvent::Waiting { node, .. } if evidence.node_index(node).is_none() => {
-                explanation.topic == Topic::Client
-            }
+        self.sites_where(|site| match &site.event {
+            SiteEvent::Waiting { node, .. } if is_client_program(node) => explanation.topic == Topic::Client,
             SiteEvent::Waiting { node, time_us, .. } => {
                 suspicions.iter().any(|it| it.node == *node && it.stuck_at_us == *time_us)
             }
@@ -238,7 +220,7 @@ impl Locations {
             SiteEvent::Reported { fact, .. } => {
                 matches!(&explanation.symptom, ObservedSymptom::Fact(name) if name == fact)
             }
-            _ => site.message().is_some_and(|id| hinted.contains(&id)),
+            _ => site.message().is_some_and(|id| hint_only_messages.contains(&id)),
         })
     }
 
@@ -253,7 +235,7 @@ impl Locations {
         }
     }
 
-    fn matching(&self, is_wanted: impl Fn(&Site) -> bool) -> Vec<Site> {
+    fn sites_where(&self, is_wanted: impl Fn(&Site) -> bool) -> Vec<Site> {
         self.sites.iter().filter(|site| is_wanted(site)).cloned().collect()
     }
 }
@@ -284,31 +266,84 @@ impl<'a> QuotedTraceEnd<'a> {
     }
 }
 
-/// Creates the recorder for a replay. It captures the stacks that send the `messages`, the waiting tasks of the
-/// suspected nodes and of a hanging client, and the stacks that report violated facts.
-fn recorder_for(
-    config: &TestConfig,
-    evidence: &Evidence<'_>,
-    messages: &[&MessageRecord],
-    suspicions: &[Suspicion],
-) -> StackRecorder {
-    // The built-in nodes, and the node that runs a server, are not the user's code.
-    let sends = if config.subject.program().is_some() { sends::moments(evidence, messages) } else { BTreeSet::new() };
-    let mut waits = waits::moments(evidence, suspicions);
-    waits.extend(waits::of_hung_client(evidence));
-    let mut recorder = StackRecorder::new(sends, waits);
-    recorder.reports = ReportSearch::new(evidence, MAX_INSPECTED);
+/// The messages and the nodes whose stacks the replay of a test must capture.
+struct ReplayTargets<'a, 'run> {
+    config: &'a TestConfig,
+    evidence: &'a Evidence<'run>,
+    explanations: &'a [Explanation],
+    messages: Vec<&'run MessageRecord>,
+    suspicions: Vec<Suspicion>,
+}
 
-    // A flood is expensive to replay, so its replay ends after the last selected moment. That is not possible with
-    // crashes, facts or thread switches, whose stacks are recorded whenever they occur.
-    let may_end_early =
-        evidence.journal.crashes().is_empty() && evidence.setting.fact_violations.is_empty() && config.processors == 1;
-    if evidence.setting.has_slow_flood && may_end_early {
-        // The replay must reach the first operation, or it has no journal to compare with the original.
-        let first_op_ns = evidence.history.ops().first().map_or(u64::MAX, |op| op.time.unsigned_abs());
-        recorder.end_early(Time::from_nanos(evidence.journal.zero_ns().saturating_add(first_op_ns)));
+impl<'a, 'run> ReplayTargets<'a, 'run> {
+    /// Selects the messages and the nodes that the explanations name, and the messages whose IDs are in `traced`.
+    fn select(
+        config: &'a TestConfig,
+        evidence: &'a Evidence<'run>,
+        explanations: &'a [Explanation],
+        traced: &[u64],
+    ) -> Self {
+        let messages = sends::messages_to_locate(evidence, explanations, traced);
+        let suspicions = inspected(explanations).iter().flat_map(|it| it.suspicions(evidence)).collect();
+        Self { config, evidence, explanations, messages, suspicions }
     }
-    recorder
+
+    const fn is_empty(&self) -> bool {
+        self.messages.is_empty() && self.suspicions.is_empty()
+    }
+
+    /// Creates a recorder of the stacks that send the messages, of the waiting tasks of the suspected nodes and of a
+    /// hanging client, and of the stacks that report violated facts.
+    fn recorder(&self) -> StackRecorder {
+        let Self { config, evidence, .. } = *self;
+        let nodes_run_user_code = config.subject.program().is_some();
+        let send_moments = if nodes_run_user_code { sends::moments(evidence, &self.messages) } else { BTreeSet::new() };
+        let mut wait_moments = waits::moments(evidence, &self.suspicions);
+        wait_moments.extend(waits::of_hung_client(evidence));
+
+        let mut recorder = StackRecorder::new(send_moments, wait_moments);
+        recorder.reports = ReportSearch::new(evidence, MAX_INSPECTED);
+        // A flood is expensive to replay.
+        if evidence.setting.has_slow_flood && !self.needs_whole_replay() {
+            recorder.end_early(earliest_replay_end(evidence));
+        }
+        recorder
+    }
+
+    /// Returns whether the test has crashes, violated facts or thread switches, whose stacks may come at any time.
+    fn needs_whole_replay(&self) -> bool {
+        let has_crashes = !self.evidence.journal.crashes().is_empty();
+        let has_violated_facts = !self.evidence.setting.fact_violations.is_empty();
+        let has_thread_switches = self.config.processors != 1;
+        has_crashes || has_violated_facts || has_thread_switches
+    }
+
+    /// Adds the sites of the stacks that the replay has recorded.
+    fn add_sites(&self, sites: &mut Vec<Site>, recorder: &StackRecorder, sources: &mut Sources) {
+        let Self { config, evidence, explanations, .. } = *self;
+        sites.extend(sends::sites(evidence, &self.messages, recorder, sources));
+        // The sites of a flood are among those that `sends::sites` has just added.
+        literals::replace_flood_sites(sites, evidence, explanations, &config.executables(), sources);
+
+        sites.extend(waits::sites(evidence, &self.suspicions, recorder, sources));
+        sites.extend(switches::sites(evidence, inspected(explanations), recorder, sources));
+        sites.extend(busy_thread_site(config, recorder, sources));
+        sites.extend(recorder.reports.sites(sources));
+        sites.extend(waits::client_sites(evidence, recorder, sources));
+        sites.extend(exits_without_trace(evidence, recorder, sources));
+    }
+}
+
+/// Returns the explanations for which threads are inspected.
+fn inspected(explanations: &[Explanation]) -> &[Explanation] {
+    &explanations[..explanations.len().min(MAX_INSPECTED)]
+}
+
+/// Returns the time of the first operation, before which a replay has no journal to compare with the original. Without
+/// operations, the replay must run to its end.
+fn earliest_replay_end(evidence: &Evidence<'_>) -> Time {
+    let first_op_ns = evidence.history.ops().first().map_or(u64::MAX, |op| op.time.unsigned_abs());
+    Time::from_nanos(evidence.journal.zero_ns().saturating_add(first_op_ns))
 }
 
 /// Returns the place of the exit for each crash that left no stack trace.
@@ -319,10 +354,24 @@ fn exits_without_trace(evidence: &Evidence<'_>, recorder: &StackRecorder, source
             && let Some((exit_time, stack)) = recorder.last_exit(host)
             && *exit_time == crash.at
         {
-            sites.push(exited(&crash.node, stack, sources));
+            sites.push(exit_site(&crash.node, stack, sources));
         }
     }
     sites
+}
+
+/// Locates the cause of a failed start by the culprit's stack trace, or else by a replay.
+fn failed_start_sites(config: &TestConfig, error: &TestError, sources: &mut Sources) -> Vec<Site> {
+    if matches!(error, TestError::Halt(Halt::Io(_))) {
+        // Such an error names no host, but the replay may find a thread that never stops computing.
+        return replay_failed_start(config, error, None, sources);
+    }
+    let Some((name, output_tail)) = culprit(error) else { return Vec::new() };
+    if let Some(site) = stack_trace_site(name, &output_tail.stderr, sources) {
+        return vec![site];
+    }
+    let host = config.hosts().iter().position(|host| host == name);
+    replay_failed_start(config, error, host, sources)
 }
 
 /// Replays a test that could not start, and returns where `host` waits or has exited, and where a thread computes.
@@ -338,21 +387,27 @@ fn replay_failed_start(
     }
     let recorder = Rc::new(RefCell::new(StackRecorder::of_last_waits(host)));
     let result = replay::run(config, recorder.clone());
-    if !result.is_err_and(|replayed| replayed.to_string() == error.to_string()) {
+    let has_same_error = result.is_err_and(|replayed| replayed.to_string() == error.to_string());
+    if !has_same_error {
         return Vec::new();
     }
 
     let recorder = recorder.borrow();
     let mut sites = waits::last_sites(config, &recorder, sources);
-    let has_exited = recorder.last_snapshot().is_some_and(|(_, tasks)| tasks.is_empty());
-    if has_exited
-        && let Some(host) = host
-        && let Some((_, stack)) = recorder.last_exit(host)
+    if let Some(host) = host
+        && let Some(stack) = final_exit_stack(&recorder, host)
     {
-        sites.push(exited(&config.hosts()[host], stack, sources));
+        sites.push(exit_site(&config.hosts()[host], stack, sources));
     }
     sites.extend(busy_thread_site(config, &recorder, sources));
     sites
+}
+
+/// Returns the stack of a host's last exit, provided that no task was left at the end of the replay.
+fn final_exit_stack(recorder: &StackRecorder, host: usize) -> Option<&Stack> {
+    let (_, remaining_tasks) = recorder.last_snapshot()?;
+    let (_, stack) = recorder.last_exit(host)?;
+    if remaining_tasks.is_empty() { Some(stack) } else { None }
 }
 
 /// Returns the place of each stack trace that the explanations quote.
@@ -365,19 +420,24 @@ fn stack_trace_sites(explanations: &[Explanation], sources: &mut Sources) -> Vec
 
 /// Returns the place at which a node failed, according to the stack trace in its stderr. This needs no replay.
 fn stack_trace_site(node: &str, stderr: &[String], sources: &mut Sources) -> Option<Site> {
-    let locations = package_location(stderr).into_iter().chain([own_location(stderr)?]);
-    let places = locations.map(|(file, line)| sources.place_at(&file, line)).collect();
+    let (file, line) = own_location(stderr)?;
+    let mut places = Vec::new();
+    // If the trace ends in an installed package, the program's own line follows as the caller.
+    if let Some((package_file, package_line)) = package_location(stderr) {
+        places.push(sources.place_at(&package_file, package_line));
+    }
+    places.push(sources.place_at(&file, line));
     Some(Site { event: SiteEvent::Failed { node: node.to_owned() }, places })
 }
 
-fn exited(node: &str, stack: &Stack, sources: &mut Sources) -> Site {
+fn exit_site(node: &str, stack: &Stack, sources: &mut Sources) -> Site {
     let places = sources.place_and_caller(stack);
     Site { event: SiteEvent::Exited { node: node.to_owned() }, places }
 }
 
 /// Returns the place of the thread that aborted the replay by computing without ever blocking.
 fn busy_thread_site(config: &TestConfig, recorder: &StackRecorder, sources: &mut Sources) -> Option<Site> {
-    let (node, stack) = recorder.busy()?;
+    let (host, stack) = recorder.busy()?;
     let places = sources.place_and_caller(stack);
-    Some(Site { event: SiteEvent::Computing { node: config.hosts().swap_remove(node) }, places })
+    Some(Site { event: SiteEvent::Computing { node: config.hosts()[host].clone() }, places })
 }
