@@ -76,23 +76,40 @@ pub fn write(
     instant: Instant<'_>,
     prefix: &Path,
 ) -> Result<Vec<CoreFile>, CoreError> {
-    let send_moment = if let Instant::Sending(record) = instant { sends::moment(evidence, record) } else { None };
-    let recorder = Rc::new(RefCell::new(StackRecorder::new(send_moment.into_iter().collect(), BTreeSet::new())));
-    replay::repeat(config, evidence, &recorder)?;
-
-    let trigger = match instant {
-        Instant::Before(time) => CoreTrigger::Before(time),
-        Instant::Sending(record) => {
-            let ordinal = sends::write_of(evidence, &recorder.borrow(), record).map(|write| write.ordinal);
-            let (moment, writes_to_skip) = send_moment.zip(ordinal).ok_or(CoreError::UnknownWrite)?;
-            CoreTrigger::Write { moment, writes_to_skip }
-        }
-    };
-
+    let trigger = find_trigger(config, evidence, instant)?;
     let dumper = Rc::new(RefCell::new(Dumper { node, trigger, prefix: prefix.to_owned(), result: None }));
     // The replay fails by design, because the probe interrupts it.
     replay::run(config, dumper.clone()).ok();
     dumper.borrow_mut().result.take().unwrap_or(Err(CoreError::NotReached))
+}
+
+/// Replays the whole test to check that it repeats itself, and returns the trigger that fires at `instant`.
+fn find_trigger(config: &TestConfig, evidence: &Evidence<'_>, instant: Instant<'_>) -> Result<CoreTrigger, CoreError> {
+    match instant {
+        Instant::Before(time) => {
+            record_replay(config, evidence, BTreeSet::new())?;
+            Ok(CoreTrigger::Before(time))
+        }
+        Instant::Sending(record) => {
+            let moment = sends::send_moment(evidence, record);
+            let recorder = record_replay(config, evidence, BTreeSet::from_iter(moment))?;
+            match (moment, sends::write_of(evidence, &recorder, record)) {
+                (Some(moment), Some(write)) => Ok(CoreTrigger::Write { moment, writes_to_skip: write.ordinal }),
+                _ => Err(CoreError::UnknownWrite),
+            }
+        }
+    }
+}
+
+/// Replays a test, and records the writes at these `moments`.
+fn record_replay(
+    config: &TestConfig,
+    evidence: &Evidence<'_>,
+    moments: BTreeSet<Moment>,
+) -> Result<StackRecorder, Diverged> {
+    let recorder = Rc::new(RefCell::new(StackRecorder::new(moments, BTreeSet::new())));
+    replay::repeat(config, evidence, &recorder)?;
+    Ok(recorder.take())
 }
 
 #[derive(Debug)]
@@ -119,25 +136,34 @@ impl Dumper {
             return Err(CoreError::NotRunning);
         }
 
-        let mut inspector = Inspector::default();
-        let mut processes: Vec<_> = node_threads
-            .chunk_by(|one, other| one.pid == other.pid)
-            .map(|threads| (threads, inspector.language(threads[0].pid).ok()))
-            .collect();
-        // Beside a program in a known language, any other process is likely the shell of a wrapper script.
-        if processes.iter().any(|(_, language)| language.is_some()) {
-            processes.retain(|(_, language)| language.is_some());
-        }
-
         let mut files = Vec::new();
-        for (index, (threads, language)) in processes.into_iter().enumerate() {
-            let suffix = if index == 0 { String::new() } else { format!("-{}", index + 1) };
-            let path = PathBuf::from(format!("{}{suffix}.core", self.prefix.display()));
+        for (number, (threads, language)) in (1..).zip(processes_to_dump(&node_threads)) {
+            let path = self.core_path(number);
             let executable = dump_process(threads, current, &path)?;
             files.push(CoreFile { path, executable, language });
         }
         Ok(files)
     }
+
+    /// Returns `PREFIX.core` for the first process, `PREFIX-2.core` for the second, and so on.
+    fn core_path(&self, number: usize) -> PathBuf {
+        let suffix = if number == 1 { String::new() } else { format!("-{number}") };
+        PathBuf::from(format!("{}{suffix}.core", self.prefix.display()))
+    }
+}
+
+/// Returns the threads and the language of each process that gets a core file. `node_threads` is grouped by process.
+fn processes_to_dump(node_threads: &[StoppedThread]) -> Vec<(&[StoppedThread], Option<Language>)> {
+    let mut inspector = Inspector::default();
+    let mut processes: Vec<_> = node_threads
+        .chunk_by(|one, other| one.pid == other.pid)
+        .map(|threads| (threads, inspector.language(threads[0].pid).ok()))
+        .collect();
+    // Beside a program in a known language, any other process is likely the shell of a wrapper script.
+    if processes.iter().any(|(_, language)| language.is_some()) {
+        processes.retain(|(_, language)| language.is_some());
+    }
+    processes
 }
 
 /// Writes the process with these threads to `path`, and returns its executable. A failure leaves no partial file.

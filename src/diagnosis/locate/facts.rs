@@ -29,6 +29,12 @@ struct Wanted {
     stack: Stack,
 }
 
+impl Wanted {
+    fn may_come_from(&self, host: usize, now: Time) -> bool {
+        self.host == host && now <= self.until
+    }
+}
+
 impl ReportSearch {
     /// Creates the search for the reports of a run's first `count` violations that name no source line themselves.
     pub(super) fn new(evidence: &Evidence<'_>, count: usize) -> Self {
@@ -55,7 +61,7 @@ impl ReportSearch {
 
     /// Returns whether a host's writes at this time may belong to a report.
     pub(super) fn wants(&self, host: usize, now: Time) -> bool {
-        self.wanted.iter().any(|it| it.host == host && now <= it.until)
+        self.wanted.iter().any(|it| it.may_come_from(host, now))
     }
 
     /// Appends a write to its thread's unfinished line, and stores the stack if that completes a wanted report. A write
@@ -64,17 +70,13 @@ impl ReportSearch {
         let line = self.unfinished.entry((stop.node, stop.thread.id)).or_default();
         let ends_one_line = memchr::memchr_iter(b'\n', bytes).count() == 1;
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            let text = piece.strip_suffix(b"\n").unwrap_or(piece);
-            line.extend(text.iter().take(MAX_LINE_BYTES - line.len()));
-            if !piece.ends_with(b"\n") {
-                break;
-            }
-
-            let hash = fingerprint(line);
-            line.clear();
-            for wanted in &mut self.wanted {
-                if wanted.host == stop.node && wanted.line_hash == hash && stop.now <= wanted.until {
-                    wanted.stack = if ends_one_line { read_stack() } else { Stack::new() };
+            append_truncated(line, piece);
+            if piece.ends_with(b"\n") {
+                let hash = fingerprint(line);
+                line.clear();
+                let expected = self.wanted.iter_mut().filter(|it| it.may_come_from(stop.node, stop.now));
+                for report in expected.filter(|it| it.line_hash == hash) {
+                    report.stack = if ends_one_line { read_stack() } else { Stack::new() };
                 }
             }
         }
@@ -88,4 +90,10 @@ impl ReportSearch {
         };
         self.wanted.iter().filter(|it| !it.stack.is_empty()).map(site).collect()
     }
+}
+
+/// Appends a piece of a line without its newline, and drops the bytes that would take the line past `MAX_LINE_BYTES`.
+fn append_truncated(line: &mut Vec<u8>, piece: &[u8]) {
+    let text = piece.strip_suffix(b"\n").unwrap_or(piece);
+    line.extend(text.iter().take(MAX_LINE_BYTES - line.len()));
 }

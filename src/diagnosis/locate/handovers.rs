@@ -22,19 +22,22 @@ struct PendingHandover {
 }
 
 impl Handovers {
-    /// Records that a thread with this `stack` has handed work to the thread `woken`. Sets `has_overlapped` if the work
-    /// is a write to stdout, and an unrelated write is still pending.
-    pub(super) fn add(&mut self, woken: i32, handover: Handover, stack: Stack) {
-        if handover == Handover::Stdout {
-            // Writes are unrelated if their outermost functions differ.
-            let outermost = stack.last().map(|frame| &frame.function);
-            let mut writes = self.pending.iter().filter(|it| it.kind == Handover::Stdout);
-            self.has_overlapped |= writes.any(|it| it.waker.last().map(|frame| &frame.function) != outermost);
+    /// Records that the thread with the stack `waker` has handed work to the thread `woken`.
+    pub(super) fn add(&mut self, woken: i32, kind: Handover, waker: Stack) {
+        if kind == Handover::Stdout && self.has_unrelated_write(&waker) {
+            self.has_overlapped = true;
         }
 
         // This wake-up supersedes an earlier one of the same thread through a queue.
         self.pending.retain(|it| it.woken != woken || it.kind != Handover::Queue);
-        self.pending.push(PendingHandover { woken, kind: handover, waker: stack });
+        self.pending.push(PendingHandover { woken, kind, waker });
+    }
+
+    /// Returns whether a pending write to stdout comes from another outermost function than `waker` does.
+    fn has_unrelated_write(&self, waker: &Stack) -> bool {
+        let outermost = waker.last().map(|frame| &frame.function);
+        let mut writes = self.pending.iter().filter(|it| it.kind == Handover::Stdout);
+        writes.any(|it| it.waker.last().map(|frame| &frame.function) != outermost)
     }
 
     /// Returns how a write was handed to the thread `writer`, and the stack that handed it over, if these are known.
@@ -42,22 +45,27 @@ impl Handovers {
     /// If the thread was last woken through a queue, only that handover is consumed. Otherwise all pending stdout
     /// handovers are consumed, even if the result is `None`.
     pub(super) fn take(&mut self, writer: i32) -> Option<(Handover, Stack)> {
-        let latest = self.pending.iter().rposition(|it| it.woken == writer);
-        if let Some(index) = latest
+        let last_wake = self.pending.iter().rposition(|it| it.woken == writer);
+        if let Some(index) = last_wake
             && self.pending[index].kind == Handover::Queue
         {
-            return Some((Handover::Queue, self.pending.remove(index).waker));
+            let handover = self.pending.remove(index);
+            return Some((Handover::Queue, handover.waker));
         }
 
-        // The threads of a pool may swap their jobs, so this write may be any of the pending ones. It uses up all of
-        // them, and only the callers that they share are certain.
-        let candidates = self.pending.extract_if(.., |it| it.kind == Handover::Stdout);
-        let callers = candidates.map(|it| it.waker).reduce(|one, other| common_callers(one, &other))?;
-        // Even those prove nothing if nobody woke this thread, or if unrelated writes have shared the pool.
-        if latest.is_none() || self.has_overlapped {
+        let callers = self.drain_stdout_handovers()?;
+        // The callers prove nothing if nobody woke this thread, or if unrelated writes have shared the pool.
+        if last_wake.is_none() || self.has_overlapped {
             return None;
         }
         Some((Handover::Stdout, callers))
+    }
+
+    /// Removes all pending stdout handovers, and returns the callers that they share, or `None` if none was pending.
+    /// The threads of a pool may swap their jobs, so only those callers are certain for any one write.
+    fn drain_stdout_handovers(&mut self) -> Option<Stack> {
+        let removed = self.pending.extract_if(.., |it| it.kind == Handover::Stdout);
+        removed.map(|it| it.waker).reduce(|one, other| common_callers(one, &other))
     }
 }
 

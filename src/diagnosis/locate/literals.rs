@@ -4,6 +4,8 @@
 
 use std::path::PathBuf;
 
+use gossip_gloomers_simulator::network::MessageRecord;
+
 use super::sends;
 use super::sources::Sources;
 use crate::explain::{Evidence, Explanation, Place, Site, SiteEvent, Topic};
@@ -27,14 +29,23 @@ pub(super) fn replace_flood_sites(
         return;
     }
 
-    let Some(first) = messages.first() else { return };
-    let Some(message_type) = first.kind() else { return };
-    let places = places_of_type(&message_type, programs, sources);
-    // With several matching lines, we cannot tell which one sent the flood.
-    if places.len() == 1 {
+    if let Some(message) = messages.first()
+        && let Some(spelled) = spelling_site(message, programs, sources)
+    {
         sites.retain(|site| !is_of_flood(site));
-        sites.push(Site { event: SiteEvent::Spelled { message: first.id, message_type }, places });
+        sites.push(spelled);
     }
+}
+
+/// Returns the site of the only line in the scripts among `programs` that sets the type of this message.
+fn spelling_site(message: &MessageRecord, programs: &[PathBuf], sources: &mut Sources) -> Option<Site> {
+    let message_type = message.kind()?;
+    let places = places_of_type(&message_type, programs, sources);
+    // With several matching lines, we cannot tell which one sent the message.
+    if places.len() != 1 {
+        return None;
+    }
+    Some(Site { event: SiteEvent::Spelled { message: message.id, message_type }, places })
 }
 
 /// Returns the lines that build a message of this type, in those `programs` that are scripts.

@@ -18,7 +18,7 @@ const MAX_SHARED_PLACES: usize = 3;
 /// The type of a message, if it has one.
 type MessageType = Option<String>;
 
-/// What is known about the line that a message came from. Frames are innermost first.
+/// The line that a message came from, as far as it is known. Frames are innermost first.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum MessageOrigin<'a> {
     /// The message was sent at these frames.
@@ -29,21 +29,29 @@ pub(super) enum MessageOrigin<'a> {
     Unknown { reason: NoOrigin, frames: Vec<&'a Frame>, waker: Option<&'a Frame> },
 }
 
+impl MessageOrigin<'_> {
+    /// Returns the origin of a message for which no stack is known.
+    pub(super) const fn without_stack(reason: NoOrigin) -> Self {
+        Self::Unknown { reason, frames: Vec::new(), waker: None }
+    }
+}
+
 /// The types of message that pass through each frame of some stacks.
 #[derive(Debug, Default)]
 struct FrameUsage<'a> {
     by_frame: HashMap<&'a Frame, HashSet<MessageType>>,
     /// All types apart from `init_ok`, which many programs write before they start their main loop.
-    types: HashSet<MessageType>,
+    types_after_init: HashSet<MessageType>,
 }
 
 impl<'a> FrameUsage<'a> {
-    fn add(&mut self, kind: &MessageType, stack: &'a Stack) {
+    /// Records that a message of this type has passed through each frame of `stack`.
+    fn add(&mut self, message_type: &MessageType, stack: &'a Stack) {
         for frame in stack {
-            self.by_frame.entry(frame).or_default().insert(kind.clone());
+            self.by_frame.entry(frame).or_default().insert(message_type.clone());
         }
-        if !stack.is_empty() && !is_init(kind) {
-            self.types.insert(kind.clone());
+        if !stack.is_empty() && !is_init(message_type) {
+            self.types_after_init.insert(message_type.clone());
         }
     }
 
@@ -51,10 +59,10 @@ impl<'a> FrameUsage<'a> {
         self.by_frame.get(frame).map_or(0, HashSet::len)
     }
 
-    /// Returns the first `limit` of the frames through which the fewest types pass.
-    fn rarest(&self, stack: &'a Stack, limit: usize) -> Vec<&'a Frame> {
+    /// Returns the frames of a stack through which the fewest types pass, innermost first.
+    fn least_shared_frames(&self, stack: &'a Stack) -> impl Iterator<Item = &'a Frame> {
         let fewest = stack.iter().map(|frame| self.type_count(frame)).min();
-        stack.iter().filter(|frame| Some(self.type_count(frame)) == fewest).take(limit).collect()
+        stack.iter().filter(move |frame| Some(self.type_count(frame)) == fewest)
     }
 
     /// Returns whether there are at least two types, counting `init_ok`.
@@ -63,85 +71,86 @@ impl<'a> FrameUsage<'a> {
     }
 
     fn is_used_by_all(&self, frame: &Frame) -> bool {
-        self.by_frame.get(frame).is_some_and(|types| types.len() > 1 && types.is_superset(&self.types))
+        self.by_frame.get(frame).is_some_and(|types| types.len() > 1 && types.is_superset(&self.types_after_init))
     }
 }
 
-fn is_init(kind: &MessageType) -> bool {
-    kind.as_deref() == Some("init_ok")
+fn is_init(message_type: &MessageType) -> bool {
+    message_type.as_deref() == Some("init_ok")
 }
 
 /// The use that a program makes of its lines, according to a sample of its writes.
 #[derive(Debug, Default)]
 pub(super) struct Origins<'a> {
-    writers: FrameUsage<'a>,
-    wakers: FrameUsage<'a>,
+    at_write: FrameUsage<'a>,
+    at_wake_up: FrameUsage<'a>,
     /// The outermost function of the thread that wrote `init_ok`.
     initializer: Option<&'a str>,
 }
 
 impl<'a> Origins<'a> {
     /// Adds the write of a message to the sample.
-    pub(super) fn add(&mut self, kind: &MessageType, write: &'a Write) {
+    pub(super) fn add(&mut self, message_type: &MessageType, write: &'a Write) {
         let Ok(stack) = &write.stack else { return };
-        self.writers.add(kind, stack);
-        self.wakers.add(kind, &write.waker);
-        if is_init(kind) {
+        self.at_write.add(message_type, stack);
+        self.at_wake_up.add(message_type, &write.waker);
+        if is_init(message_type) {
             self.initializer = stack.last().map(|frame| &*frame.function);
         }
     }
 
     /// Returns the innermost frames of a stack that no messages of other types share, or else the least shared ones.
     pub(super) fn places(&self, stack: &'a Stack) -> Vec<&'a Frame> {
-        self.writers.rarest(stack, MAX_PLACES)
+        self.at_write.least_shared_frames(stack).take(MAX_PLACES).collect()
     }
 
     /// Returns the origin of a message whose write is in the sample.
     pub(super) fn origin_of(&self, write: &'a Write) -> MessageOrigin<'a> {
         let stack = match &write.stack {
             Ok(stack) => stack,
-            Err(reason) => return MessageOrigin::Unknown { reason: *reason, frames: Vec::new(), waker: None },
+            Err(reason) => return MessageOrigin::without_stack(*reason),
         };
         let frames = self.places(stack);
         let Some(innermost) = frames.first() else {
             return self.origin_by_waker(stack, &write.waker, NoOrigin::Library);
         };
-        if self.writers.is_used_by_all(innermost) {
-            let reason = NoOrigin::Shared { types: self.writers.type_count(innermost) };
+        if self.at_write.is_used_by_all(innermost) {
+            let reason = NoOrigin::Shared { types: self.at_write.type_count(innermost) };
             return self.origin_by_waker(stack, &write.waker, reason);
         }
 
-        // If the sample has only one message type, a dedicated writer thread cannot be told from a request handler, so
-        // either this thread or its waker may be the origin. The thread that answered `init` is assumed to be a
-        // handler.
-        let waker = self.wakers.rarest(&write.waker, 1).pop();
-        if waker.is_some() && self.writers.types.len() == 1 && !self.is_initializer(stack) {
-            return MessageOrigin::Unknown { reason: NoOrigin::EitherThread, frames, waker };
+        if self.may_be_output_thread(stack)
+            && let Some(woken_at) = self.at_wake_up.least_shared_frames(&write.waker).next()
+        {
+            return MessageOrigin::Unknown { reason: NoOrigin::EitherThread, frames, waker: Some(woken_at) };
         }
         MessageOrigin::Sent(frames)
     }
 
     /// Looks for the source line of a message in the thread that woke the writing thread. This is the fallback if the
     /// writer's own stack does not identify the message; `reason` says why it does not.
-    fn origin_by_waker(&self, writer_stack: &'a Stack, waker_stack: &'a Stack, reason: NoOrigin) -> MessageOrigin<'a> {
-        let waker_frames = self.wakers.rarest(waker_stack, MAX_PLACES);
-        let best_frame = waker_frames.first().copied();
+    fn origin_by_waker(&self, own_stack: &'a Stack, waker_stack: &'a Stack, reason: NoOrigin) -> MessageOrigin<'a> {
+        let waker_frames: Vec<_> = self.at_wake_up.least_shared_frames(waker_stack).take(MAX_PLACES).collect();
+        let woken_at = waker_frames.first().copied();
 
         // A frame that only one message type passes through is specific enough to be the origin. This requires several
         // types in the sample, or a thread that merely forwards all input would qualify too.
-        let serves_one_type = best_frame.is_some_and(|frame| self.wakers.type_count(frame) == 1);
-        if serves_one_type && self.wakers.has_several_types() {
+        let serves_one_type = woken_at.is_some_and(|frame| self.at_wake_up.type_count(frame) == 1);
+        if serves_one_type && self.at_wake_up.has_several_types() {
             return MessageOrigin::Woken(waker_frames);
         }
 
-        // The origin is unknown. Report the writer's frames and, if there are any, the waker's best frame.
-        let frames = self.writers.rarest(writer_stack, MAX_SHARED_PLACES);
-        let waker = if frames.is_empty() { None } else { best_frame };
+        // The origin is unknown. Report the writer's frames and, if there are any, the place that woke it.
+        let frames: Vec<_> = self.at_write.least_shared_frames(own_stack).take(MAX_SHARED_PLACES).collect();
+        let waker = if frames.is_empty() { None } else { woken_at };
         MessageOrigin::Unknown { reason, frames, waker }
     }
 
-    fn is_initializer(&self, stack: &Stack) -> bool {
-        stack.last().map(|frame| &*frame.function) == self.initializer
+    /// Returns whether the thread with this stack may merely write the messages of other threads. With one message type
+    /// in the sample, such a thread looks like a request handler. The thread that answered `init` counts as a handler.
+    fn may_be_output_thread(&self, stack: &Stack) -> bool {
+        let has_answered_init = stack.last().map(|frame| &*frame.function) == self.initializer;
+        self.at_write.types_after_init.len() == 1 && !has_answered_init
     }
 }
 
@@ -160,8 +169,8 @@ mod tests {
             |(_, writer, waker): &Sample<'_>| Write { ordinal: 0, stack: Ok(stack(writer)), waker: stack(waker) };
         let writes: Vec<_> = samples.iter().map(write).collect();
         let mut origins = Origins::default();
-        for ((kind, ..), write) in samples.iter().zip(&writes) {
-            origins.add(&Some((*kind).to_owned()), write);
+        for ((message_type, ..), write) in samples.iter().zip(&writes) {
+            origins.add(&Some((*message_type).to_owned()), write);
         }
         let lines = |frames: Vec<&Frame>| frames.iter().map(|frame| frame.line).collect::<Vec<_>>();
         match origins.origin_of(writes.last().expect("a sample")) {

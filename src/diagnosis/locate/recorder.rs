@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_gloomers_inspector::{Handover, Inspector, Missing, SendSites, Stack, TaskKind};
+use gossip_gloomers_inspector::{Frame, Handover, Inspector, Missing, SendSites, Stack, TaskKind};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::probe::{Observer, Probe, Stop, StoppedThread, Threads};
 
@@ -25,6 +25,8 @@ const WAKE_WINDOW: Duration = Duration::from_millis(10);
 const MAX_WAKES: usize = 20_000;
 /// The maximum number of thread switches that are inspected.
 const MAX_SWITCHES: usize = 20_000;
+/// The end of each message that our runtime writes: the braces of its body and of its envelope.
+const RUNTIME_MESSAGE_END: &[u8] = b"}}\n";
 
 /// A system call that wrote to a node's stdout.
 #[derive(Debug, Clone)]
@@ -38,6 +40,10 @@ pub(super) struct Write {
 }
 
 impl Write {
+    const fn uninspected(ordinal: usize) -> Self {
+        Self { ordinal, stack: Err(NoOrigin::Uninspected), waker: Stack::new() }
+    }
+
     /// Adds the stack of the thread that handed this write over to the writing thread.
     fn attribute_to(&mut self, handover: Handover, waker: Stack) {
         match handover {
@@ -81,8 +87,8 @@ pub(super) struct StackRecorder {
     snapshots: BTreeMap<Moment, Snapshot>,
     /// The node of which a snapshot is taken at the end of the replay.
     last_node: Option<usize>,
-    /// The threads that were suspended within the program's own code.
-    switches: Vec<(Moment, Stack)>,
+    /// The innermost frames of the threads that were suspended within the program's own code.
+    switches: Vec<(Moment, Frame)>,
     /// For each node, the thread that last ended a process from within the program's own code.
     exits: BTreeMap<usize, (Time, Stack)>,
     busy: Option<(usize, Stack)>,
@@ -131,7 +137,7 @@ impl StackRecorder {
         self.exits.get(&node)
     }
 
-    pub(super) fn switches(&self) -> &[(Moment, Stack)] {
+    pub(super) fn switches(&self) -> &[(Moment, Frame)] {
         &self.switches
     }
 
@@ -171,12 +177,19 @@ impl StackRecorder {
         }
     }
 
-    /// Counts a write, and returns the number of earlier writes at its moment, if that moment is selected.
-    fn count_write(&mut self, moment: Moment) -> Option<usize> {
-        let output = self.selected.get_mut(&moment)?;
+    /// Counts a write if its moment is selected, and reads its stack if it is among the first `MAX_WRITES` there.
+    fn inspect_write(&mut self, moment: Moment, thread: &StoppedThread) -> Write {
+        // A write at any other moment is not counted, so its ordinal is only a placeholder.
+        let Some(output) = self.selected.get_mut(&moment) else { return Write::uninspected(0) };
         let ordinal = output.write_count;
         output.write_count += 1;
-        Some(ordinal)
+        if ordinal >= MAX_WRITES {
+            return Write::uninspected(ordinal);
+        }
+
+        let stack = self.read(|inspector| inspector.stack(thread.pid, &thread.registers));
+        self.record_send_sites(moment.node, thread.pid);
+        Write { ordinal, stack: stack.ok_or(NoOrigin::Uninspected), waker: Stack::new() }
     }
 
     /// Returns whether a node has a selected moment within the [`WAKE_WINDOW`].
@@ -185,7 +198,7 @@ impl StackRecorder {
         self.selected.range(window).any(|(moment, _)| moment.node == node)
     }
 
-    fn stack(&mut self, StoppedThread { pid, registers, .. }: &StoppedThread) -> Stack {
+    fn read_stack(&mut self, StoppedThread { pid, registers, .. }: &StoppedThread) -> Stack {
         self.read(|inspector| inspector.stack(*pid, registers)).unwrap_or_default()
     }
 
@@ -207,19 +220,12 @@ impl Observer for StackRecorder {
     /// Queues a write to stdout until `on_output` receives its bytes. `unread` is the number of bytes that the node
     /// wrote before it and that are still unread. The writer's stack is read only at selected moments.
     fn on_write(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, unread: usize) {
-        let mut write = Write { ordinal: 0, stack: Err(NoOrigin::Uninspected), waker: Stack::new() };
-        if let Some(ordinal) = self.count_write(Moment { time: *now, node: *node }) {
-            write.ordinal = ordinal;
-            if ordinal < MAX_WRITES {
-                let stack = self.read(|inspector| inspector.stack(thread.pid, &thread.registers));
-                write.stack = stack.ok_or(NoOrigin::Uninspected);
-                self.record_send_sites(*node, thread.pid);
-            }
-        }
+        let mut write = self.inspect_write(Moment { time: *now, node: *node }, thread);
 
         // Even an uninspected write uses up its handover, which a later write must not inherit.
-        if let Some((handover, waker)) = self.handovers.entry(*node).or_default().take(thread.id) {
-            write.attribute_to(handover, waker);
+        let handover = self.handovers.entry(*node).or_default().take(thread.id);
+        if let Some((kind, waker)) = handover {
+            write.attribute_to(kind, waker);
         }
         self.writes.entry(*node).or_default().push((unread, write));
     }
@@ -229,8 +235,9 @@ impl Observer for StackRecorder {
     }
 
     fn on_log(&mut self, stop: &Stop<'_>, bytes: &[u8]) {
+        // The search is moved out for the call, because reading a stack borrows all of `self`.
         let mut reports = std::mem::take(&mut self.reports);
-        reports.on_write(stop, bytes, || self.stack(&stop.thread));
+        reports.on_write(stop, bytes, || self.read_stack(&stop.thread));
         self.reports = reports;
     }
 
@@ -260,9 +267,9 @@ impl Observer for StackRecorder {
         if self.switches.len() >= MAX_SWITCHES {
             return;
         }
-        let stack = self.stack(&stop.thread);
-        if !stack.is_empty() {
-            self.switches.push((Moment { time: stop.now, node: stop.node }, stack));
+        let stack = self.read_stack(&stop.thread);
+        if let Some(innermost) = stack.into_iter().next() {
+            self.switches.push((Moment { time: stop.now, node: stop.node }, innermost));
         }
     }
 }
@@ -272,14 +279,14 @@ impl Probe for StackRecorder {
     fn on_output(&mut self, node: usize, now: Time, bytes: &[u8]) {
         let mut writes = self.writes.remove(&node).unwrap_or_default();
         carry_wakers(&mut writes, bytes, self.unfinished.entry(node).or_default());
-        let sites = self.send_sites.remove(&node);
-        if let Some(MomentOutput { lines, .. }) = self.selected.get_mut(&Moment { time: now, node }) {
-            let start = lines.len();
-            lines.extend(writers(&writes, bytes));
-            if let Some(sites) = sites {
-                use_send_sites(&mut lines[start..], bytes, &sites);
-            }
+        let send_sites = self.send_sites.remove(&node);
+        let Some(output) = self.selected.get_mut(&Moment { time: now, node }) else { return };
+
+        let mut lines = writes_by_line(&writes, bytes);
+        if let Some(send_sites) = send_sites {
+            use_send_sites(&mut lines, bytes, &send_sites);
         }
+        output.lines.extend(lines);
     }
 
     fn on_idle(&mut self, next: Time, threads: Threads<'_>) {
@@ -297,7 +304,7 @@ impl Probe for StackRecorder {
     }
 
     fn on_busy(&mut self, node: usize, thread: &StoppedThread) {
-        self.busy = Some((node, self.stack(thread)));
+        self.busy = Some((node, self.read_stack(thread)));
     }
 
     fn on_drop(&mut self, now: Time, threads: Threads<'_>) {
@@ -311,8 +318,9 @@ impl Probe for StackRecorder {
 /// the program's own `println!`, and keep their stacks.
 fn use_send_sites(writes: &mut [Option<Write>], bytes: &[u8], sites: &SendSites) {
     for (write, line) in writes.iter_mut().zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
-        let is_message = line.ends_with(b"}}\n");
-        if is_message && let Some(write) = write {
+        if line.ends_with(RUNTIME_MESSAGE_END)
+            && let Some(write) = write
+        {
             write.stack = sites.of(line).ok_or(NoOrigin::Uninspected);
         }
     }
@@ -329,6 +337,7 @@ fn carry_wakers(writes: &mut [(usize, Write)], bytes: &[u8], carried: &mut Stack
         }
 
         let end = writes.peek().map_or(bytes.len(), |(next_start, _)| *next_start);
+        // A write that lies outside `bytes` counts as ending its line, so no later line inherits its waker.
         let ends_line = bytes.get(*start..end).is_none_or(|written| written.contains(&b'\n'));
         if ends_line {
             write.waker = std::mem::take(carried);
@@ -338,29 +347,26 @@ fn carry_wakers(writes: &mut [(usize, Write)], bytes: &[u8], carried: &mut Stack
 
 /// Returns the write that ended each line in `bytes`, given the `writes` with their ascending offsets. A write that
 /// ends several lines flushes a buffer that other code has filled, so those lines get no stack.
-fn writers(writes: &[(usize, Write)], bytes: &[u8]) -> Vec<Option<Write>> {
+fn writes_by_line(writes: &[(usize, Write)], bytes: &[u8]) -> Vec<Option<Write>> {
     // A newline belongs to the last write that starts at or before it.
-    let write_of = |newline: usize| writes.partition_point(|(offset, _)| *offset <= newline).checked_sub(1);
-    let ended_by: Vec<_> = memchr::memchr_iter(b'\n', bytes).map(write_of).collect();
+    let write_index_of = |newline: usize| writes.partition_point(|(offset, _)| *offset <= newline).checked_sub(1);
+    let write_indices: Vec<_> = memchr::memchr_iter(b'\n', bytes).map(write_index_of).collect();
 
     let mut by_line = Vec::new();
-    for lines in ended_by.chunk_by(PartialEq::eq) {
-        let ending_write = lines[0].map(|index| {
-            let (_, mut write) = writes[index].clone();
-            if lines.len() > 1 {
-                write.stack = Err(NoOrigin::Buffered);
-            }
-            write
-        });
-        by_line.extend(std::iter::repeat_n(ending_write, lines.len()));
+    for same_write in write_indices.chunk_by(PartialEq::eq) {
+        let line_count = same_write.len();
+        let write = match same_write[0].map(|index| &writes[index]) {
+            Some((_, write)) if line_count > 1 => Some(Write { stack: Err(NoOrigin::Buffered), ..write.clone() }),
+            Some((_, write)) => Some(write.clone()),
+            None => None,
+        };
+        by_line.extend(std::iter::repeat_n(write, line_count));
     }
     by_line
 }
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_inspector::Frame;
-
     use super::*;
 
     #[test]
@@ -369,7 +375,7 @@ mod tests {
         let write = |(offset, line)| (offset, Write { ordinal: 0, stack: Ok(stack(line)), waker: Stack::new() });
         let writes = [(2, 10), (3, 20), (4, 30), (8, 40)].map(write);
         let lines =
-            writers(&writes, b"a\nb\nc\nd\ne\n").into_iter().map(|write| Some(write?.stack.ok()?.first()?.line));
+            writes_by_line(&writes, b"a\nb\nc\nd\ne\n").into_iter().map(|write| Some(write?.stack.ok()?.first()?.line));
         assert_eq!(lines.collect::<Vec<_>>(), [None, Some(20), None, None, Some(40)]);
     }
 

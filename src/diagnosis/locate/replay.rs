@@ -68,15 +68,15 @@ pub(super) fn repeat(
     let replay = run_until(config, probe.clone(), end).map_err(|_| Diverged)?;
 
     let may_be_shorter = probe.borrow().is_done();
-    for (original, replayed) in
-        [(journal.records(), replay.journal.records()), (journal.transfers(), replay.journal.transfers())]
-    {
-        let is_too_short = replayed.len() < original.len() && !may_be_shorter;
-        if is_too_short || !original.iter().zip(replayed).all(|(one, other)| is_same_message(one, other)) {
-            return Err(Diverged);
-        }
-    }
-    Ok(())
+    let is_repeated = repeats_records(journal.records(), replay.journal.records(), may_be_shorter)
+        && repeats_records(journal.transfers(), replay.journal.transfers(), may_be_shorter);
+    if is_repeated { Ok(()) } else { Err(Diverged) }
+}
+
+/// Returns whether a replay has enough records, and agrees with the original as far as both go.
+fn repeats_records(original: &[MessageRecord], replayed: &[MessageRecord], may_be_shorter: bool) -> bool {
+    let is_long_enough = may_be_shorter || replayed.len() >= original.len();
+    is_long_enough && original.iter().zip(replayed).all(|(one, other)| is_same_message(one, other))
 }
 
 fn is_same_message(one: &MessageRecord, other: &MessageRecord) -> bool {

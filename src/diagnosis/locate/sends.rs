@@ -1,5 +1,6 @@
 //! Finds the writes with which messages were sent, and turns them into sites.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashSet};
 
 use gossip_gloomers_inspector::{Frame, Stack};
@@ -35,15 +36,19 @@ pub(super) fn of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u6
 pub(super) fn routine_replies(evidence: &Evidence<'_>, explanation: &Explanation) -> Vec<u64> {
     let operations: Vec<_> = explanation.steps.iter().filter_map(|step| evidence.operation(step.op?)).collect();
     let last_index = operations.iter().filter_map(|it| it.completion.map(|end| end.index)).max();
+    let last_success = operations.iter().filter_map(|it| it.success()).find(|it| Some(it.index) == last_index);
 
     let mut relevant: Vec<_> = explanation.hints.iter().flat_map(Hint::messages).collect();
+    if let Some(completion) = last_success
+        && !completion.is_final()
+        && let Some(reply) = evidence.reply_of(completion.index)
+    {
+        relevant.push(reply.id);
+    }
+
     let mut routine = Vec::new();
-    for operation in operations {
-        let Some(completion) = operation.success() else { continue };
+    for operation in operations.into_iter().filter(|it| it.success().is_some()) {
         routine.extend(evidence.exchange(operation).replies.iter().map(|reply| reply.id));
-        if Some(completion.index) == last_index && !completion.is_final() {
-            relevant.extend(evidence.reply_of(completion.index).map(|reply| reply.id));
-        }
     }
     routine.retain(|id| !relevant.contains(id));
     routine
@@ -59,24 +64,27 @@ pub(super) fn messages_to_locate<'a>(
         EventOrigin::Message(id) => Some(id),
         EventOrigin::StackTrace { .. } | EventOrigin::Unknown => None,
     });
-    let cited = explanations.iter().flat_map(|explanation| {
-        let in_hints = explanation.hints.iter().flat_map(Hint::messages);
-        let in_steps = explanation.steps.iter().flat_map(|step| of_step(evidence, step));
-        in_hints.chain(in_steps)
-    });
+    let cited = explanations.iter().flat_map(|explanation| cited_ids(evidence, explanation));
 
     let by_priority = traced.iter().copied().chain(in_events).chain(cited);
     let ids: HashSet<u64> = by_priority.take(MAX_MESSAGES).collect();
     let records = evidence.journal.records().iter();
-    records.filter(|record| ids.contains(&record.id) && moment(evidence, record).is_some()).collect()
+    records.filter(|record| ids.contains(&record.id) && is_from_node(evidence, record)).collect()
+}
+
+/// Returns the IDs of the messages that an explanation names in its hints, and then in its steps.
+fn cited_ids(evidence: &Evidence<'_>, explanation: &Explanation) -> impl Iterator<Item = u64> {
+    let in_hints = explanation.hints.iter().flat_map(Hint::messages);
+    let in_steps = explanation.steps.iter().flat_map(|step| of_step(evidence, step));
+    in_hints.chain(in_steps)
 }
 
 /// Returns the moments at which a replay must record stacks: when a node sent one of the `messages` or a sample message
 /// for comparison, and when it printed the invalid line that got it muted.
 pub(super) fn moments(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> BTreeSet<Moment> {
-    let sent = messages.iter().copied().chain(samples(evidence)).filter_map(|record| moment(evidence, record));
-    let moment_of_mute = |mute: &MuteRecord| Some(Moment { time: mute.at, node: evidence.node_index(&mute.node)? });
-    let muted = evidence.journal.mutes().iter().filter_map(moment_of_mute);
+    let sent =
+        messages.iter().copied().chain(one_of_each_type(evidence)).filter_map(|record| send_moment(evidence, record));
+    let muted = evidence.journal.mutes().iter().filter_map(|mute| mute_moment(evidence, mute));
     sent.chain(muted).collect()
 }
 
@@ -92,29 +100,38 @@ pub(super) fn sites(
         return Vec::new();
     }
 
-    // First count the message types that pass through each frame. `origin_of` needs these counts to recognize shared
-    // helper functions.
-    let mut origins = Origins::default();
-    for record in messages.iter().copied().chain(samples(evidence)) {
-        if let Some(write) = write_of(evidence, recorder, record) {
-            origins.add(&record.kind(), write);
-        }
-    }
-
+    let origins = sample_origins(evidence, messages, recorder);
+    let is_recorded = |record| send_moment(evidence, record).is_some_and(|it| recorder.is_selected(it));
     let mut sites = Vec::new();
-    for record in messages.iter().filter(|record| moment(evidence, record).is_some_and(|it| recorder.is_selected(it))) {
+    for record in messages.iter().filter(|record| is_recorded(record)) {
         let origin = match write_of(evidence, recorder, record) {
             Some(write) => origins.origin_of(write),
-            None => MessageOrigin::Unknown { reason: NoOrigin::Uninspected, frames: Vec::new(), waker: None },
+            None => MessageOrigin::without_stack(NoOrigin::Uninspected),
         };
         sites.push(message_site(record, origin, sources));
     }
     for mute in evidence.journal.mutes() {
-        if let Some(stack) = printer(evidence, recorder, mute) {
+        if let Some(stack) = invalid_line_stack(evidence, recorder, mute) {
             sites.push(site(SiteEvent::Printed { node: mute.node.to_string() }, &origins.places(stack), sources));
         }
     }
     sites
+}
+
+/// Counts the message types that pass through each frame, in the writes of the `messages` and of one message of each
+/// type. The counts reveal shared helper functions.
+fn sample_origins<'a>(
+    evidence: &Evidence<'_>,
+    messages: &[&MessageRecord],
+    recorder: &'a StackRecorder,
+) -> Origins<'a> {
+    let mut origins = Origins::default();
+    for record in messages.iter().copied().chain(one_of_each_type(evidence)) {
+        if let Some(write) = write_of(evidence, recorder, record) {
+            origins.add(&record.kind(), write);
+        }
+    }
+    origins
 }
 
 fn message_site(record: &MessageRecord, origin: MessageOrigin<'_>, sources: &mut Sources) -> Site {
@@ -136,15 +153,25 @@ fn site(event: SiteEvent, frames: &[&Frame], sources: &mut Sources) -> Site {
 
 /// Returns the stack that printed an invalid line. That line follows the messages that the node sent at the same
 /// instant.
-fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a StackRecorder, mute: &MuteRecord) -> Option<&'a Stack> {
-    let lines = recorder.lines_at(Moment { time: mute.at, node: evidence.node_index(&mute.node)? });
-    let valid_lines = sent_at_once(evidence, mute.at, &mute.node)?.len();
-    let write = lines.get(valid_lines)?.as_ref()?;
-    write.stack.as_ref().ok().filter(|stack| !stack.is_empty())
+fn invalid_line_stack<'a>(
+    evidence: &Evidence<'_>,
+    recorder: &'a StackRecorder,
+    mute: &MuteRecord,
+) -> Option<&'a Stack> {
+    let lines = recorder.lines_at(mute_moment(evidence, mute)?);
+    let valid_messages = ids_sent_at(evidence, mute.at, &mute.node)?;
+    match lines.get(valid_messages.len())? {
+        Some(Write { stack: Ok(stack), .. }) if !stack.is_empty() => Some(stack),
+        _ => None,
+    }
+}
+
+fn mute_moment(evidence: &Evidence<'_>, mute: &MuteRecord) -> Option<Moment> {
+    Some(Moment { time: mute.at, node: evidence.node_index(&mute.node)? })
 }
 
 /// Returns the IDs of the messages that a node sent at one instant, or `None` if the journal may lack some.
-fn sent_at_once(evidence: &Evidence<'_>, at: Time, node: &str) -> Option<Vec<u64>> {
+fn ids_sent_at(evidence: &Evidence<'_>, at: Time, node: &str) -> Option<Vec<u64>> {
     if evidence.journal.truncated_at().earliest().is_some_and(|end| end <= at) {
         return None;
     }
@@ -153,15 +180,26 @@ fn sent_at_once(evidence: &Evidence<'_>, at: Time, node: &str) -> Option<Vec<u64
     Some(at_once.filter(|it| &*it.src == node).map(|it| it.id).collect())
 }
 
-/// Returns the first message of each type that the nodes sent.
-fn samples<'a>(evidence: &Evidence<'a>) -> Vec<&'a MessageRecord> {
-    let mut seen = HashSet::new();
+/// Returns the first message of each type that the nodes sent at the start of the journal.
+fn one_of_each_type<'a>(evidence: &Evidence<'a>) -> Vec<&'a MessageRecord> {
     let early = evidence.journal.records().iter().take(SAMPLED_PREFIX);
-    early.filter(|record| moment(evidence, record).is_some() && seen.insert(record.kind())).collect()
+    let mut types = HashSet::new();
+    let mut samples = Vec::new();
+    for record in early.filter(|record| is_from_node(evidence, record)) {
+        let is_new_type = types.insert(record.kind());
+        if is_new_type {
+            samples.push(record);
+        }
+    }
+    samples
+}
+
+fn is_from_node(evidence: &Evidence<'_>, record: &MessageRecord) -> bool {
+    evidence.node_index(&record.src).is_some()
 }
 
 /// Returns when and by which node a message was written, or `None` if a client or a service sent it.
-pub(super) fn moment(evidence: &Evidence<'_>, record: &MessageRecord) -> Option<Moment> {
+pub(super) fn send_moment(evidence: &Evidence<'_>, record: &MessageRecord) -> Option<Moment> {
     Some(Moment { time: record.sent, node: evidence.node_index(&record.src)? })
 }
 
@@ -174,11 +212,15 @@ pub(super) fn write_of<'a>(
     recorder: &'a StackRecorder,
     record: &MessageRecord,
 ) -> Option<&'a Write> {
-    let ids = sent_at_once(evidence, record.sent, &record.src)?;
-    let lines = recorder.lines_at(moment(evidence, record)?);
-    // Extra lines at the journal's last instant are harmless. They belong to the later checks, which it omits.
-    let has_lines_after_journal = ids.len() < lines.len() && is_last_sender(evidence, record);
-    if ids.len() != lines.len() && !has_lines_after_journal {
+    let ids = ids_sent_at(evidence, record.sent, &record.src)?;
+    let lines = recorder.lines_at(send_moment(evidence, record)?);
+    let lines_match_messages = match lines.len().cmp(&ids.len()) {
+        Ordering::Less => false,
+        Ordering::Equal => true,
+        // Extra lines at the journal's last instant are harmless. They belong to the later checks, which it omits.
+        Ordering::Greater => is_last_sender(evidence, record),
+    };
+    if !lines_match_messages {
         return None;
     }
 
@@ -190,5 +232,5 @@ pub(super) fn write_of<'a>(
 /// to the checks that follow the history, which the journal omits.
 fn is_last_sender(evidence: &Evidence<'_>, record: &MessageRecord) -> bool {
     let mut since = evidence.journal.records().iter().rev().take_while(|it| it.sent >= record.sent);
-    since.all(|it| it.sent == record.sent && (it.src == record.src || moment(evidence, it).is_none()))
+    since.all(|it| it.sent == record.sent && (it.src == record.src || !is_from_node(evidence, it)))
 }

@@ -72,10 +72,13 @@ impl Sources {
 /// Quotes the line with this number. A line that continues a chain of calls, such as `.await`, is quoted from the start
 /// of its statement.
 fn quotation(text: &str, number: usize) -> Option<String> {
+    let index = number.checked_sub(1)?;
     let lines: Vec<_> = text.lines().take(number).map(str::trim).collect();
-    let line = *lines.get(number.checked_sub(1)?)?;
-    let whole = if continues_chain(line) { statement(&lines) } else { None };
-    Some(truncate_chars(&whole.as_deref().unwrap_or(line).replace('\t', " "), MAX_LINE_CHARS))
+    let line = *lines.get(index)?;
+
+    let statement = if continues_chain(line) { last_statement(&lines) } else { None };
+    let code = statement.as_deref().unwrap_or(line);
+    Some(truncate_chars(&code.replace('\t', " "), MAX_LINE_CHARS))
 }
 
 fn continues_chain(line: &str) -> bool {
@@ -85,18 +88,16 @@ fn continues_chain(line: &str) -> bool {
 
 /// Joins the last of the lines with the earlier lines of its statement. The statement starts at the nearest line that
 /// opens all of its brackets and continues neither a chain nor an assignment. Returns `None` if there is none.
-fn statement(lines: &[&str]) -> Option<String> {
+fn last_statement(lines: &[&str]) -> Option<String> {
     let mut joined = String::new();
     // The number of closing brackets in `joined` whose opening brackets are further up.
-    let mut unopened = 0_usize;
+    let mut unopened = 0;
 
     let backwards = lines.iter().rev().take(MAX_STATEMENT_LINES).map(|line| code_and_brackets(line));
     let mut backwards = backwards.filter(|(code, _)| !code.is_empty()).peekable();
     while let Some((code, brackets)) = backwards.next() {
         joined = join_code(code, &joined);
-        for bracket in brackets.chars().rev() {
-            unopened = if matches!(bracket, ')' | ']' | '}') { unopened + 1 } else { unopened.saturating_sub(1) };
-        }
+        unopened = count_unopened(&brackets, unopened);
 
         let continues_assignment = backwards.peek().is_some_and(|(above, _)| above.ends_with('='));
         if unopened == 0 && !continues_chain(code) && !continues_assignment {
@@ -104,6 +105,15 @@ fn statement(lines: &[&str]) -> Option<String> {
         }
     }
     None
+}
+
+/// Returns how many closing brackets lack an opening one, from the start of a line with these `brackets` onward.
+/// `unopened_below` is that number for the lines below. An opening bracket that is never closed is ignored.
+fn count_unopened(brackets: &str, unopened_below: usize) -> usize {
+    brackets.chars().rfold(unopened_below, |unopened, bracket| match bracket {
+        ')' | ']' | '}' => unopened + 1,
+        _ => unopened.saturating_sub(1),
+    })
 }
 
 /// Joins two consecutive pieces of code, with a space unless they meet in a chain of calls or just inside brackets.

@@ -1,6 +1,9 @@
 //! Finds the places at which threads were suspended during the operations that explanations name.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use gossip_gloomers_inspector::Frame;
 
 use super::recorder::StackRecorder;
 use super::sources::Sources;
@@ -21,19 +24,31 @@ pub(super) fn sites(
     for op in ops {
         let Some((node, span_us)) = evidence.extent_of(op) else { continue };
         let Some(node_index) = evidence.node_index(node) else { continue };
-
-        let mut seen = BTreeSet::new();
-        for (moment, stack) in recorder.switches().iter().filter(|(moment, _)| moment.node == node_index) {
-            let time_us = evidence.us(moment.time);
-            let innermost = &stack[0];
-            if span_us.contains(&time_us) && seen.insert(innermost) {
-                let event = SiteEvent::Switched { node: node.to_owned(), time_us, op };
-                sites.push(Site { event, places: vec![sources.place(innermost)] });
-            }
-            if seen.len() == MAX_PER_OPERATION {
-                break;
-            }
+        for (time_us, frame) in first_distinct_switches(evidence, recorder, node_index, &span_us) {
+            let event = SiteEvent::Switched { node: node.to_owned(), time_us, op };
+            sites.push(Site { event, places: vec![sources.place(frame)] });
         }
     }
     sites
+}
+
+/// Returns the first `MAX_PER_OPERATION` distinct frames at which a node's threads were suspended within `span_us`,
+/// each with the time of its first switch in microseconds.
+fn first_distinct_switches<'a>(
+    evidence: &Evidence<'_>,
+    recorder: &'a StackRecorder,
+    node: usize,
+    span_us: &RangeInclusive<i64>,
+) -> Vec<(i64, &'a Frame)> {
+    let mut switches = Vec::new();
+    for (moment, frame) in recorder.switches().iter().filter(|(moment, _)| moment.node == node) {
+        let time_us = evidence.us(moment.time);
+        if span_us.contains(&time_us) && switches.iter().all(|(_, seen)| *seen != frame) {
+            switches.push((time_us, frame));
+        }
+        if switches.len() == MAX_PER_OPERATION {
+            break;
+        }
+    }
+    switches
 }

@@ -19,12 +19,14 @@ use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::replay::{self, Diverged};
 use super::sources::Sources;
-use crate::explain::{Evidence, Explanation, Topic};
+use crate::explain::{Evidence, Explanation, Site, Topic};
 use crate::words::counted;
 
 /// The module that installs the trace function. Python imports a module with this name when it starts.
 const PYTHON_HOOK_NAME: &str = "sitecustomize.py";
 const PYTHON_HOOK: &str = include_str!("unreached/sitecustomize.py");
+/// The extension of the logs that the hook writes.
+const LOG_EXTENSION: &str = "gloomers-lines";
 
 /// The reason why the lines that ran are not known.
 #[derive(Debug, thiserror::Error)]
@@ -55,32 +57,40 @@ pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanati
         return Err(UnreachedError::ThreadSwitches);
     }
 
-    // A program without compiled lines is replayed again with the hook for Python. The first replay lacks the hook,
-    // because any change to the environment can change the course of a run.
-    let mut files = lines_of(config, evidence, None)?;
-    if files.is_empty() {
-        let temporary = Folders::temporary();
-        let folder = temporary.of("python");
-        fs::create_dir_all(&folder)?;
-        fs::write(folder.join(PYTHON_HOOK_NAME), PYTHON_HOOK)?;
-        files = lines_of(config, evidence, Some(folder))?;
-    }
+    let files = measure_coverage(config, evidence)?;
     if files.is_empty() {
         return Err(UnreachedError::NoLines);
     }
 
-    let mut sources = Sources::new(&config.executables());
+    let sites = unreached_sites(&files, &mut Sources::new(&config.executables()))?;
+    let title = title(evidence, sites.len());
+    Ok(Explanation { sites, ..Explanation::new(Topic::Unreached, title, Vec::new()) })
+}
+
+/// Replays a test to see which lines run. A program without compiled lines is replayed again with the hook for Python.
+fn measure_coverage(config: &TestConfig, evidence: &Evidence<'_>) -> Result<LinesByFile, UnreachedError> {
+    // The first replay lacks the hook, because any change to the environment can change the course of a run.
+    let compiled = watch_replay(config, evidence, None)?;
+    if !compiled.is_empty() {
+        return Ok(compiled);
+    }
+
+    let temporary = Folders::temporary();
+    let folder = temporary.of("python");
+    fs::create_dir_all(&folder)?;
+    fs::write(folder.join(PYTHON_HOOK_NAME), PYTHON_HOOK)?;
+    watch_replay(config, evidence, Some(folder))
+}
+
+/// Returns a site for each branch that never ran. Functions that were never called come last.
+fn unreached_sites(files: &LinesByFile, sources: &mut Sources) -> Result<Vec<Site>, UnreachedError> {
     let mut branches = Vec::new();
-    for (file, lines) in &files {
+    for (file, lines) in files {
         let text = sources.text(file).ok_or_else(|| UnreachedError::Source(file.to_string()))?;
         branches.extend(branches::unreached(text, lines).into_iter().map(|branch| (file, branch)));
     }
-    // Functions that were never called come last.
     branches.sort_by_key(|(_, branch)| branch.is_function);
-
-    let title = title(evidence, branches.len());
-    let sites = branches.into_iter().map(|(file, branch)| branch.site(file, &mut sources)).collect();
-    Ok(Explanation { sites, ..Explanation::new(Topic::Unreached, title, Vec::new()) })
+    Ok(branches.into_iter().map(|(file, branch)| branch.site(file, sources)).collect())
 }
 
 fn title(evidence: &Evidence<'_>, unreached_branches: usize) -> String {
@@ -96,12 +106,12 @@ fn title(evidence: &Evidence<'_>, unreached_branches: usize) -> String {
 }
 
 /// Replays a test, and returns the lines of each of the program's files. `hook` is the folder of the hook for Python.
-fn lines_of(
+fn watch_replay(
     config: &TestConfig,
     evidence: &Evidence<'_>,
     hook: Option<PathBuf>,
-) -> Result<BTreeMap<Rc<str>, Lines>, UnreachedError> {
-    let watcher = Rc::new(RefCell::new(Watcher { inspector: Inspector::default(), lines: Vec::new(), hook }));
+) -> Result<LinesByFile, UnreachedError> {
+    let watcher = Rc::new(RefCell::new(Watcher { inspector: Inspector::default(), instructions: Vec::new(), hook }));
     replay::repeat(config, evidence, &watcher)?;
     Ok(watcher.borrow().files()?)
 }
@@ -115,29 +125,38 @@ struct Line {
 
 /// The lines of one file, by their numbers.
 type Lines = BTreeMap<u32, Line>;
+type LinesByFile = BTreeMap<Rc<str>, Lines>;
+
+/// An instruction with a breakpoint.
+#[derive(Debug)]
+struct WatchedInstruction {
+    /// The source lines that the instruction belongs to.
+    frames: Stack,
+    has_run: bool,
+}
 
 /// A [`Probe`] that records which lines ran.
 #[derive(Debug)]
 struct Watcher {
     inspector: Inspector,
-    /// The lines of each watched instruction, and whether the instruction ran. The index is the tracer's label.
-    lines: Vec<(Stack, bool)>,
+    /// The index of an instruction is the tracer's label for its breakpoint.
+    instructions: Vec<WatchedInstruction>,
     /// The folder that holds the hook for Python, and that receives the files of the replay with the hook's logs.
     hook: Option<PathBuf>,
 }
 
 impl Watcher {
     /// Combines the lines of all processes.
-    fn files(&self) -> io::Result<BTreeMap<Rc<str>, Lines>> {
+    fn files(&self) -> io::Result<LinesByFile> {
         let mut lines = Vec::new();
-        for (frames, has_run) in &self.lines {
+        for WatchedInstruction { frames, has_run } in &self.instructions {
             lines.extend(frames.iter().map(|frame| (frame.clone(), *has_run)));
         }
         if let Some(hook) = &self.hook {
             lines.extend(logged_lines(hook)?);
         }
 
-        let mut files: BTreeMap<_, Lines> = BTreeMap::new();
+        let mut files = LinesByFile::new();
         for (Frame { file, line, function }, has_run) in lines {
             let merged = files.entry(file).or_default().entry(line).or_insert(Line { function, has_run });
             merged.has_run |= has_run;
@@ -148,43 +167,45 @@ impl Watcher {
 
 /// Reads the logs that the hook for Python left in its folder. Returns each line, and whether it ran.
 fn logged_lines(hook: &Path) -> io::Result<Vec<(Frame, bool)>> {
+    // The hook writes to the replay's private `/tmp`. Without that folder, there are no logs.
     let Ok(entries) = fs::read_dir(hook.join("tmp")) else { return Ok(Vec::new()) };
     let mut lines = Vec::new();
     for entry in entries {
         let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "gloomers-lines") {
-            lines.extend(String::from_utf8_lossy(&fs::read(path)?).lines().filter_map(logged_line));
+        if path.extension().is_some_and(|extension| extension == LOG_EXTENSION) {
+            let log = fs::read(path)?;
+            lines.extend(String::from_utf8_lossy(&log).lines().filter_map(parse_record));
         }
     }
     Ok(lines)
 }
 
-/// Parses a record of the hook for Python.
-fn logged_line(record: &str) -> Option<(Frame, bool)> {
-    let mut fields = record.splitn(4, ' ');
-    let has_run = fields.next()? == "ran";
-    let line = fields.next()?.parse().ok()?;
-    Some((Frame { line, function: fields.next()?.into(), file: fields.next()?.into() }, has_run))
+/// Parses a record of the hook for Python, `has|ran LINE FUNCTION FILE`. Returns the line, and whether it ran.
+fn parse_record(record: &str) -> Option<(Frame, bool)> {
+    let (event, rest) = record.split_once(' ')?;
+    let (line, rest) = rest.split_once(' ')?;
+    let (function, file) = rest.split_once(' ')?;
+    let frame = Frame { line: line.parse().ok()?, function: function.into(), file: file.into() };
+    Some((frame, event == "ran"))
 }
 
 impl Observer for Watcher {
     /// Registers the source lines of a new program as not yet run. Returns a breakpoint for each: its address, and its
-    /// index in `self.lines` as the label.
+    /// index in `self.instructions` as the label.
     fn on_exec(&mut self, pid: i32) -> Vec<(u64, usize)> {
         // It is normal that some programs have no lines, such as the shell of a wrapper script.
         let lines = self.inspector.own_lines(pid).unwrap_or_default();
         let mut breakpoints = Vec::new();
         for (address, frames) in lines {
-            let label = self.lines.len();
-            self.lines.push((frames, false));
+            let label = self.instructions.len();
+            self.instructions.push(WatchedInstruction { frames, has_run: false });
             breakpoints.push((address, label));
         }
         breakpoints
     }
 
     fn on_reach(&mut self, label: usize) {
-        let (_, has_run) = &mut self.lines[label];
-        *has_run = true;
+        self.instructions[label].has_run = true;
     }
 }
 
@@ -193,11 +214,14 @@ impl Probe for Watcher {
         self.hook.clone()
     }
 
+    /// Puts the hook's folder first on Python's search path.
     fn environment(&self) -> Vec<(&'static str, OsString)> {
-        let Some(mut folders) = self.hook.clone().map(PathBuf::into_os_string) else { return Vec::new() };
-        if let Some(others) = env::var_os("PYTHONPATH") {
-            folders.extend([":".as_ref(), others.as_os_str()]);
+        let Some(hook) = &self.hook else { return Vec::new() };
+        let mut search_path = OsString::from(hook);
+        if let Some(inherited) = env::var_os("PYTHONPATH") {
+            search_path.push(":");
+            search_path.push(inherited);
         }
-        vec![("PYTHONPATH", folders)]
+        vec![("PYTHONPATH", search_path)]
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn sites(
     for suspicion in suspicions {
         if seen.insert((&suspicion.node, suspicion.stuck_at_us)) {
             let stuck = stuck_groups(&Snapshots::of(evidence, suspicion), recorder);
-            sites.extend(largest(stuck, &suspicion.node, suspicion.stuck_at_us, sources));
+            sites.extend(sites_of_largest(stuck, &suspicion.node, suspicion.stuck_at_us, sources));
         }
     }
     sites
@@ -72,10 +72,10 @@ pub(super) fn sites(
 /// Returns the groups of tasks that appear stuck. Such a group was already waiting in the earlier snapshot, and has
 /// more tasks than usual. The usual number is the median of the three snapshots of the healthy node.
 fn stuck_groups<'a>(snapshots: &Snapshots, recorder: &'a StackRecorder) -> TaskGroups<'a> {
-    let healthy = snapshots.healthy.map(|moment| groups(recorder.tasks_before(moment)));
-    let earlier = groups(recorder.tasks_before(snapshots.earlier));
+    let healthy = snapshots.healthy.map(|moment| group_by_place(recorder.tasks_before(moment)));
+    let earlier = group_by_place(recorder.tasks_before(snapshots.earlier));
 
-    let mut stuck = groups(recorder.tasks_before(snapshots.stuck));
+    let mut stuck = group_by_place(recorder.tasks_before(snapshots.stuck));
     stuck.retain(|key, stacks| {
         let mut healthy_counts = healthy.each_ref().map(|groups| groups.get(key).map_or(0, Vec::len));
         healthy_counts.sort_unstable();
@@ -94,7 +94,7 @@ pub(super) fn last_sites(config: &TestConfig, recorder: &StackRecorder, sources:
         // The test failed at once, for example because of a wrong reply, so the node has not hung.
         return Vec::new();
     }
-    largest(groups(tasks), &config.hosts()[*node], time_us, sources)
+    sites_of_largest(group_by_place(tasks), &config.hosts()[*node], time_us, sources)
 }
 
 /// Returns the moment at which a client program was found to hang, if one did.
@@ -105,31 +105,35 @@ pub(super) fn of_hung_client(evidence: &Evidence<'_>) -> Option<Moment> {
 
 /// Returns all places at which a hanging client program waits.
 pub(super) fn client_sites(evidence: &Evidence<'_>, recorder: &StackRecorder, sources: &mut Sources) -> Vec<Site> {
-    let Some(moment @ Moment { time, node: host }) = of_hung_client(evidence) else { return Vec::new() };
-    let groups = groups(recorder.tasks_before(moment));
-    largest(groups, &evidence.setting.hosts()[host], evidence.us(time), sources)
+    let Some(moment) = of_hung_client(evidence) else { return Vec::new() };
+    let client = &evidence.setting.hosts()[moment.node];
+    sites_of_largest(group_by_place(recorder.tasks_before(moment)), client, evidence.us(moment.time), sources)
 }
 
 /// Returns the sites of the groups with the most tasks. The caller is included if all tasks of a group have the same.
-fn largest(groups: TaskGroups<'_>, node: &str, time_us: i64, sources: &mut Sources) -> Vec<Site> {
+fn sites_of_largest(groups: TaskGroups<'_>, node: &str, time_us: i64, sources: &mut Sources) -> Vec<Site> {
     let mut groups = Vec::from_iter(groups);
     groups.sort_by_key(|(_, stacks)| Reverse(stacks.len()));
 
     let mut sites = Vec::new();
     for ((kind, frame), stacks) in groups.into_iter().take(MAX_GROUPS) {
-        let task = match kind {
-            TaskKind::Thread => "thread",
-            TaskKind::Goroutine => "goroutine",
-            TaskKind::Coroutine => "coroutine",
-        };
         let mut places = vec![sources.place(frame)];
         if let Some(caller) = common_caller(&stacks) {
             places.push(sources.place(caller));
         }
-        let event = SiteEvent::Waiting { node: node.to_owned(), time_us, count: stacks.len(), task: task.to_owned() };
+        let task = task_noun(kind).to_owned();
+        let event = SiteEvent::Waiting { node: node.to_owned(), time_us, count: stacks.len(), task };
         sites.push(Site { event, places });
     }
     sites
+}
+
+const fn task_noun(kind: TaskKind) -> &'static str {
+    match kind {
+        TaskKind::Thread => "thread",
+        TaskKind::Goroutine => "goroutine",
+        TaskKind::Coroutine => "coroutine",
+    }
 }
 
 /// Returns the second frame of the stacks, if it is the same in all of them.
@@ -144,10 +148,13 @@ type GroupKey<'a> = (TaskKind, &'a Frame);
 /// The stacks of the tasks that wait at each place.
 type TaskGroups<'a> = BTreeMap<GroupKey<'a>, Vec<&'a Stack>>;
 
-fn groups(tasks: &[(TaskKind, Stack)]) -> TaskGroups<'_> {
-    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (kind, stack) in tasks.iter().filter(|(_, stack)| !stack.is_empty()) {
-        groups.entry((*kind, &stack[0])).or_default().push(stack);
+/// Groups tasks by their kind and innermost frame. Tasks without a frame in the program's own code are left out.
+fn group_by_place(tasks: &[(TaskKind, Stack)]) -> TaskGroups<'_> {
+    let mut groups = TaskGroups::new();
+    for (kind, stack) in tasks {
+        if let Some(innermost) = stack.first() {
+            groups.entry((*kind, innermost)).or_default().push(stack);
+        }
     }
     groups
 }

@@ -51,16 +51,23 @@ impl Branch {
 /// Returns the branches that never ran in a file with this text, apart from those that handle errors.
 pub(super) fn unreached(text: &str, lines: &Lines) -> Vec<Branch> {
     let file = CoveredFile { text: text.lines().collect(), lines };
-    let mut code_lines = lines.iter().filter(|(number, _)| file.has_code(**number)).peekable();
-
     let mut branches = Vec::new();
-    while let Some((&first, _)) = code_lines.find(|(_, line)| !line.has_run) {
-        let mut length = 1;
-        while code_lines.next_if(|(number, line)| !line.has_run && file.continues_branch(first, **number)).is_some() {
-            length += 1;
+    let mut open_branch: Option<Branch> = None;
+    for (&number, line) in lines.iter().filter(|(number, _)| file.has_code(**number)) {
+        if line.has_run {
+            branches.extend(open_branch);
+            open_branch = None;
+        } else if let Some(branch) = &mut open_branch
+            && file.continues_branch(branch.first, number)
+        {
+            branch.count += 1;
+        } else {
+            branches.extend(open_branch);
+            open_branch = Some(file.branch_at(number));
         }
-        branches.push(file.branch(first, length));
     }
+    branches.extend(open_branch);
+
     branches.retain(|branch| !file.is_error_handling(branch));
     branches
 }
@@ -102,14 +109,14 @@ impl CoveredFile<'_> {
         }
     }
 
-    /// Returns the branch of `count` lines that starts at the line `first`.
-    fn branch(&self, first: u32, count: usize) -> Branch {
+    /// Returns a branch that so far has only the line `first`.
+    fn branch_at(&self, first: u32) -> Branch {
         let indentation = self.indentation(first);
         let enclosing = (1..first).rfind(|outer| self.has_code(*outer) && self.indentation(*outer) < indentation);
 
         let function = &self.lines[&first].function;
         let was_called = self.lines.values().any(|line| line.has_run && line.function == *function);
-        Branch { first, count, enclosing, is_function: !was_called || self.starts_with(first, &FUNCTION_HEADERS) }
+        Branch { first, count: 1, enclosing, is_function: !was_called || self.starts_with(first, &FUNCTION_HEADERS) }
     }
 
     fn is_error_handling(&self, branch: &Branch) -> bool {
