@@ -30,6 +30,11 @@ impl LastingFaults {
         self.active.iter().find(|it| it.family == family)?.earliest_end
     }
 
+    /// Returns the earliest time at which all active faults may end, if an operation has met any of them.
+    fn earliest_end_of_all(&self) -> Option<Duration> {
+        self.active.iter().filter_map(|fault| fault.earliest_end).max()
+    }
+
     /// Updates the active faults for an action at time `at`. A fault action ends the active fault of the same family,
     /// and may start a new one. An operation requires all active faults to last for another `FAULT_MARGIN`.
     fn apply(&mut self, action: &ScenarioAction, at: Duration) {
@@ -64,8 +69,9 @@ pub(crate) fn with_margin(plan: &TestConfig) -> TestConfig {
     }
 
     // The remaining faults end with the last timed step, so a final wait prolongs them.
-    if let Some(end) = faults.active.iter().filter_map(|fault| fault.earliest_end).max()
-        && steps.iter().filter(|step| step.action.is_timed()).all(|step| step.at < end)
+    let last_timed = steps.iter().filter(|step| step.action.is_timed()).map(|step| step.at).max();
+    if let Some(end) = faults.earliest_end_of_all()
+        && last_timed.is_none_or(|at| at < end)
     {
         steps.push(ScenarioStep::of(end, ScenarioAction::Wait, &plan.nodes));
     }

@@ -52,6 +52,15 @@ impl Load {
     const fn admits(&self, processes: usize, cores: usize) -> bool {
         self.alone == 0 && self.starting < cores && (self.processes == 0 || self.processes + processes <= self.capacity)
     }
+
+    fn has_confirmed_any(&self, kinds: &BTreeSet<FailureKind>) -> bool {
+        !kinds.is_disjoint(&self.confirmed)
+    }
+
+    /// Shrinks the capacity by a quarter after a late run, and otherwise grows it back by the run's `processes`.
+    fn adapt_capacity(&mut self, is_late: bool, processes: usize) {
+        self.capacity = if is_late { self.capacity * 3 / 4 } else { (self.capacity + processes).min(*MAX_CAPACITY) };
+    }
 }
 
 /// Returns whether the workbench itself was so late in a run that the machine must have been overloaded.
@@ -60,8 +69,13 @@ pub(crate) fn is_late(outcome: &Outcome) -> bool {
     lateness.p99 > MAX_P99_LATENESS || lateness.max > MAX_LATENESS
 }
 
-fn load() -> MutexGuard<'static, Load> {
+fn lock_load() -> MutexGuard<'static, Load> {
     LOAD.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Releases the lock until the load meets a `condition`.
+fn wait_until(guard: MutexGuard<'_, Load>, condition: impl Fn(&Load) -> bool) -> MutexGuard<'_, Load> {
+    CHANGED.wait_while(guard, |load| !condition(load)).unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Whether other tests may run beside a test.
@@ -83,18 +97,17 @@ impl MachineSlot {
     /// Waits until the machine can carry this many further processes.
     pub(crate) fn shared(processes: usize) -> Self {
         let cores = default_threads();
-        let load = CHANGED.wait_while(load(), |load| !load.admits(processes, cores));
-        Self::begin(&mut load.unwrap_or_else(PoisonError::into_inner), processes, SlotSharing::Shared)
+        let mut load = wait_until(lock_load(), |load| load.admits(processes, cores));
+        Self::begin(&mut load, processes, SlotSharing::Shared)
     }
 
     /// Waits until no other test runs. Returns `None` if another run has confirmed one of the `kinds` meanwhile.
     pub(crate) fn alone(processes: usize, kinds: &BTreeSet<FailureKind>) -> Option<Self> {
-        let mut load = load();
+        let mut load = lock_load();
         // This keeps new tests from starting, both during the wait and until the slot is dropped.
         load.alone += 1;
-        let must_wait = |load: &mut Load| load.processes > 0 && kinds.is_disjoint(&load.confirmed);
-        let mut load = CHANGED.wait_while(load, must_wait).unwrap_or_else(PoisonError::into_inner);
-        if !kinds.is_disjoint(&load.confirmed) {
+        load = wait_until(load, |load| load.processes == 0 || load.has_confirmed_any(kinds));
+        if load.has_confirmed_any(kinds) {
             load.alone -= 1;
             CHANGED.notify_all();
             return None;
@@ -111,7 +124,7 @@ impl MachineSlot {
     /// Lets the next test start its programs.
     pub(crate) fn on_started(&mut self) {
         if std::mem::take(&mut self.is_starting) {
-            load().starting -= 1;
+            lock_load().starting -= 1;
             CHANGED.notify_all();
         }
     }
@@ -120,26 +133,25 @@ impl MachineSlot {
     /// that the run confirms. Returns whether the run failed only in ways that the load may have caused.
     pub(crate) fn finish(self, outcome: &Outcome, kinds: &BTreeSet<FailureKind>) -> bool {
         let is_late = is_late(outcome);
-        let mut load = load();
-        // The capacity shrinks by a quarter after an overload, and otherwise grows back.
-        load.capacity =
-            if is_late { load.capacity * 3 / 4 } else { (load.capacity + self.processes).min(*MAX_CAPACITY) };
+        let mut load = lock_load();
+        load.adapt_capacity(is_late, self.processes);
 
         // A kind that the load cannot have caused in this run is trusted in all later runs too.
-        for kind in kinds {
-            let may_be_from_load = is_late || kind.needs(Premise::IdleMachine) || kind.source() == KindSource::Start;
-            if self.sharing == SlotSharing::Alone || !may_be_from_load {
-                load.confirmed.insert(kind.clone());
-            }
-        }
-        !kinds.is_empty() && kinds.is_disjoint(&load.confirmed)
+        load.confirmed.extend(kinds.iter().filter(|kind| !self.may_blame_load(kind, is_late)).cloned());
+        !kinds.is_empty() && !load.has_confirmed_any(kinds)
+    }
+
+    /// Returns whether the load of other tests may have caused this kind of failure in the slot's run.
+    fn may_blame_load(&self, kind: &FailureKind, is_late: bool) -> bool {
+        let is_sensitive = kind.needs(Premise::IdleMachine) || kind.source() == KindSource::Start;
+        self.sharing == SlotSharing::Shared && (is_late || is_sensitive)
     }
 }
 
 impl Drop for MachineSlot {
     fn drop(&mut self) {
         self.on_started();
-        let mut load = load();
+        let mut load = lock_load();
         load.processes -= self.processes;
         if self.sharing == SlotSharing::Alone {
             load.alone -= 1;

@@ -96,15 +96,10 @@ impl RegressionMaker<'_> {
             tests.extend(candidates::of_whole_test(original, original_work));
         }
 
-        let mut distinct: Vec<CostedTest> = Vec::new();
-        for mut test in tests {
+        for test in &mut tests {
             test.config.rules.is_strict |= target.needs_strict;
-            let is_new = distinct.iter().all(|other| other.config != test.config);
-            if is_new && test.config.problems().is_empty() {
-                distinct.push(test);
-            }
         }
-        distinct
+        distinct_valid_tests(tests)
     }
 
     /// Runs the `tests` with new seeds, and chooses one that fails often enough. `effort` multiplies the limits.
@@ -113,9 +108,7 @@ impl RegressionMaker<'_> {
         let mut contenders: Vec<_> =
             tests.iter().map(|test| Contender::new(test.work, candidates::has_drawback(&test.config))).collect();
         let trial = |index: usize, earlier_runs: u32| {
-            // Each candidate has its own range of seeds, after the range that the shrinker has used.
-            let seed_offset = (index as u64 + 1) * SEED_STRIDE + u64::from(earlier_runs);
-            self.try_seed(&target, &tests[index].config, minimal.seed.wrapping_add(seed_offset))
+            self.try_seed(&target, &tests[index].config, candidate_seed(minimal.seed, index, earlier_runs))
         };
 
         let winner = if minimal.virtual_time {
@@ -152,6 +145,25 @@ impl RegressionMaker<'_> {
     }
 }
 
+/// Returns the tests in their order, without duplicates and without those whose options are invalid.
+fn distinct_valid_tests(tests: Vec<CostedTest>) -> Vec<CostedTest> {
+    let mut distinct: Vec<CostedTest> = Vec::new();
+    for test in tests {
+        let is_new = distinct.iter().all(|other| other.config != test.config);
+        if is_new && test.config.problems().is_empty() {
+            distinct.push(test);
+        }
+    }
+    distinct
+}
+
+/// Returns the next seed of the candidate at `index`. Each candidate has its own range of seeds, after the range that
+/// the shrinker has used.
+fn candidate_seed(shrinker_seed: u64, index: usize, earlier_runs: u32) -> u64 {
+    let range_start = (index as u64 + 1) * SEED_STRIDE;
+    shrinker_seed.wrapping_add(range_start + u64::from(earlier_runs))
+}
+
 /// Returns whether a run has the target's failure, and not another bug of the same kind.
 fn is_hit(target: &RegressionTarget, config: &TestConfig, JudgedRun { outcome, judgement }: JudgedRun) -> bool {
     // Reject a complete run in which a required step had no effect. Once the bug is fixed, such a run would be
@@ -163,5 +175,5 @@ fn is_hit(target: &RegressionTarget, config: &TestConfig, JudgedRun { outcome, j
 
     let Some(goal) = &target.goal else { return true };
     let explanation = goal.explain(&FinishedTest::new(config, outcome), &judgement);
-    explanation.is_none_or(|it| !goal.has_rival(&it))
+    explanation.is_none_or(|it| !goal.hints_at_other_bug(&it))
 }

@@ -126,11 +126,12 @@ pub struct ShrinkStart {
 impl ShrinkStart {
     /// Returns the start of a search for this `kind` of failure, or by default for the first finding.
     pub fn of(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
-        let (goal, first) = ShrinkGoal::from_run(test, judgement, kind)?;
-        let original = Reproduction::from_run(test, &first, judgement.failure(), PlanSource::Recording);
+        let (goal, finding) = ShrinkGoal::from_run(test, judgement, kind)?;
+        let original = Reproduction::from_run(test, &finding, judgement.failure(), PlanSource::Recording);
 
         // A correct node may decline operations too, so such variants are compared with the built-in node.
-        let is_declined = first.topic == Topic::Refused || (goal.is_statistical() && !original.has_unexpected_errors);
+        let only_lacks_successes = goal.is_statistical() && !original.has_unexpected_errors;
+        let is_declined = finding.topic == Topic::Refused || only_lacks_successes;
         let rules = SearchRules {
             // `Self::shrink` takes these two from its settings.
             min_nodes: 1,
@@ -139,7 +140,7 @@ impl ShrinkStart {
             has_reference: is_declined && test.config.guarantees().obeys_generator,
             is_flood: goal.is_flood(),
             expects_flood: test.outcome.has_costly_flood(),
-            allows_late_violation: is_late_violation(&first, test) || original.is_late_crash,
+            allows_late_violation: is_late_violation(&finding, test) || original.is_late_crash,
         };
         let is_reproducible = test.outcome.extended.is_reproducible;
         Some(Self { config: test.config.clone(), goal, original, rules, is_reproducible })
@@ -161,22 +162,27 @@ impl ShrinkStart {
                 return None;
             }
         }
-
-        let operations_before = search.operations();
-        let gains_before = search.gains;
-        let latency_threshold = run_search(&mut search, &config).ok()?;
-
-        // If no variant failed, the result is the recorded plan, which has never run. It may pass in real time, or if
-        // the failure is statistical, because a plan with very few operations of a type is judged more leniently.
-        let has_failing_variant = search.gains != gains_before;
-        let recording_may_pass = !config.virtual_time || rules.is_statistical;
-        if recording_may_pass && !has_failing_variant {
-            return None;
-        }
-
-        search.settle_idle_steps();
-        Some(Shrunk::from_search(search, operations_before, latency_threshold))
+        complete_search(search, &config)
     }
+}
+
+/// Runs a search for the failure of the `original` test to its end. Returns `None` if it was aborted in real time, or
+/// if its best plan is not known to fail.
+fn complete_search(mut search: Search<'_>, original: &TestConfig) -> Option<Shrunk> {
+    let operations_before = search.operations();
+    let gains_before = search.gains;
+    let latency_threshold = run_search(&mut search, original).ok()?;
+
+    // If no variant failed, the result is the recorded plan, which has never run. It may pass in real time, or if
+    // the failure is statistical, because a plan with very few operations of a type is judged more leniently.
+    let has_failing_variant = search.gains != gains_before;
+    let recording_may_pass = !original.virtual_time || search.rules.is_statistical;
+    if recording_may_pass && !has_failing_variant {
+        return None;
+    }
+
+    search.settle_idle_steps();
+    Some(Shrunk::from_search(search, operations_before, latency_threshold))
 }
 
 /// Shrinks `search.best`: with all passes in virtual time, or with only a few guesses in real time. Returns the latency
@@ -222,30 +228,36 @@ impl VariantTester<'_> {
         let skips_post_checks = self.may_skip_post_checks(config);
         let variant = TestConfig { expects_flood: self.rules.expects_flood, skips_post_checks, ..config.clone() };
         let ends_run = |kind: &FailureKind, _: &Failure| self.ends_run(config, kind);
-        let JudgedRun { outcome, judgement } =
-            run_and_judge(&variant, Some(max_work), &ends_run, self.settings.is_canceled)?;
+        let run = run_and_judge(&variant, Some(max_work), &ends_run, self.settings.is_canceled)?;
 
-        let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
+        let cost = Cost { work: run.outcome.work, startup_work: run.outcome.startup_work };
         (self.settings.after_run)(cost);
 
-        // A failure that cannot be replayed is of no use to the search.
-        let is_inexact = config.virtual_time && !outcome.extended.is_reproducible;
-        if is_inexact || !self.goal.fits(&outcome, &judgement) {
-            let has_passed_all_checks = !skips_post_checks && judgement.assessment().is_some_and(Assessment::is_valid);
-            let trial = if has_passed_all_checks { Trial::Valid } else { Trial::Other };
-            return Ok((trial, cost));
-        }
+        // In virtual time, a failure that cannot be replayed is of no use to the search.
+        let is_usable = !config.virtual_time || run.outcome.extended.is_reproducible;
+        let trial = if is_usable && self.goal.fits(&run.outcome, &run.judgement) {
+            self.confirm_failure(config, run)?
+        } else if !skips_post_checks && run.judgement.assessment().is_some_and(Assessment::is_valid) {
+            Trial::Valid
+        } else {
+            Trial::Other
+        };
+        Ok((trial, cost))
+    }
 
+    /// Decides whether a run with the wanted kind of failure shows the original bug. May run the built-in nodes.
+    fn confirm_failure(&self, config: &TestConfig, run: JudgedRun) -> Result<Trial<Reproduction>, Unfinished> {
         // A variant that the correct built-in nodes fail too shows no bug.
         if self.rules.has_reference {
+            let ends_run = |kind: &FailureKind, _: &Failure| self.ends_run(config, kind);
             let reference = run_and_judge(&with_built_in_nodes(config), None, &ends_run, self.settings.is_canceled)?;
             if self.goal.fits(&reference.outcome, &reference.judgement) {
-                return Ok((Trial::Other, cost));
+                return Ok(Trial::Other);
             }
         }
 
-        let reproduction = self.reproduction(&FinishedTest::new(config, outcome), &judgement);
-        Ok((reproduction.map_or(Trial::Other, Trial::Fails), cost))
+        let reproduction = self.reproduction(&FinishedTest::new(config, run.outcome), &run.judgement);
+        Ok(reproduction.map_or(Trial::Other, Trial::Fails))
     }
 
     /// Returns whether a final failure ends a variant's run: a crash that disqualifies it, or usually the wanted kind.
@@ -253,14 +265,18 @@ impl VariantTester<'_> {
         if kind.source() == KindSource::Crash && !self.goal.has_crash {
             return true;
         }
-        let may_end_early = !is_quoted_in_report(config) || config.ends_at(&self.goal.kind) || !config.virtual_time;
-        may_end_early && *kind == self.goal.kind
+        // A run that the user can replay from the report must end where the printed command ends it.
+        let must_match_command = config.virtual_time && is_quoted_in_report(config);
+        *kind == self.goal.kind && (!must_match_command || config.ends_at(&self.goal.kind))
     }
 
+    /// Returns whether neither the wanted failure nor the report needs the checks that follow a variant's history.
     fn may_skip_post_checks(&self, config: &TestConfig) -> bool {
+        if self.rules.allows_late_violation || is_quoted_in_report(config) {
+            return false;
+        }
         let kind = &self.goal.kind;
-        let can_be_early = kind.precedes_post_checks(config) || kind.is_of(&[Check::Facts, Check::Assertions]);
-        can_be_early && !self.rules.allows_late_violation && !is_quoted_in_report(config)
+        kind.precedes_post_checks(config) || kind.is_of(&[Check::Facts, Check::Assertions])
     }
 
     /// Extracts the data of a run that has the wanted kind of failure, unless its explanation shows another bug.
@@ -304,9 +320,11 @@ fn is_late_violation(finding: &Explanation, test: &FinishedTest<'_>) -> bool {
     if finding.topic == Topic::Crashed {
         return test.outcome.has_late_crash();
     }
-    let mut times = finding.steps.iter().filter_map(|step| u128::try_from(step.time_us?).ok());
-    matches!(finding.topic, Topic::Fact | Topic::Assertion)
-        && times.any(|time| time > test.outcome.recording.closed_at.as_micros())
+    if !matches!(finding.topic, Topic::Fact | Topic::Assertion) {
+        return false;
+    }
+    let closed_at_us = test.outcome.recording.closed_at.as_micros().cast_signed();
+    finding.steps.iter().filter_map(|step| step.time_us).any(|time_us| i128::from(time_us) > closed_at_us)
 }
 
 fn with_built_in_nodes(test: &TestConfig) -> TestConfig {

@@ -103,14 +103,21 @@ fn with_partition(plan: &TestConfig) -> Option<TestConfig> {
     if others.iter().any(|step| step.action.fault().is_some_and(Fault::cuts)) {
         return None;
     }
+    let partition = partition_covering(&lost, nodes)?;
+    Some(with_steps(plan, partition.into_iter().chain(others)))
+}
+
+/// Returns the steps that cut the links of the `lost` messages at the first loss, and heal them `FAULT_MARGIN` after
+/// the last. Returns `None` if no message is lost.
+fn partition_covering(lost: &[ScenarioStep], nodes: &[String]) -> Option<[ScenarioStep; 2]> {
     let start = lost.first()?.at;
     let end = lost.last()?.at + FAULT_MARGIN;
 
     let links: BTreeSet<_> = lost.iter().filter_map(|step| lossy_link(step, nodes)).collect();
-    let cut = ScenarioAction::parse(&format!("cut {}", Vec::from_iter(links).join(", ")), nodes).ok()?;
+    let link_list = Vec::from_iter(links).join(", ");
+    let cut = ScenarioAction::parse(&format!("cut {link_list}"), nodes).ok()?;
     let heal = ScenarioAction::parse("heal", nodes).ok()?;
-    let partition = [ScenarioStep::of(start, cut, nodes), ScenarioStep::of(end, heal, nodes)];
-    Some(with_steps(plan, partition.into_iter().chain(others)))
+    Some([ScenarioStep::of(start, cut, nodes), ScenarioStep::of(end, heal, nodes)])
 }
 
 /// If a step loses a message between nodes, returns its link, such as `n0 > n1`.

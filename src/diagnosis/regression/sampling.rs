@@ -66,6 +66,10 @@ impl SeedTally {
         None
     }
 
+    fn is_reliable(self) -> bool {
+        self.repetitions().is_some()
+    }
+
     fn record(&mut self, run: &SampledRun) {
         self.runs += 1;
         self.hits += u32::from(run.is_hit);
@@ -119,14 +123,12 @@ pub(super) fn sample(
 ) -> Result<Option<usize>, SearchAborted> {
     let mut wasted = Cost::default();
     while wasted.work.max(wasted.startup_work) < MAX_WASTED_WORK.saturating_mul(effort) {
-        let remaining = contenders.iter_mut().enumerate().filter(|(_, it)| !it.is_given_up(effort));
-        let Some((index, contender)) = remaining.min_by_key(|(index, it)| it.weighted_work_per_hit(*index)) else {
-            break;
-        };
+        let Some(index) = most_promising(contenders, effort) else { break };
+        let contender = &mut contenders[index];
 
         let result = run(index, contender.tally.runs).ok_or(SearchAborted)?;
         contender.tally.record(&result);
-        if contender.tally.hits >= WANTED_HITS && contender.tally.repetitions().is_some() {
+        if contender.tally.hits >= WANTED_HITS && contender.tally.is_reliable() {
             return Ok(Some(index));
         }
         if !result.is_hit {
@@ -137,7 +139,13 @@ pub(super) fn sample(
     }
 
     // No candidate has reached the wanted hits, but one may still be reliable enough.
-    Ok(contenders.iter().position(|it| it.tally.repetitions().is_some()))
+    Ok(contenders.iter().position(|it| it.tally.is_reliable()))
+}
+
+/// Returns the index of the candidate whose next hit should take the least work, unless all have been given up.
+fn most_promising(contenders: &[Contender], effort: u64) -> Option<usize> {
+    let remaining = (0..contenders.len()).filter(|&index| !contenders[index].is_given_up(effort));
+    remaining.min_by_key(|&index| contenders[index].weighted_work_per_hit(index))
 }
 
 /// Like [`sample`], for runs in real time: runs the first candidates side by side, and chooses the one that failed most

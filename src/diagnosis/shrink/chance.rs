@@ -63,10 +63,11 @@ pub(super) fn with_pinned_order(test: &TestConfig, messages: &[(Link, MessageCho
         return Vec::new();
     }
 
-    let test = steady(&hosts::with_own_clients(test));
-    let mut variants = with_one_late_message(&test, messages);
-    let slower = changed(&test, |test| test.latency.mean_ms += 1);
-    variants.extend([times::at_one_instant(&slower, 0), slower]);
+    let steady_test = steady(&hosts::with_own_clients(test));
+    let mut variants = with_one_late_message(&steady_test, messages);
+    let slower = changed(&steady_test, |test| test.latency.mean_ms += 1);
+    let slower_and_simultaneous = times::at_one_instant(&slower, 0);
+    variants.extend([slower_and_simultaneous, slower]);
     variants
 }
 
@@ -78,17 +79,23 @@ fn with_one_late_message(test: &TestConfig, messages: &[(Link, MessageChoice)]) 
         TestConfig { delivery: test.delivery.replaced_by(DeliveryMode::Free), ..times::evenly_spaced(test, SPACING) };
     let start = operations(&spaced).next().map_or(Duration::ZERO, |step| step.at);
 
-    let later_operations = test.scenario.operations().saturating_sub(1);
     let mut variants = Vec::new();
-    for overtaking in (1..=MAX_OVERTAKING).take(later_operations.max(1)) {
-        // The message arrives halfway between two operations.
-        let latency = Duration::from_millis(test.latency.mean_ms) + SPACING * overtaking + SPACING / 2;
+    for latency in late_latencies(test) {
         for (link, choice) in messages.iter().cloned() {
             let delay = ScenarioAction::Message { link, choice, message_fault: MessageFault::Delayed(latency) };
             variants.push(changed(&spaced, |it| it.scenario.add(ScenarioStep::of(start, delay, &test.nodes))));
         }
     }
     variants
+}
+
+/// Returns the latencies at which a message is overtaken by 1, 2, … operations that are `SPACING` apart. The message
+/// arrives halfway between two operations. Even a test with a single operation gets the first latency.
+fn late_latencies(test: &TestConfig) -> impl Iterator<Item = Duration> {
+    let usual = Duration::from_millis(test.latency.mean_ms);
+    let latencies = (1..=MAX_OVERTAKING).map(move |overtaking| usual + SPACING * overtaking + SPACING / 2);
+    let later_operations = test.scenario.operations().saturating_sub(1);
+    latencies.take(later_operations.max(1))
 }
 
 /// Returns variants that replace random preemption with explicit steps, taken from the recorded thread `switches`.

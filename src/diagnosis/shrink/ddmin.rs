@@ -14,20 +14,26 @@ pub(super) fn ddmin<E>(
 ) -> Result<(), E> {
     let mut parts = 1;
     while length > 0 {
-        parts = parts.min(length).min(max_parts);
-        let bound = |part: usize| part * length / parts;
-        let ranges = (0..parts).rev().map(|part| bound(part)..bound(part + 1)).collect();
-        match remove_first(ranges)? {
+        let finest_split = length.min(max_parts);
+        parts = parts.min(finest_split);
+        let new_length = remove_first(ranges_from_end(length, parts))?;
+        match new_length {
             Some(remaining) => {
                 // One part is gone. If only one remains, it is split in two.
                 length = remaining;
                 parts = (parts - 1).max(2);
             }
-            None if parts == length.min(max_parts) => break,
+            None if parts == finest_split => break,
             None => parts *= 2,
         }
     }
     Ok(())
+}
+
+/// Splits `0..length` into `parts` ranges of nearly equal size, and returns the last range first.
+fn ranges_from_end(length: usize, parts: usize) -> Vec<Range<usize>> {
+    let start_of = |part: usize| part * length / parts;
+    (0..parts).rev().map(|part| start_of(part)..start_of(part + 1)).collect()
 }
 
 #[cfg(test)]

@@ -76,20 +76,19 @@ fn without_needless_ends(scenario: &Scenario) -> Vec<ScenarioStep> {
     let mut active = ActiveFaults::default();
     let mut kept = Vec::new();
     for step in scenario.steps() {
-        let ScenarioAction::Fault(action) = &step.action else {
-            kept.push(step.clone());
-            continue;
-        };
-        let has_effect = match action.transition {
-            FaultTransition::Begins(_) => true,
-            // A restart also starts the nodes that exited after a disk error.
-            FaultTransition::Ends(Fault::Kill) if has_disk_faults => true,
-            FaultTransition::Ends(_) => active.has_any_ended_by(action),
-        };
-        if has_effect {
-            kept.push(step.clone());
+        if let ScenarioAction::Fault(action) = &step.action {
+            let has_effect = match action.transition {
+                FaultTransition::Begins(_) => true,
+                // A restart also starts the nodes that exited after a disk error.
+                FaultTransition::Ends(Fault::Kill) if has_disk_faults => true,
+                FaultTransition::Ends(_) => active.has_any_ended_by(action),
+            };
+            active.apply(action);
+            if !has_effect {
+                continue;
+            }
         }
-        active.apply(action);
+        kept.push(step.clone());
     }
     kept
 }

@@ -37,10 +37,11 @@ impl ShrinkGoal {
     ) -> Option<(Self, Explanation)> {
         let failures = failures_by_kind(&test.outcome, judgement);
         let leading = explain(test, &test.evidence(), judgement).first().cloned();
-        let (kind, is_undecided) = match wanted.or_else(|| reported_kind(&failures, leading.as_ref(), test)) {
-            Some(kind) => (kind.clone(), false),
+        let failed_kind = wanted.or_else(|| reported_kind(&failures, leading.as_ref(), test));
+        let kind = match failed_kind {
+            Some(kind) => kind.clone(),
             // No check failed, but one may be undecided because of the nodes.
-            None => (undecided_kind(leading.as_ref()?, judgement)?, true),
+            None => undecided_kind(leading.as_ref()?, judgement)?,
         };
         // No smaller test can show a failure that is judged over the whole run.
         if kind.needs(Premise::WholeRun) {
@@ -51,18 +52,18 @@ impl ShrinkGoal {
         // A stalled majority has an explanation of its own, whatever the report starts with.
         let is_from_report = wanted.is_none() && !kind.is_of(&[Check::Majority]);
         let must_lead_report = is_from_report || is_only_finding(&kind, &failures, &test.outcome);
-        let shown = if must_lead_report { leading? } else { explain_kind(&kind, test, judgement)? };
+        let finding = if must_lead_report { leading? } else { explain_kind(&kind, test, judgement)? };
 
         let goal = Self {
             kind,
-            is_undecided,
+            is_undecided: failed_kind.is_none(),
             must_lead_report,
             has_crash: judgement.assessment().is_none(),
-            topic: shown.topic,
-            error: error(&shown).cloned(),
-            faulty_write: shown.hints.iter().find(|hint| blames_a_write(hint)).map(bug_of),
+            topic: finding.topic,
+            error: error_symptom(&finding).cloned(),
+            faulty_write: finding.hints.iter().find(|hint| blames_a_write(hint)).map(bug_of),
         };
-        Some((goal, shown))
+        Some((goal, finding))
     }
 
     /// Returns whether a run has the goal's kind of failure. Only the verdicts are examined, which is cheaper than
@@ -90,12 +91,15 @@ impl ShrinkGoal {
 
     /// Returns whether the explanation of another run is about the same bug.
     pub(super) fn is_shown_by(&self, explanation: &Explanation) -> bool {
-        explanation.topic == self.topic && error(explanation) == self.error.as_ref() && !self.has_rival(explanation)
+        explanation.topic == self.topic
+            && error_symptom(explanation) == self.error.as_ref()
+            && !self.hints_at_other_bug(explanation)
     }
 
     /// Returns whether the hints of another run's explanation point to another bug of the same kind.
-    pub(crate) fn has_rival(&self, Explanation { hints, .. }: &Explanation) -> bool {
-        self.faulty_write.is_some_and(|wanted| !hints.is_empty() && hints.iter().all(|it| bug_of(it) != wanted))
+    pub(crate) fn hints_at_other_bug(&self, Explanation { hints, .. }: &Explanation) -> bool {
+        let Some(original_bug) = self.faulty_write else { return false };
+        !hints.is_empty() && hints.iter().all(|hint| bug_of(hint) != original_bug)
     }
 
     pub(super) fn is_flood(&self) -> bool {
@@ -174,7 +178,7 @@ fn undecided_kind(first: &Explanation, judgement: &Judgement) -> Option<FailureK
 }
 
 /// Returns the error code or the exception, if the explanation is about one.
-fn error(Explanation { topic, symptom, .. }: &Explanation) -> Option<&ObservedSymptom> {
+fn error_symptom(Explanation { topic, symptom, .. }: &Explanation) -> Option<&ObservedSymptom> {
     let is_about_error = matches!(topic, Topic::NoSuccess | Topic::Refused | Topic::MalformedReply | Topic::Silent);
     if is_about_error { Some(symptom) } else { None }
 }
@@ -200,23 +204,27 @@ const fn bug_of(hint: &Hint) -> Discriminant<Hint> {
 
 /// Returns whether an explanation is about exactly this kind, and not only about its check.
 fn names_kind(explanation: &Explanation, kind: &FailureKind, test: &FinishedTest<'_>) -> bool {
-    let Explanation { topic, symptom, steps, .. } = explanation;
-    if *topic == Topic::Crashed {
-        // All crashes share one topic, so the kind is derived from the crash of the explanation's node.
-        let node = steps.first().and_then(|step| step.node.as_ref());
-        let Some(crash) = test.outcome.crashes.iter().find(|crash| Some(&crash.node) == node) else { return false };
-        return Failure::of_crashes(std::slice::from_ref(crash)).is_some_and(|failure| failure.kinds.contains(kind));
+    if explanation.topic == Topic::Crashed {
+        return explained_crash(explanation, &test.outcome).is_some_and(|failure| failure.kinds.contains(kind));
     }
 
     let is_named = |anomaly: &str| FailureKind::new(kind.source(), anomaly) == *kind;
-    if is_named(topic.name()) {
+    if is_named(explanation.topic.name()) {
         return true;
     }
-    match symptom {
+    match &explanation.symptom {
         ObservedSymptom::Fact(name) => is_named(name),
         ObservedSymptom::Assertion(assertion) => is_named(&assertion.message),
         ObservedSymptom::None | ObservedSymptom::Output(_) | ObservedSymptom::FailedOperation { .. } => false,
     }
+}
+
+/// Returns the failure for the crash that an explanation is about. All crashes share one topic, so the crash is
+/// identified by the node of the first step.
+fn explained_crash(explanation: &Explanation, outcome: &Outcome) -> Option<Failure> {
+    let node = explanation.steps.first()?.node.as_ref()?;
+    let crash = outcome.crashes.iter().find(|crash| crash.node == *node)?;
+    Failure::of_crashes(std::slice::from_ref(crash))
 }
 
 /// Returns whether a topic can explain why the check of a kind failed.

@@ -44,10 +44,7 @@ fn small_plans(run: &Reproduction) -> Vec<TestConfig> {
     let fault_free = without_faults(&run.plan);
     for indices in selections(&cited) {
         let selected: Vec<_> = indices.iter().map(|index| operations[*index]).collect();
-        for fault in faults_around(&run.plan, selected[0].at) {
-            let steps = std::iter::once(fault).chain(selected.iter().copied());
-            plans.push(with_spaced_steps(&fault_free, steps));
-        }
+        plans.extend(with_one_fault(&fault_free, &selected, &run.plan));
         plans.push(with_spaced_steps(&fault_free, selected));
     }
 
@@ -55,6 +52,14 @@ fn small_plans(run: &Reproduction) -> Vec<TestConfig> {
         plans.push(with_spaced_steps(&fault_free, operations.iter().copied().take(length)));
     }
     plans
+}
+
+/// Returns a variant of `fault_free` for each fault of the `recorded` plan around the first of the `operations`. Each
+/// variant has only that fault, followed by the operations.
+fn with_one_fault(fault_free: &TestConfig, operations: &[&ScenarioStep], recorded: &TestConfig) -> Vec<TestConfig> {
+    let first = operations.first().expect("a selection has an operation");
+    let starting_with = |fault| std::iter::once(fault).chain(operations.iter().copied());
+    faults_around(recorded, first.at).map(|fault| with_spaced_steps(fault_free, starting_with(fault))).collect()
 }
 
 /// Returns non-empty lists of operations that may be enough for the failure, given the indices of the `cited` ones.

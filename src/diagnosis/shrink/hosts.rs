@@ -36,18 +36,7 @@ pub(super) fn with_fewer_nodes(test: &TestConfig, cited: &[usize], min: usize) -
 
 /// Returns each node once: first those that steps name, then the `cited` ones, and then the rest.
 fn nodes_by_importance(test: &TestConfig, cited: &[usize]) -> Vec<usize> {
-    let named = test.scenario.steps().iter().flat_map(|step| match &step.action {
-        ScenarioAction::Invoke { node, .. }
-        | ScenarioAction::Send { node, .. }
-        | ScenarioAction::Preempt { node, .. } => vec![*node],
-        ScenarioAction::Message { link, .. } => vec![link.from, link.to],
-        ScenarioAction::Fault(_)
-        | ScenarioAction::Aimed(_)
-        | ScenarioAction::Loss(_)
-        | ScenarioAction::Turn { .. }
-        | ScenarioAction::Wait => Vec::new(),
-    });
-
+    let named = test.scenario.steps().iter().flat_map(|step| addressed_hosts(&step.action));
     let count = test.nodes.len();
     let mut nodes = Vec::new();
     for host in named.chain(cited.iter().copied()).chain(0..count) {
@@ -57,6 +46,21 @@ fn nodes_by_importance(test: &TestConfig, cited: &[usize]) -> Vec<usize> {
         }
     }
     nodes
+}
+
+/// Returns the node that an action addresses, or both ends of its message. The victims of faults do not count.
+fn addressed_hosts(action: &ScenarioAction) -> Vec<usize> {
+    match action {
+        ScenarioAction::Invoke { node, .. }
+        | ScenarioAction::Send { node, .. }
+        | ScenarioAction::Preempt { node, .. } => vec![*node],
+        ScenarioAction::Message { link, .. } => vec![link.from, link.to],
+        ScenarioAction::Fault(_)
+        | ScenarioAction::Aimed(_)
+        | ScenarioAction::Loss(_)
+        | ScenarioAction::Turn { .. }
+        | ScenarioAction::Wait => Vec::new(),
+    }
 }
 
 /// Returns the test with only the nodes whose indices are in `kept`, renumbered from zero: keeping `n1` and `n3`
@@ -70,11 +74,17 @@ fn with_nodes(test: &TestConfig, kept: &[usize]) -> TestConfig {
         None => kept.iter().position(|node| *node == host),
     };
 
-    let mut smaller = map_actions(test, &test.nodes[..new_count], |action| action.renumbered(new_count, &new_index));
+    let smaller = map_actions(test, &test.nodes[..new_count], |action| action.renumbered(new_count, &new_index));
+    TestConfig { concurrency: scaled_concurrency(test, new_count), ..smaller }
+}
+
+/// Returns the concurrency for a cluster of another size. If clients are bound to nodes, each node keeps its share.
+pub(super) fn scaled_concurrency(test: &TestConfig, node_count: usize) -> usize {
     if test.guarantees().is_bound_to_node {
-        smaller.concurrency = test.concurrency.div_ceil(old_count) * new_count;
+        test.concurrency.div_ceil(test.nodes.len()) * node_count
+    } else {
+        test.concurrency
     }
-    smaller
 }
 
 /// Returns the number of nodes that receive an operation.
@@ -126,28 +136,36 @@ pub(super) fn with_fewer_victims(test: &TestConfig) -> impl Iterator<Item = Test
 /// host is not one of several victims.
 fn with_spared_host(test: &TestConfig, step_index: usize, spared: usize) -> Option<TestConfig> {
     let ScenarioAction::Fault(original) = &test.scenario.steps()[step_index].action else { return None };
-    let unless_spared = |host| if host == spared { None } else { Some(host) };
-    let effect = original.effect.renumbered(test.nodes.len(), &unless_spared)?;
-    let narrowed = NemesisAction { effect, ..original.clone() };
-    if narrowed == *original || original.transition.fault().cuts() {
-        return None;
-    }
-
+    let narrowed = without_victim(original, spared, test.nodes.len())?;
     Some(map_indexed_actions(test, &test.nodes, |index, action| {
         Some(if index == step_index { ScenarioAction::Fault(narrowed.clone()) } else { action.clone() })
     }))
 }
 
+/// Returns the fault without the host `spared`, unless the fault is a partition or the host is not one of several
+/// victims.
+fn without_victim(fault: &NemesisAction, spared: usize, node_count: usize) -> Option<NemesisAction> {
+    if fault.transition.fault().cuts() {
+        return None;
+    }
+    let unless_spared = |host| if host == spared { None } else { Some(host) };
+    let effect = fault.effect.renumbered(node_count, &unless_spared)?;
+    let narrowed = NemesisAction { effect, ..fault.clone() };
+    if narrowed == *fault { None } else { Some(narrowed) }
+}
+
 /// Returns the test with one client for each group of a node's operations. `group_of` maps the old client of each
 /// operation to its group. The new clients are numbered in the order of their first operations.
 fn reassigned(test: &TestConfig, mut group_of: impl FnMut(usize) -> usize) -> TestConfig {
-    let mut clients =
-        ClientAssignment { groups_by_node: vec![Vec::new(); test.nodes.len()], programs: BTreeMap::new() };
-    let assigned = map_actions(test, &test.nodes, |action| Some(clients.assign(action.clone(), &mut group_of)));
+    let mut clients = ClientAssignment::new(test.nodes.len());
+    let assigned = map_actions(test, &test.nodes, |action| {
+        let mut action = action.clone();
+        clients.assign(&mut action, &mut group_of);
+        Some(action)
+    });
 
-    let mut variant = with_faults_moved(&assigned, &clients.programs);
-    let clients_per_node = clients.groups_by_node.iter().map(Vec::len).max().unwrap_or_default();
-    variant.concurrency = concurrency_for(test, clients_per_node.max(1));
+    let mut variant = with_faults_moved(&assigned, &clients);
+    variant.concurrency = concurrency_for(test, clients.needed_per_node());
     // With one client for each node, the steps need not name their clients.
     if variant.concurrency == test.nodes.len() { with_any_client(&variant) } else { variant }
 }
@@ -161,61 +179,74 @@ struct ClientAssignment {
 }
 
 impl ClientAssignment {
-    /// Returns the action with its client renumbered. Actions other than operations are returned unchanged.
-    ///
-    /// `group_of` maps the old client to a group, and all operations of a group share one new client. New groups are
-    /// recorded in `groups_by_node`, and the first new number of each client program in `programs`.
-    fn assign(&mut self, mut action: ScenarioAction, group_of: impl FnOnce(usize) -> usize) -> ScenarioAction {
-        if let ScenarioAction::Invoke { node, client, .. } = &mut action {
+    fn new(node_count: usize) -> Self {
+        Self { groups_by_node: vec![Vec::new(); node_count], programs: BTreeMap::new() }
+    }
+
+    /// Gives an operation its new client, and leaves other actions unchanged. `group_of` maps the old client to a
+    /// group, and all operations of a group on one node share a new client.
+    fn assign(&mut self, action: &mut ScenarioAction, group_of: impl FnOnce(usize) -> usize) {
+        if let ScenarioAction::Invoke { node, client, .. } = action {
             let group = group_of(client.unwrap_or_default());
-            *client = Some(position_or_push(&mut self.groups_by_node[*node], group));
-        } else if let ScenarioAction::Turn { client, .. } = &mut action {
-            // Client programs belong to no node, so they all share the first list.
-            let new_client = position_or_push(&mut self.groups_by_node[0], group_of(*client));
+            let new_client = self.register_group(*node, group);
+            *client = Some(new_client);
+        } else if let ScenarioAction::Turn { client, .. } = action {
+            // Client programs belong to no node, so they are all registered with the first one.
+            let new_client = self.register_group(0, group_of(*client));
             self.programs.entry(*client).or_insert(new_client);
             *client = new_client;
         }
-        action
     }
-}
 
-fn position_or_push(clients: &mut Vec<usize>, client: usize) -> usize {
-    if let Some(position) = clients.iter().position(|it| *it == client) {
-        return position;
+    /// Adds a group to a node unless the node has it already, and returns the group's new client.
+    fn register_group(&mut self, node: usize, group: usize) -> usize {
+        let groups = &mut self.groups_by_node[node];
+        if let Some(client) = groups.iter().position(|it| *it == group) {
+            return client;
+        }
+        groups.push(group);
+        groups.len() - 1
     }
-    clients.push(client);
-    clients.len() - 1
+
+    /// Returns the number of clients of the busiest node, but at least one.
+    fn needed_per_node(&self) -> usize {
+        self.groups_by_node.iter().map(Vec::len).fold(1, usize::max)
+    }
+
+    /// Returns the new client that inherits the faults of an old client program. Among merged clients, only the first
+    /// passes its faults on. Otherwise the merged client could end up on both sides of a partition.
+    fn heir_of_faults(&self, old_client: usize) -> Option<usize> {
+        let new_client = *self.programs.get(&old_client)?;
+        let is_first = self.programs.range(..old_client).all(|(_, other)| *other != new_client);
+        if is_first { Some(new_client) } else { None }
+    }
 }
 
 /// Returns the concurrency that provides this many clients: for each node if they are bound to one, or else in all.
 fn concurrency_for(test: &TestConfig, clients: usize) -> usize {
-    let unit = if test.guarantees().is_bound_to_node { test.nodes.len() } else { 1 };
-    // lin-kv needs an even number of clients for each node.
-    if test.check_size(clients * unit).is_ok() { clients * unit } else { (clients + 1) * unit }
+    let client_pools = if test.guarantees().is_bound_to_node { test.nodes.len() } else { 1 };
+    let concurrency = clients * client_pools;
+    // lin-kv needs an even number of clients for each node, so a rejected size gets one more in each pool.
+    if test.check_size(concurrency).is_ok() { concurrency } else { concurrency + client_pools }
 }
 
-/// Returns the test with its faults retargeted after the client programs were renumbered. `programs` maps each old
-/// client number to the new one.
-fn with_faults_moved(test: &TestConfig, programs: &BTreeMap<usize, usize>) -> TestConfig {
+/// Returns the test with its faults retargeted after the client programs were renumbered.
+fn with_faults_moved(test: &TestConfig, clients: &ClientAssignment) -> TestConfig {
     if test.client_hosts().is_empty() {
         return test.clone();
     }
 
-    let count = test.nodes.len();
-    let new_index = |host: usize| {
-        // Client programs are numbered after the nodes, which keep their indices.
-        let Some(old_client) = host.checked_sub(count) else { return Some(host) };
-        let new_client = programs.get(&old_client)?;
-        // If several clients were merged, keep only the faults of the first. Otherwise the merged client could end up
-        // on both sides of a partition.
-        let is_first = programs.range(..old_client).all(|(_, other)| other != new_client);
-        if is_first { Some(count + new_client) } else { None }
+    // Client programs are numbered after the nodes, which keep their indices.
+    let node_count = test.nodes.len();
+    let new_index = |host: usize| match host.checked_sub(node_count) {
+        Some(old_client) => clients.heir_of_faults(old_client).map(|new_client| node_count + new_client),
+        None => Some(host),
     };
 
     map_actions(test, &test.nodes, |action| {
         let mut action = action.clone();
-        if let ScenarioAction::Fault(action) = &mut action {
-            action.effect = action.effect.renumbered(count, &new_index)?;
+        if let ScenarioAction::Fault(fault) = &mut action {
+            fault.effect = fault.effect.renumbered(node_count, &new_index)?;
         }
         Some(action)
     })

@@ -16,18 +16,10 @@ pub(super) fn without_idle_steps(test: &TestConfig, idle: &[usize]) -> Vec<TestC
         return Vec::new();
     }
 
-    let mut steps = Vec::new();
-    for (index, step) in test.scenario.steps().iter().enumerate() {
-        if idle.binary_search(&index).is_err() {
-            steps.push(step.clone());
-        } else if let ScenarioAction::Fault(action) = &step.action
-            && let FaultTransition::Begins(fault) = action.transition
-            && fault.family().is_of_links()
-        {
-            // A partition that drops nothing still ends the previous one.
-            steps.push(ScenarioStep::of(step.at, ScenarioAction::Fault(fault.end()), &test.nodes));
-        }
-    }
+    let steps = test.scenario.steps().iter().enumerate().filter_map(|(index, step)| {
+        let is_idle = idle.binary_search(&index).is_ok();
+        if is_idle { replacement_for_idle(step, &test.nodes) } else { Some(step.clone()) }
+    });
     let reduced = normalized(&with_steps(test, steps));
 
     if let Some(old_end) = main_phase_end(test)
@@ -38,6 +30,16 @@ pub(super) fn without_idle_steps(test: &TestConfig, idle: &[usize]) -> Vec<TestC
         return vec![reduced, waiting];
     }
     vec![reduced]
+}
+
+/// Returns the step that must replace an idle one, if any: a partition that drops nothing still ends the previous one.
+fn replacement_for_idle(step: &ScenarioStep, nodes: &[String]) -> Option<ScenarioStep> {
+    let ScenarioAction::Fault(action) = &step.action else { return None };
+    let FaultTransition::Begins(fault) = action.transition else { return None };
+    if !fault.family().is_of_links() {
+        return None;
+    }
+    Some(ScenarioStep::of(step.at, ScenarioAction::Fault(fault.end()), nodes))
 }
 
 fn main_phase_end(test: &TestConfig) -> Option<Duration> {

@@ -5,6 +5,7 @@ use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::edits::{Class, changed};
 use super::search::{Search, Searched};
+use crate::trials::Trial;
 
 /// The bisection stops when the passing and failing latencies differ by about 1/16 of the failing latency.
 const PRECISION: u64 = 16;
@@ -34,8 +35,8 @@ impl Search<'_> {
         }
 
         // There is no threshold unless the test passes without latency.
-        let instant = changed(&plan, |test| test.latency.mean_ms = 0);
-        if self.attempt([instant.clone()])? || !self.trials.has_passed(&instant) {
+        let without_latency = self.try_latency(&plan, 0)?;
+        if without_latency != Trial::Valid {
             return Ok(None);
         }
 
@@ -49,16 +50,27 @@ impl Search<'_> {
         let mut failing_ms = plan.latency.mean_ms;
         while failing_ms - passing_ms > 1 + failing_ms / PRECISION {
             let middle_ms = passing_ms.midpoint(failing_ms);
-            let variant = changed(plan, |test| test.latency.mean_ms = middle_ms);
-            if self.attempt([variant.clone()])? {
-                failing_ms = middle_ms;
-            } else if self.trials.has_passed(&variant) {
-                passing_ms = middle_ms;
-            } else {
+            let trial = self.try_latency(plan, middle_ms)?;
+            match trial {
+                Trial::Fails(()) => failing_ms = middle_ms,
+                Trial::Valid => passing_ms = middle_ms,
                 // The variant failed in another way, so it belongs to neither side.
-                return Ok(None);
+                Trial::Other => return Ok(None),
             }
         }
         Ok(Some(LatencyThreshold { passing_ms, failing_ms }))
+    }
+
+    /// Tries the plan with another latency. If that variant has the finding, it becomes the best.
+    fn try_latency(&mut self, plan: &TestConfig, mean_ms: u64) -> Searched<Trial<()>> {
+        let variant = changed(plan, |test| test.latency.mean_ms = mean_ms);
+        let still_fails = self.attempt([variant.clone()])?;
+        if still_fails {
+            Ok(Trial::Fails(()))
+        } else if self.trials.has_passed(&variant) {
+            Ok(Trial::Valid)
+        } else {
+            Ok(Trial::Other)
+        }
     }
 }

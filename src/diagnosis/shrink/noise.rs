@@ -7,6 +7,7 @@ use gossip_gloomers_simulator::network::{DeliveryMode, Latency, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::edits::{Class, SMALL, retain};
+use super::hosts::scaled_concurrency;
 use super::passes::CUTS;
 use super::reproduction::Reproduction;
 use super::search::{Search, Searched};
@@ -47,8 +48,25 @@ pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig
         return Vec::new();
     }
 
+    let quiet = quieted(test);
+    let node_count = test.nodes.len().min(QUIET_NODES.max(min_nodes));
+    let small = TestConfig {
+        nodes: test.nodes[..node_count].to_vec(),
+        concurrency: scaled_concurrency(test, node_count),
+        ..quiet.clone()
+    };
+
+    let small_and_orderly = TestConfig { duplication: 0.0, late: 0.0, ..small.clone() };
+    let small_with_reordering = TestConfig { latency: test.latency, ..small };
+    let mut tests = vec![small_and_orderly, small_with_reordering, quiet];
+    tests.dedup();
+    tests
+}
+
+/// Returns a short form of the test at a low rate, without jitter, preemption, message loss or varying latency.
+fn quieted(test: &TestConfig) -> TestConfig {
     let length = QUIET_LENGTH.max(test.nemesis_interval * QUIET_INTERVALS);
-    let quiet = TestConfig {
+    TestConfig {
         jitter: Jitter::None,
         has_instant_logs: false,
         processors: 1,
@@ -59,19 +77,7 @@ pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig
         limits: None,
         delivery: test.delivery.replaced_by(DeliveryMode::Free),
         ..test.clone()
-    };
-
-    let count = test.nodes.len().min(QUIET_NODES.max(min_nodes));
-    let mut small = TestConfig { nodes: test.nodes[..count].to_vec(), ..quiet.clone() };
-    if test.guarantees().is_bound_to_node {
-        small.concurrency = test.concurrency.div_ceil(test.nodes.len()) * count;
     }
-
-    let small_and_orderly = TestConfig { duplication: 0.0, late: 0.0, ..small.clone() };
-    let small_with_reordering = TestConfig { latency: test.latency, ..small };
-    let mut tests = vec![small_and_orderly, small_with_reordering, quiet];
-    tests.dedup();
-    tests
 }
 
 /// Returns [`QUIET_TESTS`] tests that cycle through the `forms`, each with a seed of its own.
@@ -104,7 +110,8 @@ impl Search<'_> {
     fn sweep_quiet_then_noisy(&mut self, smallest: &mut Reproduction) -> Searched {
         let noisy = self.best.clone();
         for _ in 0..QUIET_FAILURES {
-            if !self.counted("quiet tests", Self::restart_in_quiet_test)? {
+            let has_restarted = self.counted("quiet tests", Self::restart_in_quiet_test)?;
+            if !has_restarted {
                 break;
             }
             self.sweep_into(smallest)?;
@@ -130,12 +137,13 @@ impl Search<'_> {
     /// replaces `self.best` and is saved as a candidate for the regression test. Returns whether one was found.
     fn restart_in_quiet_test(&mut self) -> Searched<bool> {
         let forms = self.quiet.clone();
-        if !self.restart_from(with_new_seeds(&forms))? {
+        let has_restarted = self.restart_from(with_new_seeds(&forms))?;
+        if !has_restarted {
             return Ok(false);
         }
 
         // The best run keeps only its recorded plan, so the test that it came from is looked up by its seed.
-        for config in with_new_seeds(&forms).filter(|test| test.seed == self.best.config.seed) {
+        if let Some(config) = with_new_seeds(&forms).find(|test| test.seed == self.best.config.seed) {
             self.alternatives.push(CostedTest { config, work: self.best.work });
         }
         Ok(true)

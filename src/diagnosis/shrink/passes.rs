@@ -203,16 +203,16 @@ fn isolate_flood(search: &mut Search<'_>) -> Searched<bool> {
 
 /// Removes operations that the explanation does not mention. A plain split may leave a cited one in each part.
 fn remove_uncited_operations(search: &mut Search<'_>) -> Searched<bool> {
-    search.minimize_by(
-        |best| uncited_indices(best).len(),
-        |best, keep| {
-            let uncited = uncited_indices(best);
-            retain(&best.plan, Class::Operation, |index| match uncited.binary_search(&index) {
-                Ok(position) => keep(position),
-                Err(_) => true,
-            })
-        },
-    )
+    search.minimize_by(|best| uncited_indices(best).len(), retain_uncited)
+}
+
+/// Returns the plan with all cited operations, and with those others whose position among the uncited satisfies `keep`.
+fn retain_uncited(run: &Reproduction, keep: &dyn Fn(usize) -> bool) -> TestConfig {
+    let uncited = uncited_indices(run);
+    retain(&run.plan, Class::Operation, |index| match uncited.binary_search(&index) {
+        Ok(position) => keep(position),
+        Err(_) => true,
+    })
 }
 
 fn uncited_indices(run: &Reproduction) -> Vec<usize> {
@@ -299,7 +299,8 @@ fn remove_parts(search: &mut Search<'_>) -> Searched<bool> {
 fn narrow_partitions(search: &mut Search<'_>) -> Searched<bool> {
     let before = search.best.clone();
     let gains_before = search.gains;
-    if !search.attempt(before.without_partitions.clone())? {
+    let still_fails = search.attempt(before.without_partitions.clone())?;
+    if !still_fails {
         return Ok(false);
     }
 
@@ -307,10 +308,11 @@ fn narrow_partitions(search: &mut Search<'_>) -> Searched<bool> {
     // `minimize`, so its error is returned only afterwards.
     let max_choices = Class::Choice.count(&before.plan) + MAX_LOST_MESSAGES;
     let minimized = search.minimize(Class::Choice);
-    if Class::Choice.count(&search.best.plan) > max_choices {
+    let is_narrowed = Class::Choice.count(&search.best.plan) <= max_choices;
+    if !is_narrowed {
         search.best = before;
         search.gains = gains_before;
     }
     minimized?;
-    Ok(search.gains > gains_before)
+    Ok(is_narrowed)
 }
