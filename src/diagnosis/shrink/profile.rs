@@ -19,6 +19,13 @@ pub(super) struct PassCounts {
     pub(super) work: u64,
 }
 
+impl PassCounts {
+    /// Returns the growth since the `earlier` totals of the same search.
+    const fn since(self, earlier: Self) -> Self {
+        Self { runs: self.runs - earlier.runs, gains: self.gains - earlier.gains, work: self.work - earlier.work }
+    }
+}
+
 /// The counts of each pass that ran a variant, in the order of their first runs.
 #[derive(Debug, Default)]
 pub(super) struct ShrinkProfile {
@@ -26,17 +33,13 @@ pub(super) struct ShrinkProfile {
 }
 
 impl ShrinkProfile {
-    /// Credits a pass with the growth of the search's totals.
+    /// Credits a pass with the growth of the search's totals, unless the pass ran no variant.
     pub(super) fn add(&mut self, pass: &'static str, before: PassCounts, after: PassCounts) {
-        if after.runs == before.runs {
+        let growth = after.since(before);
+        if growth.runs == 0 {
             return;
         }
 
-        let growth = PassCounts {
-            runs: after.runs - before.runs,
-            gains: after.gains - before.gains,
-            work: after.work - before.work,
-        };
         if let Some((_, counts)) = self.passes.iter_mut().find(|(name, _)| *name == pass) {
             counts.runs += growth.runs;
             counts.gains += growth.gains;

@@ -120,23 +120,28 @@ impl Reproduction {
         let kept_test = source.choose_test(run, recorded);
         let follows_cut = finished.follows_cut(finding);
         Self {
+            failure,
+            finding: finding.clone(),
+            cited_nodes: cited_nodes(config, finding),
             follows_cut,
             is_late_crash: finding.topic == Topic::Crashed && (follows_cut || outcome.has_late_crash()),
             target: None,
+
+            // The test that is reported if this run stays the best.
             complexity: Complexity::of(&kept_test),
             idle_steps: idle_steps(run, &kept_test),
             stale_times: stale_times(run, &kept_test),
             config: kept_test,
-            failure,
-            finding: finding.clone(),
-            summaries: summaries(outcome, config),
+
+            // The plans from which the passes make variants.
             listed,
             without_partitions,
             with_fault_free_period: run.with_fault_free_period(Messages::Seeded).as_ref().map(normalized),
             operations: operation_facts(run, &plan, finding),
             first_messages: first_messages(run, &plan),
             plan,
-            cited_nodes: cited_nodes(config, finding),
+
+            summaries: summaries(outcome, config),
             switches: switch_steps(run),
             has_threads: outcome.threads != Threads::Single,
             has_indeterminate: outcome.history.client_ops().any(|(_, op)| op.kind == OpKind::Info),
@@ -211,42 +216,51 @@ fn stale_request_time(outcome: &Outcome, test: &TestConfig, step: &ScenarioStep)
     };
     let MessageChoice::OfType(kind, 1) = choice else { return None };
     let node = test.nodes.get(link.from)?;
+    next_sequential_request(outcome, node, kind, step.at)
+}
 
+/// Returns when a node first sent a request of this type to the sequential store, at or after the plan's time `start`.
+fn next_sequential_request(outcome: &Outcome, node: &str, kind: &str, start: Duration) -> Option<Duration> {
     let journal = &outcome.journal;
     journal
         .records()
         .iter()
         .filter(|record| record.id >= outcome.recording.first_timed_message)
-        .filter(|record| *record.src == **node && *record.dest == *Services::SEQUENTIAL)
-        .filter(|record| record.kind().as_ref() == Some(kind))
+        .filter(|record| &*record.src == node && &*record.dest == Services::SEQUENTIAL)
+        .filter(|record| record.kind().as_deref() == Some(kind))
         .map(|record| record.sent.since(journal.zero()))
-        .find(|sent| *sent >= step.at)
+        .find(|sent| *sent >= start)
 }
 
-/// Returns, for each operation of a run's `plan`, when it ended and whether the `finding` cites it.
+/// Returns, for each operation of a run's `plan`, when it ended and whether the `finding` cites it. If the finding
+/// cites none of them, the operations that precede its events count as cited.
 fn operation_facts(run: FinishedRun<'_>, plan: &TestConfig, finding: &Explanation) -> Vec<OperationFacts> {
-    let FinishedRun { config, outcome } = run;
     let steps: Vec<_> = operations(plan).collect();
-    let mut facts: Vec<_> = steps.iter().map(|step| OperationFacts { end: step.at, is_cited: false }).collect();
-
-    let cited: BTreeSet<u64> = finding.steps.iter().filter_map(|step| step.op).collect();
-    for (position, operation) in main_phase_operations(outcome).into_iter().enumerate() {
-        // A built-in client has a step for each operation, but a client program may perform several in one turn.
-        let step_index = if config.guarantees().obeys_generator {
-            Some(position)
-        } else {
-            turn_index(config, &steps, operation.invocation)
-        };
-        if let Some(step_facts) = step_index.and_then(|index| facts.get_mut(index)) {
-            step_facts.end = plan_time(operation.last_entry());
-            step_facts.is_cited |= operation.entries().any(|op| cited.contains(&op.index));
-        }
-    }
-
-    // If the finding cites no operation, the operations that precede its events count as cited.
+    let cited_entries = finding.steps.iter().filter_map(|step| step.op).collect();
+    let mut facts = facts_from_history(run, &steps, &cited_entries);
     if !facts.iter().any(|it| it.is_cited) {
         for index in operations_before_events(run, &steps, finding) {
             facts[index].is_cited = true;
+        }
+    }
+    facts
+}
+
+/// Returns, for each step, when its last operation ended and whether it produced one of the history's `cited_entries`.
+/// A step without an operation in the history ends when it starts.
+fn facts_from_history(
+    run: FinishedRun<'_>,
+    steps: &[&ScenarioStep],
+    cited_entries: &BTreeSet<u64>,
+) -> Vec<OperationFacts> {
+    let mut facts: Vec<_> = steps.iter().map(|step| OperationFacts { end: step.at, is_cited: false }).collect();
+    // A built-in client has a step for each operation, but a client program may perform several in one turn.
+    let has_turns = !run.config.guarantees().obeys_generator;
+    for (position, operation) in main_phase_operations(run.outcome).into_iter().enumerate() {
+        let step_index = if has_turns { turn_index(run.config, steps, operation.invocation) } else { Some(position) };
+        if let Some(step_facts) = step_index.and_then(|index| facts.get_mut(index)) {
+            step_facts.end = plan_time(operation.last_entry());
+            step_facts.is_cited |= operation.entries().any(|entry| cited_entries.contains(&entry.index));
         }
     }
     facts
@@ -299,14 +313,18 @@ impl CitedEvent<'_> {
 /// Returns the time and the node of each event that a step cites. These are the sends of the step's messages. If the
 /// step names neither a message nor an operation, its own time and node are used.
 fn cited_events<'a>(outcome: &'a Outcome, topic: Topic, step: &'a ExplanationStep) -> Vec<CitedEvent<'a>> {
-    if !step.messages.is_empty() || step.op.is_some() {
-        return step.messages.iter().filter_map(|id| sending(outcome, topic, *id)).collect();
+    if step.messages.is_empty() && step.op.is_none() {
+        return Vec::from_iter(event_at_step(step));
     }
+    step.messages.iter().filter_map(|id| sending(outcome, topic, *id)).collect()
+}
 
-    let Some(node) = step.node.as_deref() else { return Vec::new() };
-    let Some(us) = step.time_us.and_then(|us| u64::try_from(us).ok()) else { return Vec::new() };
+/// Returns the event at a step's own time and node, if the step has both and does not precede the history.
+fn event_at_step(step: &ExplanationStep) -> Option<CitedEvent<'_>> {
+    let node = step.node.as_deref()?;
+    let us = u64::try_from(step.time_us?).ok()?;
     // The time of a step is rounded down, so the event may be up to a microsecond later.
-    vec![CitedEvent { at: Duration::from_micros(us + 1), node }]
+    Some(CitedEvent { at: Duration::from_micros(us + 1), node })
 }
 
 /// Returns the sending of the message with this ID. The event behind a flood is the first copy of its message.
@@ -340,22 +358,23 @@ fn idle_steps(run: FinishedRun<'_>, test: &TestConfig) -> Vec<usize> {
 fn first_messages(run: FinishedRun<'_>, plan: &TestConfig) -> Vec<(Link, MessageChoice)> {
     let journal = &run.outcome.journal;
     let start = journal.zero() + operations(plan).next().map_or(Duration::ZERO, |step| step.at);
-    let servers: Vec<_> = plan.nodes.iter().map(String::as_str).chain(Services::NAMES).collect();
+    let records = journal.records().iter().filter(|record| record.sent >= start);
+    let links_and_kinds = records.filter_map(|record| Some((link_to_node(&plan.nodes, record)?, record.kind()?)));
 
     let mut counts = BTreeMap::new();
     let mut messages = Vec::new();
-    for record in journal.records().iter().filter(|record| record.sent >= start) {
-        let Some(from) = servers.iter().position(|name| **name == *record.src) else { continue };
-        let Some(to) = plan.nodes.iter().position(|name| **name == *record.dest) else { continue };
-        let Some(kind) = record.kind() else { continue };
-
-        let link = Link { from, to };
+    for (link, kind) in links_and_kinds.take(MAX_DELAYED) {
         let count = counts.entry((link, kind.clone())).or_insert(0);
         *count += 1;
         messages.push((link, MessageChoice::OfType(kind, *count)));
-        if messages.len() == MAX_DELAYED {
-            break;
-        }
     }
     messages
+}
+
+/// Returns the link of a message that a server sent to one of the `nodes`. Links number the services after the nodes.
+fn link_to_node(nodes: &[String], record: &MessageRecord) -> Option<Link> {
+    let node_names = || nodes.iter().map(String::as_str);
+    let from = node_names().chain(Services::NAMES).position(|name| name == &*record.src)?;
+    let to = node_names().position(|name| name == &*record.dest)?;
+    Some(Link { from, to })
 }

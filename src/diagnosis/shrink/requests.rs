@@ -22,13 +22,14 @@ fn edited(test: &TestConfig, mut edit: impl FnMut(usize, &mut Json)) -> TestConf
     let mut index = 0;
     map_actions(test, &test.nodes, |action| {
         let mut action = action.clone();
-        if let ScenarioAction::Invoke { request, .. } = &mut action {
-            let mut json = serde_json::from_str(request).expect("the plan is valid");
-            edit(index, &mut json);
-            index += 1;
-            let invocation = descriptor.invocation(&json).ok()?;
-            *request = descriptor.request(invocation.f, &invocation.value);
-        }
+        let ScenarioAction::Invoke { request, .. } = &mut action else { return Some(action) };
+        let mut json = serde_json::from_str(request).expect("the plan is valid");
+        edit(index, &mut json);
+        index += 1;
+
+        // The round trip through an invocation validates the request.
+        let invocation = descriptor.invocation(&json).ok()?;
+        *request = descriptor.request(invocation.f, &invocation.value);
         Some(action)
     })
 }
@@ -47,27 +48,33 @@ pub(super) fn keys(test: &TestConfig) -> Vec<BTreeSet<String>> {
     operations(test).map(keys_of).collect()
 }
 
+/// Returns the type of each operation's request.
+fn request_types(test: &TestConfig) -> Vec<String> {
+    operations(test).map(|step| request(step)["type"].to_string()).collect()
+}
+
 /// Returns a variant for each type of request, without the operations of that type.
 pub(super) fn without_each_type(test: &TestConfig) -> Vec<TestConfig> {
-    let types: Vec<_> = operations(test).map(|step| request(step)["type"].to_string()).collect();
+    let types = request_types(test);
     let without = |unwanted: &String| retain(test, Class::Operation, |index| types[index] != *unwanted);
     BTreeSet::from_iter(&types).into_iter().map(without).collect()
 }
 
 /// Returns the test with only the operations that have the same type as the one at `index`.
 pub(super) fn with_type_of(test: &TestConfig, index: usize) -> TestConfig {
-    let types: Vec<_> = operations(test).map(|step| request(step)["type"].to_string()).collect();
+    let types = request_types(test);
     retain(test, Class::Operation, |other| types.get(other) == types.get(index))
 }
 
-/// Returns the lists in a request, such as the steps of a transaction.
-fn lists(request: &mut Json) -> impl Iterator<Item = &mut Vec<Json>> {
-    request.as_object_mut().into_iter().flat_map(|fields| fields.values_mut()).filter_map(Json::as_array_mut)
+/// Returns the lists in a request that have several elements, such as the steps of a transaction.
+fn shrinkable_lists(request: &mut Json) -> impl Iterator<Item = &mut Vec<Json>> {
+    let fields = request.as_object_mut().into_iter().flat_map(|fields| fields.values_mut());
+    fields.filter_map(Json::as_array_mut).filter(|list| list.len() > 1)
 }
 
 /// Returns the number of parts that can be removed from requests: the elements of the lists that have several.
 pub(super) fn count_parts(test: &TestConfig) -> usize {
-    let count = |step| lists(&mut request(step)).map(|list| list.len()).filter(|length| *length > 1).sum::<usize>();
+    let count = |step| shrinkable_lists(&mut request(step)).map(|list| list.len()).sum::<usize>();
     operations(test).map(count).sum()
 }
 
@@ -76,7 +83,7 @@ pub(super) fn count_parts(test: &TestConfig) -> usize {
 pub(super) fn retain_parts(test: &TestConfig, keep: impl Fn(usize) -> bool) -> TestConfig {
     let mut index = 0;
     edited(test, |_, request| {
-        for list in lists(request).filter(|list| list.len() > 1) {
+        for list in shrinkable_lists(request) {
             list.retain(|_| {
                 let is_kept = keep(index);
                 index += 1;
@@ -94,22 +101,29 @@ fn values(test: &TestConfig) -> Vec<Vec<(Json, Json)>> {
 /// Returns the number of values that are 0, plus the number of those that repeat an earlier value of their key.
 pub(super) fn count_ambiguous_values(test: &TestConfig) -> usize {
     let values = values(test).concat();
-    let repeated = values.len() - values.iter().collect::<HashSet<_>>().len();
-    repeated + values.iter().filter(|(_, value)| *value == 0).count()
+    let zeros = values.iter().filter(|(_key, value)| *value == 0).count();
+    let distinct: HashSet<_> = values.iter().collect();
+    let repeats = values.len() - distinct.len();
+    zeros + repeats
+}
+
+/// Returns the largest magnitude among the integer values of the requests, or 0 if there are none.
+fn max_magnitude(test: &TestConfig) -> i64 {
+    let integers = values(test).into_iter().flatten().filter_map(|(_key, value)| value.as_i64());
+    integers.map(i64::saturating_abs).max().unwrap_or_default()
 }
 
 /// Returns the test in which each value for which `is_replaced` is true has become one that no request has, with the
 /// same sign. `is_replaced` receives the index of the operation and the value.
 fn with_unused_value(test: &TestConfig, is_replaced: impl Fn(usize, i64) -> bool) -> TestConfig {
-    let values = values(test).into_iter().flatten().filter_map(|(_, value)| value.as_i64());
-    let unused = values.map(i64::saturating_abs).max().unwrap_or_default().saturating_add(1);
+    let unused = max_magnitude(test).saturating_add(1);
     edited(test, |index, request| {
         test.workload.descriptor().visit_request(request, &mut |role, json| {
             if role == Role::Values
                 && let Some(value) = json.as_i64()
                 && is_replaced(index, value)
             {
-                *json = if value < 0 { -unused } else { unused }.into();
+                *json = Json::from(if value < 0 { -unused } else { unused });
             }
         });
     })
@@ -124,7 +138,7 @@ pub(super) fn without_zero(test: &TestConfig) -> TestConfig {
 /// that variant, the operation gets a value that no request has.
 pub(super) fn with_distinct_values(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
     let values = values(test);
-    let is_repeated = |index: &usize| values[*index].len() == 1 && values[..*index].contains(&values[*index]);
+    let is_repeated = |&index: &usize| values[index].len() == 1 && values[..index].contains(&values[index]);
     let repeated: Vec<_> = (0..values.len()).filter(is_repeated).collect();
-    repeated.into_iter().map(|repeated| with_unused_value(test, |index, _| index == repeated))
+    repeated.into_iter().map(|target| with_unused_value(test, |index, _| index == target))
 }

@@ -1,7 +1,5 @@
 //! The course of a search: its preconditions, the rounds over the list of passes, and the finish.
 
-use std::ops::ControlFlow;
-
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::chance::with_one_processor;
@@ -16,12 +14,26 @@ use crate::limits::EarlyStop;
 /// other passes have had their turn.
 const COARSE_PARTS: usize = 4;
 
+/// The number of parts that splits any list into single steps.
+const FINEST_PARTS: usize = usize::MAX;
+
 /// The number of seeds that each variant gets if the plan depends on chance and is not [`TINY`].
 const SEEDS: u64 = 4;
 
 /// The number of operations that are tried first if the nodes declined all those of one type. It usually includes the
 /// ten of that type that fail a plan.
 const DECLINED_SAMPLE: usize = 48;
+
+/// The answer to whether a search must adapt to chance.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ChanceCheck {
+    /// No round has given a reason to check yet.
+    Pending,
+    /// The failure recurs with other seeds, so the search stays as it is.
+    Independent,
+    /// Variants now get several seeds, or the plan's noise was reduced.
+    Adapted,
+}
 
 impl Search<'_> {
     /// Reruns a test that was not reproducible, this time on a single processor. Returns whether the failure recurs, in
@@ -49,7 +61,10 @@ impl Search<'_> {
         while self.run_passes(NEEDED_FAULTS)? {}
 
         // The search for a threshold lowers the latency, which only makes a flood more expensive to run.
-        if self.rules.is_flood { Ok(None) } else { self.counted("latency threshold", Self::latency_threshold) }
+        if self.rules.is_flood {
+            return Ok(None);
+        }
+        self.counted("latency threshold", Self::latency_threshold)
     }
 
     /// Shrinks a test in which too few operations succeeded. Even a correct node fails such a test if only its worst
@@ -68,8 +83,11 @@ impl Search<'_> {
     /// step, or if the search was canceled, the step becomes optional.
     pub(super) fn settle_idle_steps(&mut self) {
         let variants = without_idle_steps(&self.best.config, &self.best.idle_steps);
-        if let Some(found) = variants.iter().find_map(|variant| self.trials.run_beyond_limits(variant)) {
-            self.best = found;
+        for variant in &variants {
+            if let Some(reproduction) = self.trials.run_beyond_limits(variant) {
+                self.best = reproduction;
+                break;
+            }
         }
         self.best.config = with_optional_steps(&self.best.config, &self.best.idle_steps);
     }
@@ -85,44 +103,41 @@ impl Search<'_> {
         Ok(self.gains > before)
     }
 
-    /// Repeats the round of passes until it gains nothing even with the finest split.
+    /// Repeats the round of passes until it gains nothing even with the finest split. Adapts to chance at most once.
     fn run_rounds(&mut self) -> Searched {
         self.max_parts = COARSE_PARTS;
-        let mut next = self.run_rounds_until_chance_is_examined()?;
-        while next.is_continue() {
-            let has_gained = self.run_passes(ROUND)?;
-            next = self.prepare_next_round(has_gained);
+        let mut chance = ChanceCheck::Pending;
+        loop {
+            let round = self.run_passes(ROUND);
+            if chance == ChanceCheck::Pending {
+                chance = self.adapt_to_chance(&round)?;
+                if chance == ChanceCheck::Adapted {
+                    // The adapted search may gain something even if this round did not, or ran out of work.
+                    continue;
+                }
+            }
+
+            let has_gained = round?;
+            if !has_gained && self.max_parts == FINEST_PARTS {
+                break;
+            }
+            self.prepare_next_round(has_gained);
         }
         self.seeds = 1;
         Ok(())
     }
 
-    /// Runs rounds of shrinking passes. If a round leaves the plan larger than expected, checks whether the failure
-    /// depends on the seed, adapts the search to that, and returns.
-    ///
-    /// Returns `Continue` if the caller must run further rounds, and `Break` if the plan cannot shrink any further.
-    fn run_rounds_until_chance_is_examined(&mut self) -> Searched<ControlFlow<()>> {
-        loop {
-            let round = self.run_passes(ROUND);
-            // If a long plan with faults has used up the work budget, `reduce_noise` extends the budget. The round's
-            // error reports only that exhaustion, so it is ignored.
-            let is_out_of_work = self.trials.early_stop == Some(EarlyStop::Work);
-            if is_out_of_work && self.may_be_noisy() {
-                self.reduce_noise()?;
-                return Ok(ControlFlow::Continue(()));
-            }
-
-            let has_gained = round?;
-            if self.resists_shrinking(has_gained) {
-                if self.adapt_to_chance()? {
-                    // The adapted search may gain something even if this round did not.
-                    return Ok(ControlFlow::Continue(()));
-                }
-                return Ok(self.prepare_next_round(has_gained));
-            }
-            if self.prepare_next_round(has_gained).is_break() {
-                return Ok(ControlFlow::Break(()));
-            }
+    /// Adapts the search if the last `round` ran out of work on a noisy plan, or left a large plan that depends on its
+    /// seed. Only the first case resumes an aborted search, because `reduce_noise` extends the budget.
+    fn adapt_to_chance(&mut self, round: &Searched<bool>) -> Searched<ChanceCheck> {
+        let is_out_of_work = self.trials.early_stop == Some(EarlyStop::Work);
+        if is_out_of_work && self.may_be_noisy() {
+            self.reduce_noise()?;
+            return Ok(ChanceCheck::Adapted);
+        }
+        match *round {
+            Ok(has_gained) if self.resists_shrinking(has_gained) => self.adapt_if_seed_matters(),
+            _ => Ok(ChanceCheck::Pending),
         }
     }
 
@@ -132,33 +147,28 @@ impl Search<'_> {
     }
 
     /// Updates `seeds` and `max_parts` for the next round. `has_gained` says whether the last round shrank the plan.
-    /// Returns `Break` if it did not, although it already tried to remove single steps.
-    const fn prepare_next_round(&mut self, has_gained: bool) -> ControlFlow<()> {
-        let was_coarse = self.max_parts == COARSE_PARTS;
-        if !has_gained && !was_coarse {
-            return ControlFlow::Break(());
-        }
-
+    const fn prepare_next_round(&mut self, has_gained: bool) {
         if self.operations() <= TINY {
             self.seeds = 1;
         }
         // Removing single steps costs many runs, so wait until the plan is small or removing large chunks fails.
         if !has_gained || self.operations() <= SMALL {
-            self.max_parts = usize::MAX;
+            self.max_parts = FINEST_PARTS;
         }
-        ControlFlow::Continue(())
     }
 
-    /// Returns whether the plan depends on its seed. If so, variants get several seeds, or the plan's noise is reduced.
-    fn adapt_to_chance(&mut self) -> Searched<bool> {
-        if !self.counted("other seeds", Self::depends_on_seed)? {
-            return Ok(false);
+    /// Runs the plan with other seeds. If that loses the finding, variants get several seeds, or the noise is reduced.
+    fn adapt_if_seed_matters(&mut self) -> Searched<ChanceCheck> {
+        let depends_on_seed = self.counted("other seeds", Self::depends_on_seed)?;
+        if !depends_on_seed {
+            return Ok(ChanceCheck::Independent);
         }
-        self.seeds = SEEDS;
         if self.may_be_noisy() {
             self.reduce_noise()?;
+        } else {
+            self.seeds = SEEDS;
         }
-        Ok(true)
+        Ok(ChanceCheck::Adapted)
     }
 
     /// Returns whether the plan loses its finding with another seed, as a race or a random election makes it do.
@@ -179,12 +189,12 @@ impl Search<'_> {
     /// refuse the remaining ones too.
     fn keep_late_operations(&mut self) -> Searched<bool> {
         let half = self.operations() / 2;
-        let whole = without_faults(&self.best.plan);
-        let late = retain(&whole, Class::Operation, |index| index >= half);
+        let fault_free = without_faults(&self.best.plan);
+        let late = retain(&fault_free, Class::Operation, |index| index >= half);
         if self.rules.has_reference {
-            // The comparison with the built-in node rules out correct refusals, so any of these will do.
-            let start = prefix(&late, DECLINED_SAMPLE);
-            self.restart_from([start, late, whole])
+            // The comparison with the built-in node rules out correct refusals, so early operations may stay too.
+            let late_sample = prefix(&late, DECLINED_SAMPLE);
+            self.restart_from([late_sample, late, fault_free])
         } else if self.best.has_unexpected_errors {
             // No correct node returns such errors in normal operation.
             self.restart_from([late])

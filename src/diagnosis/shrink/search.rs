@@ -172,10 +172,12 @@ impl<'a> Search<'a> {
         retain: impl Fn(&Reproduction, &dyn Fn(usize) -> bool) -> TestConfig,
     ) -> Searched<bool> {
         let before = self.gains;
-        ddmin(count(&self.best), self.max_parts, |ranges| {
+        ddmin(count(&self.best), self.max_parts, |removals| {
             let best = self.best.clone();
-            let variants = ranges.into_iter().map(|range| retain(&best, &|index| !range.contains(&index)));
-            if self.attempt(variants)? { Ok(Some(count(&self.best))) } else { Ok(None) }
+            let variants = removals.into_iter().map(|removed| retain(&best, &|index| !removed.contains(&index)));
+            let has_removed = self.attempt(variants)?;
+            let new_length = if has_removed { Some(count(&self.best)) } else { None };
+            Ok(new_length)
         })?;
         Ok(self.gains > before)
     }

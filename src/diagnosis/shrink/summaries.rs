@@ -32,13 +32,13 @@ fn summarize(config: &TestConfig, operation: ClientOp<'_>) -> String {
     let place = place(config, operation.invocation);
     let has_new_value = operation.success().is_some_and(|completion| completion.value != *argument);
 
-    let summary = if argument.is_nil() || has_new_value {
-        format!("{name} {place}{}", result_suffix(config, operation))
-    } else if operation.has_succeeded() {
-        format!("{name} {} {place}", argument.to_json())
-    } else {
-        format!("{name} {} {place}{}", argument.to_json(), result_suffix(config, operation))
-    };
+    let shows_argument = !argument.is_nil() && !has_new_value;
+    let mut summary =
+        if shows_argument { format!("{name} {} {place}", argument.to_json()) } else { format!("{name} {place}") };
+    let result_repeats_argument = shows_argument && operation.has_succeeded();
+    if !result_repeats_argument {
+        summary.push_str(&result_suffix(config, operation));
+    }
     truncate_chars(&summary, MAX_CHARS)
 }
 

@@ -2,6 +2,7 @@
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_simulator::judge::{Failure, FailureKind, Judgement, KnownKinds, Need, RunVerdict};
+use gossip_gloomers_simulator::runner::Outcome;
 
 use super::goal::ShrinkGoal;
 use crate::diagnose::FinishedTest;
@@ -29,13 +30,7 @@ impl RegressionTarget {
     ) -> Option<Self> {
         let FinishedTest { config, outcome, .. } = test;
         let goal = ShrinkGoal::from_run(test, judgement, wanted).map(|(goal, _)| goal);
-        let (kind, failure) = if let Some(goal) = &goal
-            && let Some(failure) = goal.kind.find(outcome, judgement)
-        {
-            (goal.kind.clone(), failure)
-        } else {
-            first_strict_failure(judgement)?
-        };
+        let (kind, failure) = failure_to_show(goal.as_ref(), outcome, judgement)?;
 
         let verdict = RunVerdict::of(config, outcome, judgement, &[], &KnownKinds::default());
         Some(Self {
@@ -48,6 +43,20 @@ impl RegressionTarget {
             failure,
         })
     }
+}
+
+/// Returns the failure of the goal's kind if the run has one, or else its first failure under the strict rules.
+fn failure_to_show(
+    goal: Option<&ShrinkGoal>,
+    outcome: &Outcome,
+    judgement: &Judgement,
+) -> Option<(FailureKind, Failure)> {
+    if let Some(goal) = goal
+        && let Some(failure) = goal.kind.find(outcome, judgement)
+    {
+        return Some((goal.kind.clone(), failure));
+    }
+    first_strict_failure(judgement)
 }
 
 /// Returns the failure of the first check that fails under the strict rules, with its first kind.
