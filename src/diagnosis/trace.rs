@@ -26,7 +26,7 @@ pub use short::{MARK, ShortTrace};
 pub use story::Story;
 
 use crate::evidence::Evidence;
-use event::Event;
+use event::{Event, involves};
 use folding::{FoldRole, Folding};
 use rows::{RowWriter, TICK_US};
 
@@ -43,11 +43,10 @@ pub struct Filter {
 impl Filter {
     /// Creates a filter. `to_us` includes all times that a row prints as that time.
     pub fn new(hosts: Vec<String>, from_us: Option<i64>, to_us: Option<i64>) -> Self {
-        let to_us = to_us.map_or(i64::MAX, |us| {
-            let tick_start = us - us % TICK_US;
-            tick_start.saturating_add(TICK_US - 1)
-        });
-        Self { hosts, times_us: from_us.unwrap_or(i64::MIN)..=to_us }
+        let end_of_tick = |us: i64| (us - us % TICK_US).saturating_add(TICK_US - 1);
+        let first_us = from_us.unwrap_or(i64::MIN);
+        let last_us = to_us.map_or(i64::MAX, end_of_tick);
+        Self { hosts, times_us: first_us..=last_us }
     }
 
     fn admits(&self, evidence: &Evidence<'_>, event: &Event<'_>) -> bool {
@@ -61,8 +60,7 @@ impl Filter {
 
 /// Returns whether the run has a node, a client or a service of this name.
 pub fn has_host(evidence: &Evidence<'_>, name: &str) -> bool {
-    evidence.host_index(name).is_some()
-        || evidence.journal.records().iter().any(|record| &*record.src == name || &*record.dest == name)
+    evidence.host_index(name).is_some() || evidence.journal.records().iter().any(|record| involves(record, name))
 }
 
 /// Returns one row for each event that passes the filter. Only socket transfers are folded, and nothing is cut.

@@ -24,11 +24,9 @@ const MAX_LENGTH_RATIO: usize = 2;
 
 /// The messages of one node, in the form in which log lines are compared with them.
 pub(super) struct Echoes {
-    filler: HashSet<&'static str>,
+    filler: FillerWords,
     /// The words of the labels with which the node logs `init`, and so presumably every message.
     labels: HashSet<String>,
-    /// The sender and the receiver of any message. They are not part of its content.
-    hosts: HashSet<String>,
     contents: HashSet<BTreeSet<String>>,
 }
 
@@ -41,38 +39,13 @@ impl Echoes {
             .filter(|record| stderr.times.last().is_some_and(|last| record.sent <= *last + MAX_LEAD))
             .filter(|record| record.body_length() <= max_bytes)
             .collect();
-        let host_names: BTreeSet<&str> = loggable.iter().flat_map(|record| [&*record.src, &*record.dest]).collect();
 
-        // The contents and the labels come last, because `content` needs the filler and the hosts.
-        let mut echoes = Self {
-            filler: FILLER.split_whitespace().collect(),
-            hosts: host_names.into_iter().flat_map(words).collect(),
-            labels: HashSet::new(),
-            contents: HashSet::new(),
-        };
-        echoes.contents = loggable.iter().map(|record| echoes.content(&record.body_prefix(max_bytes))).collect();
-        echoes.labels = echoes.init_labels(stderr, &loggable, max_bytes);
-        echoes
-    }
-
-    /// Returns the words of the labels with which the node logged its first `init` and the reply.
-    fn init_labels(&self, stderr: &Stderr, messages: &[&MessageRecord], max_bytes: usize) -> HashSet<String> {
-        const INIT_TYPES: [&str; 2] = ["init", "init_ok"];
-
-        let init_contents: Vec<_> = messages
-            .iter()
-            .filter(|record| record.kind().is_some_and(|kind| INIT_TYPES.contains(&&*kind)))
-            .take(INIT_TYPES.len())
-            .map(|record| self.content(&record.body_prefix(max_bytes)))
-            .collect();
-        stderr
-            .text
-            .lines()
-            .filter_map(split_label)
-            .filter(|(_, body)| init_contents.contains(&self.content(body)))
-            .take(init_contents.len())
-            .flat_map(|(label, _)| words(label))
-            .collect()
+        let filler = FillerWords::new(&loggable);
+        let content_of = |record: &MessageRecord| filler.strip_from(&record.body_prefix(max_bytes));
+        let contents = loggable.iter().copied().map(content_of).collect();
+        let init_contents: Vec<_> = init_exchange(&loggable).map(content_of).collect();
+        let labels = label_words(stderr, &filler, &init_contents);
+        Self { filler, labels, contents }
     }
 
     /// Returns whether a log line consists of a routine label and one of the node's messages.
@@ -80,19 +53,48 @@ impl Echoes {
         let Some((label, body)) = split_label(line) else { return false };
         let has_routine_label = words(label).all(|word| {
             let is_timestamp = word.starts_with(|first: char| first.is_ascii_digit());
-            is_timestamp || self.is_filler(&word) || self.labels.contains(&word)
+            is_timestamp || self.filler.contains(&word) || self.labels.contains(&word)
         });
-        has_routine_label && self.contents.contains(&self.content(body))
+        has_routine_label && self.contents.contains(&self.filler.strip_from(body))
+    }
+}
+
+/// Returns a node's first `init` and the reply.
+fn init_exchange<'a>(messages: &[&'a MessageRecord]) -> impl Iterator<Item = &'a MessageRecord> {
+    const INIT_TYPES: [&str; 2] = ["init", "init_ok"];
+
+    let is_init = |record: &&MessageRecord| record.kind().is_some_and(|kind| INIT_TYPES.contains(&kind.as_str()));
+    messages.iter().copied().filter(is_init).take(INIT_TYPES.len())
+}
+
+/// Returns the words in the labels of the first lines that log any of these `contents`.
+fn label_words(stderr: &Stderr, filler: &FillerWords, contents: &[BTreeSet<String>]) -> HashSet<String> {
+    let labeled_lines = stderr.text.lines().filter_map(split_label);
+    let matching_lines = labeled_lines.filter(|(_, body)| contents.contains(&filler.strip_from(body)));
+    matching_lines.take(contents.len()).flat_map(|(label, _)| words(label)).collect()
+}
+
+/// The words that are no part of a message's content.
+struct FillerWords {
+    notation: HashSet<&'static str>,
+    /// The sender and the receiver of any message.
+    hosts: HashSet<String>,
+}
+
+impl FillerWords {
+    fn new(messages: &[&MessageRecord]) -> Self {
+        let host_names: BTreeSet<&str> = messages.iter().flat_map(|record| [&*record.src, &*record.dest]).collect();
+        Self { notation: FILLER.split_whitespace().collect(), hosts: host_names.into_iter().flat_map(words).collect() }
     }
 
-    fn is_filler(&self, word: &str) -> bool {
-        self.filler.contains(word) || self.hosts.contains(word)
+    fn contains(&self, word: &str) -> bool {
+        self.notation.contains(word) || self.hosts.contains(word)
     }
 
-    /// Returns the words of a message that do not depend on its notation.
-    fn content(&self, text: &str) -> BTreeSet<String> {
+    /// Returns the content of a printed message: its words without the filler, the IDs and the field name `type`.
+    fn strip_from(&self, text: &str) -> BTreeSet<String> {
         let mut content = BTreeSet::new();
-        let mut remaining = words(text).filter(|word| !self.is_filler(word)).peekable();
+        let mut remaining = words(text).filter(|word| !self.contains(word)).peekable();
         while let Some(word) = remaining.next() {
             if IDS.contains(&&*word) {
                 // Skip the number of the ID too, if it has one.

@@ -32,10 +32,7 @@ impl<'a> WritePath<'a> {
         copies.retain(|copy| (invoked..=end).contains(&copy.sent));
         keep_best_copies(&mut copies, acknowledged, end);
 
-        // Overtaken messages rank above answers. Both lists start with the copy that ranks last.
-        let overtaken = copies.iter().rev().filter_map(|copy| last_overtaken(evidence, copy, end));
-        let answers = copies.iter().rev().filter_map(|copy| last_answer(evidence, copy, acknowledged, end));
-        let context = overtaken.chain(answers).collect();
+        let context = context_of_copies(evidence, &copies, acknowledged, end);
         Some(Self { copies, item, context })
     }
 
@@ -61,6 +58,19 @@ fn keep_best_copies(copies: &mut Vec<&MessageRecord>, acknowledged: Time, end: T
     });
     let mut receivers = BTreeSet::new();
     copies.retain(|copy| receivers.insert(&copy.dest));
+}
+
+/// Returns the messages that the `copies` overtook, followed by the answers of their receivers. Both groups are in the
+/// reverse order of the copies.
+fn context_of_copies<'a>(
+    evidence: &Evidence<'a>,
+    copies: &[&MessageRecord],
+    acknowledged: Time,
+    end: Time,
+) -> Vec<&'a MessageRecord> {
+    let overtaken = copies.iter().rev().filter_map(|copy| last_overtaken(evidence, copy, end));
+    let answers = copies.iter().rev().filter_map(|copy| last_answer(evidence, copy, acknowledged, end));
+    overtaken.chain(answers).collect()
 }
 
 /// Returns the first arrival of a message, unless it is later than `end`.
@@ -98,20 +108,12 @@ fn cited_write<'a>(
     citations: &[Citation],
     focus_key: Option<&str>,
 ) -> Option<(ClientOp<'a>, TracedItem)> {
-    let mut cited_by_completion = BTreeMap::new();
-    for citation in citations {
-        if let Citation::Operation(index) = citation
-            && let Some(operation) = evidence.operation(*index)
-            && let Some(completion) = operation.completion
-        {
-            cited_by_completion.entry(completion.index).or_insert(operation);
-        }
-    }
+    let mut cited = cited_by_completion(evidence, citations);
     // The last operation is the one that shows the anomaly, so the write must be an earlier one.
-    cited_by_completion.pop_last();
+    cited.pop_last();
 
     let is_in_focus = |item: &TracedItem| focus_key.is_none() || item.key.as_deref() == focus_key;
-    for operation in cited_by_completion.into_values().rev().filter(|it| it.has_succeeded()) {
+    for operation in cited.into_values().rev().filter(|it| it.has_succeeded()) {
         if let Some(item) = written(operation.invocation).into_iter().find(is_in_focus) {
             return Some((operation, item));
         }
@@ -119,19 +121,37 @@ fn cited_write<'a>(
     None
 }
 
+/// Returns the cited operations that completed, by the index of their completion in the history.
+fn cited_by_completion<'a>(evidence: &Evidence<'a>, citations: &[Citation]) -> BTreeMap<u64, ClientOp<'a>> {
+    let mut operations = BTreeMap::new();
+    for citation in citations {
+        if let Citation::Operation(index) = citation
+            && let Some(operation) = evidence.operation(*index)
+            && let Some(completion) = operation.completion
+        {
+            operations.entry(completion.index).or_insert(operation);
+        }
+    }
+    operations
+}
+
 /// Returns the values that an operation on registers or lists asks to write.
 fn written(op: &Op) -> Vec<TracedItem> {
-    let parts = |value: &Value| -> Vec<Value> { value.items().into_iter().flatten().map(|it| (*it).clone()).collect() };
-    let mut items = Vec::new();
-    match (&*op.f, &parts(&op.value)[..]) {
-        ("write", [key, value]) => items.push(TracedItem::keyed(key, value)),
-        ("cas", [key, change]) => items.extend(parts(change).last().map(|to| TracedItem::keyed(key, to))),
+    match (&*op.f, elements(&op.value).as_slice()) {
+        ("write", [key, value]) => vec![TracedItem::keyed(key, value)],
+        ("cas", [key, from_and_to]) => match elements(from_and_to).last() {
+            Some(to) => vec![TracedItem::keyed(key, to)],
+            None => Vec::new(),
+        },
         ("txn", _) => {
-            for write in txn_steps(&op.value).filter(TxnStep::is_write) {
-                items.push(TracedItem::keyed(write.key, write.value));
-            }
+            let writes = txn_steps(&op.value).filter(TxnStep::is_write);
+            writes.map(|write| TracedItem::keyed(write.key, write.value)).collect()
         }
-        _ => {}
+        _ => Vec::new(),
     }
-    items
+}
+
+/// Returns the elements of a value, if it has any.
+fn elements(value: &Value) -> Vec<Value> {
+    value.items().into_iter().flatten().map(|it| (*it).clone()).collect()
 }

@@ -55,8 +55,8 @@ pub(super) enum EventKind<'a> {
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct EventLink<'a> {
     sender: &'a str,
-    /// Empty for a log line.
-    receiver: &'a str,
+    /// `None` for a log line.
+    receiver: Option<&'a str>,
 }
 
 impl<'a> Event<'a> {
@@ -111,9 +111,9 @@ impl<'a> Event<'a> {
     pub(super) fn link(&self) -> Option<EventLink<'a>> {
         match self.kind {
             EventKind::Message(record) | EventKind::Transfer(record) => {
-                Some(EventLink { sender: &record.src, receiver: &record.dest })
+                Some(EventLink { sender: &record.src, receiver: Some(&record.dest) })
             }
-            EventKind::Log { host, .. } => Some(EventLink { sender: host, receiver: "" }),
+            EventKind::Log { host, .. } => Some(EventLink { sender: host, receiver: None }),
             EventKind::LateArrival { .. } | EventKind::Operation { .. } | EventKind::Incident { .. } => None,
         }
     }
@@ -121,13 +121,23 @@ impl<'a> Event<'a> {
     /// Returns whether a node, a client or a service took part in the event.
     pub(super) fn concerns(&self, name: &str) -> bool {
         match &self.kind {
-            EventKind::Message(record) | EventKind::Transfer(record) => &*record.src == name || &*record.dest == name,
+            EventKind::Message(record) | EventKind::Transfer(record) => involves(record, name),
             EventKind::LateArrival { record, .. } => &*record.dest == name,
             EventKind::Log { host, .. } => *host == name,
             EventKind::Operation { client, node, .. } => *client == name || *node == name,
             EventKind::Incident { hosts, .. } => hosts.is_empty() || hosts.iter().any(|host| host == name),
         }
     }
+}
+
+/// Returns whether a host is the sender or the receiver of a record.
+pub(super) fn involves(record: &MessageRecord, host: &str) -> bool {
+    &*record.src == host || &*record.dest == host
+}
+
+/// Returns the position of the message or the transfer with this ID.
+pub(super) fn position_of_record(events: &[Event<'_>], id: u64) -> Option<usize> {
+    events.iter().position(|event| event.id() == Some(id))
 }
 
 /// Returns whether a muted node printed the message.

@@ -10,10 +10,12 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::crash_output::call_stack_lines;
-use gossip_gloomers_simulator::network::{Header, MessageRecord, Stderr, StepEffect, TruncationTimes};
+use gossip_gloomers_simulator::network::{
+    CrashRecord, Header, MessageRecord, MuteRecord, Stderr, StepEffect, TruncationTimes,
+};
 
 use super::echoes::Echoes;
-use super::event::{Event, EventKind, MIN_NOTABLE_DELAY, is_ignored};
+use super::event::{Event, EventKind, MIN_NOTABLE_DELAY, involves, is_ignored};
 use super::faults;
 use super::wire::{Wire, WireEntry};
 use crate::evidence::{ClientOp, Evidence};
@@ -46,26 +48,45 @@ pub(super) fn collect<'a>(evidence: &Evidence<'a>) -> Vec<Event<'a>> {
     for (host, stderr) in evidence.journal.stderr() {
         slotted.extend(log_events(&wire, host, stderr));
     }
-    slotted.extend(mutes_and_crashes(evidence, &wire));
-    slotted.extend(recording_ends(evidence, &wire));
-    slotted.extend(wire_events(evidence, &wire));
+    slotted.extend(evidence.journal.mutes().iter().map(|mute| mute_incident(&wire, mute)));
+    slotted.extend(evidence.journal.crashes().iter().map(|crash| crash_incident(&wire, crash)));
+    slotted.extend(journal_truncations(evidence, &wire));
+    slotted.extend(stderr_truncations(evidence, &wire));
+    slotted.extend(wire_events(&wire));
     slotted.sort_by_key(|it| (it.event.at, it.slot));
 
     let mut events: Vec<_> = slotted.into_iter().map(|it| it.event).collect();
+    flag_setup_messages(evidence, &mut events);
     flag_setup_logs(evidence, &mut events);
     events
 }
 
 /// Returns an event for each message and each transfer.
-fn wire_events<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
-    let mut setup_requests = SetupRequests::default();
-    let mut events = Vec::with_capacity(wire.entries.len());
-    for (slot, &WireEntry { record, is_transfer }) in wire.entries.iter().enumerate() {
+fn wire_events<'a>(wire: &Wire<'a>) -> impl Iterator<Item = SlottedEvent<'a>> {
+    wire.entries.iter().enumerate().map(|(slot, &WireEntry { record, is_transfer })| {
         let kind = if is_transfer { EventKind::Transfer(record) } else { EventKind::Message(record) };
-        let is_setup = setup_requests.track(evidence, record);
-        events.push(SlottedEvent { slot, event: Event { is_setup, ..Event::new(record.sent, kind) } });
+        SlottedEvent::new(slot, record.sent, kind)
+    })
+}
+
+/// Sets `is_setup` for each `init` and `topology` request, and for the node's next message to that client if it is the
+/// matching `_ok` reply. Any other reply may be the bug, so it is not flagged. The events must be in order.
+fn flag_setup_messages(evidence: &Evidence<'_>, events: &mut [Event<'_>]) {
+    let mut open_requests = HashMap::new();
+    for event in events {
+        let Some(MessageRecord { src, dest, header, .. }) = event.record() else { continue };
+        if evidence.is_client(src) && matches!(header.kind_or_empty(), "init" | "topology") {
+            open_requests.insert((src, dest), header);
+            event.is_setup = true;
+        } else {
+            let closed_request = open_requests.remove(&(dest, src));
+            event.is_setup = closed_request.is_some_and(|request| is_ok_reply(header, request));
+        }
     }
-    events
+}
+
+fn is_ok_reply(reply: &Header, request: &Header) -> bool {
+    reply.replies_to(request) && reply.kind_or_empty().strip_suffix("_ok") == Some(request.kind_or_empty())
 }
 
 /// Sets `is_setup` for the log lines that precede both the end of the setup and the first step of the test.
@@ -75,44 +96,27 @@ fn flag_setup_logs(evidence: &Evidence<'_>, events: &mut [Event<'_>]) {
     let last_setup_message = events.iter().rfind(|event| event.is_setup);
     let setup_end = last_setup_message.map_or(history_start, |event| event.at.max(history_start));
 
-    let is_test_step = |event: &Event<'_>| match event.kind {
-        EventKind::Message(record) => !event.is_setup && !evidence.is_between_servers(record),
-        EventKind::Transfer(_) | EventKind::LateArrival { .. } | EventKind::Log { .. } => false,
-        EventKind::Operation { .. } | EventKind::Incident { .. } => true,
-    };
-    for event in events.iter_mut().take_while(|event| event.at <= setup_end && !is_test_step(event)) {
+    for event in events.iter_mut().take_while(|event| event.at <= setup_end && !is_test_step(evidence, event)) {
         if event.is_log() {
             event.is_setup = true;
         }
     }
 }
 
-/// The `init` and `topology` requests that await their replies.
-#[derive(Default)]
-struct SetupRequests<'a> {
-    by_client_and_node: HashMap<[&'a str; 2], &'a Header>,
-}
-
-impl<'a> SetupRequests<'a> {
-    /// Records a setup request (`init` or `topology`), or closes the open one when its node next writes to that client.
-    ///
-    /// Returns whether the message is part of the normal setup: such a request, or its matching `_ok` reply. A reply
-    /// that does not match is excluded, because it may be the bug.
-    fn track(&mut self, evidence: &Evidence<'_>, message: &'a MessageRecord) -> bool {
-        let MessageRecord { src, dest, header, .. } = message;
-        if evidence.is_client(src) && matches!(header.kind_or_empty(), "init" | "topology") {
-            self.by_client_and_node.insert([src, dest], header);
-            return true;
-        }
-        let Some(request) = self.by_client_and_node.remove(&[&**dest, &**src]) else { return false };
-        header.replies_to(request) && header.kind_or_empty().strip_suffix("_ok") == Some(request.kind_or_empty())
+/// Returns whether an event is an operation, an incident, or a message to or from a client outside the setup.
+fn is_test_step(evidence: &Evidence<'_>, event: &Event<'_>) -> bool {
+    match event.kind {
+        EventKind::Message(record) => !event.is_setup && !evidence.is_between_servers(record),
+        EventKind::Transfer(_) | EventKind::LateArrival { .. } | EventKind::Log { .. } => false,
+        EventKind::Operation { .. } | EventKind::Incident { .. } => true,
     }
 }
 
 /// Returns the last arrival of a message that a step postponed or repeated, unless it directly follows the previous
 /// event of that message.
 fn late_arrival<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>, record: &'a MessageRecord) -> Option<SlottedEvent<'a>> {
-    if !evidence.step_effects(record.id).any(|it| matches!(it, StepEffect::Postponed | StepEffect::Duplicated)) {
+    let causes_late_arrival = |effect| matches!(effect, StepEffect::Postponed | StepEffect::Duplicated);
+    if !evidence.step_effects(record.id).any(causes_late_arrival) {
         return None;
     }
     let times: Vec<_> = std::iter::once(record.sent).chain(record.arrivals()).collect();
@@ -127,22 +131,17 @@ fn late_arrival<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>, record: &'a Messag
 
 /// Returns the faults, the operations of client programs, and the failures that no reply shows, in history order.
 fn history_events<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
-    let mut faults_by_position = faults::rows(evidence);
+    let mut faults_by_position = faults::incidents_by_position(evidence);
     let mut placer = HistoryPlacer { evidence, wire, slot: 0, events: Vec::new() };
     for (position, op) in evidence.history.ops().iter().enumerate() {
         placer.advance_to(wire.instant(evidence.time_of(op)).start);
-        if !op.is_client() {
+        if op.is_client() {
+            placer.place_client_entry(op, position);
+        } else {
             let faults = faults_by_position.remove(&position).unwrap_or_default();
             for fault in faults {
                 placer.push(op, fault);
             }
-            continue;
-        }
-
-        let Some(operation) = evidence.operation(op.index) else { continue };
-        match evidence.client_of(op) {
-            Some(client) => placer.place_program_entry(client, position),
-            None => placer.place_built_in_entry(op, operation),
         }
     }
     placer.events
@@ -170,8 +169,17 @@ impl<'a> HistoryPlacer<'_, 'a> {
         self.push(op, EventKind::Operation { client, node: self.evidence.node_of(op), index: op.index, parts });
     }
 
+    /// Places a client's entry `op`, which has this position in the history, unless it belongs to no operation.
+    fn place_client_entry(&mut self, op: &Op, position: usize) {
+        let Some(operation) = self.evidence.operation(op.index) else { return };
+        match self.evidence.client_of(op) {
+            Some(program) => self.place_program_entry(program, position),
+            None => self.place_built_in_entry(op, operation),
+        }
+    }
+
     /// Adds the entry of a client program at this position in the history.
-    fn place_program_entry(&mut self, client: &'a String, position: usize) {
+    fn place_program_entry(&mut self, client: &'a str, position: usize) {
         let op = &self.evidence.history.ops()[position];
         if op.kind != OpKind::Invoke
             && let Some(slot) = self.completion_slot(client, position)
@@ -183,9 +191,9 @@ impl<'a> HistoryPlacer<'_, 'a> {
 
     /// Returns the slot for the completion at this position in the history: after the records that were sent to the
     /// client in the same instant. Returns `None` if no such record lies ahead.
-    fn completion_slot(&self, client: &String, position: usize) -> Option<usize> {
+    fn completion_slot(&self, client: &str, position: usize) -> Option<usize> {
         let completion = self.evidence.history.ops().get(position)?;
-        let to_client = self.wire.indices_at(self.evidence.time_of(completion), |it| *it.dest == **client);
+        let to_client = self.wire.indices_at(self.evidence.time_of(completion), |it| &*it.dest == client);
         let mut ahead = to_client.filter(|index| *index >= self.slot);
 
         let preceding_record = if self.continues_at_once(client, position) {
@@ -198,10 +206,11 @@ impl<'a> HistoryPlacer<'_, 'a> {
     }
 
     /// Returns whether the entry at this position of the history is followed by one of `client` in the same instant.
-    fn continues_at_once(&self, client: &String, position: usize) -> bool {
+    fn continues_at_once(&self, client: &str, position: usize) -> bool {
         let entries = self.evidence.history.ops();
-        let mut rest_of_instant = entries[position + 1..].iter().take_while(|it| it.time == entries[position].time);
-        rest_of_instant.any(|later| self.evidence.client_of(later) == Some(client))
+        let instant = entries[position].time;
+        let rest_of_instant = entries[position + 1..].iter().take_while(|later| later.time == instant);
+        rest_of_instant.filter_map(|later| self.evidence.client_of(later)).any(|name| name == client)
     }
 
     /// Advances past the request or the reply that shows the entry `op` of a built-in client. Adds an event only for a
@@ -261,53 +270,59 @@ impl<'a> TimedLine<'a> {
     }
 }
 
+/// The slots that the lines of a host's stderr can take within one instant.
+struct LogSlots {
+    /// The slots of the messages that the host sent.
+    sends: Vec<usize>,
+    /// The slot after everything that the host sent and was sent.
+    after_all: usize,
+}
+
+impl LogSlots {
+    fn new(wire: &Wire<'_>, host: &str, at: Time) -> Self {
+        Self { sends: wire.sends_at(at, host), after_all: wire.slot_after_all(at, |record| involves(record, host)) }
+    }
+
+    /// Returns the slot of the first message that the host sent after a line. If there is none in this instant, or the
+    /// run did not record which it is, the line follows all of the host's messages.
+    fn slot_of(&self, stderr: &Stderr, line: &TimedLine<'_>) -> usize {
+        let Some(&earlier_sends) = stderr.printed_before.get(line.index) else { return self.after_all };
+        let next_send = self.sends.get(earlier_sends as usize);
+        next_send.copied().unwrap_or(self.after_all)
+    }
+}
+
 /// Returns the lines of a host's stderr that do not repeat a message.
-///
-/// A line goes before the next message that the host sent in the same instant. If there is none, or the run did not
-/// record which it is, the line follows everything that the host sent and was sent in that instant.
 fn log_events<'a>(wire: &Wire<'a>, host: &'a str, stderr: &'a Stderr) -> Vec<SlottedEvent<'a>> {
-    let involves_host = |record: &MessageRecord| &*record.src == host || &*record.dest == host;
-    let echoes = Echoes::new(stderr, wire.messages().filter(|record| involves_host(record)));
+    let echoes = Echoes::new(stderr, wire.messages().filter(|record| involves(record, host)));
     let is_call_stack = call_stack_lines(&stderr.text);
 
     let mut events = Vec::new();
     for simultaneous in TimedLine::all_in(stderr).chunk_by(|line, next| line.at == next.at) {
-        let at = simultaneous[0].at;
-        let send_slots = wire.sends_at(at, host);
-        let fallback_slot = wire.slot_after_all(at, involves_host);
-
+        let slots = LogSlots::new(wire, host, simultaneous[0].at);
         for line in simultaneous.iter().filter(|line| !echoes.is_echo(line.text)) {
-            // The number of sends before the line is also the index of the next send.
-            let earlier_sends = stderr.printed_before.get(line.index);
-            let next_send_slot = earlier_sends.and_then(|count| send_slots.get(*count as usize)).copied();
             let kind = EventKind::Log { host, line: line.text, is_call_stack: is_call_stack[line.index] };
-            events.push(SlottedEvent::new(next_send_slot.unwrap_or(fallback_slot), at, kind));
+            events.push(SlottedEvent::new(slots.slot_of(stderr, line), line.at, kind));
         }
     }
     events
 }
 
-/// Returns an incident for each mute and each crash. A mute precedes the messages that were ignored because of it.
-fn mutes_and_crashes<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
-    let mut events = Vec::new();
-    for mute in evidence.journal.mutes() {
-        let text = format!("{} is muted (ignored) for an invalid line ({}): {}", mute.node, mute.reason, mute.line);
-        let mut incident = SlottedEvent::incident(wire, mute.at, Some(&mute.node), text);
-        if let Some(first_ignored) = wire.indices_at(mute.at, |it| it.src == mute.node && is_ignored(it)).next() {
-            incident.slot = first_ignored;
-        }
-        events.push(incident);
-    }
-
-    for crash in evidence.journal.crashes() {
-        let text = format!("{} crashes ({})", crash.node, crash.status);
-        events.push(SlottedEvent::incident(wire, crash.at, Some(&crash.node), text));
-    }
-    events
+/// Returns the incident for a mute, placed before the messages that were ignored because of it.
+fn mute_incident<'a>(wire: &Wire<'a>, mute: &MuteRecord) -> SlottedEvent<'a> {
+    let text = format!("{} is muted (ignored) for an invalid line ({}): {}", mute.node, mute.reason, mute.line);
+    let incident = SlottedEvent::incident(wire, mute.at, Some(&mute.node), text);
+    let first_ignored = wire.indices_at(mute.at, |it| it.src == mute.node && is_ignored(it)).next();
+    SlottedEvent { slot: first_ignored.unwrap_or(incident.slot), ..incident }
 }
 
-/// Returns an incident for each moment from which a part of the run was not recorded.
-fn recording_ends<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
+fn crash_incident<'a>(wire: &Wire<'a>, crash: &CrashRecord) -> SlottedEvent<'a> {
+    let text = format!("{} crashes ({})", crash.node, crash.status);
+    SlottedEvent::incident(wire, crash.at, Some(&crash.node), text)
+}
+
+/// Returns an incident for each category of traffic that the journal stopped recording.
+fn journal_truncations<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
     let journal = evidence.journal;
     let TruncationTimes { clients, servers } = journal.truncated_at();
     let transfers = if journal.are_transfers_truncated() { journal.transfers().last().map(|it| it.sent) } else { None };
@@ -320,8 +335,13 @@ fn recording_ends<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEv
         let text = format!("the journal is full, and has no later {category}");
         events.push(SlottedEvent::incident(wire, end, None, text));
     }
+    events
+}
 
-    for (host, stderr) in journal.stderr() {
+/// Returns an incident for each host whose last lines of stderr were not recorded.
+fn stderr_truncations<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<SlottedEvent<'a>> {
+    let mut events = Vec::new();
+    for (host, stderr) in evidence.journal.stderr() {
         if stderr.left > 0
             && let Some(&end) = stderr.times.last()
         {

@@ -18,21 +18,28 @@ struct FaultChange {
     text: String,
 }
 
-/// Returns the rows for each position of the history at which an operation of the nemesis was invoked.
-pub(super) fn rows<'a>(evidence: &Evidence<'a>) -> BTreeMap<usize, Vec<EventKind<'a>>> {
+/// Returns the incidents for each position of the history at which an operation of the nemesis was invoked.
+pub(super) fn incidents_by_position<'a>(evidence: &Evidence<'a>) -> BTreeMap<usize, Vec<EventKind<'a>>> {
     let mut changes = starts(evidence);
     changes.extend(explicit_ends(evidence));
+    changes.extend(unfinished_changes(evidence));
+
+    let mut incidents = BTreeMap::<_, Vec<_>>::new();
+    for FaultChange { position, host, text } in changes {
+        let incident = EventKind::Incident { hosts: Vec::from_iter(host), text: format!("fault: {text}") };
+        incidents.entry(position).or_default().push(incident);
+    }
+    incidents
+}
+
+/// Returns the operations of the nemesis that were still open at the end of the test.
+fn unfinished_changes(evidence: &Evidence<'_>) -> Vec<FaultChange> {
+    let mut changes = Vec::new();
     for (invoked, name) in evidence.faults().spans.unfinished() {
         let text = format!("`{name}` begins, and the test ends before it completes");
         changes.push(FaultChange { position: invoked.position, host: None, text });
     }
-
-    let mut rows = BTreeMap::<_, Vec<_>>::new();
-    for FaultChange { position, host, text } in changes {
-        let row = EventKind::Incident { hosts: Vec::from_iter(host), text: format!("fault: {text}") };
-        rows.entry(position).or_default().push(row);
-    }
-    rows
+    changes
 }
 
 /// Returns the start of each fault, followed by the damage that the fault did.
@@ -85,14 +92,19 @@ fn describe_kill(span: &FaultSpan, has_power_loss: bool) -> Option<String> {
     }
 
     let host = span.place();
-    let is_client = client_id(&host).is_some_and(|id| client_name(id) == host);
-    Some(if is_client || !has_power_loss {
+    let loses_power = has_power_loss && !is_client_name(&host);
+    Some(if !loses_power {
         format!("{host} is killed")
     } else if span.undone.is_empty() {
         format!("{host} loses power")
     } else {
         format!("{host} loses power, which undoes {}", span.undone.join(", "))
     })
+}
+
+/// Returns whether a name is spelled exactly as a client's. Parsing alone would also accept `c01`.
+fn is_client_name(name: &str) -> bool {
+    client_id(name).is_some_and(|id| client_name(id) == name)
 }
 
 fn describe_end(span: &FaultSpan) -> String {

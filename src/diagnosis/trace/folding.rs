@@ -20,6 +20,16 @@ pub(super) struct Row {
     pub(super) role: FoldRole,
 }
 
+impl Row {
+    /// Creates one row for a `group` of alike events, which must not be empty.
+    fn for_group(mut group: Vec<usize>, role: FoldRole) -> Self {
+        // Final replies are shown at the last one, so that their row follows every event that affected them.
+        let representative = if role == FoldRole::FinalReply { group.len() - 1 } else { 0 };
+        let shown = group.remove(representative);
+        Self { shown, folded: group, role }
+    }
+}
+
 /// The way in which an event may be folded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum FoldRole {
@@ -33,7 +43,7 @@ pub(super) enum FoldRole {
 }
 
 /// How much is folded. Each level includes the previous one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Folding {
     /// The socket transfers of a link between two other events.
     Transfers,
@@ -55,20 +65,16 @@ struct Likeness<'a> {
 /// Returns the rows of the events in order, with alike events sharing a row. `roles` has an entry for each event.
 pub(super) fn fold(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -> Vec<Row> {
     let mut rows = Vec::new();
-    for mut group in group_alike(events, roles, folding) {
+    for group in group_alike(events, roles, folding) {
         let first = group[0];
         let role = roles[first];
         let is_ordinary = role == FoldRole::Other && !events[first].is_transfer();
         if is_ordinary && group.len() < MIN_REPEATS {
             // A few repeats of a message or a log line are easier to read in full.
             rows.extend(group.into_iter().map(|shown| Row { shown, folded: Vec::new(), role }));
-            continue;
+        } else {
+            rows.push(Row::for_group(group, role));
         }
-
-        // Final replies are shown at the last one, so that their row follows every event that affected them.
-        let representative = if role == FoldRole::FinalReply { group.len() - 1 } else { 0 };
-        let shown = group.remove(representative);
-        rows.push(Row { shown, folded: group, role });
     }
     rows.sort_by_key(|row| row.shown);
     rows
@@ -78,13 +84,13 @@ pub(super) fn fold(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -
 fn group_alike(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -> Vec<Vec<usize>> {
     let mut groups = Vec::new();
     let mut by_likeness: HashMap<_, Vec<usize>> = HashMap::new();
-    let mut transfer_run = 0;
+    let mut burst = 0;
     for (index, event) in events.iter().enumerate() {
-        // At the lowest level, transfers are not folded across another event.
+        // The lightest folding joins only the transfers of one burst, which any other event ends.
         if folding == Folding::Transfers && !event.is_transfer() {
-            transfer_run += 1;
+            burst += 1;
         }
-        match likeness(event, roles[index], folding, transfer_run) {
+        match likeness(event, roles[index], folding, burst) {
             Some(likeness) => by_likeness.entry(likeness).or_default().push(index),
             None => groups.push(vec![index]),
         }
@@ -94,28 +100,34 @@ fn group_alike(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -> Ve
 }
 
 /// Returns what an event must share with others to be folded, or `None` if it is not folded. Transfers are alike only
-/// within one `transfer_run`.
-fn likeness<'a>(event: &Event<'a>, role: FoldRole, folding: Folding, transfer_run: usize) -> Option<Likeness<'a>> {
+/// within one `burst`.
+fn likeness<'a>(event: &Event<'a>, role: FoldRole, folding: Folding, burst: usize) -> Option<Likeness<'a>> {
     let may_fold = match role {
         FoldRole::Pinned => false,
         FoldRole::FinalRequest | FoldRole::FinalReply => true,
-        FoldRole::Other => event.is_transfer() || folding > Folding::Transfers,
+        FoldRole::Other => event.is_transfer() || folding != Folding::Transfers,
     };
     if !may_fold {
         return None;
     }
 
+    let content = comparable_content(event, burst)?;
+    let is_per_link = role == FoldRole::Other && folding != Folding::AcrossLinks;
+    let link = if is_per_link { event.link() } else { None };
+    let fates = event.fates().iter().map(|(_, fate)| fate.name()).collect();
+    Some(Likeness { role, link, content, fates })
+}
+
+/// Returns a text that is equal for events that say the same, or `None` for a kind of event that is never folded.
+fn comparable_content(event: &Event<'_>, burst: usize) -> Option<String> {
     let content = match event.kind {
-        EventKind::Transfer(record) => format!("{transfer_run} {}", record.member("port").unwrap_or_default()),
+        EventKind::Transfer(record) => format!("{burst} {}", record.member("port").unwrap_or_default()),
         EventKind::Message(record) => without_ids(record),
         // Lines that differ only in their numbers, such as timestamps, are alike.
         EventKind::Log { line, .. } => line.replace(|letter: char| letter.is_ascii_digit(), ""),
         EventKind::LateArrival { .. } | EventKind::Operation { .. } | EventKind::Incident { .. } => return None,
     };
-    let is_per_link = role == FoldRole::Other && folding < Folding::AcrossLinks;
-    let link = if is_per_link { event.link() } else { None };
-    let fates = event.fates().iter().map(|(_, fate)| fate.name()).collect();
-    Some(Likeness { role, link, content, fates })
+    Some(content)
 }
 
 /// Returns a body without the fields that number messages.

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashSet};
 use gossip_gloomers_simulator::cluster::facts::{FactReport, fingerprint};
 use serde::Serialize;
 
-use super::event::{Event, EventKind, is_ignored};
+use super::event::{Event, EventKind, is_ignored, position_of_record};
 use crate::evidence::Evidence;
 use crate::excerpt::Focus;
 
@@ -74,7 +74,7 @@ impl Citation {
     /// Returns the position of the cited event, if the run recorded it. Of several matching log lines, the last counts.
     fn find(&self, evidence: &Evidence<'_>, events: &[Event<'_>]) -> Option<usize> {
         match self {
-            Self::Message(id) => events.iter().position(|event| event.id() == Some(*id)),
+            Self::Message(id) => position_of_record(events, *id),
             Self::IgnoredMessage { id, to } => events.iter().position(|event| {
                 let Some(message) = event.message() else { return false };
                 is_ignored(message) && message.id == *id && *message.dest == **to
@@ -121,7 +121,7 @@ fn find_history_entry(evidence: &Evidence<'_>, events: &[Event<'_>], entry_index
         Some(reply) if is_completion => reply,
         _ => *evidence.exchange(operation).requests.first()?,
     };
-    events.iter().position(|event| event.id() == Some(message.id))
+    position_of_record(events, message.id)
 }
 
 pub(super) fn mark_cited(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations: &[Citation]) {
@@ -134,15 +134,17 @@ pub(super) fn mark_cited(evidence: &Evidence<'_>, events: &mut [Event<'_>], cita
     }
 }
 
-/// Marks the cited events, and the first [`MAX_SELECTED`] messages that steps selected. Returns the number of further
-/// selected messages.
-pub(super) fn mark(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations: &[Citation]) -> usize {
-    mark_cited(evidence, events, citations);
-    let selected: BTreeSet<u64> = evidence.journal.step_effects.iter().map(|(id, _)| *id).collect();
+/// Returns the IDs of the messages that steps of the plan selected.
+pub(super) fn selected_messages(evidence: &Evidence<'_>) -> BTreeSet<u64> {
+    evidence.journal.step_effects.iter().map(|(id, _)| *id).collect()
+}
+
+/// Marks the sends and the late arrivals of the first `MAX_SELECTED` of the `selected` messages.
+pub(super) fn mark_selected(events: &mut [Event<'_>], selected: &BTreeSet<u64>) {
     let to_mark: HashSet<_> = selected.iter().take(MAX_SELECTED).collect();
     for event in events {
-        let id = if let EventKind::LateArrival { record, .. } = event.kind { Some(record.id) } else { event.id() };
-        event.is_marked |= id.is_some_and(|id| to_mark.contains(&id));
+        let message_id =
+            if let EventKind::LateArrival { record, .. } = event.kind { Some(record.id) } else { event.id() };
+        event.is_marked |= message_id.is_some_and(|id| to_mark.contains(&id));
     }
-    selected.len() - to_mark.len()
 }

@@ -11,7 +11,9 @@ use crate::evidence::Evidence;
 
 /// A message is unusual if its link has not carried its type for this time, and for this many of its usual gaps.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
-const MIN_GAPS: u32 = 5;
+const SILENCE_FACTOR: u32 = 5;
+/// The number of gaps from which their median counts as the usual gap.
+const MIN_GAPS_FOR_MEDIAN: usize = 6;
 /// A message is also unusual if its link carries its type at most this often.
 const MAX_RARE: usize = 2;
 
@@ -74,13 +76,13 @@ fn unusual_in_series(events: &[Event<'_>], positions: &[usize]) -> Vec<UnusualMe
 /// Returns the shortest gap that counts as a silence in a series of messages with these gaps.
 fn min_silence(gaps: &[Duration]) -> Duration {
     // Heartbeats have a usual gap, but a few elections do not.
-    if gaps.len() <= MIN_GAPS as usize {
+    if gaps.len() < MIN_GAPS_FOR_MEDIAN {
         return MIN_SILENCE;
     }
     let mut sorted = gaps.to_vec();
     sorted.sort_unstable();
     let median = sorted[sorted.len() / 2];
-    MIN_SILENCE.max(median * MIN_GAPS)
+    MIN_SILENCE.max(median * SILENCE_FACTOR)
 }
 
 /// Finds the last overdue request to any of the `nodes`. Returns it, preceded by the other overdue requests to that
@@ -95,17 +97,20 @@ pub(super) fn unanswered_requests(
     if evidence.journal.truncated_at().clients.is_some() {
         return Vec::new();
     }
-    let mut requests = delivered_requests(evidence, events);
-    requests.retain(|it| nodes.contains(it.node));
+    let requests = delivered_requests(evidence, events);
+    match requests.iter().rposition(|it| nodes.contains(it.node) && it.is_overdue(end)) {
+        Some(last) => overdue_since_success(&requests[..=last], requests[last].node, end),
+        None => Vec::new(),
+    }
+}
 
-    let is_overdue = |request: &DeliveredRequest<'_>| request.reply.is_none() && end.since(request.sent) >= MIN_WAIT;
-    let Some(last_overdue) = requests.iter().rposition(is_overdue) else { return Vec::new() };
-    let silent_node = requests[last_overdue].node;
-    requests.truncate(last_overdue + 1);
-    requests.retain(|it| it.node == silent_node);
-
-    let after_last_success = requests.iter().rposition(DeliveredRequest::has_succeeded).map_or(0, |index| index + 1);
-    requests[after_last_success..].iter().filter(|it| is_overdue(it)).map(|it| it.position).collect()
+/// Returns, in order, the positions of the overdue requests to a node that follow its last successful one.
+fn overdue_since_success(requests: &[DeliveredRequest<'_>], node: &str, end: Time) -> Vec<usize> {
+    let latest_first = requests.iter().rev().filter(|it| it.node == node);
+    let since_success = latest_first.take_while(|it| !it.has_succeeded());
+    let mut positions: Vec<_> = since_success.filter(|it| it.is_overdue(end)).map(|it| it.position).collect();
+    positions.reverse();
+    positions
 }
 
 /// A client's request that reached its node.
@@ -117,6 +122,10 @@ struct DeliveredRequest<'a> {
 }
 
 impl DeliveredRequest<'_> {
+    fn is_overdue(&self, end: Time) -> bool {
+        self.reply.is_none() && end.since(self.sent) >= MIN_WAIT
+    }
+
     fn has_succeeded(&self) -> bool {
         self.reply.is_some_and(|reply| reply.header.kind_or_empty() != "error")
     }

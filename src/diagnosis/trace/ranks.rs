@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use super::event::{Event, EventKind, messages_in, records_in};
 use super::folding::FoldRole;
 use super::marks::{Citation, TraceSubject};
-use crate::evidence::{Evidence, OpTime as _, RecordExt as _};
+use crate::evidence::{ClientOp, Evidence, OpTime as _, RecordExt as _};
 
 /// A message follows a request if it reaches or leaves the node within this time. Most timers of nodes are shorter.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -22,6 +22,9 @@ const MAX_CALLS: usize = 16;
 
 /// The number of messages that show how a flood starts.
 const FLOOD_START: usize = 8;
+
+/// The distance that wins among the events with the same reason.
+const NEAREST: usize = 0;
 
 /// The reasons to show an event, most important first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,13 +62,7 @@ pub(super) struct Ranking {
 impl Ranking {
     /// Ranks each event by itself, and then raises the messages that matter because of other events.
     pub(super) fn new(evidence: &Evidence<'_>, events: &[Event<'_>], subject: &TraceSubject) -> Self {
-        let cited_invocations: HashSet<_> = events
-            .iter()
-            .flat_map(|event| &event.cited_ops)
-            .filter_map(|index| evidence.operation(*index))
-            .map(|operation| operation.invocation.index)
-            .collect();
-
+        let cited_invocations = cited_invocations(evidence, events);
         let mut ranking = Self::initial(evidence, events, &cited_invocations);
         ranking.raise_aftermaths(evidence, events);
         ranking.raise_calls(evidence, events, &cited_invocations);
@@ -85,11 +82,11 @@ impl Ranking {
 
         let mut ranks = ranks_by_kind(evidence, events, &invocations);
         let mut roles = Vec::with_capacity(events.len());
-        for (index, event) in events.iter().enumerate() {
+        for (index, (event, rank)) in events.iter().zip(&mut ranks).enumerate() {
             if event.is_marked || cited_starts.contains(&index) {
-                ranks[index].reason = Reason::Required;
+                rank.reason = Reason::Required;
             }
-            roles.push(fold_role(evidence, event, invocations[index], ranks[index].reason));
+            roles.push(fold_role(evidence, event, invocations[index], rank.reason));
         }
         Self { ranks, roles }
     }
@@ -113,20 +110,22 @@ impl Ranking {
         for (request_index, request) in messages_in(events).filter(|(_, record)| evidence.is_client(&record.src)) {
             // The unmarked requests of the final phase share a row, so the messages after them are not raised.
             let has_own_row = self.roles[request_index] == FoldRole::Pinned;
-            if !has_own_row {
-                continue;
+            if has_own_row && let Some(start) = request.arrivals().next() {
+                let aftermath = RequestAftermath { node: &request.dest, request_index, start };
+                self.raise_aftermath(evidence, events, &aftermath);
             }
-            let Some(start) = request.arrivals().next() else { continue };
-            let aftermath = RequestAftermath { node: &request.dest, request_index, start };
+        }
+    }
 
-            let is_cited = self.ranks[request_index].reason == Reason::Required;
-            let incoming_reason = if is_cited { Reason::NearCited } else { Reason::Aftermath };
-            for (order, index) in aftermath.incoming(evidence, events).into_iter().enumerate() {
-                self.raise_and_pin(index, incoming_reason, order);
-            }
-            for (order, index) in aftermath.outgoing(evidence, events).into_iter().enumerate() {
-                self.raise_and_pin(index, Reason::Aftermath, order);
-            }
+    /// Raises and pins the messages that follow one request. If the request is cited, the incoming ones rank higher.
+    fn raise_aftermath(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], aftermath: &RequestAftermath<'_>) {
+        let is_cited = self.ranks[aftermath.request_index].reason == Reason::Required;
+        let incoming_reason = if is_cited { Reason::NearCited } else { Reason::Aftermath };
+        for (order, index) in aftermath.incoming(evidence, events).into_iter().enumerate() {
+            self.raise_and_pin(index, incoming_reason, order);
+        }
+        for (order, index) in aftermath.outgoing(evidence, events).into_iter().enumerate() {
+            self.raise_and_pin(index, Reason::Aftermath, order);
         }
     }
 
@@ -139,13 +138,13 @@ impl Ranking {
     }
 
     /// For each marked message that arrived late, finds the next thing that its receiver sent. That event is pinned to
-    /// its own row and gets at least the best `NearCited` rank (distance 0).
+    /// its own row and gets at least the best `NearCited` rank.
     fn raise_reactions(&mut self, events: &[Event<'_>]) {
         for (arrival_index, event) in events.iter().enumerate().filter(|(_, event)| event.is_marked) {
             let EventKind::LateArrival { record: arrived, .. } = event.kind else { continue };
             let reaction = records_in(events).find(|(index, it)| *index > arrival_index && it.src == arrived.dest);
             if let Some((index, _)) = reaction {
-                self.raise_and_pin(index, Reason::NearCited, 0);
+                self.raise_and_pin(index, Reason::NearCited, NEAREST);
             }
         }
     }
@@ -156,17 +155,17 @@ impl Ranking {
     /// operations. This applies only to the first `MAX_CALLS` service messages of the run.
     fn raise_calls(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], cited_invocations: &HashSet<u64>) {
         let operations: Vec<_> = evidence.operations().filter(|it| !is_final(it.invocation)).collect();
+        let is_cited = |operation: &ClientOp<'_>| cited_invocations.contains(&operation.invocation.index);
+
         let calls = messages_in(events).filter(|(_, message)| message.involves_service());
         for (order, (index, call)) in calls.enumerate() {
             let sent_us = evidence.us(call.sent);
-            let mut open_operations = operations.iter().filter(|it| it.span_us().contains(&sent_us)).peekable();
-            if open_operations.peek().is_none() {
-                continue;
+            let is_open = |operation: &ClientOp<'_>| operation.span_us().contains(&sent_us);
+            if order < MAX_CALLS && operations.iter().any(|it| is_open(it) && is_cited(it)) {
+                self.raise(index, Reason::NearCited, order);
+            } else if operations.iter().any(is_open) {
+                self.raise(index, Reason::Call, order);
             }
-
-            let is_during_cited = open_operations.any(|it| cited_invocations.contains(&it.invocation.index));
-            let reason = if is_during_cited && order < MAX_CALLS { Reason::NearCited } else { Reason::Call };
-            self.raise(index, reason, order);
         }
     }
 
@@ -176,18 +175,20 @@ impl Ranking {
     fn raise_flood(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], citations: &[Citation]) {
         let server_messages = || messages_in(events).filter(|(_, record)| evidence.is_between_servers(record));
         let first_cited = server_messages().find(|(_, record)| citations.contains(&Citation::Message(record.id)));
-        let messages_before_flood = match first_cited {
-            Some((_, cited)) => {
-                let flood_type = cited.kind();
-                server_messages().take_while(|(_, record)| record.kind() != flood_type).count()
-            }
-            None => 0,
-        };
+        let cited_type = first_cited.map(|(_, record)| record.kind());
+        let has_other_type = |record: &MessageRecord| cited_type.as_ref().is_some_and(|cited| record.kind() != *cited);
 
-        for (index, _) in server_messages().skip(messages_before_flood).take(FLOOD_START) {
-            self.raise_and_pin(index, Reason::NearCited, 0);
+        let flood = server_messages().skip_while(|(_, record)| has_other_type(record));
+        for (index, _) in flood.take(FLOOD_START) {
+            self.raise_and_pin(index, Reason::NearCited, NEAREST);
         }
     }
+}
+
+/// Returns the indices in the history at which the cited operations were invoked.
+fn cited_invocations(evidence: &Evidence<'_>, events: &[Event<'_>]) -> HashSet<u64> {
+    let cited_entries = events.iter().flat_map(|event| &event.cited_ops);
+    cited_entries.filter_map(|index| evidence.operation(*index)).map(|operation| operation.invocation.index).collect()
 }
 
 /// Returns the initial rank of each event: a reason to show it, and a distance that breaks ties. `invocations` holds,
@@ -198,7 +199,7 @@ impl Ranking {
 /// before the final phase.
 fn ranks_by_kind(evidence: &Evidence<'_>, events: &[Event<'_>], invocations: &[Option<&Op>]) -> Vec<Rank> {
     let marks_us: Vec<_> = events.iter().filter(|it| it.is_marked).map(|it| evidence.us(it.at)).collect();
-    let distance_to_mark = |us| marks_us.iter().map(|mark_us| mark_us.abs_diff(us)).min().unwrap_or_default();
+    let us_to_nearest_mark = |us| marks_us.iter().map(|mark_us| mark_us.abs_diff(us)).min().unwrap_or_default();
 
     let mut ranks = Vec::with_capacity(events.len());
     let mut last_step = None;
@@ -210,13 +211,18 @@ fn ranks_by_kind(evidence: &Evidence<'_>, events: &[Event<'_>], invocations: &[O
         }
 
         let distance = match invocation {
-            Some(invocation) => distance_to_mark(invocation.time_us()),
-            None if reason == Reason::Incident => distance_to_mark(evidence.us(event.at)),
-            None => last_step.map_or(u64::MAX, |step| event.at.as_nanos() - step.as_nanos()),
+            Some(invocation) => us_to_nearest_mark(invocation.time_us()),
+            None if reason == Reason::Incident => us_to_nearest_mark(evidence.us(event.at)),
+            None => ns_since_step(event, last_step),
         };
         ranks.push(Rank { reason, distance });
     }
     ranks
+}
+
+/// Returns the time from an earlier step to an event. An event before the first step gets the greatest distance.
+fn ns_since_step(event: &Event<'_>, step: Option<Time>) -> u64 {
+    step.map_or(u64::MAX, |step| event.at.as_nanos() - step.as_nanos())
 }
 
 /// Returns whether an operation belongs to the final phase. Kafka's final polls have another mark than final reads.
@@ -237,7 +243,7 @@ impl RequestAftermath<'_> {
     }
 
     /// Returns whether a time of the event with this index is in the aftermath. The index breaks a tie with the start.
-    fn contains(&self, time: Time, index: usize) -> bool {
+    fn is_in_period(&self, time: Time, index: usize) -> bool {
         (self.start, self.request_index) < (time, index) && time <= self.end()
     }
 
@@ -246,17 +252,19 @@ impl RequestAftermath<'_> {
         let mut received: Vec<_> = messages_in(events)
             .take_while(|(_, it)| it.sent <= self.end())
             .filter(|(_, it)| &*it.dest == self.node && !evidence.is_client(&it.src))
-            .filter(|(index, it)| self.first_arrival(it, *index).is_some())
+            .filter_map(|(index, message)| Some((self.first_arrival(message, index)?, index, message)))
             .collect();
-        received.sort_by_key(|(index, it)| self.first_arrival(it, *index));
-        first_of_each_kind(received.into_iter())
+        received.sort_by_key(|(arrival, ..)| *arrival);
+        first_of_each_kind(received.into_iter().map(|(_, index, message)| (index, message)))
     }
 
     /// Returns the first arrival of a message during the aftermath. `index` is that of the message's event.
     fn first_arrival(&self, message: &MessageRecord, index: usize) -> Option<Time> {
         // A message that was under way may be delivered after the request, even at the same instant.
         let was_under_way = message.sent < self.start;
-        message.arrivals().find(|&arrival| self.contains(arrival, index) || (was_under_way && arrival == self.start))
+        message
+            .arrivals()
+            .find(|&arrival| self.is_in_period(arrival, index) || (was_under_way && arrival == self.start))
     }
 
     /// Returns the indices of the first messages of each link and type that the node sends to other servers.
@@ -264,7 +272,7 @@ impl RequestAftermath<'_> {
         let sent = messages_in(events)
             .take_while(|(_, it)| it.sent <= self.end())
             .filter(|(_, it)| &*it.src == self.node && !evidence.is_client(&it.dest))
-            .filter(|(index, it)| self.contains(it.sent, *index));
+            .filter(|(index, it)| self.is_in_period(it.sent, *index));
         first_of_each_kind(sent)
     }
 }
@@ -272,8 +280,17 @@ impl RequestAftermath<'_> {
 /// Returns the indices of the first [`MAX_FOLLOWERS`] messages that differ in their link or type.
 fn first_of_each_kind<'a>(messages: impl Iterator<Item = (usize, &'a MessageRecord)>) -> Vec<usize> {
     let mut seen = HashSet::new();
-    let distinct = messages.filter(|(_, record)| seen.insert((&record.src, &record.dest, record.kind())));
-    distinct.take(MAX_FOLLOWERS).map(|(index, _)| index).collect()
+    let mut indices = Vec::new();
+    for (index, record) in messages {
+        let is_new = seen.insert((&record.src, &record.dest, record.kind()));
+        if is_new {
+            indices.push(index);
+        }
+        if indices.len() == MAX_FOLLOWERS {
+            break;
+        }
+    }
+    indices
 }
 
 /// Decides how an event may be folded. `invocation` is that of the operation to which the event belongs.

@@ -118,16 +118,8 @@ impl<'a> RowWriter<'a> {
             labels.push(format!("message {}", record.id));
         }
         labels.extend(event.cited_ops.iter().map(|index| format!("operation {index}")));
-
-        let Some(id) = event.id() else { return labels };
-        for effect in self.evidence.step_effects(id) {
-            let label = match effect {
-                StepEffect::Delayed => "LATENCY set by a step",
-                StepEffect::Postponed => "POSTPONED",
-                StepEffect::StaleReply => "STALE",
-                StepEffect::Dropped | StepEffect::Duplicated | StepEffect::StaleRequest => continue,
-            };
-            labels.push(label.to_owned());
+        if let Some(id) = event.id() {
+            labels.extend(self.evidence.step_effects(id).filter_map(effect_label).map(str::to_owned));
         }
         labels
     }
@@ -172,14 +164,17 @@ impl<'a> RowWriter<'a> {
         if arrival.since(record.sent) >= MIN_NOTABLE_DELAY {
             return true;
         }
+        // An arrival time that prints like the send time would tell the reader nothing.
+        self.is_receiver_active(index, record, arrival) && self.time(arrival) != self.time(record.sent)
+    }
 
+    /// Returns whether the receiver of the `record` at `index` sent something or got a later message before `arrival`.
+    fn is_receiver_active(&self, index: usize, record: &MessageRecord, arrival: Time) -> bool {
         let meanwhile = self.events[index + 1..].iter().take(MAX_LOOKAHEAD).take_while(|later| later.at < arrival);
-        let is_receiver_active = meanwhile.filter_map(Event::record).any(|later| {
+        meanwhile.filter_map(Event::record).any(|later| {
             let overtakes = later.dest == record.dest && later.arrivals().any(|at| at < arrival);
             overtakes || later.src == record.dest
-        });
-        // An arrival time that prints like the send time would tell the reader nothing.
-        is_receiver_active && self.time(arrival) != self.time(record.sent)
+        })
     }
 
     /// Describes the other events that a row stands for.
@@ -202,8 +197,12 @@ impl<'a> RowWriter<'a> {
         let nodes: BTreeSet<&str> = self.folded_events(row).filter_map(Event::record).map(node_of).collect();
         let repeats_shown_node = self.events[row.shown].record().is_some_and(|shown| nodes.contains(node_of(shown)));
         let is_once_per_node = nodes.len() == count && !repeats_shown_node;
-        let amount = if is_once_per_node { "the same".to_owned() } else { format!("{count} more like it") };
-        format!("{amount} {preposition} {}", list(nodes))
+
+        if is_once_per_node {
+            format!("the same {preposition} {}", list(nodes))
+        } else {
+            format!("{count} more like it {preposition} {}", list(nodes))
+        }
     }
 
     /// Describes the folded events up to the `last`, such as `7 more like it on 2 links until 1.6334 s`.
@@ -216,21 +215,34 @@ impl<'a> RowWriter<'a> {
             format!("{count} more like it")
         };
 
-        let mut links: BTreeSet<_> = self.folded_events(row).map(Event::link).collect();
-        links.insert(self.events[row.shown].link());
-        let spread = if links.len() == 1 {
-            String::new()
-        } else if last.is_log() {
-            format!(" in {}", counted(links.len(), "log"))
-        } else {
-            format!(" on {}", counted(links.len(), "link"))
+        let spread = match self.count_links(row) {
+            1 => String::new(),
+            logs if last.is_log() => format!(" in {}", counted(logs, "log")),
+            links => format!(" on {}", counted(links, "link")),
         };
         format!("{amount}{spread} until {}", self.time(last.at))
+    }
+
+    /// Returns the number of different links, or logs, among all events of a row.
+    fn count_links(&self, row: &Row) -> usize {
+        let mut links: BTreeSet<_> = self.folded_events(row).map(Event::link).collect();
+        links.insert(self.events[row.shown].link());
+        links.len()
     }
 }
 
 fn with_notes(description: String, notes: &[String]) -> String {
     if notes.is_empty() { description } else { format!("{description}  ({})", notes.join("; ")) }
+}
+
+/// Returns the label for the effect of a step on a message, if a row shows one.
+const fn effect_label(effect: StepEffect) -> Option<&'static str> {
+    match effect {
+        StepEffect::Delayed => Some("LATENCY set by a step"),
+        StepEffect::Postponed => Some("POSTPONED"),
+        StepEffect::StaleReply => Some("STALE"),
+        StepEffect::Dropped | StepEffect::Duplicated | StepEffect::StaleRequest => None,
+    }
 }
 
 /// Formats a body as its type and its fields, such as `snapshot index=26`. Long fields come last, where the text is

@@ -5,7 +5,7 @@ use gossip_gloomers_simulator::network::MessageRecord;
 use super::event::{Event, EventKind};
 use super::events;
 use super::folding::{FoldRole, Folding, Row, fold};
-use super::marks::{TraceSubject, mark};
+use super::marks::{MAX_SELECTED, TraceSubject, mark_cited, mark_selected, selected_messages};
 use super::ranks::{Rank, Ranking, Reason, is_final};
 use super::rows::{INDENT, RowWriter, SendPlaces};
 use crate::evidence::Evidence;
@@ -38,8 +38,8 @@ pub struct ShortTrace<'a> {
     omitted: Vec<Row>,
     /// The number of log lines that were left out because they only list a call stack.
     call_stack_lines: usize,
-    /// The number of messages that steps selected, beyond those that are marked.
-    unmarked: usize,
+    /// The number of messages that steps selected, whether or not they are marked.
+    selected_count: usize,
     focus: Vec<Focus>,
 }
 
@@ -54,7 +54,9 @@ impl<'a> ShortTrace<'a> {
         }
 
         let mut events = events::collect(evidence);
-        let unmarked = mark(evidence, &mut events, &subject.citations);
+        let selected = selected_messages(evidence);
+        mark_cited(evidence, &mut events, &subject.citations);
+        mark_selected(&mut events, &selected);
         events.retain(|event| event.is_marked || !event.is_setup);
         let call_stack_lines = remove_call_stacks(&mut events);
 
@@ -64,7 +66,7 @@ impl<'a> ShortTrace<'a> {
         if rows.len() > MAX_WHOLE_LINES {
             omitted = remove_minor_rows(&mut rows, &ranks);
         }
-        Self { events, ranks, rows, omitted, call_stack_lines, unmarked, focus: subject.focus }
+        Self { events, ranks, rows, omitted, call_stack_lines, selected_count: selected.len(), focus: subject.focus }
     }
 
     /// Returns the IDs of the messages that are shown.
@@ -87,13 +89,18 @@ impl<'a> ShortTrace<'a> {
             let mark = if self.events[row.shown].is_marked { MARK } else { ' ' };
             lines.push(format!("{mark} {}", writer.text(row)));
         }
-
-        let mut notes = Vec::from_iter(self.count_omitted(evidence).describe());
-        if self.unmarked > 0 {
-            notes.push(format!("The plan's steps selected {}.", counted(self.unmarked, "more message")));
-        }
-        lines.extend(notes.iter().map(|note| format!("  {:INDENT$}{note}", "")));
+        lines.extend(self.footnotes(evidence).iter().map(|note| format!("  {:INDENT$}{note}", "")));
         lines
+    }
+
+    /// Returns the sentences that count the omitted events, and the selected messages that were too many to mark.
+    fn footnotes(&self, evidence: &Evidence<'_>) -> Vec<String> {
+        let mut notes = Vec::from_iter(self.count_omitted(evidence).describe());
+        let unmarked = self.selected_count.saturating_sub(MAX_SELECTED);
+        if unmarked > 0 {
+            notes.push(format!("The plan's steps selected {}.", counted(unmarked, "more message")));
+        }
+        notes
     }
 
     fn count_omitted(&self, evidence: &Evidence<'_>) -> OmittedEvents {

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::nemesis::Family;
-use gossip_gloomers_simulator::network::MessageRecord;
+use gossip_gloomers_simulator::network::{CrashRecord, MessageRecord};
 
 use super::entry::WritePath;
-use super::event::{Event, EventKind};
+use super::event::{Event, EventKind, position_of_record};
 use super::marks::{Citation, TraceSubject, mark_cited};
 use super::rows::{RowWriter, SendPlaces};
 use super::short::MARK;
@@ -58,11 +58,8 @@ impl Story {
         let mut events = events::collect(evidence);
         let failure = mark_failure(evidence, &mut events, subject)?;
         events.truncate(failure.position + 1);
-        let end = events[failure.position].at;
 
-        let unanswered = notable::unanswered_requests(evidence, &events, &subject.nodes, end);
-        let write_path = WritePath::for_subject(evidence, subject, end);
-        let leads = StoryLeads::new(&events, unanswered, write_path);
+        let leads = StoryLeads::find(evidence, &events, subject, events[failure.position].at);
         let StorySelection { positions, omitted_faults } = select(evidence, &events, subject, failure, &leads)?;
 
         let writer = RowWriter { evidence, events: &events, places: &SendPlaces::new(), focus: Some(&[]) };
@@ -95,13 +92,13 @@ impl StoryRow {
 
 /// The failure with which a story ends.
 #[derive(Clone, Copy)]
-struct StoryEnd {
+struct FailureEvent {
     position: usize,
     is_crash: bool,
 }
 
 /// Marks the events that the finding cites, and its crash if it has one. Returns the event that shows the failure.
-fn mark_failure(evidence: &Evidence<'_>, events: &mut [Event<'_>], subject: &TraceSubject) -> Option<StoryEnd> {
+fn mark_failure(evidence: &Evidence<'_>, events: &mut [Event<'_>], subject: &TraceSubject) -> Option<FailureEvent> {
     // Cited incidents stay unmarked, because a story selects its faults separately. So do cited log lines, because a
     // whole stack trace would take too many rows.
     let mut citations = subject.citations.clone();
@@ -111,17 +108,25 @@ fn mark_failure(evidence: &Evidence<'_>, events: &mut [Event<'_>], subject: &Tra
     if subject.is_crash
         && let Some(crash) = evidence.journal.crashes().iter().find(|it| subject.nodes.contains(&*it.node))
     {
-        let position =
-            events.iter().rposition(|it| it.at == crash.at && it.is_incident() && it.concerns(&crash.node))?;
-        events[position].is_marked = true;
-        return Some(StoryEnd { position, is_crash: true });
+        mark_crash(events, crash)
+    } else {
+        mark_symptom(evidence, events, subject)
     }
+}
 
-    // If there is no crash to show, the first cited log line is shown in place of the whole stack trace.
+/// Marks the incident that shows a crash, and returns it.
+fn mark_crash(events: &mut [Event<'_>], crash: &CrashRecord) -> Option<FailureEvent> {
+    let position = events.iter().rposition(|it| it.at == crash.at && it.is_incident() && it.concerns(&crash.node))?;
+    events[position].is_marked = true;
+    Some(FailureEvent { position, is_crash: true })
+}
+
+/// Marks the first cited log line, which stands for a whole stack trace, and returns the failure's last symptom.
+fn mark_symptom(evidence: &Evidence<'_>, events: &mut [Event<'_>], subject: &TraceSubject) -> Option<FailureEvent> {
     let first_line = subject.citations.iter().find(|it| matches!(it, Citation::Log { .. })).cloned();
     mark_cited(evidence, events, first_line.as_slice());
     let position = last_symptom(evidence, events, subject)?;
-    Some(StoryEnd { position, is_crash: false })
+    Some(FailureEvent { position, is_crash: false })
 }
 
 /// Returns the position of the last marked event, or else of the last event up to the explanation's last step.
@@ -147,9 +152,13 @@ struct StoryLeads<'a> {
 }
 
 impl<'a> StoryLeads<'a> {
-    fn new(events: &[Event<'_>], unanswered: Vec<usize>, write_path: Option<WritePath<'a>>) -> Self {
-        let Some(path) = write_path else { return Self { unanswered, ..Self::default() } };
-        let position_of = |record: &&MessageRecord| events.iter().position(|it| it.id() == Some(record.id));
+    /// Finds the unanswered requests and the path of the cited write, up to the time `end`.
+    fn find(evidence: &Evidence<'a>, events: &[Event<'_>], subject: &TraceSubject, end: Time) -> Self {
+        let unanswered = notable::unanswered_requests(evidence, events, &subject.nodes, end);
+        let Some(path) = WritePath::for_subject(evidence, subject, end) else {
+            return Self { unanswered, ..Self::default() };
+        };
+        let position_of = |record: &&MessageRecord| position_of_record(events, record.id);
         Self {
             unanswered,
             write_copies: path.copies.iter().filter_map(position_of).collect(),
@@ -166,21 +175,22 @@ impl<'a> StoryLeads<'a> {
     }
 
     /// Returns the note for the event at this position, if it is a copy of the write or the first unanswered request.
-    fn note(&self, evidence: &Evidence<'_>, failure: StoryEnd, position: usize) -> Option<String> {
+    fn note(&self, evidence: &Evidence<'_>, failure: FailureEvent, position: usize) -> Option<String> {
         if self.write_copies.contains(&position) {
             return self.write_path.as_ref().map(WritePath::note);
         }
         let (&first, later) = self.unanswered.split_first()?;
-        if position != first {
-            return None;
-        }
+        if position == first { Some(unanswered_note(evidence, failure, later.len())) } else { None }
+    }
+}
 
-        let may_answer_later = evidence.setting.has_ended_early() && !failure.is_crash;
-        let state = if may_answer_later { "not answered by the end" } else { "never answered" };
-        Some(match later.len() {
-            0 => state.to_owned(),
-            count => format!("{state}, like {}", counted(count, "later request")),
-        })
+/// Returns the note for the first unanswered request, such as `never answered, like 3 later requests`.
+fn unanswered_note(evidence: &Evidence<'_>, failure: FailureEvent, later_requests: usize) -> String {
+    let may_answer_later = evidence.setting.has_ended_early() && !failure.is_crash;
+    let fate = if may_answer_later { "not answered by the end" } else { "never answered" };
+    match later_requests {
+        0 => fate.to_owned(),
+        count => format!("{fate}, like {}", counted(count, "later request")),
     }
 }
 
@@ -196,12 +206,10 @@ fn select(
     evidence: &Evidence<'_>,
     events: &[Event<'_>],
     subject: &TraceSubject,
-    failure: StoryEnd,
+    failure: FailureEvent,
     leads: &StoryLeads<'_>,
 ) -> Option<StorySelection> {
-    let marked = (0..events.len()).filter(|&position| events[position].is_marked);
-    let cited: BTreeSet<_> = marked.rev().take(MAX_CITED).collect();
-
+    let cited = last_cited(events);
     let ranking = StoryRanking { events, nodes: &subject.nodes, landmarks: leads.landmarks(events, &cited) };
     let faults = ranking.faults(evidence);
     let unusual = ranking.unusual_messages(evidence, events[failure.position].at);
@@ -215,11 +223,18 @@ fn select(
     if positions == cited {
         return None;
     }
+    Some(StorySelection { omitted_faults: count_omitted(&faults, &positions), positions })
+}
 
-    // The faults before the first row lie outside the story, so they do not count as omitted.
-    let first_shown = positions.first()?;
-    let omitted_faults = faults.iter().filter(|fault| *fault > first_shown && !positions.contains(fault)).count();
-    Some(StorySelection { positions, omitted_faults })
+/// Returns the positions of the last `MAX_CITED` marked events.
+fn last_cited(events: &[Event<'_>]) -> BTreeSet<usize> {
+    (0..events.len()).rev().filter(|&position| events[position].is_marked).take(MAX_CITED).collect()
+}
+
+/// Counts the `faults` that are not `shown`. The faults before the first row lie outside the story, and do not count.
+fn count_omitted(faults: &[usize], shown: &BTreeSet<usize>) -> usize {
+    let Some(first_shown) = shown.first() else { return 0 };
+    faults.iter().filter(|fault| *fault > first_shown && !shown.contains(fault)).count()
 }
 
 /// Adds the next event of each list in turn, until `max_rows` are chosen.
@@ -314,18 +329,21 @@ impl StoryRanking<'_> {
             let frequency_penalty = frequency.ilog2().max(1).pow(2);
             ranked.push(ScoredEvent { score: self.distance(position) * frequency_penalty, position });
         }
+        self.penalize_repeated_types(&mut ranked);
         ranked.sort_unstable();
+        ranked.into_iter().map(|candidate| candidate.position).collect()
+    }
 
-        // The score of the nth best message of a type is multiplied by n squared, so that the messages of one election
-        // cannot fill the story.
+    /// Sorts the `candidates`, and then multiplies the score of the nth best message of a type by n squared, so that
+    /// the messages of one election cannot fill the story.
+    fn penalize_repeated_types(&self, candidates: &mut [ScoredEvent]) {
+        candidates.sort_unstable();
         let mut counts_by_type = BTreeMap::new();
-        for candidate in &mut ranked {
+        for candidate in candidates {
             let message_type = self.events[candidate.position].message().map(|it| &it.header.kind);
             let count = counts_by_type.entry(message_type).or_insert(0_u32);
             *count += 1;
             candidate.score = candidate.score.saturating_mul(count.saturating_pow(2));
         }
-        ranked.sort_unstable();
-        ranked.into_iter().map(|candidate| candidate.position).collect()
     }
 }

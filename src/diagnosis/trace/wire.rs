@@ -15,6 +15,28 @@ pub(super) struct WireEntry<'a> {
     pub(super) is_transfer: bool,
 }
 
+impl WireEntry<'_> {
+    /// Orders entries by time and ID. A transfer borrows the ID of the first reply in its instant, if there is one, and
+    /// precedes the message with the same ID.
+    fn sort_key(self, first_reply_ids: &HashMap<u64, u64>) -> (Time, u64, bool) {
+        let id = match first_reply_ids.get(&self.record.sent.as_nanos()) {
+            Some(&reply_id) if self.is_transfer => reply_id,
+            _ => self.record.id,
+        };
+        let is_message = !self.is_transfer;
+        (self.record.sent, id, is_message)
+    }
+}
+
+/// Maps each instant, in nanoseconds, to the ID of the first reply that was sent to a client in it.
+fn first_reply_ids(evidence: &Evidence<'_>) -> HashMap<u64, u64> {
+    let mut ids = HashMap::new();
+    for reply in evidence.journal.records().iter().filter(|record| evidence.is_client(&record.dest)) {
+        ids.entry(reply.sent.as_nanos()).or_insert(reply.id);
+    }
+    ids
+}
+
 /// The messages and the socket transfers in the order of sending.
 pub(super) struct Wire<'a> {
     pub(super) entries: Vec<WireEntry<'a>>,
@@ -25,22 +47,12 @@ impl<'a> Wire<'a> {
     /// a client in its instant, because that reply may depend on it.
     pub(super) fn new(evidence: &Evidence<'a>) -> Self {
         let journal = evidence.journal;
-        let mut first_reply_ids = HashMap::new();
-        for reply in journal.records().iter().filter(|record| evidence.is_client(&record.dest)) {
-            first_reply_ids.entry(reply.sent.as_nanos()).or_insert(reply.id);
-        }
-
         let messages = journal.records().iter().chain(journal.ignored_messages());
         let mut entries: Vec<_> = messages.map(|record| WireEntry { record, is_transfer: false }).collect();
         entries.extend(journal.transfers().iter().map(|record| WireEntry { record, is_transfer: true }));
-        entries.sort_by_key(|&WireEntry { record, is_transfer }| {
-            // A transfer sorts as if it had the ID of that reply. For equal IDs, transfers precede messages.
-            let id = match first_reply_ids.get(&record.sent.as_nanos()) {
-                Some(&reply_id) if is_transfer => reply_id,
-                _ => record.id,
-            };
-            (record.sent, id, !is_transfer)
-        });
+
+        let first_reply_ids = first_reply_ids(evidence);
+        entries.sort_by_key(|entry| entry.sort_key(&first_reply_ids));
         Self { entries }
     }
 
