@@ -29,10 +29,10 @@ pub fn parallel_map<T, R: Send>(
 ) -> Vec<R> {
     let items = Mutex::new(items.enumerate());
     let results = Mutex::new(Vec::new());
-    let next = || items.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let take_item = || items.lock().unwrap_or_else(PoisonError::into_inner).next();
     let worker = || {
         while !is_over() {
-            let Some((index, item)) = next() else { return };
+            let Some((index, item)) = take_item() else { return };
             if let Some(result) = work(item) {
                 results.lock().unwrap_or_else(PoisonError::into_inner).push((index, result));
             }
@@ -44,8 +44,11 @@ pub fn parallel_map<T, R: Send>(
         }
     });
 
-    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
-    // Items start in order but may finish in any order.
+    gapless_prefix(results.into_inner().unwrap_or_else(PoisonError::into_inner))
+}
+
+/// Returns the results in the order of their indices, up to the first index that is missing.
+fn gapless_prefix<R>(mut results: Vec<(usize, R)>) -> Vec<R> {
     results.sort_by_key(|(index, _)| *index);
     let mut prefix = Vec::new();
     for (index, result) in results {
