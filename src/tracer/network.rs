@@ -40,9 +40,11 @@ mod options;
 mod paths;
 mod ports;
 mod power;
+mod receiving;
 mod socket;
 mod socket_calls;
 mod stream;
+mod transmission;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -55,13 +57,13 @@ use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, getsockname, listen, socket_with};
 
-use connection::{Connection, SERVER, WINDOW, opposite};
+use connection::{Connection, WINDOW, opposite};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use holds::HeldPackets;
 use paths::{NodeLink, Paths};
 use ports::Ports;
 use socket::SocketState;
-use stream::{Delivery, Segment, StreamEvent};
+use stream::Segment;
 
 pub(crate) use address::{Family, of_node as address_of_node};
 pub(crate) use mailbox::{Control, Datagram};
@@ -189,6 +191,14 @@ pub(crate) struct ExchangeEffects {
     pub(crate) has_progressed: bool,
 }
 
+impl ExchangeEffects {
+    /// Records that a segment, or a part of one, has been handed to `node`.
+    fn record_progress(&mut self, node: usize) {
+        self.nodes.insert(node);
+        self.has_progressed = true;
+    }
+}
+
 /// Returns a duplicate of a program's socket, or `None` if the program has closed it.
 pub(crate) type FindSocket<'a> = &'a dyn Fn(&SocketLocation) -> Option<OwnedFd>;
 
@@ -216,7 +226,7 @@ pub(crate) struct Network {
     /// The most recently assigned connection ID.
     last_connection: ConnectionId,
     /// The sequence number of the last event, which orders events scheduled for the same time.
-    last_event: u64,
+    last_sequence: u64,
     /// The connection sides whose received data does not fit into the program's socket buffer.
     stuck: BTreeSet<(ConnectionId, usize)>,
     /// The connection sides whose program has written data since the last exchange.
@@ -255,7 +265,7 @@ impl Network {
             events: BTreeMap::new(),
             held: HeldPackets::new(),
             last_connection: 0,
-            last_event: 0,
+            last_sequence: 0,
             stuck: BTreeSet::new(),
             unsent: BTreeSet::new(),
             effects: ExchangeEffects::default(),
@@ -289,8 +299,8 @@ impl Network {
     }
 
     fn schedule(&mut self, at: Time, event: Event) {
-        self.last_event += 1;
-        self.events.insert(EventKey { at, sequence: self.last_event }, event);
+        self.last_sequence += 1;
+        self.events.insert(EventKey { at, sequence: self.last_sequence }, event);
     }
 
     /// Adds a socket.
@@ -302,12 +312,15 @@ impl Network {
 
     /// Records where a program holds a socket, and indexes the socket by its current cookie.
     pub(crate) fn place(&mut self, id: SocketId, location: SocketLocation) {
-        let former = self.socket_mut(id).location.replace(location);
-        if let Some(former) = former {
-            if former.cookie == location.cookie {
-                return;
-            }
-            self.by_cookie.remove(&former.cookie);
+        let socket = self.socket_mut(id);
+        let former_cookie = socket.location.map(|former| former.cookie);
+        socket.location = Some(location);
+        if former_cookie == Some(location.cookie) {
+            return;
+        }
+
+        if let Some(cookie) = former_cookie {
+            self.by_cookie.remove(&cookie);
         }
         self.by_cookie.insert(location.cookie, id);
     }
@@ -383,7 +396,8 @@ impl Network {
         // Delivering data opens the sender's window, so there may be more to send.
         loop {
             self.send_written_data(now, find)?;
-            if !self.process_due_events(now, find) {
+            let was_any_due = self.process_due_events(now, find);
+            if !was_any_due {
                 return Ok(std::mem::take(&mut self.effects));
             }
         }
@@ -414,9 +428,9 @@ impl Network {
             Event::Arrival(connection, side, segment) => self.on_arrival(connection, side, segment, now, find),
             Event::Datagram(link, datagram) => self.on_datagram(link, Datagram { at: now, ..datagram }, find),
             Event::Refusal(link, datagram) => self.on_refusal(link.to, datagram, find),
-            Event::Retry(connection, side) => self.transmit(connection, side, None, now),
+            Event::Retry(connection, side) => self.retransmit(connection, side, now),
             Event::Reset(connection, side, error) => self.reset(connection, side, error, find),
-            Event::Probe(connection, side) => self.probe(connection, side, now),
+            Event::Probe(connection, side) => self.on_probe_timer(connection, side, now),
         }
     }
 
@@ -435,26 +449,31 @@ impl Network {
     /// Sends the data that programs have written, and notices the sockets that they have closed.
     fn send_written_data(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<()> {
         loop {
-            let last_event_before = self.last_event;
+            let sequence_before = self.last_sequence;
             let ready = self.ready_sockets()?;
-            for &id in &ready {
-                let Some(socket) = self.sockets.get(&id) else { continue };
-                match socket.protocol() {
-                    Protocol::Udp => self.forward_datagrams(id, now),
-                    Protocol::Tcp => self.on_endpoint(id, now, find),
-                }
-            }
-            for (connection, side) in std::mem::take(&mut self.unsent) {
-                self.flush(connection, side, now);
-            }
+            self.send_batch(&ready, now, find);
 
             // A full batch may have left ready sockets out. But sockets with a full window stay ready forever, so
             // another pass follows only if this one has scheduled an event.
-            let has_scheduled = self.last_event != last_event_before;
+            let has_scheduled = self.last_sequence != sequence_before;
             let is_last_batch = ready.len() < MAX_EPOLL_EVENTS;
             if is_last_batch || !has_scheduled {
                 return Ok(());
             }
+        }
+    }
+
+    /// Reads the endpoints of the `ready` sockets that still exist, and then sends all queued TCP data.
+    fn send_batch(&mut self, ready: &[SocketId], now: Time, find: FindSocket<'_>) {
+        for &id in ready {
+            let Some(socket) = self.sockets.get(&id) else { continue };
+            match socket.protocol() {
+                Protocol::Udp => self.forward_datagrams(id, now),
+                Protocol::Tcp => self.on_endpoint(id, now, find),
+            }
+        }
+        for (connection, side) in std::mem::take(&mut self.unsent) {
+            self.flush(connection, side, now);
         }
     }
 
@@ -491,77 +510,6 @@ impl Network {
     /// Returns the transfers recorded since the previous call.
     pub(crate) fn take_transfers(&mut self) -> Vec<Transfer> {
         std::mem::take(&mut self.transfers)
-    }
-
-    /// Sends `segment` from one side of a connection to the other. If it is `None`, retransmits the unacknowledged
-    /// segments.
-    fn transmit(&mut self, id: ConnectionId, from: usize, segment: Option<Segment>, now: Time) {
-        let Some(connection) = self.connections.get_mut(&id) else { return };
-        let link = connection.link_from(from);
-        let has_peer_vanished = connection.sides[opposite(from)].has_vanished();
-        let sender = &mut connection.sides[from];
-
-        // The program can change `TCP_USER_TIMEOUT` at any time, so the stream gets the current value.
-        let socket = sender.socket.and_then(|socket| self.sockets.get(&socket));
-        sender.stream.user_timeout = socket.and_then(|socket| socket.options.user_timeout());
-
-        // Faults apply only to data that leaves at once. During a retransmission, new data is merely queued.
-        let is_new_data = matches!(segment, Some(Segment::Bytes(_))) && !sender.stream.is_retransmitting();
-        let fault = if is_new_data { self.paths.on_data(link, Protocol::Tcp) } else { PacketFault::default() };
-
-        let mut transmission = TcpTransmission { link, fault, has_peer_vanished, refused_at: None };
-        let mut send_packet = || transmission.send_packet(&mut self.paths, now);
-        let events = match segment {
-            Some(segment) => sender.stream.send(segment, now, &mut send_packet),
-            None => sender.stream.retry(now, &mut send_packet),
-        };
-
-        if let Some(at) = transmission.refused_at {
-            self.refuse(id, opposite(from), at, now);
-        }
-        self.schedule_stream_events(id, from, events, now);
-    }
-
-    /// Schedules the events that follow from one side's attempts to send, and records the transfers among them.
-    fn schedule_stream_events(&mut self, id: ConnectionId, from: usize, events: Vec<StreamEvent>, now: Time) {
-        let connection = &self.connections[&id];
-        let link = connection.link_from(from);
-        let port = connection.sides[SERVER].address.port();
-        for event in events {
-            match event {
-                StreamEvent::Arrives(at, segment) => {
-                    self.record_transfer(link, port, segment.length(), now, Some(at));
-                    self.schedule(at, Event::Arrival(id, opposite(from), segment));
-                }
-                StreamEvent::Lost(bytes) => self.record_transfer(link, port, bytes, now, None),
-                StreamEvent::Retry(at) => self.schedule(at, Event::Retry(id, from)),
-                StreamEvent::GiveUp => self.schedule(now, Event::Reset(id, from, Errno::TIMEDOUT)),
-            }
-        }
-    }
-}
-
-/// The packets that one side of a connection sends at one instant.
-struct TcpTransmission {
-    link: NodeLink,
-    fault: PacketFault,
-    /// Whether the peer has lost the connection in a power failure.
-    has_peer_vanished: bool,
-    /// The time at which a packet reaches the vanished peer, which answers it with a reset.
-    refused_at: Option<Time>,
-}
-
-impl TcpTransmission {
-    /// Sends one packet over the link. If it reaches a vanished peer, it is recorded as refused and not acknowledged.
-    fn send_packet(&mut self, paths: &mut Paths, now: Time) -> Delivery {
-        let delivery = paths.cross_with(self.fault, self.link, now);
-        if self.has_peer_vanished
-            && let Delivery::Arrives { after, .. } = delivery
-        {
-            self.refused_at = Some(now + after);
-            return Delivery::Arrives { after, is_acknowledged: false };
-        }
-        delivery
     }
 }
 

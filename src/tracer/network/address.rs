@@ -9,7 +9,8 @@ const V4_BYTES: usize = size_of::<libc::sockaddr_in>();
 const V6_BYTES: usize = size_of::<libc::sockaddr_in6>();
 /// The size of the older `sockaddr_in6` without a scope ID, which is still accepted.
 const MIN_V6_BYTES: usize = offset_of!(libc::sockaddr_in6, sin6_scope_id);
-/// The port has the same offset in `sockaddr_in6`.
+/// The family and the port have the same offsets in `sockaddr_in6`.
+const FAMILY_OFFSET: usize = offset_of!(libc::sockaddr_in, sin_family);
 const PORT_OFFSET: usize = offset_of!(libc::sockaddr_in, sin_port);
 const V4_IP_OFFSET: usize = offset_of!(libc::sockaddr_in, sin_addr);
 const V6_IP_OFFSET: usize = offset_of!(libc::sockaddr_in6, sin6_addr);
@@ -50,18 +51,17 @@ impl Family {
     /// Encodes an address as the `sockaddr` for a socket of this family. IPv6 sockets see IPv4 addresses as
     /// IPv4-mapped.
     pub(crate) fn encode(self, address: SocketAddr) -> Vec<u8> {
-        let mut bytes = u16::try_from(self.number()).expect("address families fit in 16 bits").to_ne_bytes().to_vec();
-        bytes.extend(address.port().to_be_bytes());
+        let family = u16::try_from(self.number()).expect("address families fit in 16 bits");
+        let length = if self == Self::V4 { V4_BYTES } else { V6_BYTES };
+        let mut bytes = vec![0; length];
+        set_field(&mut bytes, FAMILY_OFFSET, &family.to_ne_bytes());
+        set_field(&mut bytes, PORT_OFFSET, &address.port().to_be_bytes());
         match (self, address.ip()) {
-            (Self::V4, IpAddr::V4(ip)) => bytes.extend(ip.octets()),
-            // An IPv4 socket cannot represent an IPv6 address.
-            (Self::V4, IpAddr::V6(_)) => bytes.extend(Ipv4Addr::UNSPECIFIED.octets()),
-            (Self::V6, ip) => {
-                bytes.resize(V6_IP_OFFSET, 0);
-                bytes.extend(as_v6(ip).octets());
-            }
+            (Self::V4, IpAddr::V4(ip)) => set_field(&mut bytes, V4_IP_OFFSET, &ip.octets()),
+            // An IPv4 socket cannot represent an IPv6 address, so it sees 0.0.0.0.
+            (Self::V4, IpAddr::V6(_)) => {}
+            (Self::V6, ip) => set_field(&mut bytes, V6_IP_OFFSET, &as_v6(ip).octets()),
         }
-        bytes.resize(if self == Self::V4 { V4_BYTES } else { V6_BYTES }, 0);
         bytes
     }
 
@@ -96,6 +96,10 @@ impl Family {
 /// Returns the field at `offset` in a `sockaddr`.
 fn field<const N: usize>(sockaddr: &[u8], offset: usize) -> [u8; N] {
     *sockaddr[offset..].first_chunk().expect("the caller has checked the length")
+}
+
+fn set_field(bytes: &mut [u8], offset: usize, value: &[u8]) {
+    bytes[offset..offset + value.len()].copy_from_slice(value);
 }
 
 /// Returns an address as an IPv6 socket sees it.

@@ -1,18 +1,18 @@
-//! Established TCP connections: sending, delivery, shutdown and resets.
+//! Established TCP connections: sending, shutdown and resets.
 //!
-//! Received data waits in the program's Unix socket, which makes it readable. Sent data goes straight to the tracer
-//! while the window is open. Otherwise it waits in the Unix socket, which then stops being writable.
+//! Sent data goes straight to the tracer while the window is open. Otherwise it waits in the program's Unix socket,
+//! which then stops being writable.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 
 use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
-use rustix::io::{Errno, ioctl_fionread};
+use rustix::io::Errno;
 use rustix::net::sockopt::set_socket_send_buffer_size;
-use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
+use rustix::net::{RecvFlags, SendFlags, recv, send};
 
-use super::options::{MAX_BUFFER_BYTES, RECEIVE_BUFFER, SEND_BUFFER};
+use super::options::{MAX_BUFFER_BYTES, OptionName, RECEIVE_BUFFER, SEND_BUFFER};
 use super::paths::NodeLink;
 use super::socket::{ConnectionId, Socket, SocketId, SocketState, Underlying};
 use super::stream::{Delivery, Segment, Stream};
@@ -29,7 +29,7 @@ const MAX_SEGMENT: usize = 64 << 10;
 /// The size of each read that discards the data in an endpoint.
 const DISCARD_BYTES: usize = 64;
 /// The flags of every send by the tracer.
-const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
+pub(super) const SEND_FLAGS: SendFlags = SendFlags::DONTWAIT.union(SendFlags::NOSIGNAL);
 
 /// A connection that is established or in its handshake.
 #[derive(Debug)]
@@ -118,15 +118,29 @@ impl Side {
 }
 
 /// Returns the poll events that are ready among `wanted`, errors and hang-ups.
-fn ready(socket: &OwnedFd, wanted: PollFlags) -> PollFlags {
+fn poll_now(socket: &OwnedFd, wanted: PollFlags) -> PollFlags {
     let mut entries = [PollFd::new(socket, wanted)];
     rustix::io::retry_on_intr(|| poll(&mut entries, Some(&Timespec::default()))).ok();
     entries[0].revents()
 }
 
 /// Reads from a Unix socket without blocking. Returns the number of bytes, which is 0 after an error.
-fn receive_available(socket: &OwnedFd, buffer: &mut [u8], flags: RecvFlags) -> usize {
+pub(super) fn receive_available(socket: &OwnedFd, buffer: &mut [u8], flags: RecvFlags) -> usize {
     recv(socket, buffer, RecvFlags::DONTWAIT | flags).map_or(0, |(length, _)| length)
+}
+
+/// Reads and drops all data that waits in a Unix socket.
+fn discard_available(socket: &OwnedFd) {
+    while receive_available(socket, &mut [0; DISCARD_BYTES], RecvFlags::empty()) > 0 {}
+}
+
+/// Returns how many bytes a socket can accept. While its window is full, its Unix socket buffers the data.
+fn room_to_send(window: usize, in_flight: usize, unix_socket: &OwnedFd) -> usize {
+    if in_flight < window {
+        return window - in_flight;
+    }
+    let is_writable = poll_now(unix_socket, PollFlags::OUT).contains(PollFlags::OUT);
+    if is_writable { MAX_SEGMENT } else { 0 }
 }
 
 impl Socket {
@@ -134,12 +148,23 @@ impl Socket {
     /// `unix_socket`, which is the program's end, only the tracer's endpoint is resized. Failures are ignored.
     pub(super) fn size_buffers(&self, unix_socket: Option<&OwnedFd>) {
         // A Unix socket is limited by the sender's buffer, so `SO_RCVBUF` sets the endpoint's send buffer.
-        for (end, option) in [(self.endpoint.as_ref(), RECEIVE_BUFFER), (unix_socket, SEND_BUFFER)] {
-            let Some(end) = end else { continue };
-            // The kernel doubles the size that it is given. The stored size is doubled already, so halve it.
-            let size = self.options.number(option).map_or(MAX_BUFFER_BYTES as usize, |size| size / 2);
-            set_socket_send_buffer_size(end, size).ok();
+        if let Some(endpoint) = &self.endpoint {
+            set_socket_send_buffer_size(endpoint, self.size_to_request(RECEIVE_BUFFER)).ok();
         }
+        if let Some(unix_socket) = unix_socket {
+            set_socket_send_buffer_size(unix_socket, self.size_to_request(SEND_BUFFER)).ok();
+        }
+    }
+
+    /// Returns the buffer size to pass to the kernel for `option`, or the maximum if the option is not set.
+    fn size_to_request(&self, option: OptionName) -> usize {
+        // The kernel doubles the size that it is given, and the stored size is doubled already.
+        self.options.number(option).map_or(MAX_BUFFER_BYTES as usize, |size| size / 2)
+    }
+
+    /// Returns whether closing the socket resets its connection even if the Unix socket holds no unread data.
+    fn resets_on_clean_close(&self) -> bool {
+        self.options.resets_on_close() || !self.late_data.is_empty()
     }
 
     fn window(&self) -> usize {
@@ -154,34 +179,9 @@ impl Socket {
         let Some(endpoint) = self.endpoint.take() else { return };
         self.underlying = Underlying::Spent;
         if self.error.is_none() {
-            while let Ok((1.., _)) = recv(&endpoint, &mut [0; DISCARD_BYTES], RecvFlags::DONTWAIT) {}
+            discard_available(&endpoint);
         } else if let Some(unix_socket) = unix_socket {
             send(unix_socket, &[0], SEND_FLAGS).ok();
-        }
-    }
-
-    /// Decides how a read continues when there is no more data: it ends (`Ok`), waits (`EAGAIN`) or fails. `has_data`
-    /// says whether the read has got some bytes already. Reporting the pending error clears it.
-    pub(crate) fn end_of_data(&mut self, unix_socket: &OwnedFd, has_data: bool) -> Result<(), Errno> {
-        let is_connected = matches!(self.state, SocketState::Connecting(_) | SocketState::Established(..));
-        if self.is_listening() {
-            return Err(Errno::NOTCONN);
-        }
-        // A FIN, and data that arrived before the connection ended, take precedence over an error.
-        let has_final_data = has_data && !is_connected;
-        if self.has_seen_eof || has_final_data {
-            return Ok(());
-        }
-        if let Some(error) = self.take_error(unix_socket) {
-            return Err(error);
-        }
-
-        if self.is_read_shut {
-            Ok(())
-        } else if is_connected {
-            Err(Errno::AGAIN)
-        } else {
-            Err(Errno::NOTCONN)
         }
     }
 
@@ -189,7 +189,7 @@ impl Socket {
     /// Returns `None` if the socket is to be treated as open.
     fn detect_close_after_shutdown(&self, endpoint: &OwnedFd, find: FindSocket<'_>) -> Option<CloseKind> {
         // Closing a Unix socket with unread data gives its peer an error.
-        if ready(endpoint, PollFlags::empty()).contains(PollFlags::ERR) {
+        if poll_now(endpoint, PollFlags::empty()).contains(PollFlags::ERR) {
             return Some(CloseKind::WithUnreadData);
         }
         // While the socket is open for reading, only closing it hangs up the endpoint.
@@ -199,12 +199,8 @@ impl Socket {
 
         // A socket that is shut down in both directions hangs up whether or not it is closed. The search for it is
         // slow, and needed only if closing it resets the connection.
-        let close_resets = self.options.resets_on_close() || !self.late_data.is_empty();
-        if !close_resets {
-            return None;
-        }
-        let is_open = self.location.as_ref().and_then(find).is_some();
-        if is_open { None } else { Some(CloseKind::Clean) }
+        let is_known_closed = self.resets_on_clean_close() && self.find_unix_socket(find).is_none();
+        if is_known_closed { Some(CloseKind::Clean) } else { None }
     }
 }
 
@@ -224,46 +220,6 @@ impl Network {
         epoll::add(&self.epoll, endpoint, epoll::EventData::new_u64(id), epoll::EventFlags::IN)
     }
 
-    /// Returns the first `limit` bytes that a program can read, without removing them.
-    pub(crate) fn peek(&mut self, id: SocketId, unix_socket: &OwnedFd, limit: usize) -> &[u8] {
-        let socket = &self.sockets[&id];
-        let limit = limit.min(self.chunk.len());
-        let may_have_data = match socket.state {
-            SocketState::Established(..) => true,
-            // Reading an empty Unix socket would clear its error.
-            SocketState::Closed => ioctl_fionread(unix_socket).is_ok_and(|bytes| bytes > 0),
-            SocketState::Idle
-            | SocketState::Listening { .. }
-            | SocketState::Connecting(_)
-            | SocketState::Associated(_) => false,
-        };
-        let buffer = &mut self.chunk[..limit];
-        let peeked = if may_have_data { receive_available(unix_socket, buffer, RecvFlags::PEEK) } else { 0 };
-
-        // Fill the rest of the buffer with the data that arrived after `shutdown`, which the tracer keeps.
-        let late_count = socket.late_data.len().min(limit - peeked);
-        for (slot, byte) in buffer[peeked..].iter_mut().zip(&socket.late_data) {
-            *slot = *byte;
-        }
-        &buffer[..peeked + late_count]
-    }
-
-    /// Removes `count` bytes that [`Network::peek`] has returned: first from the Unix socket, and then from the late
-    /// data, which arrived after `shutdown`.
-    pub(crate) fn consume(&mut self, id: SocketId, unix_socket: &OwnedFd, count: usize) {
-        let socket = self.sockets.get_mut(&id).expect("the socket is registered");
-        let has_only_late_data = !socket.late_data.is_empty() && ioctl_fionread(unix_socket) == Ok(0);
-        let from_unix_socket = if has_only_late_data {
-            // Do not read the empty Unix socket, because that would clear its error.
-            0
-        } else {
-            receive_available(unix_socket, &mut self.chunk[..count], RecvFlags::empty())
-        };
-
-        let from_late_data = socket.late_data.len().min(count - from_unix_socket);
-        socket.late_data.drain(..from_late_data);
-    }
-
     /// Prepares a TCP socket for [`Network::send`], and returns how many bytes it can accept, or 0 if it is full.
     /// Earlier writes that still wait in the Unix socket are queued first, to keep the data in order.
     ///
@@ -275,15 +231,9 @@ impl Network {
             SocketState::Connecting(_) => Err(Errno::AGAIN),
             SocketState::Established(connection, side) if !socket.is_write_shut => {
                 let window = socket.window();
-                self.take_written(id, window);
-                let free_bytes = window.saturating_sub(self.connections[&connection].sides[side].in_flight);
-                if free_bytes > 0 {
-                    return Ok(free_bytes);
-                }
-
-                // While the window is full, the Unix socket buffers the data.
-                let is_writable = ready(unix_socket, PollFlags::OUT).contains(PollFlags::OUT);
-                Ok(if is_writable { MAX_SEGMENT } else { 0 })
+                // No close can be seen, because `unix_socket` keeps the socket open.
+                self.queue_written_data(id, window);
+                Ok(room_to_send(window, self.connections[&connection].sides[side].in_flight, unix_socket))
             }
             SocketState::Idle
             | SocketState::Listening { .. }
@@ -313,7 +263,7 @@ impl Network {
 
     /// Queues the data that waits in a program's Unix socket for the next [flush](Network::flush), until `window` bytes
     /// are in flight. Returns how the program has closed the socket, or `None` if no close was seen.
-    fn take_written(&mut self, id: SocketId, window: usize) -> Option<CloseKind> {
+    fn queue_written_data(&mut self, id: SocketId, window: usize) -> Option<CloseKind> {
         let socket = &self.sockets[&id];
         let SocketState::Established(connection, side) = socket.state else { return None };
         let endpoint = socket.endpoint.as_ref()?;
@@ -339,9 +289,10 @@ impl Network {
     /// Sends the data that one side's program has written since the last exchange.
     pub(super) fn flush(&mut self, id: ConnectionId, from: usize, now: Time) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        for bytes in std::mem::take(&mut connection.sides[from].unsent).chunks(MAX_SEGMENT) {
+        let unsent = std::mem::take(&mut connection.sides[from].unsent);
+        for bytes in unsent.chunks(MAX_SEGMENT) {
             self.effects.has_progressed = true;
-            self.transmit(id, from, Some(Segment::Bytes(bytes.to_vec())), now);
+            self.transmit(id, from, Segment::Bytes(bytes.to_vec()), now);
         }
     }
 
@@ -355,142 +306,65 @@ impl Network {
         } else if socket.is_write_shut {
             socket.detect_close_after_shutdown(endpoint, find)
         } else {
-            self.take_written(id, socket.window())
+            // A close shows as the end of the written data.
+            self.queue_written_data(id, socket.window())
         };
         if let Some(close_kind) = close_kind {
             self.on_closed(id, close_kind, now);
         }
     }
 
-    /// Removes a socket that its program has closed, and sends a FIN. It sends a reset instead if received data is
-    /// lost, or if `SO_LINGER` asks for one.
+    /// Removes a socket that its program has closed, and ends its side of the connection.
     pub(super) fn on_closed(&mut self, id: SocketId, close_kind: CloseKind, now: Time) {
-        let socket = &self.sockets[&id];
-        if let SocketState::Established(connection, side) = socket.state {
-            let has_sent_fin = socket.is_write_shut;
-            let undelivered = &self.connections[&connection].sides[side].arrived;
-            let tracer_holds_data = !socket.late_data.is_empty() || !undelivered.is_empty();
-            let loses_data = close_kind == CloseKind::WithUnreadData || tracer_holds_data;
-
-            if loses_data || socket.options.resets_on_close() {
-                self.abort(connection, side, now);
-            } else {
-                if !has_sent_fin {
-                    self.flush(connection, side, now);
-                    self.transmit(connection, side, Some(Segment::Fin), now);
-                }
-                self.end(connection, side, End::Finished);
-            }
-        }
+        self.leave_connection(id, close_kind, now);
         self.effects.has_progressed = true;
         self.remove(id);
+    }
+
+    /// Ends a closed socket's side of its connection, if it has one, with a FIN. Sends a reset instead if received data
+    /// is lost, or if `SO_LINGER` asks for one.
+    fn leave_connection(&mut self, id: SocketId, close_kind: CloseKind, now: Time) {
+        let socket = &self.sockets[&id];
+        let SocketState::Established(connection, side) = socket.state else { return };
+        let has_undelivered = !self.connections[&connection].sides[side].arrived.is_empty();
+        if close_kind == CloseKind::WithUnreadData || has_undelivered || socket.resets_on_clean_close() {
+            self.abort(connection, side, now);
+            return;
+        }
+
+        let has_sent_fin = socket.is_write_shut;
+        if !has_sent_fin {
+            self.send_fin(connection, side, now);
+        }
+        self.end(connection, side, End::Finished);
+    }
+
+    /// Sends one side's queued data, followed by a FIN.
+    fn send_fin(&mut self, id: ConnectionId, from: usize, now: Time) {
+        self.flush(id, from, now);
+        self.transmit(id, from, Segment::Fin, now);
     }
 
     /// Sends a FIN after all data that a program has written. If the peer's FIN has arrived, the connection ends.
     pub(super) fn finish_writing(&mut self, id: SocketId, unix_socket: &OwnedFd, now: Time) {
         let SocketState::Established(connection, side) = self.sockets[&id].state else { return };
-        self.take_written(id, usize::MAX);
-        self.flush(connection, side, now);
-        self.transmit(connection, side, Some(Segment::Fin), now);
-        let socket = &self.sockets[&id];
-        if socket.has_seen_eof {
+        self.queue_written_data(id, usize::MAX);
+        self.send_fin(connection, side, now);
+        if self.sockets[&id].has_seen_eof {
             self.end(connection, side, End::Finished);
             self.close(id, None, Some(unix_socket));
-            return;
+        } else {
+            self.prepare_half_close(id, unix_socket);
         }
+    }
 
-        // To show a later reset as `POLLERR`, `hang_up` needs an unread byte in the endpoint. That byte is sent now,
-        // because the caller is about to shut the Unix socket down for writing.
+    /// Leaves an unread byte in the endpoint, which `hang_up` needs to show a later reset as `POLLERR`. Must be called
+    /// before the Unix socket is shut down for writing.
+    fn prepare_half_close(&self, id: SocketId, unix_socket: &OwnedFd) {
         send(unix_socket, &[0], SEND_FLAGS).ok();
-        if let Some(endpoint) = &socket.endpoint {
+        if let Some(endpoint) = &self.sockets[&id].endpoint {
             // The endpoint stays readable from now on, so watch only for hang-ups and errors.
             epoll::modify(&self.epoll, endpoint, epoll::EventData::new_u64(id), epoll::EventFlags::ET).ok();
-        }
-    }
-
-    /// Hands the segments that have arrived to a program's socket, until its buffer is full. A segment that the side
-    /// cannot accept resets the connection.
-    pub(super) fn deliver(&mut self, id: ConnectionId, to: usize, now: Time, find: FindSocket<'_>) {
-        self.stuck.remove(&(id, to));
-        while let Some(connection) = self.connections.get_mut(&id)
-            && let Some(mut segment) = connection.sides[to].arrived.pop_front()
-        {
-            let node = connection.sides[to].node;
-            let outcome = self.deliver_segment(id, to, &mut segment, now);
-            if outcome == Err(Errno::AGAIN) {
-                self.side_mut(id, to).arrived.push_front(segment);
-                self.stuck.insert((id, to));
-                return;
-            }
-
-            self.effects.nodes.insert(node);
-            self.effects.has_progressed = true;
-            if outcome.is_err() {
-                self.send_reset(id, to, now);
-                self.reset(id, to, Errno::CONNRESET, find);
-                return;
-            }
-        }
-    }
-
-    /// Hands one segment to the side `to` of a connection. If its socket is full, fails with `EAGAIN` and leaves the
-    /// undelivered bytes in `segment`. After any other error, the caller must reset the connection.
-    fn deliver_segment(&mut self, id: ConnectionId, to: usize, segment: &mut Segment, now: Time) -> Result<(), Errno> {
-        let Side { socket, end, .. } = self.connections[&id].sides[to];
-        match (segment, socket) {
-            (Segment::Bytes(bytes), Some(socket)) => {
-                let taken = self.on_data(socket, bytes)?;
-                self.side_mut(id, opposite(to)).in_flight -= taken;
-                bytes.drain(..taken);
-                if bytes.is_empty() { Ok(()) } else { Err(Errno::AGAIN) }
-            }
-            (Segment::Fin, Some(socket)) => {
-                self.on_fin(socket, id, to);
-                Ok(())
-            }
-            // A side without a socket expects only the end of the handshake, or the answer to its own FIN.
-            (Segment::Established, None) if end.is_none() => self.enqueue_for_accept(id, now),
-            (Segment::Fin, None) if end == Some(End::Finished) => Ok(()),
-            (Segment::Established, _) | (_, None) => Err(Errno::CONNRESET),
-        }
-    }
-
-    /// Hands data to a program's socket, and returns how many bytes it took. Fails with `EAGAIN` if the socket is full,
-    /// and with `ECONNRESET` if it is shut down in both directions.
-    fn on_data(&mut self, id: SocketId, bytes: &[u8]) -> Result<usize, Errno> {
-        let socket = self.sockets.get_mut(&id).expect("the side has a socket");
-        let endpoint = socket.endpoint.as_ref().expect("a connected socket has an endpoint");
-        if socket.is_read_shut && socket.is_write_shut {
-            return Err(Errno::CONNRESET);
-        }
-
-        let taken = if socket.is_read_shut {
-            // TCP still accepts data after `SHUT_RD`, but the Unix socket does not, so the tracer keeps the data.
-            if socket.late_data.len() >= WINDOW {
-                return Err(Errno::AGAIN);
-            }
-            socket.late_data.extend(bytes);
-            // Repeating the shutdown is a new event for an edge-triggered `epoll`.
-            shutdown(endpoint, Shutdown::Write).ok();
-            bytes.len()
-        } else {
-            send(endpoint, bytes, SEND_FLAGS)?
-        };
-        self.effects.nodes.insert(socket.node);
-        self.effects.has_progressed = true;
-        Ok(taken)
-    }
-
-    /// Handles the peer's FIN. The program reads EOF, and the connection ends if this side has sent its FIN too.
-    fn on_fin(&mut self, id: SocketId, connection: ConnectionId, side: usize) {
-        let socket = self.socket_mut(id);
-        socket.has_seen_eof = true;
-        socket.is_read_shut = true;
-        if socket.is_write_shut {
-            self.end(connection, side, End::Finished);
-            self.close(id, None, None);
-        } else if let Some(endpoint) = &socket.endpoint {
-            shutdown(endpoint, Shutdown::Write).ok();
         }
     }
 
@@ -533,7 +407,7 @@ impl Network {
         self.end(id, from, End::Aborted);
     }
 
-    fn send_reset(&mut self, id: ConnectionId, from: usize, now: Time) {
+    pub(super) fn send_reset(&mut self, id: ConnectionId, from: usize, now: Time) {
         let connection = &self.connections[&id];
         // A reset must not overtake earlier segments.
         let last_arrival = connection.sides[from].stream.last_arrival();
@@ -552,7 +426,7 @@ impl Network {
         let socket = &self.sockets[&id];
         // Linux reports a reset that follows the peer's FIN as `EPIPE`.
         let error = if socket.has_seen_eof && error == Errno::CONNRESET { Errno::PIPE } else { error };
-        let unix_socket = socket.location.as_ref().and_then(find);
+        let unix_socket = socket.find_unix_socket(find);
         self.close(id, Some(error), unix_socket.as_ref());
     }
 }

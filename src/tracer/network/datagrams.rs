@@ -7,10 +7,9 @@ use std::os::fd::OwnedFd;
 use rustix::event::epoll;
 use rustix::io::Errno;
 use rustix::net::sockopt::{set_socket_send_buffer_size, socket_error};
-use rustix::net::{
-    RecvFlags, SendFlags, Shutdown, SocketFlags, SocketType, connect, connect_unspec, recv, send, shutdown,
-};
+use rustix::net::{RecvFlags, Shutdown, SocketFlags, SocketType, connect, connect_unspec, recv, send, shutdown};
 
+use super::connection::SEND_FLAGS;
 use super::mailbox::{Datagram, MailboxQueue};
 use super::options::{MAX_BUFFER_BYTES, OptionName};
 use super::paths::NodeLink;
@@ -29,6 +28,12 @@ const MAX_V6_PAYLOAD: usize = 65_527;
 pub(super) const QUEUE_V4_REFUSALS: OptionName = (libc::IPPROTO_IP, libc::IP_RECVERR);
 pub(super) const QUEUE_V6_REFUSALS: OptionName = (libc::IPPROTO_IPV6, libc::IPV6_RECVERR);
 
+/// Raises a new `EPOLLOUT` event, as Linux does for each datagram that leaves. A trapped send bypasses the Unix socket,
+/// so the event is raised by setting the size of its buffer.
+fn raise_writable_event(unix_socket: &OwnedFd) {
+    set_socket_send_buffer_size(unix_socket, MAX_BUFFER_BYTES as usize).ok();
+}
+
 impl Socket {
     /// Makes the underlying Unix socket report `POLLERR`. Linux gives a Unix datagram socket an error when its peer
     /// disconnects with unread data.
@@ -36,7 +41,7 @@ impl Socket {
         if let (Some(endpoint), Some(name)) = (&self.endpoint, &self.name) {
             // An earlier error would make the send fail.
             socket_error(unix_socket).ok();
-            send(unix_socket, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
+            send(unix_socket, &[], SEND_FLAGS).ok();
             // The endpoint now has unread data. It disconnects to raise the error, and reconnects for later traffic.
             connect_unspec(endpoint).and_then(|()| connect(endpoint, name)).ok();
         }
@@ -46,51 +51,51 @@ impl Socket {
     fn remove_token(&self, unix_socket: &OwnedFd) {
         let receive = || recv(unix_socket, &mut [0; 0], RecvFlags::DONTWAIT);
         // A pending error takes precedence over the token, and reporting it clears it.
-        if receive() == Err(Errno::CONNRESET) {
+        let first_attempt = receive();
+        if first_attempt == Err(Errno::CONNRESET) {
             receive().ok();
             self.show_error(unix_socket);
         }
     }
 
-    /// Queues a datagram unless the mailbox is full, and raises a new event for an edge-triggered `epoll`.
-    ///
-    /// While datagrams are queued, the Unix socket holds one empty datagram, the token, which keeps it readable.
-    /// Sending a fresh token raises the event, so an earlier token is removed first.
+    /// Queues a datagram and announces it to the program, unless the mailbox is full.
     fn queue_datagram(&mut self, datagram: Datagram, find: FindSocket<'_>) {
-        let had_token = self.mailbox.next().is_some();
+        let has_token = self.mailbox.peek().is_some();
         let is_queued = self.mailbox.push(datagram, MailboxQueue::Received, &self.options);
-        if !is_queued {
-            return;
+        if is_queued {
+            self.raise_readable_event(has_token, find);
         }
+    }
 
+    /// Makes the Unix socket readable, with a new event for an edge-triggered `epoll`, by sending it an empty datagram,
+    /// the token. The socket holds at most one token, so an earlier one is removed first.
+    fn raise_readable_event(&self, has_token: bool, find: FindSocket<'_>) {
         if self.is_read_shut {
             // The socket takes no more tokens, but repeating the shutdown is an event too.
-            if let Some(unix_socket) = self.location.as_ref().and_then(find) {
+            if let Some(unix_socket) = self.find_unix_socket(find) {
                 shutdown(&unix_socket, Shutdown::Read).ok();
             }
             return;
         }
 
-        if had_token {
-            let Some(unix_socket) = self.location.as_ref().and_then(find) else { return };
+        if has_token {
+            let Some(unix_socket) = self.find_unix_socket(find) else { return };
             self.remove_token(&unix_socket);
         }
         if let Some(endpoint) = &self.endpoint {
-            send(endpoint, &[], SendFlags::DONTWAIT | SendFlags::NOSIGNAL).ok();
+            send(endpoint, &[], SEND_FLAGS).ok();
         }
     }
 
     /// Returns the next datagram, and removes it unless `peeks` is set. A pending error is reported and cleared first.
     pub(crate) fn receive_datagram(&mut self, unix_socket: &OwnedFd, peeks: bool) -> Result<Datagram, Errno> {
-        if let Some(error) = self.take_error(unix_socket) {
-            return Err(error);
-        }
+        self.report_pending_error(unix_socket)?;
         if peeks {
-            return self.mailbox.next().cloned().ok_or(Errno::AGAIN);
+            return self.mailbox.peek().cloned().ok_or(Errno::AGAIN);
         }
 
         let datagram = self.mailbox.pop(MailboxQueue::Received).ok_or(Errno::AGAIN)?;
-        let stays_readable = self.mailbox.next().is_some() || self.is_read_shut;
+        let stays_readable = self.mailbox.peek().is_some() || self.is_read_shut;
         if !stays_readable {
             self.remove_token(unix_socket);
         }
@@ -137,8 +142,11 @@ impl Network {
     fn attach_datagram_endpoint(&mut self, id: SocketId, unix_socket: &OwnedFd) -> Result<(), Errno> {
         self.socket_mut(id).ensure_named(unix_socket)?;
         let endpoint = local_socket(SocketType::DGRAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
-        connect(unix_socket, &autobind(&endpoint)?)?;
-        connect(&endpoint, self.sockets[&id].name.as_ref().expect("the socket was named above"))?;
+        let endpoint_name = autobind(&endpoint)?;
+        let socket_name = self.sockets[&id].name.as_ref().expect("the socket was named above");
+        connect(unix_socket, &endpoint_name)?;
+        connect(&endpoint, socket_name)?;
+
         epoll::add(&self.epoll, &endpoint, epoll::EventData::new_u64(id), epoll::EventFlags::IN)?;
         self.socket_mut(id).endpoint = Some(endpoint);
         self.mailboxes.insert(id);
@@ -160,10 +168,7 @@ impl Network {
     /// Implements `connect` for UDP: sets the default destination, or clears it if `to` is `None`.
     pub(crate) fn associate(&mut self, id: SocketId, to: Option<SocketAddr>) -> Result<(), Errno> {
         let Some(to) = to else {
-            self.release_ephemeral_port(id);
-            let socket = self.socket_mut(id);
-            socket.state = SocketState::Idle;
-            socket.local = socket.requested;
+            self.dissociate(id);
             return Ok(());
         };
         let route = self.route(id, to)?;
@@ -171,6 +176,14 @@ impl Network {
         socket.state = SocketState::Associated(route.to);
         socket.local.set_ip(route.source);
         Ok(())
+    }
+
+    /// Returns a UDP socket to the unconnected state, and to the address that the program has bound.
+    fn dissociate(&mut self, id: SocketId) {
+        self.release_ephemeral_port(id);
+        let socket = self.socket_mut(id);
+        socket.state = SocketState::Idle;
+        socket.local = socket.requested;
     }
 
     /// Sends a datagram to `to`, or to the connected peer. The socket's [mailbox](Network::open_mailbox) must be open.
@@ -189,20 +202,17 @@ impl Network {
         if bytes.len() > max_payload {
             return Err(Errno::MSGSIZE);
         }
+
         let socket = self.socket_mut(id);
-        if let Some(unix_socket) = unix_socket
-            && let Some(error) = socket.take_error(unix_socket)
-        {
-            return Err(error);
+        if let Some(unix_socket) = unix_socket {
+            socket.report_pending_error(unix_socket)?;
         }
         if socket.is_write_shut {
             return Err(Errno::PIPE);
         }
 
-        // On Linux, each datagram that leaves raises a new `EPOLLOUT` event. This datagram bypasses the Unix socket, so
-        // the event is raised by setting the size of its buffer.
         if let Some(unix_socket) = unix_socket {
-            set_socket_send_buffer_size(unix_socket, MAX_BUFFER_BYTES as usize).ok();
+            raise_writable_event(unix_socket);
         }
         let link = NodeLink { from: socket.node, to: route.node };
         let from = SocketAddr::new(route.source, socket.local.port());
@@ -230,12 +240,18 @@ impl Network {
 
     /// Sends the datagrams that a program has written to its Unix socket with a call that is not trapped.
     pub(super) fn forward_datagrams(&mut self, id: SocketId, now: Time) {
-        while let Some(endpoint) = self.sockets.get(&id).and_then(|socket| socket.endpoint.as_ref())
-            && let Ok((length, _)) = recv(endpoint, &mut self.chunk[..], RecvFlags::DONTWAIT)
-        {
+        while let Some(bytes) = self.take_written_datagram(id) {
             self.effects.has_progressed = true;
-            self.send_datagram(id, None, None, self.chunk[..length].to_vec(), now).ok();
+            // The call has returned already, so an error cannot be reported.
+            self.send_datagram(id, None, None, bytes, now).ok();
         }
+    }
+
+    /// Removes and returns the next datagram in a socket's endpoint, if the socket still exists and has one.
+    fn take_written_datagram(&mut self, id: SocketId) -> Option<Vec<u8>> {
+        let endpoint = self.sockets.get(&id)?.endpoint.as_ref()?;
+        let (length, _) = recv(endpoint, &mut self.chunk[..], RecvFlags::DONTWAIT).ok()?;
+        Some(self.chunk[..length].to_vec())
     }
 
     /// Queues a datagram that has arrived, or refuses it if no socket accepts it.
@@ -270,7 +286,7 @@ impl Network {
             socket.mailbox.push(datagram, MailboxQueue::Refused, &socket.options);
         }
         socket.error = Some(Errno::CONNREFUSED);
-        if let Some(unix_socket) = socket.location.as_ref().and_then(find) {
+        if let Some(unix_socket) = socket.find_unix_socket(find) {
             socket.show_error(&unix_socket);
         }
     }

@@ -25,6 +25,13 @@ const MAX_BACKLOG: usize = 4_096;
 /// The size of each write that fills a connecting socket's buffer.
 const FILLER_BYTES: usize = 1_024;
 
+/// Closes the connections in the kernel's queue of a Unix listener, on which `accept` must not block.
+fn discard_pending_connections(listener: &OwnedFd) {
+    while let Ok(connection) = accept_with(listener, SocketFlags::CLOEXEC) {
+        drop(connection);
+    }
+}
+
 impl Network {
     /// Implements `listen`. A socket that listens already keeps its queue, and only gets the new backlog.
     pub(crate) fn listen(&mut self, id: SocketId, unix_socket: &OwnedFd, backlog: i32) -> Result<(), Errno> {
@@ -32,22 +39,21 @@ impl Network {
         if socket.is_datagram {
             return Err(Errno::OPNOTSUPP);
         }
-        let queue = match &mut socket.state {
-            SocketState::Listening { queue, .. } => std::mem::take(queue),
+
+        // A negative backlog stands for the maximum.
+        let capped_backlog = usize::try_from(backlog).map_or(MAX_BACKLOG, |backlog| backlog.min(MAX_BACKLOG));
+        match &mut socket.state {
+            SocketState::Listening { backlog: current, .. } => *current = capped_backlog,
             SocketState::Idle => {
                 socket.ensure_named(unix_socket)?;
                 self.claim_listening_port(id)?;
-                VecDeque::new()
+                self.socket_mut(id).state = SocketState::Listening { queue: VecDeque::new(), backlog: capped_backlog };
             }
             SocketState::Connecting(_)
             | SocketState::Established(..)
             | SocketState::Associated(_)
             | SocketState::Closed => return Err(Errno::INVAL),
-        };
-
-        // A negative backlog stands for the maximum.
-        let limit = usize::try_from(backlog).map_or(MAX_BACKLOG, |backlog| backlog.min(MAX_BACKLOG));
-        self.socket_mut(id).state = SocketState::Listening { queue, backlog: limit };
+        }
         listen(unix_socket, backlog)
     }
 
@@ -56,9 +62,7 @@ impl Network {
         self.ensure_port(id)?;
         let Socket { node, local, .. } = self.sockets[&id];
         // Sockets with `SO_REUSEADDR` can bind to the same port, but only one of them can listen.
-        if self.is_port_taken(id, local.port()) {
-            return Err(Errno::ADDRINUSE);
-        }
+        self.check_port_is_free(id, local.port())?;
         self.ports(Protocol::Tcp).on_listen(node, local.port());
         Ok(())
     }
@@ -134,20 +138,20 @@ impl Network {
     /// Returns a TCP socket to the idle state, and resets its connections.
     pub(crate) fn disconnect(&mut self, id: SocketId, unix_socket: &OwnedFd, now: Time) {
         let former = std::mem::replace(&mut self.socket_mut(id).state, SocketState::Idle);
-        // An idle socket keeps the port that it has bound, and a closed one has released its ephemeral port already.
-        let was_active = !matches!(former, SocketState::Idle | SocketState::Closed);
-        if was_active {
-            self.release_ephemeral_port(id);
-        }
         match former {
-            SocketState::Idle | SocketState::Associated(_) | SocketState::Closed => {}
-            SocketState::Listening { queue, .. } => self.stop_listening(id, unix_socket, queue, now),
+            // An idle socket keeps the port that it has bound, and a closed one has released its ephemeral port.
+            SocketState::Idle | SocketState::Closed => {}
+            SocketState::Associated(_) => self.release_ephemeral_port(id),
+            SocketState::Listening { queue, .. } => {
+                self.release_ephemeral_port(id);
+                self.stop_listening(id, unix_socket, queue, now);
+            }
             SocketState::Connecting(connection) => {
-                self.connections.remove(&connection);
-                self.effects.completed_connects.push((id, connection, Err(Errno::CONNRESET)));
+                self.fail_handshake(id, connection, Errno::CONNRESET);
                 self.socket_mut(id).error = Some(Errno::CONNRESET);
             }
             SocketState::Established(connection, side) => {
+                self.release_ephemeral_port(id);
                 self.abort(connection, side, now);
                 self.socket_mut(id).error = Some(Errno::CONNRESET);
             }
@@ -162,8 +166,7 @@ impl Network {
     fn stop_listening(&mut self, id: SocketId, unix_socket: &OwnedFd, queue: VecDeque<SocketId>, now: Time) {
         // Shutting down wakes the threads that wait for the socket, and keeps `accept` from blocking.
         shutdown(unix_socket, Shutdown::Both).ok();
-        // Empty the kernel's queue. Each accepted socket is dropped, which closes it.
-        while accept_with(unix_socket, SocketFlags::CLOEXEC).is_ok() {}
+        discard_pending_connections(unix_socket);
 
         // A close with unread data sends a reset.
         for unaccepted in queue {
@@ -187,8 +190,8 @@ impl Network {
 
     /// Connects a client's socket to a new tracer endpoint.
     fn attach(&mut self, id: SocketId, unix_socket: &OwnedFd) -> Result<(), Errno> {
-        // Discard any connection left over from an `accept` that ran out of file descriptors.
-        while accept_with(&self.listener, SocketFlags::CLOEXEC).is_ok() {}
+        // A connection may be left over from an `accept` that ran out of file descriptors.
+        discard_pending_connections(&self.listener);
         connect(unix_socket, &self.listener_name)?;
         let endpoint = accept_with(&self.listener, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
         self.socket_mut(id).endpoint = Some(endpoint);
@@ -210,11 +213,16 @@ impl Network {
     /// Continues a handshake in the background after a blocking `connect` has returned early, so that the program can
     /// poll for the result.
     pub(crate) fn connect_in_background(&mut self, connection: ConnectionId, find: FindSocket<'_>) {
-        if let Some(id) = self.side(connection, CLIENT).and_then(|client| client.socket)
-            && let Some(Socket { endpoint: None, location: Some(location), .. }) = self.sockets.get(&id)
-            && let Some(unix_socket) = find(location)
-            && let Ok(filler) = self.attach_unwritable(id, &unix_socket)
-        {
+        let Some(&Side { socket: Some(id), .. }) = self.side(connection, CLIENT) else { return };
+        let Some(socket) = self.sockets.get(&id) else { return };
+        if socket.endpoint.is_some() {
+            // The handshake has succeeded, or is in the background already.
+            return;
+        }
+        let Some(unix_socket) = socket.find_unix_socket(find) else { return };
+
+        // The call has its result already, so a failure cannot be reported.
+        if let Ok(filler) = self.attach_unwritable(id, &unix_socket) {
             self.side_mut(connection, CLIENT).filler = filler;
         }
     }
@@ -251,15 +259,13 @@ impl Network {
 
     /// Handles the arrival of a SYN at the server.
     pub(super) fn on_syn(&mut self, id: ConnectionId, retries: u32, now: Time) {
-        let reply = match self.listener_for(id).map(|listener| &self.sockets[&listener].state) {
-            Some(SocketState::Listening { queue, backlog }) if queue.len() > *backlog => {
-                // A listener whose queue is full ignores the SYN.
-                self.retry_syn(id, retries, now);
-                return;
-            }
-            Some(_) => Ok(()),
-            None => Err(Errno::CONNREFUSED),
-        };
+        let listener = self.listener_for(id);
+        if listener.is_some_and(|listener| self.sockets[&listener].is_accept_queue_full()) {
+            // The listener ignores the SYN, so the client repeats it.
+            self.retry_syn(id, retries, now);
+            return;
+        }
+        let reply = if listener.is_some() { Ok(()) } else { Err(Errno::CONNREFUSED) };
         self.send_handshake(id, SERVER, retries, now, Event::SynReply(id, reply));
     }
 
@@ -272,8 +278,7 @@ impl Network {
         find: FindSocket<'_>,
     ) {
         let Some(&Side { socket: Some(id), node, .. }) = self.side(connection, CLIENT) else { return };
-        let location = self.sockets.get(&id).and_then(|socket| socket.location.as_ref());
-        let Some(unix_socket) = location.and_then(find) else {
+        let Some(unix_socket) = self.sockets.get(&id).and_then(|socket| socket.find_unix_socket(find)) else {
             // The program has closed the socket in the meantime.
             self.connections.remove(&connection);
             self.remove(id);
@@ -296,40 +301,52 @@ impl Network {
         // A nonblocking `connect` attaches the endpoint when it starts. A blocking one attaches it only on success, so
         // that its socket stays usable after a failure.
         let is_blocking = self.sockets[&id].endpoint.is_none();
-        let outcome = if is_blocking && reply.is_ok() { self.attach(id, unix_socket) } else { reply };
-        self.effects.completed_connects.push((id, connection, outcome));
+        let mut outcome = reply;
+        if is_blocking && reply.is_ok() {
+            outcome = self.attach(id, unix_socket);
+        }
 
         match outcome {
             Ok(()) => self.establish_client(id, unix_socket, connection, now),
+            Err(error) if is_blocking => {
+                self.fail_handshake(id, connection, error);
+                self.make_idle(id);
+            }
             Err(error) => {
-                self.connections.remove(&connection);
-                self.release_ephemeral_port(id);
-                if is_blocking {
-                    // The call itself returns the error.
-                    self.make_idle(id);
-                } else {
-                    // The socket hangs up, and keeps the error for the program to fetch.
-                    self.close(id, Some(error), Some(unix_socket));
-                }
+                self.fail_handshake(id, connection, error);
+                // The call has returned, so the socket hangs up and keeps the error for the program to fetch.
+                self.close(id, Some(error), Some(unix_socket));
             }
         }
     }
 
-    /// Makes a client's socket ready for data, and sends the last packet of the handshake.
+    /// Reports `error` to the client's `connect`, and frees the connection and the client's ephemeral port.
+    fn fail_handshake(&mut self, id: SocketId, connection: ConnectionId, error: Errno) {
+        self.effects.completed_connects.push((id, connection, Err(error)));
+        self.connections.remove(&connection);
+        self.release_ephemeral_port(id);
+    }
+
+    /// Reports success to the client's `connect`, makes its socket ready for data, and sends the last packet of the
+    /// handshake.
     fn establish_client(&mut self, id: SocketId, unix_socket: &OwnedFd, connection: ConnectionId, now: Time) {
-        let socket = self.sockets.get_mut(&id).expect("the client has a socket");
+        self.effects.completed_connects.push((id, connection, Ok(())));
+        let socket = self.socket_mut(id);
         socket.state = SocketState::Established(connection, CLIENT);
         socket.size_buffers(Some(unix_socket));
+        self.remove_filler(id, connection);
+        self.watch(id).ok();
+        self.transmit(connection, CLIENT, Segment::Established, now);
+    }
 
-        // Removing the filler makes the socket writable.
+    /// Makes a client's socket writable by discarding the bytes with which `attach_unwritable` has filled it.
+    fn remove_filler(&mut self, id: SocketId, connection: ConnectionId) {
         let filler = self.connections[&connection].sides[CLIENT].filler;
         if filler > 0
-            && let Some(endpoint) = &socket.endpoint
+            && let Some(endpoint) = &self.sockets[&id].endpoint
         {
             recv(endpoint, &mut self.chunk[..filler], RecvFlags::DONTWAIT).ok();
         }
-        self.watch(id).ok();
-        self.transmit(connection, CLIENT, Some(Segment::Established), now);
     }
 
     /// Records that a blocking `connect` has returned the outcome of a socket's handshake.
@@ -348,9 +365,7 @@ impl Network {
         self.start_keepalive(connection, SERVER, now);
 
         self.unaccepted.insert(id, self.connections[&connection].sides[CLIENT].address);
-        if let SocketState::Listening { queue, .. } = &mut self.socket_mut(listener).state {
-            queue.push_back(id);
-        }
+        self.socket_mut(listener).accept_queue().expect("`listener_for` returns a listener").push_back(id);
         self.watch(id)
     }
 
@@ -383,7 +398,7 @@ impl Network {
         unix_socket: &OwnedFd,
         location: SocketLocation,
     ) -> Option<Vec<u8>> {
-        let SocketState::Listening { queue, .. } = &mut self.sockets.get_mut(&listener)?.state else { return None };
+        let queue = self.sockets.get_mut(&listener)?.accept_queue()?;
         let id = queue.pop_front()?;
         let peer = self.unaccepted.remove(&id)?;
         self.place(id, location);

@@ -20,11 +20,26 @@ pub(super) struct HeldPacket {
     key: EventKey,
     arrival: Event,
     /// The index of the packet's transfer, if one was recorded.
-    transfer: Option<usize>,
+    transfer_index: Option<usize>,
 }
 
 /// The held packets of each link, in order of arrival.
 pub(super) type HeldPackets = BTreeMap<NodeLink, Vec<HeldPacket>>;
+
+/// Returns the number of data bytes that arrive with an event.
+const fn payload_size(event: &Event) -> usize {
+    match event {
+        Event::Arrival(_, _, segment) => segment.length(),
+        Event::Datagram(_, datagram) => datagram.bytes.len(),
+        Event::SendSyn(..)
+        | Event::SynArrives(..)
+        | Event::SynReply(..)
+        | Event::Retry(..)
+        | Event::Refusal(..)
+        | Event::Reset(..)
+        | Event::Probe(..) => 0,
+    }
+}
 
 impl Network {
     /// Returns the link of the packet whose arrival an event stands for.
@@ -53,23 +68,11 @@ impl Network {
     /// arrival time there becomes `NEVER`, and the release sets it again.
     pub(super) fn hold(&mut self, link: NodeLink, key: EventKey, event: Event) {
         self.paths.links.on_held();
-        let bytes = match &event {
-            Event::Arrival(_, _, segment) => segment.length(),
-            Event::Datagram(_, datagram) => datagram.bytes.len(),
-            Event::SendSyn(..)
-            | Event::SynArrives(..)
-            | Event::SynReply(..)
-            | Event::Retry(..)
-            | Event::Refusal(..)
-            | Event::Reset(..)
-            | Event::Probe(..) => 0,
-        };
-
-        let transfer = self.find_transfer(link, bytes, key.at);
-        if let Some(index) = transfer {
+        let transfer_index = self.find_transfer(link, payload_size(&event), key.at);
+        if let Some(index) = transfer_index {
             self.transfers[index].fate = TransferOutcome::Arrives(NEVER);
         }
-        self.held.entry(link).or_default().push(HeldPacket { key, arrival: event, transfer });
+        self.held.entry(link).or_default().push(HeldPacket { key, arrival: event, transfer_index });
     }
 
     /// Returns the index of the latest recorded transfer with this link, size and time of arrival.
@@ -96,10 +99,9 @@ impl Network {
             if self.paths.links.is_held(link.from, link.to) {
                 continue;
             }
-            for HeldPacket { key, arrival, transfer: transfer_index } in packets.drain(..) {
-                if let Some(index) = transfer_index
-                    && let Some(transfer) = self.transfers.get_mut(index)
-                {
+            for HeldPacket { key, arrival, transfer_index } in packets.drain(..) {
+                // `take_transfers` may have emptied the log.
+                if let Some(transfer) = transfer_index.and_then(|index| self.transfers.get_mut(index)) {
                     transfer.fate = TransferOutcome::Arrives(now);
                 }
                 // The key has the original time of arrival, so the packet is due at once and keeps its order.

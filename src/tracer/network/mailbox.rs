@@ -1,7 +1,7 @@
 //! The queues of a UDP socket, and the control messages that accompany their datagrams.
 
 use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use libc::{IPPROTO_IP, IPPROTO_IPV6, SOL_SOCKET};
 
@@ -14,6 +14,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 const DEFAULT_CAPACITY: usize = 1 << 20;
 /// The bytes that a queued datagram counts in addition to its payload, about as in Linux.
 const OVERHEAD: usize = 832;
+/// The type of service of every datagram.
+const TYPE_OF_SERVICE: u8 = 0;
 /// The interface indices of the loopback and of the link to other nodes.
 const LOOPBACK_INDEX: i32 = 1;
 const LINK_INDEX: i32 = 2;
@@ -80,12 +82,27 @@ impl Mailbox {
     }
 
     /// Returns the oldest received datagram.
-    pub(super) fn next(&self) -> Option<&Datagram> {
+    pub(super) fn peek(&self) -> Option<&Datagram> {
         self.received.front()
     }
 
     pub(super) fn has_refusals(&self) -> bool {
         !self.refused.is_empty()
+    }
+}
+
+/// Adds the control messages of the IPv4 level that the options ask for.
+fn add_ipv4_controls(destination: Ipv4Addr, interface: i32, options: &Options, controls: &mut Vec<Control>) {
+    if options.is_on((IPPROTO_IP, libc::IP_PKTINFO)) {
+        // The local address (`ipi_spec_dst`) equals the address in the header (`ipi_addr`).
+        let in_pktinfo = [interface.to_ne_bytes(), destination.octets(), destination.octets()].concat();
+        controls.push((IPPROTO_IP, libc::IP_PKTINFO, in_pktinfo));
+    }
+    if options.is_on((IPPROTO_IP, libc::IP_RECVTTL)) {
+        controls.push((IPPROTO_IP, libc::IP_TTL, DEFAULT_TTL.to_ne_bytes().to_vec()));
+    }
+    if options.is_on((IPPROTO_IP, libc::IP_RECVTOS)) {
+        controls.push((IPPROTO_IP, libc::IP_TOS, vec![TYPE_OF_SERVICE]));
     }
 }
 
@@ -118,17 +135,7 @@ impl Datagram {
         }
 
         if let IpAddr::V4(ip) = destination {
-            if options.is_on((IPPROTO_IP, libc::IP_PKTINFO)) {
-                // The local address (`ipi_spec_dst`) equals the address in the header (`ipi_addr`).
-                let info = [interface.to_ne_bytes(), ip.octets(), ip.octets()].concat();
-                controls.push((IPPROTO_IP, libc::IP_PKTINFO, info));
-            }
-            if options.is_on((IPPROTO_IP, libc::IP_RECVTTL)) {
-                controls.push((IPPROTO_IP, libc::IP_TTL, DEFAULT_TTL.to_ne_bytes().to_vec()));
-            }
-            if options.is_on((IPPROTO_IP, libc::IP_RECVTOS)) {
-                controls.push((IPPROTO_IP, libc::IP_TOS, vec![0]));
-            }
+            add_ipv4_controls(ip, interface, options, controls);
         } else if options.is_on((IPPROTO_IPV6, libc::IPV6_RECVHOPLIMIT)) {
             controls.push((IPPROTO_IPV6, libc::IPV6_HOPLIMIT, DEFAULT_TTL.to_ne_bytes().to_vec()));
         }

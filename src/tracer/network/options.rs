@@ -88,54 +88,86 @@ enum Rule {
     Unchecked,
 }
 
-/// Returns the rule of an option, or `None` if the tracer does not store the option. The limits and defaults are
-/// those of Linux; see `socket(7)`, `tcp(7)`, `ip(7)` and `ipv6(7)`.
+/// Returns the rule of an option, or `None` if the tracer does not store the option.
 fn rule(option: OptionName, is_datagram: bool) -> Option<Rule> {
-    const OFF: Rule = Rule::Flag { default: false };
-    const ON: Rule = Rule::Flag { default: true };
-    let buffer =
-        |min, tcp_default| Rule::Buffer { min, default: if is_datagram { MAX_BUFFER_BYTES } else { tcp_default } };
-    Some(match option {
-        REUSE_ADDRESS
-        | REUSE_PORT
-        | TIMESTAMP
-        | TIMESTAMP_NS
-        | V6_ONLY
-        | (SOL_SOCKET, libc::SO_KEEPALIVE | libc::SO_BROADCAST | libc::SO_OOBINLINE | libc::SO_DONTROUTE)
-        | (IPPROTO_TCP, libc::TCP_NODELAY | libc::TCP_CORK)
-        | (IPPROTO_IP, libc::IP_PKTINFO | libc::IP_RECVERR | libc::IP_RECVTTL | libc::IP_RECVTOS | libc::IP_FREEBIND)
-        | (IPPROTO_IPV6, libc::IPV6_RECVPKTINFO | libc::IPV6_RECVERR | libc::IPV6_RECVHOPLIMIT) => OFF,
-        (IPPROTO_TCP, libc::TCP_QUICKACK)
-        | (IPPROTO_IP, libc::IP_MULTICAST_LOOP)
-        | (IPPROTO_IPV6, libc::IPV6_MULTICAST_LOOP) => ON,
-        SEND_BUFFER => buffer(MIN_SEND_BUFFER, TCP_SEND_BUFFER),
-        RECEIVE_BUFFER => buffer(MIN_RECEIVE_BUFFER, TCP_RECEIVE_BUFFER),
-        LOW_WATER_MARK => Rule::LowWaterMark,
-        SEND_TIMEOUT | RECEIVE_TIMEOUT => Rule::Timeout,
-        LINGER => Rule::Linger,
-        (SOL_SOCKET, libc::SO_PRIORITY) => Rule::Range { min: i32::MIN, max: i32::MAX, default: 0 },
-        (IPPROTO_TCP, libc::TCP_KEEPIDLE) => Rule::Range { min: 1, max: 32_767, default: 7_200 },
-        (IPPROTO_TCP, libc::TCP_KEEPINTVL) => Rule::Range { min: 1, max: 32_767, default: 75 },
-        (IPPROTO_TCP, libc::TCP_KEEPCNT) => Rule::Range { min: 1, max: 127, default: 9 },
-        (IPPROTO_TCP, libc::TCP_SYNCNT) => Rule::Range { min: 1, max: 127, default: 6 },
-        (IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => Rule::Range { min: 0, max: i32::MAX, default: 0 },
-        (IPPROTO_TCP, libc::TCP_MAXSEG) => Rule::Range { min: 0, max: 32_767, default: 536 },
-        (IPPROTO_TCP, libc::TCP_LINGER2) => Rule::Range { min: i32::MIN, max: i32::MAX, default: 60 },
-        (IPPROTO_TCP, libc::TCP_CONGESTION) => Rule::Algorithm,
-        (IPPROTO_IP, libc::IP_TOS) => Rule::ServiceType,
-        (IPPROTO_IP, libc::IP_TTL) => Rule::Byte { min: 1, default: DEFAULT_TTL },
-        (IPPROTO_IPV6, libc::IPV6_UNICAST_HOPS) => Rule::Byte { min: 0, default: DEFAULT_TTL },
-        (IPPROTO_IP, libc::IP_MULTICAST_TTL) | (IPPROTO_IPV6, libc::IPV6_MULTICAST_HOPS) => {
-            Rule::Byte { min: 0, default: 1 }
-        }
-        (IPPROTO_IP, libc::IP_MTU_DISCOVER) | (IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER) => {
-            Rule::Range { min: 0, max: 5, default: 1 }
-        }
+    match option {
+        (SOL_SOCKET, name) => socket_rule(name, is_datagram),
+        (IPPROTO_TCP, name) => tcp_rule(name),
+        (IPPROTO_IP, name) => ipv4_rule(name),
+        (IPPROTO_IPV6, name) => ipv6_rule(name),
+        _ => None,
+    }
+}
+
+/// Returns the rule of an option in `socket(7)`, if the tracer stores the option.
+fn socket_rule(name: i32, is_datagram: bool) -> Option<Rule> {
+    let default_size = |tcp_default| if is_datagram { MAX_BUFFER_BYTES } else { tcp_default };
+    Some(match name {
+        libc::SO_REUSEADDR
+        | libc::SO_REUSEPORT
+        | libc::SO_TIMESTAMP
+        | libc::SO_TIMESTAMPNS
+        | libc::SO_KEEPALIVE
+        | libc::SO_BROADCAST
+        | libc::SO_OOBINLINE
+        | libc::SO_DONTROUTE => Rule::Flag { default: false },
+        libc::SO_SNDBUF => Rule::Buffer { min: MIN_SEND_BUFFER, default: default_size(TCP_SEND_BUFFER) },
+        libc::SO_RCVBUF => Rule::Buffer { min: MIN_RECEIVE_BUFFER, default: default_size(TCP_RECEIVE_BUFFER) },
+        libc::SO_RCVLOWAT => Rule::LowWaterMark,
+        libc::SO_SNDTIMEO | libc::SO_RCVTIMEO => Rule::Timeout,
+        libc::SO_LINGER => Rule::Linger,
+        libc::SO_PRIORITY => Rule::Range { min: i32::MIN, max: i32::MAX, default: 0 },
+        _ => return None,
+    })
+}
+
+/// Returns the rule of an option in `tcp(7)`, with the limits and defaults of Linux.
+fn tcp_rule(name: i32) -> Option<Rule> {
+    Some(match name {
+        libc::TCP_NODELAY | libc::TCP_CORK => Rule::Flag { default: false },
+        libc::TCP_QUICKACK => Rule::Flag { default: true },
+        libc::TCP_KEEPIDLE => Rule::Range { min: 1, max: 32_767, default: 7_200 },
+        libc::TCP_KEEPINTVL => Rule::Range { min: 1, max: 32_767, default: 75 },
+        libc::TCP_KEEPCNT => Rule::Range { min: 1, max: 127, default: 9 },
+        libc::TCP_SYNCNT => Rule::Range { min: 1, max: 127, default: 6 },
+        libc::TCP_USER_TIMEOUT => Rule::Range { min: 0, max: i32::MAX, default: 0 },
+        libc::TCP_MAXSEG => Rule::Range { min: 0, max: 32_767, default: 536 },
+        libc::TCP_LINGER2 => Rule::Range { min: i32::MIN, max: i32::MAX, default: 60 },
+        libc::TCP_CONGESTION => Rule::Algorithm,
         // A program would rely on kernel TLS if this option appeared to work.
-        (IPPROTO_TCP, libc::TCP_ULP) => return None,
-        (IPPROTO_TCP, 1..=LAST_TCP_OPTION)
-        | (IPPROTO_IP, 1..=LAST_IP_OPTION)
-        | (IPPROTO_IPV6, 1..=LAST_IPV6_OPTION) => Rule::Unchecked,
+        libc::TCP_ULP => return None,
+        _ if (1..=LAST_TCP_OPTION).contains(&name) => Rule::Unchecked,
+        _ => return None,
+    })
+}
+
+/// Returns the rule of an option in `ip(7)`, with the limits and defaults of Linux.
+fn ipv4_rule(name: i32) -> Option<Rule> {
+    Some(match name {
+        libc::IP_PKTINFO | libc::IP_RECVERR | libc::IP_RECVTTL | libc::IP_RECVTOS | libc::IP_FREEBIND => {
+            Rule::Flag { default: false }
+        }
+        libc::IP_MULTICAST_LOOP => Rule::Flag { default: true },
+        libc::IP_TOS => Rule::ServiceType,
+        libc::IP_TTL => Rule::Byte { min: 1, default: DEFAULT_TTL },
+        libc::IP_MULTICAST_TTL => Rule::Byte { min: 0, default: 1 },
+        libc::IP_MTU_DISCOVER => Rule::Range { min: 0, max: 5, default: 1 },
+        _ if (1..=LAST_IP_OPTION).contains(&name) => Rule::Unchecked,
+        _ => return None,
+    })
+}
+
+/// Returns the rule of an option in `ipv6(7)`, with the limits and defaults of Linux.
+fn ipv6_rule(name: i32) -> Option<Rule> {
+    Some(match name {
+        libc::IPV6_V6ONLY | libc::IPV6_RECVPKTINFO | libc::IPV6_RECVERR | libc::IPV6_RECVHOPLIMIT => {
+            Rule::Flag { default: false }
+        }
+        libc::IPV6_MULTICAST_LOOP => Rule::Flag { default: true },
+        libc::IPV6_UNICAST_HOPS => Rule::Byte { min: 0, default: DEFAULT_TTL },
+        libc::IPV6_MULTICAST_HOPS => Rule::Byte { min: 0, default: 1 },
+        libc::IPV6_MTU_DISCOVER => Rule::Range { min: 0, max: 5, default: 1 },
+        _ if (1..=LAST_IPV6_OPTION).contains(&name) => Rule::Unchecked,
         _ => return None,
     })
 }
@@ -176,6 +208,19 @@ fn encode_within(integer: i32, allowed: RangeInclusive<i32>) -> Result<Vec<u8>, 
 
 const fn max_if_negative(size: i32) -> i32 {
     if size < 0 { i32::MAX } else { size }
+}
+
+/// Returns the error for an attempt to set an option that has no rule.
+fn unknown_option_error((level, name): OptionName, value: &[u8]) -> Errno {
+    // TCP reads an integer before it looks at the name, except for `TCP_ULP`, whose value is a string.
+    let needs_integer = level == IPPROTO_TCP && name != libc::TCP_ULP;
+    if needs_integer && decode_integer(level, value).is_err() { Errno::INVAL } else { Errno::NOPROTOOPT }
+}
+
+/// Returns the size of a socket buffer. Linux doubles the requested size, to leave room for its bookkeeping.
+fn granted_buffer_size(requested: i32, min: i32) -> i32 {
+    let capped = max_if_negative(requested).min(MAX_BUFFER_BYTES);
+    (2 * capped).max(min)
 }
 
 /// Returns the `timeval` at the start of an option's value, if it is valid.
@@ -235,24 +280,17 @@ impl Options {
 
     /// Checks and stores an option's value.
     pub(super) fn set(&mut self, option: OptionName, is_datagram: bool, value: &[u8]) -> Result<(), Errno> {
-        let (level, name) = option;
+        let rule = rule(option, is_datagram).ok_or_else(|| unknown_option_error(option, value))?;
+        let (level, _) = option;
+        // A value that is too short for an integer fails only under the rules that need one.
         let integer = decode_integer(level, value);
-        let Some(rule) = rule(option, is_datagram) else {
-            // TCP reads an integer before it looks at the name, except for `TCP_ULP`, whose value is a string.
-            let is_too_short = level == IPPROTO_TCP && name != libc::TCP_ULP && integer.is_err();
-            return Err(if is_too_short { Errno::INVAL } else { Errno::NOPROTOOPT });
-        };
 
         let stored = match rule {
             Rule::Flag { .. } => encode_integer(i32::from(integer? != 0)),
             Rule::Range { min, max, .. } => encode_within(integer?, min..=max)?,
             Rule::Byte { default, .. } if integer == Ok(USE_DEFAULT) => encode_integer(default),
             Rule::Byte { min, .. } => encode_within(integer?, min..=u8::MAX.into())?,
-            Rule::Buffer { min, .. } => {
-                // Linux doubles the size, to leave room for its bookkeeping.
-                let doubled = 2 * max_if_negative(integer?).min(MAX_BUFFER_BYTES);
-                encode_integer(doubled.max(min))
-            }
+            Rule::Buffer { min, .. } => encode_integer(granted_buffer_size(integer?, min)),
             Rule::LowWaterMark => encode_integer(max_if_negative(integer?).max(1)),
             Rule::ServiceType if is_datagram => encode_integer(integer? & TOS_MASK),
             Rule::ServiceType => encode_integer(integer? & TOS_MASK & !ECN_MASK),
@@ -309,7 +347,9 @@ impl Options {
         // As in Linux, `TCP_USER_TIMEOUT` overrides `TCP_KEEPCNT`.
         let probes = match self.user_timeout() {
             Some(timeout) => {
-                let probes = timeout.saturating_sub(idle).as_millis().div_ceil(interval.as_millis());
+                let probing_time = timeout.saturating_sub(idle);
+                // `TCP_KEEPINTVL` is at least one second.
+                let probes = probing_time.as_millis().div_ceil(interval.as_millis());
                 u32::try_from(probes.max(1)).expect("the timeout is an `int` of milliseconds")
             }
             None => self.tcp_integer(libc::TCP_KEEPCNT)?,

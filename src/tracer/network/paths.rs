@@ -65,10 +65,7 @@ impl Paths {
             return Delivery::Lost;
         }
 
-        // A packet never overtakes an earlier one in the same stack.
-        let departure = self.last_departures[from].max(now + (self.stack_delay)());
-        self.last_departures[from] = departure;
-        let in_stack = departure.since(now);
+        let in_stack = self.pass_through_stack(from, now);
         if from == to {
             return Delivery::Arrives { after: in_stack, is_acknowledged: true };
         }
@@ -81,6 +78,15 @@ impl Paths {
         let lag = self.links.lag(from, to);
         let after = in_stack.saturating_add(latency).saturating_add(fault.postponed_by).saturating_add(lag);
         Delivery::Arrives { after, is_acknowledged: !self.links.is_partitioned(to, from) }
+    }
+
+    /// Records a packet's departure from a node's network stack, and returns the time that it spends there.
+    fn pass_through_stack(&mut self, node: usize, now: Time) -> Duration {
+        let delay = (self.stack_delay)();
+        // A packet never overtakes an earlier one in the same stack.
+        let departure = self.last_departures[node].max(now + delay);
+        self.last_departures[node] = departure;
+        departure.since(now)
     }
 }
 

@@ -36,6 +36,20 @@ impl Ports {
         Self { held: BTreeSet::new(), next, ever_listened: BTreeSet::new(), bindings: 0 }
     }
 
+    /// Returns the next ephemeral port, whether or not it is free, and advances the cycle.
+    const fn advance(&mut self) -> u16 {
+        let port = self.next;
+        self.next = if port == LAST_EPHEMERAL { FIRST_EPHEMERAL } else { port + 1 };
+        port
+    }
+
+    /// Records that a socket holds a port, and returns its position in the order of binding.
+    fn add_holder(&mut self, port: u16, id: SocketId) -> u64 {
+        self.held.insert((port, id));
+        self.bindings += 1;
+        self.bindings
+    }
+
     /// Records that a node listens on a port.
     pub(super) fn on_listen(&mut self, node: usize, port: u16) {
         self.ever_listened.insert((node, port));
@@ -111,76 +125,60 @@ impl Network {
         }
     }
 
-    /// Returns the open sockets that hold a port and satisfy `is_wanted`. Closed sockets are removed on the way.
-    fn prune_and_list_holders(
-        &mut self,
-        protocol: Protocol,
-        port: u16,
-        is_wanted: impl Fn(&Self, &Socket) -> bool,
-    ) -> Vec<SocketId> {
+    /// Returns the sockets of all nodes that hold a port, including those whose close has not been noticed yet.
+    fn holders(&self, protocol: Protocol, port: u16) -> impl Iterator<Item = SocketId> {
         let ports = match protocol {
             Protocol::Tcp => &self.tcp_ports,
             Protocol::Udp => &self.udp_ports,
         };
+        ports.held.range((port, 0)..=(port, SocketId::MAX)).map(|&(_, id)| id)
+    }
 
-        let mut open = Vec::new();
-        let mut closed = Vec::new();
-        for &(_, id) in ports.held.range((port, 0)..=(port, SocketId::MAX)) {
-            let socket = &self.sockets[&id];
-            if !is_wanted(self, socket) {
-                continue;
-            }
-            // A connected socket counts as open even after a close, until the tracer has sent its remaining data.
-            if matches!(socket.state, SocketState::Established(..)) || socket.is_open() {
-                open.push(id);
-            } else {
-                closed.push(id);
-            }
-        }
-
+    /// Removes the closed sockets among `ids`, both from that list and from the network.
+    fn prune_closed(&mut self, ids: &mut Vec<SocketId>) {
+        // A connected socket counts as open even after a close, until the tracer has sent its remaining data.
+        let is_open = |socket: &Socket| matches!(socket.state, SocketState::Established(..)) || socket.is_open();
+        let closed: Vec<_> = ids.extract_if(.., |id| !is_open(&self.sockets[id])).collect();
         for id in closed {
             self.remove(id);
         }
-        open
     }
 
     /// Returns the next ephemeral port in the cycle that is unused on all nodes. Tries each port at most once.
     fn allocate_port(&mut self, protocol: Protocol) -> Option<u16> {
         for _ in FIRST_EPHEMERAL..=LAST_EPHEMERAL {
-            let ports = self.ports(protocol);
-            let port = ports.next;
-            ports.next = if port == LAST_EPHEMERAL { FIRST_EPHEMERAL } else { port + 1 };
-            if self.prune_and_list_holders(protocol, port, |_, _| true).is_empty() {
+            let port = self.ports(protocol).advance();
+            let mut holders = self.holders(protocol, port).collect();
+            self.prune_closed(&mut holders);
+            if holders.is_empty() {
                 return Some(port);
             }
         }
         None
     }
 
-    /// Returns whether another socket keeps this one from using `port`.
-    pub(super) fn is_port_taken(&mut self, id: SocketId, port: u16) -> bool {
-        let is_rival = |network: &Self, other: &Socket| {
-            let socket = &network.sockets[&id];
-            !std::ptr::eq(socket, other) && conflicts(socket, other)
-        };
-        !self.prune_and_list_holders(self.sockets[&id].protocol(), port, is_rival).is_empty()
+    /// Fails with `EADDRINUSE` if another open socket keeps this one from using `port`. Removes the closed rivals.
+    pub(super) fn check_port_is_free(&mut self, id: SocketId, port: u16) -> Result<(), Errno> {
+        let socket = &self.sockets[&id];
+        let is_rival = |other: &SocketId| *other != id && conflicts(socket, &self.sockets[other]);
+        let mut rivals = self.holders(socket.protocol(), port).filter(is_rival).collect();
+        self.prune_closed(&mut rivals);
+        if rivals.is_empty() { Ok(()) } else { Err(Errno::ADDRINUSE) }
     }
 
     /// Makes a socket hold `port`, whether or not it is taken.
     pub(super) fn hold_port(&mut self, id: SocketId, port: u16) {
-        let ports = self.ports(self.sockets[&id].protocol());
-        ports.held.insert((port, id));
-        ports.bindings += 1;
-        let binding = Some(ports.bindings);
+        let protocol = self.sockets[&id].protocol();
+        let bind_order = self.ports(protocol).add_holder(port, id);
         let socket = self.socket_mut(id);
-        socket.binding = binding;
+        socket.bind_order = Some(bind_order);
         socket.local.set_port(port);
     }
 
     /// Gives a socket an ephemeral port unless it holds a port.
     pub(super) fn ensure_port(&mut self, id: SocketId) -> Result<(), Errno> {
         let socket = &self.sockets[&id];
-        if socket.binding.is_some() {
+        if socket.holds_port() {
             return Ok(());
         }
         let port = self.allocate_port(socket.protocol()).ok_or(Errno::ADDRINUSE)?;
@@ -191,7 +189,7 @@ impl Network {
     /// Frees a socket's port.
     pub(super) fn release_port(&mut self, id: SocketId) {
         let socket = self.socket_mut(id);
-        socket.binding = None;
+        socket.bind_order = None;
         let protocol = socket.protocol();
         let port = socket.local.port();
         self.ports(protocol).held.remove(&(port, id));
@@ -204,16 +202,18 @@ impl Network {
         }
     }
 
-    /// Returns the open sockets of a node that listen at `to`. A UDP socket listens as soon as it is bound.
-    fn listeners(&mut self, protocol: Protocol, node: usize, to: SocketAddr) -> Vec<SocketId> {
-        self.prune_and_list_holders(protocol, to.port(), |_, socket| {
+    /// Returns the sockets of a node that listen at `to`, some of which may have been closed. A UDP socket listens as
+    /// soon as it is bound.
+    fn listeners(&self, protocol: Protocol, node: usize, to: SocketAddr) -> Vec<SocketId> {
+        let is_listener = |id: &SocketId| {
+            let socket = &self.sockets[id];
             let listens = protocol == Protocol::Udp || socket.is_listening();
             socket.node == node && listens && covers(socket, to.ip())
-        })
+        };
+        self.holders(protocol, to.port()).filter(is_listener).collect()
     }
 
-    /// Returns the socket that gets a SYN or a datagram. As in Linux, the most specific socket wins, and then the one
-    /// that was bound last. Sockets with `SO_REUSEPORT` share the senders among themselves.
+    /// Returns the socket that gets a SYN or a datagram. Removes the closed sockets that listened for it.
     pub(super) fn receiver(
         &mut self,
         protocol: Protocol,
@@ -222,17 +222,26 @@ impl Network {
         to: SocketAddr,
     ) -> Option<SocketId> {
         let mut candidates = self.listeners(protocol, node, to);
-        let sockets = &self.sockets;
-        candidates.retain(|id| sockets[id].udp_peer().is_none_or(|peer| peer == from));
-        let best = *candidates.iter().max_by_key(|id| (specificity(&sockets[id]), sockets[id].binding))?;
-        if !sockets[&best].options.is_on(REUSE_PORT) {
-            return Some(best);
+        self.prune_closed(&mut candidates);
+        // A connected UDP socket receives only from its peer.
+        candidates.retain(|id| self.sockets[id].udp_peer().is_none_or(|peer| peer == from));
+        self.choose_receiver(candidates, from.port())
+    }
+
+    /// Chooses among the sockets that could get a packet. As in Linux, the most specific socket wins, and then the one
+    /// that was bound last. Equally specific sockets with `SO_REUSEPORT` divide the senders by source port.
+    fn choose_receiver(&self, mut candidates: Vec<SocketId>, source_port: u16) -> Option<SocketId> {
+        let rank = |socket: &Socket| (specificity(socket), socket.bind_order);
+        let best_id = *candidates.iter().max_by_key(|id| rank(&self.sockets[id]))?;
+        let best = &self.sockets[&best_id];
+        if !best.options.is_on(REUSE_PORT) {
+            return Some(best_id);
         }
 
-        // The source port chooses among the equally specific sockets that share the port, which include `best`.
-        let best_specificity = specificity(&sockets[&best]);
-        candidates.retain(|id| specificity(&sockets[id]) == best_specificity && sockets[id].options.is_on(REUSE_PORT));
-        Some(candidates[usize::from(from.port()) % candidates.len()])
+        // At least `best` remains.
+        let shares_port = |other: &Socket| specificity(other) == specificity(best) && other.options.is_on(REUSE_PORT);
+        candidates.retain(|id| shares_port(&self.sockets[id]));
+        Some(candidates[usize::from(source_port) % candidates.len()])
     }
 
     /// Returns whether an address belongs to a node of the run.
@@ -243,27 +252,27 @@ impl Network {
     /// Finds the way from a socket to a destination.
     pub(super) fn route(&mut self, id: SocketId, to: SocketAddr) -> Result<Route, Errno> {
         let socket = &self.sockets[&id];
-        let from = socket.node;
+        let from_node = socket.node;
         let bound = socket.local.ip();
-        let ip = resolve_wildcard(to.ip(), bound);
-        if ip.is_ipv4() && socket.is_v6_only() {
+        let to_ip = resolve_wildcard(to.ip(), bound);
+        if to_ip.is_ipv4() && socket.is_v6_only() {
             return Err(Errno::NETUNREACH);
         }
-        if ip.is_ipv6() && bound.is_ipv4() {
+        if to_ip.is_ipv6() && bound.is_ipv4() {
             return Err(Errno::AFNOSUPPORT);
         }
 
-        let to = SocketAddr::new(ip, to.port());
-        let node = if ip.is_loopback() {
-            self.loopback_node(socket.protocol(), from, to)
+        let to = SocketAddr::new(to_ip, to.port());
+        let to_node = if to_ip.is_loopback() {
+            self.loopback_node(socket.protocol(), from_node, to)
         } else {
-            address::node_at(ip, self.nodes).ok_or(Errno::NETUNREACH)?
+            address::node_at(to_ip, self.nodes).ok_or(Errno::NETUNREACH)?
         };
         // A socket that is bound to the loopback cannot reach another node's address.
-        if bound.is_loopback() && !ip.is_loopback() && node != from {
+        if bound.is_loopback() && !to_ip.is_loopback() && to_node != from_node {
             return Err(Errno::INVAL);
         }
-        Ok(Route { node, source: source_address(from, bound, ip), to })
+        Ok(Route { node: to_node, source: source_address(from_node, bound, to_ip), to })
     }
 
     /// Keeps all further traffic to a loopback address on the sender's node.
@@ -280,8 +289,16 @@ impl Network {
         if !self.forwards_loopback || self.ports(protocol).ever_listened.contains(&(from, to.port())) {
             return from;
         }
-        let others: Vec<_> = (0..self.nodes).filter(|node| !self.listeners(protocol, *node, to).is_empty()).collect();
-        if let [only] = others[..] { only } else { from }
+
+        let mut listening_nodes = Vec::new();
+        for node in 0..self.nodes {
+            let mut listeners = self.listeners(protocol, node, to);
+            self.prune_closed(&mut listeners);
+            if !listeners.is_empty() {
+                listening_nodes.push(node);
+            }
+        }
+        if let [only] = listening_nodes[..] { only } else { from }
     }
 }
 

@@ -23,15 +23,8 @@ impl Network {
         let mut leaves_half_open = false;
         let connections: Vec<_> = self.connections.keys().copied().collect();
         for id in connections {
-            let sides = &self.connections[&id].sides;
-            // A side that vanished in an earlier power failure needs no change.
-            let Some(side) = sides.iter().position(|it| it.node == node && !it.has_vanished()) else { continue };
-            if self.is_connecting(&sides[CLIENT]) {
-                // The client repeats its SYN, which the node may answer after its restart.
-                continue;
-            }
-
-            let peer = &sides[opposite(side)];
+            let Some(side) = self.side_lost_with(node, id) else { continue };
+            let peer = &self.connections[&id].sides[opposite(side)];
             if peer.node == node {
                 // Both sides have lost power, so neither is left to notice.
                 self.connections.remove(&id);
@@ -41,6 +34,17 @@ impl Network {
             }
         }
         leaves_half_open
+    }
+
+    /// Returns the side of a connection that a power failure of `node` ends, if any.
+    fn side_lost_with(&self, node: usize, id: ConnectionId) -> Option<usize> {
+        let sides = &self.connections[&id].sides;
+        if self.is_connecting(&sides[CLIENT]) {
+            // The client repeats its SYN, which the node may answer after its restart.
+            return None;
+        }
+        // A side that vanished in an earlier power failure needs no change.
+        sides.iter().position(|side| side.node == node && !side.has_vanished())
     }
 
     /// Returns whether a client still waits for the reply to its SYN.
@@ -72,11 +76,11 @@ impl Network {
         }
     }
 
-    /// Answers a packet that reaches a vanished side at the time `at` with a reset, if the machine has restarted.
-    pub(super) fn refuse(&mut self, id: ConnectionId, vanished: usize, at: Time, now: Time) {
+    /// Answers a packet that reaches a vanished side at `arrival` with a reset, if the machine has restarted.
+    pub(super) fn refuse(&mut self, id: ConnectionId, vanished: usize, arrival: Time, now: Time) {
         let link = self.connections[&id].link_from(vanished);
         if let Delivery::Arrives { after, .. } = self.paths.cross(link, now) {
-            self.schedule(at + after, Event::Reset(id, opposite(vanished), Errno::CONNRESET));
+            self.schedule(arrival + after, Event::Reset(id, opposite(vanished), Errno::CONNRESET));
         }
     }
 
@@ -88,21 +92,22 @@ impl Network {
     }
 
     fn keepalive_of(&self, id: ConnectionId, side: usize) -> Option<Keepalive> {
-        self.sockets.get(&self.connections[&id].sides[side].socket?)?.options.keepalive()
+        let socket = self.connections[&id].sides[side].socket?;
+        self.sockets.get(&socket)?.options.keepalive()
     }
 
     /// Schedules the next keepalive probe of a side that has sent `sent` probes, if its socket has that option.
     fn schedule_probe(&mut self, id: ConnectionId, from: usize, sent: u32, now: Time) {
         let Some(keepalive) = self.keepalive_of(id, from) else { return };
-        let at = now + if sent == 0 { keepalive.idle } else { keepalive.interval };
+        let delay = if sent == 0 { keepalive.idle } else { keepalive.interval };
+        let at = now + delay;
         self.side_mut(id, from).next_probe = Some(ProbeTimer { at, sent });
         self.schedule(at, Event::Probe(id, from));
     }
 
-    /// Sends a keepalive probe to a vanished peer, or gives up on the peer.
-    pub(super) fn probe(&mut self, id: ConnectionId, from: usize, now: Time) {
+    /// Handles the expiry of a side's keepalive timer.
+    pub(super) fn on_probe_timer(&mut self, id: ConnectionId, from: usize, now: Time) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        let link = connection.link_from(from);
         let sender = &mut connection.sides[from];
         let Some(ProbeTimer { at: due, sent }) = sender.next_probe else { return };
         if due > now {
@@ -110,13 +115,18 @@ impl Network {
             return;
         }
         sender.next_probe = None;
+        self.probe(id, from, sent, now);
+    }
 
+    /// Sends a keepalive probe to a vanished peer that has left `sent` probes unanswered, or gives up on the peer.
+    fn probe(&mut self, id: ConnectionId, from: usize, sent: u32, now: Time) {
         let Some(keepalive) = self.keepalive_of(id, from) else { return };
         if sent >= keepalive.probes {
             self.schedule(now, Event::Reset(id, from, Errno::TIMEDOUT));
             return;
         }
 
+        let link = self.connections[&id].link_from(from);
         if let Delivery::Arrives { after, .. } = self.paths.cross(link, now) {
             // A probe arrives only if the peer's machine has restarted, so the peer no longer knows the connection.
             self.refuse(id, opposite(from), now + after, now);

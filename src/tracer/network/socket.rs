@@ -11,7 +11,7 @@ use rustix::net::{SocketAddrUnix, SocketFlags, SocketType, bind};
 use super::address::Family;
 use super::mailbox::Mailbox;
 use super::options::{Options, V6_ONLY};
-use super::{autobind, local_socket};
+use super::{FindSocket, autobind, local_socket};
 
 /// Identifies a connection. IDs are assigned in order, starting at 1.
 pub(crate) type ConnectionId = u64;
@@ -56,7 +56,7 @@ pub(crate) struct Socket {
     /// The address that the program passed to `bind`. Its specified parts survive a disconnect.
     pub(super) requested: SocketAddr,
     /// The socket's position in the order of binding, while it holds the port of `local`.
-    pub(super) binding: Option<u64>,
+    pub(super) bind_order: Option<u64>,
     pub(crate) options: Options,
     pub(super) state: SocketState,
     /// The error that the next call reports (`SO_ERROR`).
@@ -117,7 +117,7 @@ impl Socket {
             underlying: Underlying::Usable,
             local: anywhere,
             requested: anywhere,
-            binding: None,
+            bind_order: None,
             options: Options::default(),
             state: SocketState::Idle,
             error: None,
@@ -153,6 +153,19 @@ impl Socket {
         matches!(&self.state, SocketState::Listening { queue, .. } if !queue.is_empty())
     }
 
+    pub(super) fn is_accept_queue_full(&self) -> bool {
+        matches!(&self.state, SocketState::Listening { queue, backlog } if queue.len() > *backlog)
+    }
+
+    /// Returns the sockets that wait to be accepted, if this socket listens.
+    pub(super) const fn accept_queue(&mut self) -> Option<&mut VecDeque<SocketId>> {
+        if let SocketState::Listening { queue, .. } = &mut self.state { Some(queue) } else { None }
+    }
+
+    pub(super) const fn holds_port(&self) -> bool {
+        self.bind_order.is_some()
+    }
+
     pub(crate) const fn has_error(&self) -> bool {
         self.error.is_some()
     }
@@ -171,6 +184,16 @@ impl Socket {
         Some(error)
     }
 
+    /// Fails with the pending error, if there is one, and clears it.
+    pub(super) fn report_pending_error(&mut self, unix_socket: &OwnedFd) -> Result<(), Errno> {
+        self.take_error(unix_socket).map_or(Ok(()), Err)
+    }
+
+    /// Returns a duplicate of the underlying Unix socket, unless the program has closed it or has yet to accept it.
+    pub(super) fn find_unix_socket(&self, find: FindSocket<'_>) -> Option<OwnedFd> {
+        self.location.as_ref().and_then(find)
+    }
+
     /// Gives the underlying Unix socket a name if it has none.
     pub(super) fn ensure_named(&mut self, unix_socket: &OwnedFd) -> Result<(), Errno> {
         if self.name.is_none() {
@@ -184,7 +207,9 @@ impl Socket {
     pub(super) fn is_open(&self) -> bool {
         let Some(name) = &self.name else { return true };
         let kind = if self.is_datagram { SocketType::DGRAM } else { SocketType::STREAM };
-        local_socket(kind, SocketFlags::CLOEXEC).and_then(|probe| bind(probe, name)).is_err()
+        // Only a successful `bind` proves that the name is free, so any failure counts as open.
+        let Ok(probe) = local_socket(kind, SocketFlags::CLOEXEC) else { return true };
+        bind(probe, name).is_err()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Implements the socket system calls that are common to TCP and UDP.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 
 use libc::{IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, SOL_SOCKET};
@@ -29,20 +29,22 @@ const LISTEN: u8 = 10;
 /// The MTU of the loopback, as `IP_MTU` reports it.
 const MTU: i32 = 65_535;
 
+/// Converts a `SHUT_*` constant.
+const fn decode_shutdown(how: i32) -> Result<Shutdown, Errno> {
+    match how {
+        libc::SHUT_RD => Ok(Shutdown::Read),
+        libc::SHUT_WR => Ok(Shutdown::Write),
+        libc::SHUT_RDWR => Ok(Shutdown::Both),
+        _ => Err(Errno::INVAL),
+    }
+}
+
 impl Network {
     /// Implements `bind`.
     pub(crate) fn bind(&mut self, id: SocketId, unix_socket: &OwnedFd, address: SocketAddr) -> Result<(), Errno> {
         let socket = self.socket_mut(id);
         let ip = address.ip();
-        let is_foreign = !ip.is_unspecified() && !ip.is_loopback() && ip != address::of_node(socket.node);
-        if is_foreign && !socket.options.is_on((IPPROTO_IP, libc::IP_FREEBIND)) {
-            return Err(Errno::ADDRNOTAVAIL);
-        }
-        let is_wrong_version = ip.is_ipv4() && socket.is_v6_only();
-        if socket.binding.is_some() || is_wrong_version {
-            return Err(Errno::INVAL);
-        }
-
+        socket.check_can_bind(ip)?;
         socket.ensure_named(unix_socket)?;
         self.take_address(id, address)?;
 
@@ -62,10 +64,10 @@ impl Network {
         if address.port() == 0 {
             return self.ensure_port(id);
         }
-        if self.is_port_taken(id, address.port()) {
+        if let Err(error) = self.check_port_is_free(id, address.port()) {
             let socket = self.socket_mut(id);
             socket.local.set_ip(socket.family.unspecified());
-            return Err(Errno::ADDRINUSE);
+            return Err(error);
         }
         self.hold_port(id, address.port());
         Ok(())
@@ -73,13 +75,7 @@ impl Network {
 
     /// Implements `shutdown`.
     pub(crate) fn shutdown(&mut self, id: SocketId, unix_socket: &OwnedFd, how: i32, now: Time) -> Result<(), Errno> {
-        let how = match how {
-            libc::SHUT_RD => Shutdown::Read,
-            libc::SHUT_WR => Shutdown::Write,
-            libc::SHUT_RDWR => Shutdown::Both,
-            _ => return Err(Errno::INVAL),
-        };
-
+        let how = decode_shutdown(how)?;
         let socket = self.socket_mut(id);
         match socket.state {
             // A listener never writes, so only a shutdown for reading stops it.
@@ -117,16 +113,7 @@ impl Network {
             socket.is_write_shut = true;
             self.finish_writing(id, unix_socket, now);
         }
-
-        // At least one direction is shut down by now, through this call or an earlier event.
-        let socket = &self.sockets[&id];
-        match (socket.is_read_shut, socket.is_write_shut) {
-            (true, true) => shutdown(unix_socket, Shutdown::Both),
-            (true, false) => shutdown(unix_socket, Shutdown::Read),
-            // For UDP, the Unix socket must stay writable: `show_error` raises `POLLERR` by sending on it.
-            (false, _) if socket.is_datagram => Ok(()),
-            (false, _) => shutdown(unix_socket, Shutdown::Write),
-        }
+        self.sockets[&id].mirror_shutdown(unix_socket)
     }
 
     /// Returns the address of a socket's peer, if it is connected.
@@ -153,12 +140,13 @@ impl Network {
     pub(crate) fn unread_bytes(&self, id: SocketId, unix_socket: &OwnedFd) -> Result<usize, Errno> {
         let socket = &self.sockets[&id];
         if socket.is_datagram {
-            return Ok(socket.mailbox.next().map_or(0, |datagram| datagram.bytes.len()));
+            return Ok(socket.mailbox.peek().map_or(0, |datagram| datagram.bytes.len()));
         }
         match socket.state {
             SocketState::Listening { .. } => Err(Errno::INVAL),
             SocketState::Established(..) | SocketState::Closed => {
-                Ok(usize::try_from(ioctl_fionread(unix_socket)?).expect("buffers are small") + socket.late_data.len())
+                let in_unix_socket = ioctl_fionread(unix_socket)?;
+                Ok(usize::try_from(in_unix_socket).expect("buffers are small") + socket.late_data.len())
             }
             SocketState::Idle | SocketState::Connecting(_) | SocketState::Associated(_) => Ok(0),
         }
@@ -190,7 +178,8 @@ impl Network {
 
         let value = match option {
             (SOL_SOCKET, libc::SO_ERROR) => {
-                encode_integer(socket.take_error(unix_socket).map_or(0, Errno::raw_os_error))
+                let error = socket.take_error(unix_socket);
+                encode_integer(error.map_or(0, Errno::raw_os_error))
             }
             (SOL_SOCKET, libc::SO_DOMAIN) => encode_integer(socket.family.number()),
             (SOL_SOCKET, libc::SO_PROTOCOL) if socket.is_datagram => encode_integer(libc::IPPROTO_UDP),
@@ -198,17 +187,9 @@ impl Network {
             (SOL_SOCKET, libc::SO_ACCEPTCONN) => encode_integer(socket.is_listening().into()),
             // An IP socket has no peer credentials, whereas the Unix socket would report the tracer's.
             (SOL_SOCKET, libc::SO_PEERCRED) => NO_CREDENTIALS.map(i32::to_ne_bytes).concat(),
-            (IPPROTO_IP, libc::IP_MTU) | (IPPROTO_IPV6, libc::IPV6_MTU) => {
-                if !is_connected {
-                    return Err(Errno::NOTCONN);
-                }
-                encode_integer(MTU)
-            }
-            (IPPROTO_TCP, libc::TCP_INFO) => {
-                let mut info = vec![0; TCP_INFO_BYTES];
-                info[TCP_INFO_STATE] = socket.tcp_state();
-                info
-            }
+            (IPPROTO_IP, libc::IP_MTU) | (IPPROTO_IPV6, libc::IPV6_MTU) if is_connected => encode_integer(MTU),
+            (IPPROTO_IP, libc::IP_MTU) | (IPPROTO_IPV6, libc::IPV6_MTU) => return Err(Errno::NOTCONN),
+            (IPPROTO_TCP, libc::TCP_INFO) => socket.tcp_info(),
             _ if super::options::is_left_to_kernel(option) => return Ok(None),
             _ => socket.options.get(option, socket.is_datagram)?,
         };
@@ -225,24 +206,8 @@ impl Network {
         now: Time,
     ) -> Result<(), Errno> {
         let socket = self.socket_mut(id);
-        let (level, _) = option;
-        if !has_level(level, socket.family, socket.is_datagram) {
-            return Err(Errno::NOPROTOOPT);
-        }
-        if option == V6_ONLY && socket.binding.is_some() {
-            return Err(Errno::INVAL);
-        }
-
         let former_keepalive = socket.options.keepalive();
-        socket.options.set(option, socket.is_datagram, value)?;
-
-        // Some options take effect at once.
-        if matches!(option, SEND_BUFFER | RECEIVE_BUFFER) && matches!(socket.state, SocketState::Established(..)) {
-            socket.size_buffers(Some(unix_socket));
-        }
-        if matches!(option, QUEUE_V4_REFUSALS | QUEUE_V6_REFUSALS) && !socket.options.is_on(option) {
-            socket.discard_refusals(unix_socket);
-        }
+        socket.set_option(unix_socket, option, value)?;
         if let SocketState::Established(connection, side) = socket.state
             && socket.options.keepalive() != former_keepalive
         {
@@ -258,13 +223,14 @@ impl Network {
         let socket = self.socket_mut(id);
         socket.name = None;
         socket.underlying = Underlying::Replaced(spare);
+        // Without a name the socket counts as open, and `bind` and `listen` try to name it again.
         socket.ensure_named(unix_socket).ok();
     }
 
     /// Describes a socket whose underlying Unix socket has the inode number `inode`.
     pub(crate) fn entry(&self, id: SocketId, inode: u64) -> SocketEntry {
-        let Socket { is_datagram, family, local, binding, ref state, .. } = self.sockets[&id];
-        let (state, peer) = match state {
+        let socket = &self.sockets[&id];
+        let (state, peer) = match &socket.state {
             SocketState::Listening { .. } => (EntryState::Listening, None),
             SocketState::Connecting(connection) => {
                 (EntryState::Connecting, Some(self.connections[connection].sides[SERVER].address))
@@ -272,13 +238,64 @@ impl Network {
             SocketState::Established(..) | SocketState::Associated(_) => (EntryState::Established, self.peer(id)),
             SocketState::Idle | SocketState::Closed => (EntryState::Closed, None),
         };
-        let port = if binding.is_some() { local.port() } else { 0 };
-        let local = SocketAddr::new(local.ip(), port);
-        SocketEntry { is_datagram, family, local, peer, state, inode }
+        let port = if socket.holds_port() { socket.local.port() } else { 0 };
+        let local = SocketAddr::new(socket.local.ip(), port);
+        SocketEntry { is_datagram: socket.is_datagram, family: socket.family, local, peer, state, inode }
     }
 }
 
 impl Socket {
+    /// Checks that the socket is unbound, and that it may use `ip` as its local address.
+    fn check_can_bind(&self, ip: IpAddr) -> Result<(), Errno> {
+        let is_foreign = !ip.is_unspecified() && !ip.is_loopback() && ip != address::of_node(self.node);
+        if is_foreign && !self.options.is_on((IPPROTO_IP, libc::IP_FREEBIND)) {
+            return Err(Errno::ADDRNOTAVAIL);
+        }
+        let is_wrong_version = ip.is_ipv4() && self.is_v6_only();
+        if self.holds_port() || is_wrong_version {
+            return Err(Errno::INVAL);
+        }
+        Ok(())
+    }
+
+    /// Shuts the Unix socket down in the same directions as this socket, which must be shut down in at least one.
+    fn mirror_shutdown(&self, unix_socket: &OwnedFd) -> Result<(), Errno> {
+        match (self.is_read_shut, self.is_write_shut) {
+            (true, true) => shutdown(unix_socket, Shutdown::Both),
+            (true, false) => shutdown(unix_socket, Shutdown::Read),
+            // For UDP, the Unix socket must stay writable: `show_error` raises `POLLERR` by sending on it.
+            (false, _) if self.is_datagram => Ok(()),
+            (false, _) => shutdown(unix_socket, Shutdown::Write),
+        }
+    }
+
+    /// Checks and stores an option, and applies it to the Unix socket if it takes effect at once.
+    fn set_option(&mut self, unix_socket: &OwnedFd, option: OptionName, value: &[u8]) -> Result<(), Errno> {
+        let (level, _) = option;
+        if !has_level(level, self.family, self.is_datagram) {
+            return Err(Errno::NOPROTOOPT);
+        }
+        if option == V6_ONLY && self.holds_port() {
+            return Err(Errno::INVAL);
+        }
+        self.options.set(option, self.is_datagram, value)?;
+
+        let is_established = matches!(self.state, SocketState::Established(..));
+        match option {
+            SEND_BUFFER | RECEIVE_BUFFER if is_established => self.size_buffers(Some(unix_socket)),
+            QUEUE_V4_REFUSALS | QUEUE_V6_REFUSALS if !self.options.is_on(option) => self.discard_refusals(unix_socket),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns a `struct tcp_info` in which only the state is filled in.
+    fn tcp_info(&self) -> Vec<u8> {
+        let mut info = vec![0; TCP_INFO_BYTES];
+        info[TCP_INFO_STATE] = self.tcp_state();
+        info
+    }
+
     /// Returns the state that `TCP_INFO` reports.
     const fn tcp_state(&self) -> u8 {
         match self.state {
