@@ -32,35 +32,30 @@ struct FolderEntry {
 pub(crate) fn apply(damage: &Damage, root: &Path) -> io::Result<Option<String>> {
     let entries = entries(root)?;
     let is_selected = |entry: &&FolderEntry| damage.path.as_ref().is_none_or(|path| entry.path.starts_with(path));
-    let targets: Vec<_> = entries.iter().filter(is_selected).collect();
-    let seed = damage.seed.into();
-    match damage.kind {
-        DamageKind::Wipe => wipe(root, &targets),
-        DamageKind::Truncate => damage_random_file(root, &entries, targets, seed, truncate),
-        DamageKind::BitFlip => damage_random_file(root, &entries, targets, seed, flip_bit),
-    }
+    let mut targets: Vec<_> = entries.iter().filter(is_selected).collect();
+    let damage_file = match damage.kind {
+        DamageKind::Wipe => return wipe(root, &targets),
+        DamageKind::Truncate => truncate,
+        DamageKind::BitFlip => flip_bit,
+    };
+
+    // Spare a file that has a hard link outside the folder, because it may belong to the user.
+    targets.retain(|entry| entry.status.is_file() && has_all_names_in(&entries, &entry.status));
+    let mut rng = ChaCha8Rng::seed_from_u64(damage.seed.into());
+    targets.shuffle(&mut rng);
+    let Some((entry, data_length)) = first_with_data(root, &targets)? else { return Ok(None) };
+
+    let file = open_for_damage(&root.join(&entry.path), &entry.status)?;
+    damage_file(&file, entry, data_length, &mut rng).map(Some)
 }
 
-/// Applies `damage_file` to a random file among `targets` that has data. Returns the description of the damage, or
-/// `None` if there is no such file. `all_entries` lists everything below `root`.
-fn damage_random_file(
-    root: &Path,
-    all_entries: &[FolderEntry],
-    mut targets: Vec<&FolderEntry>,
-    seed: u64,
-    damage_file: fn(&File, &FolderEntry, u64, &mut ChaCha8Rng) -> io::Result<String>,
-) -> io::Result<Option<String>> {
-    // Spare a file that has a hard link outside the folder, because it may belong to the user.
-    targets.retain(|entry| entry.status.is_file() && has_all_names_in(all_entries, &entry.status));
-
-    let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    targets.shuffle(&mut rng);
-    for entry in targets {
-        let path = root.join(&entry.path);
-        let data_length = data_end(&File::open(&path)?, entry.status.len())?;
+/// Returns the first of `files` that holds more than zeros, with the length of its data.
+fn first_with_data<'a>(root: &Path, files: &[&'a FolderEntry]) -> io::Result<Option<(&'a FolderEntry, u64)>> {
+    for entry in files {
+        let file = File::open(root.join(&entry.path))?;
+        let data_length = data_end(&file, entry.status.len())?;
         if data_length > 0 {
-            let file = open_for_damage(&path, &entry.status)?;
-            return damage_file(&file, entry, data_length, &mut rng).map(Some);
+            return Ok(Some((entry, data_length)));
         }
     }
     Ok(None)

@@ -63,17 +63,20 @@ pub fn return_borrowed(folder: &Path) -> io::Result<()> {
     // Undo the newest move first, so that a folder is back before the files that were taken out of it earlier.
     for BorrowedFile { path, origin_link } in files.iter().rev() {
         let origin = fs::read_link(origin_link)?;
-        if let Err(error) = put_back(path, &origin) {
-            let text = format!("{} could not be put back, and is now {}: {error}", origin.display(), path.display());
-            result = Err(io::Error::other(text));
-        } else {
-            fs::remove_file(origin_link)?;
+        match put_back(path, &origin) {
+            Ok(()) => fs::remove_file(origin_link)?,
+            Err(error) => result = Err(stranded_error(path, &origin, &error)),
         }
     }
 
     // The folder stays if it still holds a file.
     fs::remove_dir(borrowed_folder).ok();
     result
+}
+
+/// Returns the error that tells the user where to find a file that could not be put back.
+fn stranded_error(file: &Path, origin: &Path, cause: &io::Error) -> io::Error {
+    io::Error::other(format!("{} could not be put back, and is now {}: {cause}", origin.display(), file.display()))
 }
 
 /// Lists the borrowed files, oldest first. They are numbered from 0 without gaps.
@@ -86,21 +89,29 @@ fn borrowed_files(borrowed_folder: &Path) -> Vec<BorrowedFile> {
 
 /// Moves a borrowed file to `origin`, or to the first free name `origin.kept-N`. Does nothing if it is back already.
 fn put_back(file: &Path, origin: &Path) -> io::Result<()> {
-    let exists = |path: &Path| fs::symlink_metadata(path).is_ok();
     if !exists(file) {
         return Ok(());
     }
     if let Some(parent) = origin.parent() {
         fs::create_dir_all(parent)?;
     }
+    fs::rename(file, first_free_name(origin))
+}
 
-    let mut target = origin.to_path_buf();
+/// Returns the first of `origin`, `origin.kept-1`, `origin.kept-2` and so on that does not exist.
+fn first_free_name(origin: &Path) -> PathBuf {
+    let mut candidate = origin.to_path_buf();
     let mut number = 0;
-    while exists(&target) {
+    while exists(&candidate) {
         number += 1;
         let mut numbered_name = origin.as_os_str().to_owned();
         numbered_name.push(format!(".kept-{number}"));
-        target = numbered_name.into();
+        candidate = numbered_name.into();
     }
-    fs::rename(file, target)
+    candidate
+}
+
+/// Returns whether a name is in use, even if only by a dangling symbolic link.
+fn exists(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok()
 }

@@ -63,9 +63,11 @@ impl Clocks {
         self.due_after(node, node_time, self.nodes[node].wake_latency)
     }
 
+    /// Returns the deadline for `node_time`, delayed by the node's lag, by `wake_latency` and by any stall.
     fn due_after(&self, node: usize, node_time: Time, wake_latency: Duration) -> Deadline {
         let NodeClocks { clock, lag, .. } = self.nodes[node];
-        Deadline { node_time, at: (self.stalled)(node, clock.true_time_of(node_time) + lag + wake_latency) }
+        let scheduled = clock.true_time_of(node_time) + lag + wake_latency;
+        Deadline { node_time, at: (self.stalled)(node, scheduled) }
     }
 
     /// Returns the node's `CLOCK_MONOTONIC` in nanoseconds.

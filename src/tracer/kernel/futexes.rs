@@ -219,13 +219,16 @@ impl Futexes {
             REQUEUE | CMP_REQUEUE => self.wake_and_requeue(&call, key, memory),
             WAKE_OP => self.modify_and_wake(&call, key, memory),
             LOCK_PI | LOCK_PI2 | TRYLOCK_PI => call.lock(key, memory),
-            UNLOCK_PI => {
-                memory.write_u32(call.address, self.next_owner(key))?;
-                let woken = self.wake(key, 1, ANY);
-                Ok(FutexOutcome::Return(0, woken))
-            }
+            UNLOCK_PI => self.unlock(call.address, key, memory),
             _ => Ok(FutexOutcome::failure(libc::ENOSYS)),
         }
+    }
+
+    /// Releases the priority-inheritance lock at `address`, which passes straight to its first waiter.
+    fn unlock(&mut self, address: u64, key: FutexKey, memory: &impl Memory) -> io::Result<FutexOutcome> {
+        memory.write_u32(address, self.word_after_unlock(key))?;
+        let woken = self.wake(key, 1, ANY);
+        Ok(FutexOutcome::Return(0, woken))
     }
 
     /// Wakes up to `val` waiters, and moves up to `val2` others to the second futex. `CMP_REQUEUE` first checks that
@@ -282,10 +285,11 @@ impl Futexes {
     }
 
     /// Returns the value that a priority-inheritance futex word takes when its owner releases it.
-    fn next_owner(&self, key: FutexKey) -> u32 {
+    fn word_after_unlock(&self, key: FutexKey) -> u32 {
         let mut waiters = self.waiters.iter().filter(|waiter| waiter.key == key);
-        let next = waiters.next().map_or(0, |next| next.caller.tid);
-        next | if waiters.next().is_some() { WAITERS } else { 0 }
+        let Some(next_owner) = waiters.next() else { return 0 };
+        let waiters_flag = if waiters.next().is_some() { WAITERS } else { 0 };
+        next_owner.caller.tid | waiters_flag
     }
 
     /// Wakes the threads waiting on the futex word that the kernel cleared when a thread of `process` exited
@@ -293,7 +297,8 @@ impl Futexes {
     pub(crate) fn after_exit(&mut self, process: ProcessId, memory: &impl Memory) -> Vec<ThreadId> {
         let is_cleared = |waiter: &mut Waiter| {
             let FutexKey::Private(owner, address) = waiter.key else { return false };
-            owner == process && waiter.word != 0 && memory.read_u32(address).is_ok_and(|word| word == 0)
+            let was_nonzero = waiter.word != 0;
+            owner == process && was_nonzero && memory.read_u32(address).is_ok_and(|word| word == 0)
         };
         self.waiters.extract_if(.., is_cleared).map(|waiter| waiter.caller.thread).collect()
     }
@@ -360,7 +365,7 @@ impl Futexes {
         // A priority-inheritance lock passes straight to its first waiter. Any other lock becomes free.
         let key = memory.word(address);
         let inherits_priority = entry & PI_ENTRY != 0;
-        let released_word = if inherits_priority { self.next_owner(key) } else { word & WAITERS };
+        let released_word = if inherits_priority { self.word_after_unlock(key) } else { word & WAITERS };
         memory.write_u32(address, released_word | OWNER_DIED)?;
         Ok(self.wake(key, 1, ANY))
     }

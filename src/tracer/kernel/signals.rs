@@ -31,11 +31,17 @@ impl Signals {
     /// explicitly waiting for. `taken` accumulates the process-directed signals that have already woken a thread, so
     /// that each wakes only one.
     pub(crate) const fn wake(&self, awaited: u64, taken: &mut u64) -> bool {
+        let interrupting = self.deliverable() | awaited;
+        let for_thread = self.own & interrupting;
+        let for_process = self.shared & interrupting & !*taken;
+        *taken |= for_process;
+        for_thread != 0 || for_process != 0
+    }
+
+    /// Returns the signals that the thread neither blocks nor ignores.
+    const fn deliverable(&self) -> u64 {
         let ignored = self.ignored | (IGNORED_BY_DEFAULT & !self.caught);
-        let effective = !(self.blocked | ignored) | awaited;
-        let shared = self.shared & !*taken & effective;
-        *taken |= shared;
-        self.own & effective != 0 || shared != 0
+        !(self.blocked | ignored)
     }
 }
 

@@ -50,7 +50,7 @@ pub(crate) struct Timer {
     pub(crate) due: Option<Time>,
     pub(crate) interval: Duration,
     /// The number of expirations since the timer was last read or its signal was last accepted.
-    expired: u64,
+    expirations: u64,
     /// The overrun count when the timer's signal was last accepted.
     pub(crate) overrun: i32,
     pub(crate) notification: Notification,
@@ -67,7 +67,7 @@ impl Timer {
             node,
             due: None,
             interval: Duration::ZERO,
-            expired: 0,
+            expirations: 0,
             overrun: 0,
             notification,
             clock,
@@ -78,7 +78,7 @@ impl Timer {
     /// Returns this timer with a new expiration and interval, and with its counts reset.
     pub(crate) fn set(self, due: Option<Time>, interval: Duration, is_absolute: bool) -> Self {
         let follows_wall_clock = is_absolute && matches!(self.clock, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_ALARM);
-        Self { due, interval, follows_wall_clock, expired: 0, overrun: 0, ..self }
+        Self { due, interval, follows_wall_clock, expirations: 0, overrun: 0, ..self }
     }
 
     /// Returns the time until the next expiration, or zero if the timer is disarmed.
@@ -88,10 +88,10 @@ impl Timer {
     }
 
     /// Counts the expirations up to `node_time`, and moves `due` past them. Returns whether there were any.
-    fn count_expirations(&mut self, node_time: Time) -> bool {
+    fn advance_to(&mut self, node_time: Time) -> bool {
         let Some(due) = self.due.filter(|due| *due <= node_time) else { return false };
         if self.interval.is_zero() {
-            self.expired = self.expired.saturating_add(1);
+            self.expirations = self.expirations.saturating_add(1);
             self.due = None;
             return true;
         }
@@ -99,7 +99,7 @@ impl Timer {
         let saturate = |number: u128| u64::try_from(number).unwrap_or(u64::MAX);
         let interval_ns = self.interval.as_nanos();
         let expirations = 1 + node_time.since(due).as_nanos() / interval_ns;
-        self.expired = self.expired.saturating_add(saturate(expirations));
+        self.expirations = self.expirations.saturating_add(saturate(expirations));
         self.due = Some(due + Duration::from_nanos(saturate(interval_ns * expirations)));
         true
     }
@@ -173,22 +173,28 @@ impl Timers {
         let due: Vec<_> = self.wake_times.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
         let mut expired = Vec::new();
         for id in due {
-            let Some(mut timer) = self.get(id).filter(|timer| can_run(timer.node)) else { continue };
-            let earlier_expirations = timer.expired;
-            let has_expired = timer.count_expirations(clocks.time(timer.node, now));
-            self.arm(id, timer, clocks);
-
-            if has_expired {
-                // Limit the rate of wake-ups, or a timer with a tiny period would stall the run.
-                self.postpone_wake_up(id, now + MIN_PERIOD);
-                expired.push(Expired { id, timer, before: earlier_expirations });
-            } else {
-                // The program has read the timer, which counted this expiration already. Only make sure that the
-                // timer is not due again at this instant.
-                self.postpone_wake_up(id, now + Duration::from_nanos(1));
-            }
+            let Some(timer) = self.get(id).filter(|timer| can_run(timer.node)) else { continue };
+            let expiration = self.fire(id, timer, now, clocks);
+            expired.extend(expiration);
         }
         expired
+    }
+
+    /// Counts the expirations of a due timer and rearms it. Returns `None` if the program has read the timer, which
+    /// counted them already.
+    fn fire(&mut self, id: TimerId, mut timer: Timer, now: Time, clocks: &Clocks) -> Option<Expired> {
+        let earlier_expirations = timer.expirations;
+        let has_expired = timer.advance_to(clocks.time(timer.node, now));
+        self.arm(id, timer, clocks);
+        if !has_expired {
+            // The timer must not be due again at this instant.
+            self.postpone_wake_up(id, now + Duration::from_nanos(1));
+            return None;
+        }
+
+        // Limit the rate of wake-ups, or a timer with a tiny period would stall the run.
+        self.postpone_wake_up(id, now + MIN_PERIOD);
+        Some(Expired { id, timer, before: earlier_expirations })
     }
 
     /// Keeps an armed timer from waking a thread before `earliest`.
@@ -202,7 +208,7 @@ impl Timers {
     /// program ignored their signal, so they must not be reported as overruns.
     pub(crate) fn on_signal(&mut self, id: TimerId, before: u64) {
         if let Some(timer) = self.by_id.get_mut(&id) {
-            timer.expired -= before;
+            timer.expirations -= before;
         }
     }
 
@@ -210,17 +216,19 @@ impl Timers {
     /// Returns zero if the timer has not fired.
     pub(crate) fn take(&mut self, id: TimerId, node_time: Time) -> u64 {
         let Some(timer) = self.by_id.get_mut(&id) else { return 0 };
-        if timer.expired > 0 {
-            timer.count_expirations(node_time);
+        let has_fired = timer.expirations > 0;
+        if !has_fired {
+            return 0;
         }
-        std::mem::take(&mut timer.expired)
+        timer.advance_to(node_time);
+        std::mem::take(&mut timer.expirations)
     }
 
     /// Records that a process has accepted a POSIX timer's signal, and returns the overrun count.
     pub(crate) fn accept(&mut self, process: ProcessId, number: i32, node_time: Time) -> i32 {
         let Some(timer) = self.by_id.get_mut(&TimerId::Posix(process, number)) else { return 0 };
-        timer.count_expirations(node_time);
-        let expirations = std::mem::take(&mut timer.expired);
+        timer.advance_to(node_time);
+        let expirations = std::mem::take(&mut timer.expirations);
         // The signal itself stands for one expiration.
         timer.overrun = i32::try_from(expirations.saturating_sub(1)).unwrap_or(i32::MAX);
         timer.overrun
@@ -236,8 +244,9 @@ impl Timers {
 
     /// Recomputes the true expiration times of a node's timers.
     pub(crate) fn reschedule(&mut self, node: usize, clocks: &Clocks) {
-        let timers: Vec<_> = self.by_id.iter().map(|(id, timer)| (*id, *timer)).collect();
-        for (id, timer) in timers.into_iter().filter(|(_, timer)| timer.node == node) {
+        let on_node = self.by_id.iter().filter(|(_, timer)| timer.node == node);
+        let timers: Vec<_> = on_node.map(|(id, timer)| (*id, *timer)).collect();
+        for (id, timer) in timers {
             self.arm(id, timer, clocks);
         }
     }

@@ -46,7 +46,9 @@ impl Write {
     fn part(&self, range: Range<u64>) -> Option<Self> {
         let range = overlap(&self.range, &range)?;
         let within = size(range.start - self.range.start)..size(range.end - self.range.start);
-        Some(Self { range, overwritten: self.overwritten.get(within).unwrap_or_default().to_vec(), ..*self })
+        // A write over a page of zeros stores no bytes, and neither do its parts.
+        let overwritten = self.overwritten.get(within).unwrap_or_default().to_vec();
+        Some(Self { range, overwritten, ..*self })
     }
 
     const fn page(&self) -> u64 {
@@ -153,7 +155,11 @@ impl Unsynced {
             }
         }
         self.remove_writes(range, serial);
+        self.recount_bytes();
+    }
 
+    /// Recomputes the memory that the records take.
+    fn recount_bytes(&mut self) {
         let write_bytes: u64 = self.writes.iter().map(Write::bytes).sum();
         let reshape_bytes: u64 = self.reshapes.iter().map(Reshape::bytes).sum();
         self.bytes = write_bytes + reshape_bytes;
@@ -173,7 +179,8 @@ impl Unsynced {
 
     /// Makes the oldest `count` reshapes durable. The earlier writes outside their ranges can still be lost.
     fn make_reshapes_durable(&mut self, count: usize) {
-        for Reshape { serial, range, length, .. } in self.reshapes.drain(..count).collect::<Vec<_>>() {
+        let durable: Vec<_> = self.reshapes.drain(..count).collect();
+        for Reshape { serial, range, length, .. } in durable {
             self.remove_writes(&range, serial);
             self.durable_length = length;
         }
@@ -226,16 +233,9 @@ impl Unsynced {
         let mut length = self.durable_length;
         for queue in disk_queues(self.writes, has_single_queue) {
             let cutoff = WriteCutoff::choose(&queue, has_single_queue, rng);
-            // Writes may overlap, so the newest is undone first. The file ends with the last byte that survives.
-            for write in queue.iter().rev() {
-                let lost_from = cutoff.first_lost_offset(write);
-                if let Some(kept) = overlap(&write.range, &(0..lost_from)) {
-                    length = length.max(kept.end);
-                }
-                if let Some(part) = write.part(lost_from..u64::MAX) {
-                    lost.push(Lost::Write(part));
-                }
-            }
+            length = length.max(cutoff.surviving_end(&queue));
+            // Writes may overlap, so the newest is undone first.
+            lost.extend(queue.iter().rev().filter_map(|write| cutoff.lost_part(write)).map(Lost::Write));
         }
         (lost, length)
     }
@@ -290,15 +290,31 @@ impl WriteCutoff {
         let writes: Vec<_> = queue.chunk_by(|one, next| one.serial == next.serial).collect();
         let completed = rng.random_range(0..=writes.len());
         let Some(parts) = writes.get(completed) else { return Self::NOTHING_LOST };
-        let first = &parts[0];
-        let last = &parts[parts.len() - 1];
 
         let is_torn = always_tears || rng.random();
-        let offset = if is_torn { rng.random_range(first.range.start..last.range.end) } else { 0 };
+        let offset = if is_torn { Self::choose_tear(parts, rng) } else { 0 };
+        Self { serial: parts[0].serial, offset }
+    }
+
+    /// Chooses the file offset at which a write tears. `parts` has its pages in order, and must not be empty.
+    fn choose_tear(parts: &[Write], rng: &mut ChaCha8Rng) -> u64 {
+        let first = &parts[0];
+        let last = &parts[parts.len() - 1];
+        let offset = rng.random_range(first.range.start..last.range.end);
         // A write tears between sectors. A mapped page is kept or lost as a whole: often only a few of its bytes have
         // changed, and a tear would usually keep them.
         let atomic_bytes = if first.is_mapped { PAGE } else { SECTOR };
-        Self { serial: first.serial, offset: offset - offset % atomic_bytes }
+        offset - offset % atomic_bytes
+    }
+
+    /// Returns the file offset after the last byte of the queue that survives, or 0 if none does.
+    fn surviving_end(&self, queue: &[Write]) -> u64 {
+        let surviving = queue.iter().filter_map(|write| overlap(&write.range, &(0..self.first_lost_offset(write))));
+        surviving.map(|range| range.end).max().unwrap_or(0)
+    }
+
+    fn lost_part(&self, write: &Write) -> Option<Write> {
+        write.part(self.first_lost_offset(write)..u64::MAX)
     }
 
     /// Returns the file offset from which a write of the queue is lost.
