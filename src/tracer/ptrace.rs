@@ -413,10 +413,13 @@ impl Tracer {
 
     /// Tries the ways in which a thread can become ready at this instant, until one succeeds. Returns whether one did.
     fn wake_blocked_threads(&mut self) -> io::Result<bool> {
-        // A thread that was blocked on a full socket buffer runs before the others.
         let had_traffic = self.exchange()?;
-        if had_traffic && (self.await_untracked()? || self.has_ready_threads()) {
-            return Ok(true);
+        if had_traffic {
+            // A thread that was blocked on a full socket buffer runs before the others.
+            let has_woken = self.await_untracked()?;
+            if has_woken || self.has_ready_threads() {
+                return Ok(true);
+            }
         }
         Ok(self.recheck()? || self.await_untracked()? || self.detect_outside_kills()?)
     }
@@ -445,7 +448,8 @@ impl Tracer {
         let former_state = std::mem::replace(&mut self.threads[thread].state, ThreadState::Running);
         let ThreadState::Ready(resume) = former_state else { unreachable!("`next_ready` returns only ready threads") };
         // Another thread may have taken the event for which this one was woken.
-        if !self.confirm_wake(thread)? {
+        let can_proceed = self.confirm_wake(thread)?;
+        if !can_proceed {
             return Ok(());
         }
 
@@ -483,10 +487,11 @@ impl Tracer {
     /// Resumes a stopped thread. If the thread has been killed, a later wait reports its exit.
     fn resume(&mut self, thread: ThreadId, resume: Resume) -> io::Result<()> {
         let Thread { tid, entered, .. } = self.threads[thread];
+        // A running thread may change the file descriptors that were polled.
         self.last_polled = None;
         self.begin_stderr_span(thread);
-        let is_in_logged_call = self.log_resumption(thread, resume);
-        let stops_at_exit = is_in_logged_call || self.threads[thread].has_work_at_exit();
+        self.log_resumption(thread, resume);
+        let stops_at_exit = self.is_in_logged_call(thread) || self.threads[thread].has_work_at_exit();
         let until = if stops_at_exit { Until::CallEnd } else { Until::NextEvent };
 
         let resumed = match (resume, entered) {
@@ -502,14 +507,8 @@ impl Tracer {
         self.last_polled = None;
         self.stop_waiting(thread);
         self.schedule.add([thread]);
-        match std::mem::replace(&mut self.threads[thread].state, ThreadState::Ready(resume)) {
-            ThreadState::Parked(parked) => Some(parked),
-            ThreadState::Ready(_)
-            | ThreadState::Running
-            | ThreadState::InVfork
-            | ThreadState::Untracked
-            | ThreadState::Gone => None,
-        }
+        let former_state = std::mem::replace(&mut self.threads[thread].state, ThreadState::Ready(resume));
+        if let ThreadState::Parked(parked) = former_state { Some(parked) } else { None }
     }
 
     /// Keeps a thread stopped until its wait ends or times out.

@@ -77,7 +77,7 @@ impl Stream {
         cross: &mut dyn FnMut() -> Delivery,
     ) -> Vec<StreamEvent> {
         self.unacknowledged.push_back(Some(segment));
-        if self.retries.is_some() { Vec::new() } else { self.transmit(now, cross) }
+        if self.is_retransmitting() { Vec::new() } else { self.transmit(now, cross) }
     }
 
     /// Retransmits the unacknowledged segments.

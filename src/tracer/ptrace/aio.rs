@@ -25,6 +25,7 @@ use super::process::{Decision, OnTimeout, Parked, Thread, ThreadId, ThreadState,
 use super::registers::Call;
 use crate::kernel::polling::FREE_POLLS;
 use crate::kernel::unsynced::size;
+use gossip_gloomers_runtime::time::Time;
 
 /// Returns whether the kernel would accept a read, a write or a sync of a file.
 fn is_valid(request: &Request, open: &OpenFile) -> bool {
@@ -87,6 +88,21 @@ fn restore_requests(requests: &[SubmittedRequest], memory: &Memory) -> io::Resul
         }
     }
     Ok(())
+}
+
+fn unsupported_kernel(node: &str) -> io::Error {
+    io::Error::other(format!(
+        "{node}: this kernel does not support the simulation of Linux AIO (io_submit); run the program without \
+         --virtual-time"
+    ))
+}
+
+/// The outcome of a request that has succeeded.
+struct AioCompletion {
+    /// The number of bytes read or written.
+    count: u64,
+    /// The sync that the request has begun.
+    sync: Option<Sync>,
 }
 
 impl Tracer {
@@ -160,11 +176,7 @@ impl Tracer {
             let event = events.find(|event| event.request == Some(*address));
             let open = self.open_file(thread, request.fd())?;
             let (Some(event), Some(open)) = (event, open) else {
-                let name = &self.names[node];
-                return Err(io::Error::other(format!(
-                    "{name}: this kernel does not support the simulation of Linux AIO (io_submit); run the program \
-                     without --virtual-time"
-                )));
+                return Err(unsupported_kernel(&self.names[node]));
             };
 
             let is_read = matches!(request.operation(), READ | READ_VECTOR);
@@ -184,51 +196,59 @@ impl Tracer {
         slot: u32,
     ) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
-        let (result, sync) = match self.carry_out(thread, request, open) {
-            Ok((count, sync)) => (count.cast_signed(), sync),
-            Err(error) => (-i64::from(error.raw_os_error()), None),
+        let result = match self.carry_out(thread, request, open) {
+            Ok(AioCompletion { count, sync }) => {
+                if let Some(sync) = sync {
+                    let context = (process, ring.address);
+                    self.nodes[node].disk.aio.syncs.push((context, slot, sync));
+                }
+                count.cast_signed()
+            }
+            Err(error) => -i64::from(error.raw_os_error()),
         };
-        if let Some(sync) = sync {
-            let context = (process, ring.address);
-            self.nodes[node].disk.aio.syncs.push((context, slot, sync));
-        }
         self.processes[process].memory.write(ring.event(slot) + EVENT_RESULT, &result.to_ne_bytes())
     }
 
-    /// Carries out a valid request. Returns the number of bytes transferred, and the sync that the request has begun.
-    fn carry_out(
-        &mut self,
-        thread: ThreadId,
-        request: &Request,
-        open: &OpenFile,
-    ) -> Result<(u64, Option<Sync>), Errno> {
+    /// Carries out a valid request. Disk faults affect only the files in the node's folder.
+    fn carry_out(&mut self, thread: ThreadId, request: &Request, open: &OpenFile) -> Result<AioCompletion, Errno> {
         let Thread { process, node, .. } = self.threads[thread];
         let memory = &self.processes[process].memory;
         let disk = &mut self.nodes[node].disk;
         let buffers = request.buffers(memory).ok_or(Errno::FAULT)?;
-        let offset = request.offset();
-        // Disk faults affect only the files in the node's folder.
-        let is_on_disk = open.is_on_disk();
 
         match request.operation() {
-            FSYNC | FDATASYNC if is_on_disk => Ok((0, Some(disk.try_sync(open.scope())?))),
-            FSYNC | FDATASYNC => Ok((0, Some(disk.begin_sync(open.scope())))),
-            WRITE | WRITE_VECTOR => {
-                let wanted =
-                    WriteRequest { offset: Some(offset), count: total_length(&buffers), options: request.options() };
-                let write = self.admit_write(node, open, wanted)?;
-                self.write_for(thread, &open.file, &buffers, &write.range)?;
-                let written = write.count();
-                Ok((written, self.finish_write(node, write, written)))
+            FSYNC | FDATASYNC => {
+                let sync = if open.is_on_disk() { disk.try_sync(open.scope())? } else { disk.begin_sync(open.scope()) };
+                Ok(AioCompletion { count: 0, sync: Some(sync) })
             }
+            WRITE | WRITE_VECTOR => self.carry_out_write(thread, request, open, &buffers),
             READ | READ_VECTOR => {
-                if is_on_disk {
+                if open.is_on_disk() {
                     disk.admit(Demand::default())?;
                 }
-                Ok((read_to_buffers(open, offset, memory, &buffers)?, None))
+                let count = read_to_buffers(open, request.offset(), memory, &buffers)?;
+                Ok(AioCompletion { count, sync: None })
             }
             _ => unreachable!("only valid requests are simulated"),
         }
+    }
+
+    /// Writes as much of a request's `buffers` as the disk admits, and records the write.
+    fn carry_out_write(
+        &mut self,
+        thread: ThreadId,
+        request: &Request,
+        open: &OpenFile,
+        buffers: &[TraceeBuffer],
+    ) -> Result<AioCompletion, Errno> {
+        let node = self.threads[thread].node;
+        let wanted =
+            WriteRequest { offset: Some(request.offset()), count: total_length(buffers), options: request.options() };
+        let write = self.admit_write(node, open, wanted)?;
+        self.write_for(thread, &open.file, buffers, &write.range)?;
+        let count = write.count();
+        let sync = self.finish_write(node, write, count);
+        Ok(AioCompletion { count, sync })
     }
 
     /// Finishes the AIO syncs whose completion events a node has consumed directly from the ring in its memory, without
@@ -248,14 +268,14 @@ impl Tracer {
     /// Returns the ring of a thread's context, unless events may arrive there in real time.
     fn simulated_ring(&self, thread: ThreadId, context: u64) -> Option<Ring> {
         let Thread { process, node, .. } = self.threads[thread];
-        let is_real = self.nodes[node].disk.aio.real.contains(&(process, context));
         let ring = Ring::read(&self.processes[process].memory, context)?;
+        let is_real = self.nodes[node].disk.aio.real.contains(&(process, context));
         if is_real { None } else { Some(ring) }
     }
 
     /// Handles `io_getevents` and `io_pgetevents`. Delivers the events, or parks the thread if they are too few.
     pub(super) fn events_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let Thread { process, node, .. } = self.threads[thread];
+        let node = self.threads[thread].node;
         let [context, min_events, max_events, buffer, timeout, _] = call.arguments;
         // The kernel serves the contexts that are not simulated, and reports invalid arguments.
         let ring = self.simulated_ring(thread, context);
@@ -270,43 +290,47 @@ impl Tracer {
         let slots: Vec<_> = ring.waiting().take(size(max_events)).collect();
         let has_time_left = due.is_none_or(|due| due > self.node_time(node));
         if slots.len() < needed && has_time_left {
-            let mask = signal_mask(call, &self.processes[process].memory);
-            // The mask may unblock a signal that is already pending.
-            self.nodes[node].signaled |= mask.is_some();
-            self.reset_backoff(thread);
-            return Ok(Decision::Park {
-                waiting: Waiting::AioEvents(needed),
-                due,
-                on_timeout: OnTimeout::Return(0),
-                mask,
-            });
+            return Ok(self.wait_for_aio_events(thread, call, needed, due));
         }
         self.deliver_aio_events(thread, ring, &slots, buffer)
+    }
+
+    /// Prepares to park a thread until `needed` events have arrived, or until `due`.
+    fn wait_for_aio_events(&mut self, thread: ThreadId, call: &Call, needed: usize, due: Option<Time>) -> Decision {
+        let Thread { process, node, .. } = self.threads[thread];
+        let mask = signal_mask(call, &self.processes[process].memory);
+        // The mask may unblock a signal that is already pending.
+        self.nodes[node].signaled |= mask.is_some();
+        self.reset_backoff(thread);
+        Decision::Park { waiting: Waiting::AioEvents(needed), due, on_timeout: OnTimeout::Return(0), mask }
     }
 
     /// Moves the events in `slots`, which start at the ring's head, to `buffer`. Their syncs take effect when the call
     /// returns. A call without events counts as an empty poll.
     fn deliver_aio_events(&mut self, thread: ThreadId, ring: Ring, slots: &[u32], buffer: u64) -> io::Result<Decision> {
         let Some(last_slot) = slots.last() else { return Ok(self.back_off(thread, FREE_POLLS, Decision::Return(0))) };
-        let Thread { process, node, .. } = self.threads[thread];
-        let memory = &self.processes[process].memory;
+        let memory = &self.processes[self.threads[thread].process].memory;
 
         let events: Vec<[u8; EVENT_BYTES as usize]> =
             slots.iter().map(|slot| memory.read(ring.event(*slot))).collect::<io::Result<_>>()?;
         if memory.write(buffer, events.as_flattened()).is_err() {
             return Ok(Decision::failure(Errno::FAULT));
         }
-        let new_head = (last_slot + 1) % ring.slots;
-        memory.write(ring.address + Ring::HEAD, &new_head.to_ne_bytes())?;
+        ring.consume_through(*last_slot, memory)?;
         self.reset_backoff(thread);
+        self.queue_delivered_syncs(thread, ring, slots);
+        Ok(Decision::Return(slots.len().cast_signed() as i64))
+    }
 
+    /// Lets the syncs whose events are in `slots` delay a thread's call, and take effect when it returns.
+    fn queue_delivered_syncs(&mut self, thread: ThreadId, ring: Ring, slots: &[u32]) {
+        let Thread { process, node, .. } = self.threads[thread];
         let is_delivered = |context, slot| context == (process, ring.address) && slots.contains(&slot);
         let syncs = self.nodes[node].disk.aio.take_syncs_if(is_delivered);
         if !syncs.is_empty() {
             self.sample_sync_delay(thread);
             self.queue_disk_work(thread, DiskWork::Sync(syncs));
         }
-        Ok(Decision::Return(slots.len().cast_signed() as i64))
     }
 
     /// Continues the `io_getevents` in which a thread is parked, if its events have arrived. Returns whether they have.

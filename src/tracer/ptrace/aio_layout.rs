@@ -1,5 +1,6 @@
 //! The requests and the ring of events of Linux AIO, as they lie in a program's memory.
 
+use std::io;
 use std::ops::Range;
 
 use super::memory::{IOVEC_BYTES, MAX_VECTOR, Memory, TraceeBuffer};
@@ -108,7 +109,7 @@ impl Ring {
     /// `AIO_RING_MAGIC`.
     const MAGIC: u32 = 0xa10a_10a1;
     /// The offset of `head` in `struct aio_ring`.
-    pub(super) const HEAD: u64 = 8;
+    const HEAD: u64 = 8;
 
     /// Returns `None` if there is no ring at the address.
     pub(super) fn read(memory: &Memory, address: u64) -> Option<Self> {
@@ -130,6 +131,12 @@ impl Ring {
     /// Returns the slots of the events that the program has not taken.
     pub(super) fn waiting(self) -> impl Iterator<Item = u32> {
         self.slots_from(self.head)
+    }
+
+    /// Marks the events up to and including `slot` as taken, by moving the head in the program's memory.
+    pub(super) fn consume_through(self, slot: u32, memory: &Memory) -> io::Result<()> {
+        let head = (slot + 1) % self.slots;
+        memory.write(self.address + Self::HEAD, &head.to_ne_bytes())
     }
 
     /// Returns the address of an event. The header takes the space of one event.

@@ -132,16 +132,19 @@ fn text(memory: &Memory, address: u64) -> Option<String> {
     Some(quote(memory.read_path(address).ok()?.as_os_str().as_bytes()))
 }
 
+/// Quotes the start of a buffer, with an ellipsis if there is more. Returns `None` if it is unreadable.
 fn buffer(memory: &Memory, address: u64, length: u64) -> Option<String> {
-    let more = if length > MAX_SHOWN_BYTES { "..." } else { "" };
-    Some(quote(&read(memory, address, length.min(MAX_SHOWN_BYTES))?) + more)
+    let shown = read(memory, address, length.min(MAX_SHOWN_BYTES))?;
+    let ellipsis = if length > MAX_SHOWN_BYTES { "..." } else { "" };
+    Some(quote(&shown) + ellipsis)
 }
 
 /// Formats an array, with an ellipsis in place of the excess items. Returns `None` if an item is unreadable.
 fn list(items: impl Iterator<Item = Option<String>>) -> Option<String> {
+    // One further item shows whether there is an excess.
     let mut items: Vec<_> = items.take(MAX_SHOWN_ITEMS as usize + 1).collect::<Option<_>>()?;
     if let Some(excess) = items.get_mut(MAX_SHOWN_ITEMS as usize) {
-        "...".clone_into(excess);
+        *excess = String::from("...");
     }
     Some(format!("[{}]", items.join(", ")))
 }

@@ -9,6 +9,7 @@
 use std::io;
 
 use super::Tracer;
+use super::memory::Memory;
 use super::process::{AtExit, Process, ProcessId, Thread, ThreadId};
 use super::registers::{Call, Function, GET_CPU, budgeted};
 use super::vdso::{ClockTable, PAGE, PATCHES};
@@ -24,17 +25,38 @@ const READ_BUDGET: i64 = 10_000;
 const CALIBRATION: u32 = 100;
 const CALIBRATION_COST: Duration = Duration::from_micros(2);
 
+/// Returns the arguments with which `mmap` creates one private, writable page.
+fn counter_page_arguments() -> [u64; 6] {
+    let any_address = 0;
+    let access = (libc::PROT_READ | libc::PROT_WRITE).cast_unsigned().into();
+    let kind = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS).cast_unsigned().into();
+    let no_file = u64::MAX;
+    [any_address, PAGE, access, kind, no_file, 0]
+}
+
+/// Patches the vDSO whose time table is at `table_address`, so that it counts clock reads in `page`.
+fn install_read_counter(memory: &Memory, table_address: u64, page: u64) -> io::Result<()> {
+    let patches = PATCHES.as_ref().expect("only a patched vDSO has a time table");
+    let vdso_start = table_address - patches.table;
+    memory.write(vdso_start + patches.read_clock, &budgeted(page))?;
+    if let Some(get_cpu) = patches.get_cpu {
+        // `getcpu` uses the budget too, so it jumps to its own entry in the new code.
+        let old_entry = i32::try_from(get_cpu).map_err(io::Error::other)?;
+        let new_entry = i32::try_from(patches.read_clock + GET_CPU).map_err(io::Error::other)?;
+        let jump = Function::ReadClock.code(old_entry, new_entry);
+        memory.write(vdso_start + get_cpu, &jump)?;
+    }
+    Ok(())
+}
+
 impl Tracer {
     /// Replaces `call` with an `mmap` of the counter page if the process has none yet. Returns whether the call was
     /// replaced.
-    pub(super) fn map_page(&mut self, thread: ThreadId, call: &Call) -> io::Result<bool> {
+    pub(super) fn map_counter_page(&mut self, thread: ThreadId, call: &Call) -> io::Result<bool> {
         let Thread { tid, process, .. } = self.threads[thread];
         let ClockTable::Fixed(table) = self.processes[process].clock_table else { return Ok(false) };
         self.processes[process].clock_table = ClockTable::Mapping(table);
-        let access = (libc::PROT_READ | libc::PROT_WRITE).cast_unsigned().into();
-        let kind = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS).cast_unsigned().into();
-        let no_file = u64::MAX;
-        call.replace(tid, libc::SYS_mmap, [0, PAGE, access, kind, no_file, 0])?;
+        call.replace(tid, libc::SYS_mmap, counter_page_arguments())?;
         self.threads[thread].at_exit = Some((AtExit::Mapped, None));
         self.threads[thread].replaced = Some(*call);
         Ok(true)
@@ -44,26 +66,15 @@ impl Tracer {
     /// clock reads in the new page.
     pub(super) fn on_mapped(&mut self, thread: ThreadId, result: i64) -> io::Result<()> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let original = self.threads[thread].replaced.take().expect("`map_page` saved the original call");
+        let original = self.threads[thread].replaced.take().expect("`map_counter_page` saved the original call");
         original.restart(tid)?;
 
-        let state = &mut self.processes[process];
-        let ClockTable::Mapping(table_address) = state.clock_table else { return Ok(()) };
+        let ClockTable::Mapping(table_address) = self.processes[process].clock_table else { return Ok(()) };
         let Ok(page) = u64::try_from(result) else {
             // The `mmap` has failed, so the process keeps reading the clock without a budget.
             return Ok(());
         };
-        let Some(patches) = &*PATCHES else { return Ok(()) };
-
-        let vdso_start = table_address - patches.table;
-        state.memory.write(vdso_start + patches.read_clock, &budgeted(page))?;
-        if let Some(get_cpu) = patches.get_cpu {
-            // `getcpu` uses the budget too, so it jumps to its own entry in the new code.
-            let old_entry = i32::try_from(get_cpu).map_err(io::Error::other)?;
-            let new_entry = i32::try_from(patches.read_clock + GET_CPU).map_err(io::Error::other)?;
-            let jump = Function::ReadClock.code(old_entry, new_entry);
-            state.memory.write(vdso_start + get_cpu, &jump)?;
-        }
+        install_read_counter(&self.processes[process].memory, table_address, page)?;
         self.move_time_table(process, ClockTable::Counted(page))
     }
 
@@ -71,7 +82,7 @@ impl Tracer {
     ///
     /// Within the process's budget of clock reads, the call counts as an empty poll. The first reads beyond the budget
     /// have a small fixed cost, because the program may be calibrating a loop. All later reads back off at once.
-    pub(super) fn clock_read_cost(&mut self, thread: ThreadId) -> Option<Duration> {
+    pub(super) fn charge_clock_read(&mut self, thread: ThreadId) -> Option<Duration> {
         let process = self.threads[thread].process;
         if !self.is_over_budget(process) {
             return self.threads[thread].polling.on_empty_poll(FREE_READS);
@@ -93,14 +104,25 @@ impl Tracer {
 }
 
 impl Process {
-    /// Returns the address of the process's time table. If reads are counted, also returns the budget to write in front
-    /// of the table.
-    pub(super) fn table_location(&self) -> Option<(u64, Option<i64>)> {
-        let calibrates = (1..CALIBRATION).contains(&self.reads_over_budget);
+    /// Writes the time table that the process's vDSO reads. If reads are counted, also renews their budget.
+    pub(super) fn write_time_table(&self) -> io::Result<()> {
+        let table = self.table.map(u64::to_ne_bytes);
         match self.clock_table {
-            ClockTable::None => None,
-            ClockTable::Fixed(table) | ClockTable::Mapping(table) => Some((table, None)),
-            ClockTable::Counted(page) => Some((page, Some(if calibrates { 0 } else { READ_BUDGET }))),
+            ClockTable::None => Ok(()),
+            ClockTable::Fixed(address) | ClockTable::Mapping(address) => {
+                self.memory.write(address, table.as_flattened())
+            }
+            ClockTable::Counted(page) => {
+                // The budget lies directly before the table, so one write updates both.
+                let words = [self.fresh_budget().to_ne_bytes(), table[0], table[1], table[2], table[3]];
+                self.memory.write(page, words.as_flattened())
+            }
         }
+    }
+
+    /// Returns the number of free clock reads at a new instant. While the process may be calibrating, none is free.
+    fn fresh_budget(&self) -> i64 {
+        let is_calibrating = (1..CALIBRATION).contains(&self.reads_over_budget);
+        if is_calibrating { 0 } else { READ_BUDGET }
     }
 }

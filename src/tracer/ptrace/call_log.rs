@@ -38,6 +38,15 @@ pub(super) struct CallLog {
     unwritten: HashMap<usize, ThreadId>,
 }
 
+impl CallLog {
+    /// Records that a thread has reached the exit of its call. Returns false if the call's entry was not logged.
+    fn mark_ended(&mut self, thread: ThreadId) -> bool {
+        let Some(entered) = self.entered.get_mut(&thread) else { return false };
+        entered.has_ended = true;
+        true
+    }
+}
+
 struct Entered {
     call: Call,
     at: Time,
@@ -48,8 +57,11 @@ struct Entered {
 
 impl Entered {
     fn text(&self) -> String {
-        let name = syscalls::find(self.call.number).map(|row| row.signature.name.to_owned());
-        format!("{}({})", name.unwrap_or_else(|| format!("syscall_{}", self.call.number)), self.arguments.join(", "))
+        let arguments = self.arguments.join(", ");
+        match syscalls::find(self.call.number) {
+            Some(row) => format!("{}({arguments})", row.signature.name),
+            None => format!("syscall_{}({arguments})", self.call.number),
+        }
     }
 }
 
@@ -72,15 +84,11 @@ impl Tracer {
     pub(super) fn absorb_stop(&mut self, thread: ThreadId, status: c_int) -> io::Result<bool> {
         let Some(log) = &mut self.log else { return Ok(false) };
         let is_for_log = match status {
-            TRAPPED => match self.log_entry(thread) {
-                Ok(is_for_log) => is_for_log,
-                // The thread may have been killed while it was stopped.
-                Err(error) => return ignore_no_such_thread(error).map(|()| false),
-            },
+            // The thread may have been killed while it was stopped.
+            TRAPPED => self.on_logged_entry(thread).or_else(|error| ignore_no_such_thread(error).map(|()| false))?,
             EXIT_STOP => {
-                let Some(entered) = log.entered.get_mut(&thread) else { return Ok(false) };
-                entered.has_ended = true;
-                !self.threads[thread].has_work_at_exit()
+                let is_logged = log.mark_ended(thread);
+                is_logged && !self.threads[thread].has_work_at_exit()
             }
             _ => false,
         };
@@ -94,14 +102,10 @@ impl Tracer {
     /// Records the call that a thread is entering. Returns whether it is trapped only for the log.
     ///
     /// If the table of system calls says that the call always fails, this also skips the call and sets its error.
-    fn log_entry(&mut self, thread: ThreadId) -> io::Result<bool> {
-        let Thread { tid, node, process, .. } = self.threads[thread];
+    fn on_logged_entry(&mut self, thread: ThreadId) -> io::Result<bool> {
+        let tid = self.threads[thread].tid;
         let call = Call::read(tid)?;
-        self.write_unfinished(node);
-        let arguments = describe_at_entry(&call, &self.processes[process].memory);
-        let log = self.log.as_mut().expect("calls are logged");
-        log.entered.insert(thread, Entered { call, at: self.now, arguments, has_ended: false });
-        log.unwritten.insert(node, thread);
+        self.log_entry(thread, &call);
         let is_for_log = system::event_message(tid)? == u64::from(LOGGED_ONLY);
 
         // Without the log, the filter itself would have made such a call fail.
@@ -111,19 +115,37 @@ impl Tracer {
         Ok(is_for_log)
     }
 
-    /// Logs the call from which a thread is about to return, and the signal that it is about to receive. Returns
-    /// whether the thread is still in a call, at whose exit it must stop.
-    pub(super) fn log_resumption(&mut self, thread: ThreadId, resume: Resume) -> bool {
+    /// Makes `call` the one whose line is pending on the thread's node, after writing the previous such line.
+    fn log_entry(&mut self, thread: ThreadId, call: &Call) {
+        let Thread { node, process, .. } = self.threads[thread];
+        self.write_unfinished(node);
+        let arguments = describe_at_entry(call, &self.processes[process].memory);
+        let log = self.log.as_mut().expect("calls are logged");
+        log.entered.insert(thread, Entered { call: *call, at: self.now, arguments, has_ended: false });
+        log.unwritten.insert(node, thread);
+    }
+
+    /// Returns whether the log has seen the entry of a thread's call, and still needs a stop at its exit.
+    pub(super) fn is_in_logged_call(&self, thread: ThreadId) -> bool {
         let Some(log) = &self.log else { return false };
-        match log.entered.get(&thread) {
-            Some(Entered { has_ended: false, .. }) => return true,
-            Some(_) => self.log_return(thread, Call::read(self.threads[thread].tid).ok().as_ref()),
-            None => {}
+        log.entered.get(&thread).is_some_and(|entered| !entered.has_ended)
+    }
+
+    /// Logs the call from which a thread is about to return, and the signal that it is about to receive. Logs nothing
+    /// in the middle of a call.
+    pub(super) fn log_resumption(&mut self, thread: ThreadId, resume: Resume) {
+        let Some(log) = &self.log else { return };
+        if let Some(entered) = log.entered.get(&thread) {
+            if !entered.has_ended {
+                return;
+            }
+            // A killed thread has no registers to read, and its call never returns.
+            let exit = Call::read(self.threads[thread].tid).ok();
+            self.log_return(thread, exit.as_ref());
         }
         if let Resume::Signal(signal) = resume {
             self.write_line(thread, &format!("--- {} ---", signal_name(signal)));
         }
-        false
     }
 
     /// Logs the end of a thread's call, if it is in one. `exit` holds its registers, unless the call never returns.
@@ -152,12 +174,14 @@ impl Tracer {
     fn take_entered(&mut self, thread: ThreadId) -> Option<Entered> {
         let node = self.threads[thread].node;
         let log = self.log.as_mut()?;
-        // A call that returns at once needs no separate line for its entry.
-        let returns_at_once = log.entered.get(&thread)?.at == self.now;
-        if returns_at_once && log.unwritten.get(&node) == Some(&thread) {
+        let entered = log.entered.get(&thread)?;
+        let returns_at_once = entered.at == self.now && log.unwritten.get(&node) == Some(&thread);
+        if returns_at_once {
+            // The line for the return will show the whole call.
             log.unwritten.remove(&node);
+        } else {
+            self.write_unfinished(node);
         }
-        self.write_unfinished(node);
         self.log.as_mut()?.entered.remove(&thread)
     }
 

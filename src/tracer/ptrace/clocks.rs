@@ -6,9 +6,9 @@ use std::io;
 
 use rand::{Rng as _, RngExt as _};
 
-use super::memory::VALID_NANOS;
+use super::memory::{Memory, VALID_NANOS};
 use super::pids::owner_of_clock;
-use super::process::{Decision, OnTimeout, Parked, ProcessId, Thread, ThreadId, ThreadState, Waiting};
+use super::process::{Decision, OnTimeout, Parked, Process, ProcessId, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls, start_at_prologue};
 use super::vdso::{AT_ENTRY, AT_RANDOM, AT_SYSINFO_EHDR, ClockTable, PATCHES, UNWRITTEN_TABLE, auxiliary_entry};
 use super::{Purpose, Tracer, stream, waits};
@@ -37,6 +37,39 @@ pub(super) fn create(nodes: usize, seed: u64) -> Clocks {
         clocks.skew(node, Time::ZERO, 0, Duration::from_nanos(error));
     }
     clocks
+}
+
+/// Reads an absolute `timespec` in nanoseconds, saturating at `u64::MAX`.
+fn read_deadline_ns(memory: &Memory, address: u64) -> io::Result<u64> {
+    let (seconds, nanos) = memory.read_pair(address)?;
+    if !VALID_NANOS.contains(&nanos) {
+        // `on_call` reacts to `EFAULT` by leaving the call to the kernel, which rejects the invalid time.
+        return Err(io::Error::from_raw_os_error(libc::EFAULT));
+    }
+    // A time before the epoch has already passed.
+    let seconds = seconds.max(0).cast_unsigned();
+    Ok(seconds.saturating_mul(NANOS_PER_SECOND).saturating_add(nanos.cast_unsigned()))
+}
+
+/// Fills the buffers of `gettimeofday`, either of which may be null.
+fn write_time_of_day(memory: &Memory, time_buffer: u64, zone_buffer: u64, real_ns: u64) -> io::Result<()> {
+    if time_buffer != 0 {
+        memory.write_pair(time_buffer, layout::timeval(real_ns))?;
+    }
+    if zone_buffer != 0 {
+        memory.write(zone_buffer, &layout::UTC)?;
+    }
+    Ok(())
+}
+
+/// Fills the `struct tms` at `buffer`, unless that is null.
+fn write_cpu_times(memory: &Memory, buffer: u64, cpu_time_ns: u64) -> io::Result<()> {
+    if buffer != 0 {
+        // All CPU time counts as the user time of the process itself.
+        memory.write_pair(buffer, (layout::ticks(cpu_time_ns), 0))?;
+        memory.write_pair(buffer + layout::TMS_CHILDREN, (0, 0))?;
+    }
+    Ok(())
 }
 
 impl Tracer {
@@ -68,15 +101,7 @@ impl Tracer {
     /// `None` if the clock ID is unknown.
     pub(super) fn read_absolute_time(&self, thread: ThreadId, address: u64, clock: i32) -> io::Result<Option<Time>> {
         let Thread { process, node, .. } = self.threads[thread];
-        let (seconds, nanos) = self.processes[process].memory.read_pair(address)?;
-        if !VALID_NANOS.contains(&nanos) {
-            // `on_call` reacts to `EFAULT` by leaving the call to the kernel, which rejects the invalid time.
-            return Err(io::Error::from_raw_os_error(libc::EFAULT));
-        }
-        // A time before the epoch has already passed.
-        let wanted = Duration::from_secs(seconds.max(0).cast_unsigned())
-            .saturating_add(Duration::from_nanos(nanos.cast_unsigned()));
-        let wanted_ns = u64::try_from(wanted.as_nanos()).unwrap_or(u64::MAX);
+        let wanted_ns = read_deadline_ns(&self.processes[process].memory, address)?;
         let Some(reading) = self.reading(process, clock) else { return Ok(None) };
         Ok(Some(self.node_time(node) + Duration::from_nanos(wanted_ns.saturating_sub(reading))))
     }
@@ -111,7 +136,7 @@ impl Tracer {
     /// Handles the system calls that read the time. A delayed call returns the time at which its thread wakes up.
     pub(super) fn clock_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Some(result) = self.write_time(thread, call)? else { return Ok(Decision::Pass) };
-        let Some(cost) = self.clock_read_cost(thread) else { return Ok(Decision::Return(result)) };
+        let Some(cost) = self.charge_clock_read(thread) else { return Ok(Decision::Return(result)) };
         let due = self.node_time(self.threads[thread].node) + cost;
         Ok(Decision::Park {
             waiting: Waiting::Time,
@@ -132,12 +157,7 @@ impl Tracer {
                 0
             }
             (libc::SYS_gettimeofday, [time_buffer, zone_buffer, ..]) => {
-                if time_buffer != 0 {
-                    memory.write_pair(time_buffer, layout::timeval(self.clocks.real_ns(node, self.now)))?;
-                }
-                if zone_buffer != 0 {
-                    memory.write(zone_buffer, &layout::UTC)?;
-                }
+                write_time_of_day(memory, time_buffer, zone_buffer, self.clocks.real_ns(node, self.now))?;
                 0
             }
             (calls::SYS_time, [buffer, ..]) => {
@@ -148,11 +168,7 @@ impl Tracer {
                 seconds
             }
             (libc::SYS_times, [buffer, ..]) => {
-                if buffer != 0 {
-                    // All CPU time counts as the user time of the process itself.
-                    memory.write_pair(buffer, (layout::ticks(self.cpu_time_ns(process)), 0))?;
-                    memory.write_pair(buffer + layout::TMS_CHILDREN, (0, 0))?;
-                }
+                write_cpu_times(memory, buffer, self.cpu_time_ns(process))?;
                 layout::ticks(self.monotonic_ns(node))
             }
             (libc::SYS_getrusage, [_, buffer, ..]) => {
@@ -192,22 +208,28 @@ impl Tracer {
     /// stack, and loads the points at which its threads may be switched.
     pub(super) fn instrument_program(&mut self, process: ProcessId) -> io::Result<()> {
         let auxiliary = std::fs::read(format!("/proc/{}/auxv", self.processes[process].pid))?;
-        let node = self.processes[process].node;
         if let Some(address) = auxiliary_entry(&auxiliary, AT_RANDOM) {
-            let mut bytes = [0; AT_RANDOM_BYTES];
-            self.nodes[node].rng.fill_bytes(&mut bytes);
-            self.processes[process].memory.write(address, &bytes)?;
+            self.replace_auxiliary_random(process, address)?;
             // The kernel puts the random bytes directly above the auxiliary vector.
             self.processes[process].align_stack(address)?;
         }
 
         let entry = auxiliary_entry(&auxiliary, AT_ENTRY).unwrap_or_default();
         self.find_points(process, entry);
+        let has_random_instructions = self.find_random_instructions(process, entry);
         // Reading symbols is slow, and a program without `RDRAND` or `RDSEED` has no `std::random_device` of its own.
-        if self.find_random_instructions(process, entry) {
+        if has_random_instructions {
             self.replace_own_device(process, entry);
         }
         self.patch_vdso_clock(process, &auxiliary)
+    }
+
+    /// Overwrites the kernel's `AT_RANDOM` bytes at `address` with bytes from the node's seeded generator.
+    fn replace_auxiliary_random(&mut self, process: ProcessId, address: u64) -> io::Result<()> {
+        let Process { node, memory, .. } = &self.processes[process];
+        let mut bytes = [0; AT_RANDOM_BYTES];
+        self.nodes[*node].rng.fill_bytes(&mut bytes);
+        memory.write(address, &bytes)
     }
 
     /// Makes the vDSO of a newly executed program, if it has one, read the time from the tracer's table.
@@ -237,32 +259,17 @@ impl Tracer {
 
     /// Updates the time table that a process's vDSO reads, if the time has changed.
     pub(super) fn update_time_table(&mut self, process: ProcessId) -> io::Result<()> {
-        let Some((address, budget)) = self.processes[process].table_location() else { return Ok(()) };
-        let node = self.processes[process].node;
-        let real = self.clocks.real_ns(node, self.now);
-        let monotonic = self.monotonic_ns(node);
-        // The table holds a `timespec` for each of the two clocks.
-        let table = [
-            real / NANOS_PER_SECOND,
-            real % NANOS_PER_SECOND,
-            monotonic / NANOS_PER_SECOND,
-            monotonic % NANOS_PER_SECOND,
-        ];
+        let Process { node, clock_table, .. } = self.processes[process];
+        if clock_table == ClockTable::None {
+            return Ok(());
+        }
+        let table = layout::time_table(self.clocks.real_ns(node, self.now), self.monotonic_ns(node));
         if table == self.processes[process].table {
             return Ok(());
         }
         self.processes[process].table = table;
 
-        let memory = &self.processes[process].memory;
-        let written = match budget {
-            // The budget lies directly before the table, so one write updates both.
-            Some(budget) => {
-                let words = [budget.cast_unsigned(), table[0], table[1], table[2], table[3]];
-                memory.write(address, words.map(u64::to_ne_bytes).as_flattened())
-            }
-            None => memory.write(address, table.map(u64::to_ne_bytes).as_flattened()),
-        };
-        match written {
+        match self.processes[process].write_time_table() {
             // The process has been killed. A later wait reports its exit.
             Err(error) if error.kind() == io::ErrorKind::WriteZero || error.raw_os_error() == Some(libc::EIO) => Ok(()),
             written => written,

@@ -46,29 +46,48 @@ fn read_pages(file: &File, range: &Range<u64>) -> io::Result<Pages> {
     let Some(existing) = overlap(range, &(0..length)) else { return Ok(pages) };
     let Range { start: mut offset, end } = whole_pages(&existing);
     while offset < end {
-        // Skip to the next page with data, because databases map and truncate huge files that are mostly holes.
-        offset = match seek(file, SeekFrom::Data(offset)) {
-            Ok(data) if data < end => data / PAGE * PAGE,
-            Ok(_) | Err(Errno::NXIO) => break,
-            // If the file system cannot find holes, they are read as zeros.
-            Err(_) => offset,
-        };
-
-        // The last page of the file is padded with zeros.
-        let mut chunk = vec![0; size(CHUNK.min(end - offset))];
-        let bytes_in_file = chunk.len().min(size(length - offset));
-        file.read_exact_at(&mut chunk[..bytes_in_file], offset)?;
-        for (index, bytes) in chunk.chunks(size(PAGE)).enumerate() {
-            if bytes != ZEROS {
-                pages.insert(offset + index as u64 * PAGE, bytes.to_vec());
-            }
-        }
-        if pages.len() as u64 * PAGE > MAX_BYTES {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-        offset += CHUNK;
+        // Databases map and truncate huge files that are mostly holes.
+        let Some(start) = first_page_with_data(file, offset..end) else { break };
+        let chunk_end = end.min(start + CHUNK);
+        read_chunk(file, length, start..chunk_end, &mut pages)?;
+        check_size_limit(&pages)?;
+        offset = chunk_end;
     }
     Ok(pages)
+}
+
+/// Returns the offset of the first page in a range of whole pages that is not known to be a hole.
+fn first_page_with_data(file: &File, range: Range<u64>) -> Option<u64> {
+    match seek(file, SeekFrom::Data(range.start)) {
+        Ok(data) if data < range.end => Some(data / PAGE * PAGE),
+        Ok(_) | Err(Errno::NXIO) => None,
+        // If the file system cannot find holes, they are read as zeros.
+        Err(_) => Some(range.start),
+    }
+}
+
+/// Reads a range of whole pages that starts within a file, and adds those that are not all zeros to `pages`.
+fn read_chunk(file: &File, file_length: u64, range: Range<u64>, pages: &mut Pages) -> io::Result<()> {
+    // The last page of the file is padded with zeros.
+    let mut chunk = vec![0; size(range.end - range.start)];
+    let bytes_in_file = chunk.len().min(size(file_length - range.start));
+    file.read_exact_at(&mut chunk[..bytes_in_file], range.start)?;
+    for (offset, bytes) in range.step_by(size(PAGE)).zip(chunk.chunks(size(PAGE))) {
+        if bytes != ZEROS {
+            pages.insert(offset, bytes.to_vec());
+        }
+    }
+    Ok(())
+}
+
+fn check_size_limit(pages: &Pages) -> io::Result<()> {
+    if pages.len() as u64 * PAGE > MAX_BYTES { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(()) }
+}
+
+/// Removes and returns the pages that start in a range.
+fn take_pages(pages: &mut Pages, range: Range<u64>) -> Pages {
+    let offsets: Vec<_> = pages.range(range).map(|(offset, _)| *offset).collect();
+    offsets.iter().filter_map(|offset| pages.remove_entry(offset)).collect()
 }
 
 /// Opens a file again for reading. Unlike a duplicated descriptor, the result does not keep the program's locks alive.
@@ -79,6 +98,7 @@ fn reopen(file: &File) -> io::Result<File> {
 /// Opens a file again for reading and writing, even if the program has made it read-only.
 fn reopen_writable(file: &File) -> io::Result<File> {
     let permissions = file.metadata()?.permissions();
+    // Only the owner may change the permissions, but the file may be writable as it is, so failures are ignored.
     file.set_permissions(Permissions::from_mode(permissions.mode() | libc::S_IRUSR | libc::S_IWUSR)).ok();
     let reopened = File::options().read(true).write(true).open(link_in_proc(file));
     file.set_permissions(permissions).ok();
@@ -110,32 +130,53 @@ struct Dirty {
     /// The latest change that a system call has begun.
     begun: Serial,
     /// The contents after the recorded changes, if the file has been mapped into memory for writing.
-    recorded: Option<Pages>,
+    snapshot: Option<Pages>,
     /// The contents on the disk of the pages whose sync has failed. Linux then marks those pages as unchanged, so they
     /// reach the disk only if they are written again.
     abandoned: Pages,
 }
 
 impl Dirty {
+    fn new(file: File, id: FileId, name: Option<PathBuf>, length: u64) -> Self {
+        Self {
+            file,
+            id,
+            name,
+            unsynced: Unsynced::new(length),
+            length,
+            begun: 0,
+            snapshot: None,
+            abandoned: Pages::new(),
+        }
+    }
+
     /// Returns whether the file still has a name anywhere.
     fn is_linked(&self) -> bool {
         self.file.metadata().is_ok_and(|status| status.nlink() > 0)
     }
 
+    /// Returns whether the record is no longer needed after a sync of the changes up to `serial`.
+    fn is_clean_after(&self, serial: Serial) -> bool {
+        let has_changes = !self.unsynced.is_empty() || !self.abandoned.is_empty();
+        // A mapping, or a call that began after the sync, may still change the file.
+        let may_change = self.snapshot.is_some() || self.begun > serial;
+        !has_changes && !may_change
+    }
+
     /// Finds and records the writes that a program has made to `range` through a memory mapping. They involve no system
-    /// call, so the file is compared with the snapshot in `recorded`, which is updated too.
+    /// call, so the file is compared with its snapshot, which is updated too.
     ///
     /// Fails if `length`, the file's real length, differs from the recorded length.
     fn record_mapped_writes(&mut self, range: &Range<u64>, serial: Serial, length: u64) -> io::Result<()> {
         if length != self.length {
             return Err(io::Error::other("something has changed the file without a record"));
         }
-        let Some(former) = self.refresh(range)? else { return Ok(()) };
-        let recorded = self.recorded.as_ref().expect("the file is mapped");
+        let Some(former) = self.refresh_snapshot(range)? else { return Ok(()) };
+        let snapshot = self.snapshot.as_ref().expect("the file is mapped");
 
         // Pages of zeros are not stored, so a changed page may be missing from either version.
-        let pages: BTreeSet<_> = recorded.range(whole_pages(range)).chain(&former).map(|(page, _)| *page).collect();
-        for page in pages.into_iter().filter(|page| recorded.get(page) != former.get(page)) {
+        let pages: BTreeSet<_> = snapshot.range(whole_pages(range)).chain(&former).map(|(page, _)| *page).collect();
+        for page in pages.into_iter().filter(|page| snapshot.get(page) != former.get(page)) {
             let written = page..self.length.min(page + PAGE);
             let is_mapped = true;
             self.unsynced.write(serial, &written, &former, is_mapped);
@@ -144,45 +185,46 @@ impl Dirty {
         Ok(())
     }
 
-    /// Rereads a range of a mapped file into the recorded copy, and returns the pages that the copy had there. Returns
-    /// `None` if the file is not mapped. Fails if the copy grows beyond [`MAX_BYTES`].
-    fn refresh(&mut self, range: &Range<u64>) -> io::Result<Option<Pages>> {
-        let Some(recorded) = &mut self.recorded else { return Ok(None) };
+    /// Rereads a range of a mapped file into its snapshot, and returns the pages that the snapshot had there. Returns
+    /// `None` if the file is not mapped. Fails if the snapshot grows beyond [`MAX_BYTES`].
+    fn refresh_snapshot(&mut self, range: &Range<u64>) -> io::Result<Option<Pages>> {
+        let Some(snapshot) = &mut self.snapshot else { return Ok(None) };
         let range = whole_pages(range);
-        let offsets: Vec<_> = recorded.range(range.clone()).map(|(offset, _)| *offset).collect();
-        let removed = offsets.iter().filter_map(|offset| recorded.remove_entry(offset)).collect();
-
-        recorded.extend(read_pages(&self.file, &range)?);
-        if recorded.len() as u64 * PAGE > MAX_BYTES {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-        Ok(Some(removed))
+        let former = take_pages(snapshot, range.clone());
+        snapshot.extend(read_pages(&self.file, &range)?);
+        check_size_limit(snapshot)?;
+        Ok(Some(former))
     }
 
-    /// Completes the record of a system call that has changed a range.
-    fn settle(&mut self, range: &Range<u64>) -> io::Result<()> {
+    /// Updates the length and the snapshot after a system call has changed a range.
+    fn reread_after_change(&mut self, range: &Range<u64>) -> io::Result<()> {
         self.length = self.file.metadata()?.len();
+        // A page that is changed again can reach the disk again.
         self.abandoned.retain(|page, _| overlap(&(*page..page + PAGE), range).is_none());
-        self.refresh(range).map(drop)
+        self.refresh_snapshot(range).map(drop)
     }
 
     /// Gives up on writing the changed pages in a range, as Linux does when a sync fails.
     fn abandon(&mut self, range: &Range<u64>) -> io::Result<()> {
-        // `revert` cannot undo reshapes. Syncing an empty range makes them durable, and leaves the writes.
+        // `pages_on_disk` cannot undo reshapes. Syncing an empty range makes them durable, and leaves the writes.
         self.unsynced.sync(&(0..0), Serial::MAX);
+        let pages = self.pages_on_disk()?;
+        self.abandoned.extend(pages.into_iter().filter(|(page, _)| range.contains(page)));
 
-        // Undoing the writes in the current pages yields the contents on the disk.
+        // The abandoned pages replace the records of the writes.
+        self.unsynced.sync(range, Serial::MAX);
+        Ok(())
+    }
+
+    /// Returns the pages that have unsynced writes, as they were before those writes.
+    fn pages_on_disk(&self) -> io::Result<Pages> {
         let mut pages = Pages::new();
         for page in self.unsynced.pages() {
             let bytes = read_pages(&self.file, &(page..page + PAGE))?.remove(&page);
             pages.insert(page, bytes.unwrap_or_else(|| ZEROS.to_vec()));
         }
         self.unsynced.revert(&mut pages);
-        self.abandoned.extend(pages.into_iter().filter(|(page, _)| range.contains(page)));
-
-        // The abandoned pages replace the records of the writes.
-        self.unsynced.sync(range, Serial::MAX);
-        Ok(())
+        Ok(pages)
     }
 
     /// Simulates a power failure, and describes what it has undone.
@@ -298,7 +340,7 @@ impl Contents {
     /// that makes more than [`MAX_FILES`].
     ///
     /// Returns the file's ID and length even if it cannot be recorded, and `None` if its status is unreadable.
-    fn add(&mut self, file: &File, name: Option<&Path>) -> Option<(FileId, u64)> {
+    fn track(&mut self, file: &File, name: Option<&Path>) -> Option<(FileId, u64)> {
         let status = file.metadata().ok()?;
         let id = FileId::of(&status);
         let length = status.len();
@@ -309,16 +351,7 @@ impl Contents {
                 dirty.name = name;
             }
         } else if let Ok(file) = self.reuse_or_reopen(id, file) {
-            self.files.push(Dirty {
-                file,
-                id,
-                name,
-                unsynced: Unsynced::new(length),
-                length,
-                begun: 0,
-                recorded: None,
-                abandoned: Pages::new(),
-            });
+            self.files.push(Dirty::new(file, id, name, length));
         } else {
             self.note_unrecorded(name);
         }
@@ -349,7 +382,7 @@ impl Contents {
     fn forget_least_important(&mut self) {
         let least_important = self.files.iter().min_by_key(|dirty| {
             let is_in_folder = dirty.is_linked() && dirty.name.is_some();
-            let is_mapped = dirty.recorded.is_some();
+            let is_mapped = dirty.snapshot.is_some();
             (is_in_folder, is_mapped)
         });
         self.forget(least_important.expect("there are many files").id);
@@ -369,7 +402,7 @@ impl Contents {
     ///
     /// If the record outgrows `MAX_BYTES`, its oldest changes become durable. The first file with such a gap in its
     /// record is noted in `unrecorded`, for a warning.
-    fn update<T>(&mut self, id: FileId, change: impl FnOnce(&mut Dirty) -> io::Result<T>) -> Option<T> {
+    fn update_or_forget<T>(&mut self, id: FileId, change: impl FnOnce(&mut Dirty) -> io::Result<T>) -> Option<T> {
         let dirty = self.files.iter_mut().find(|dirty| dirty.id == id)?;
         let result = change(dirty).ok();
         let has_dropped_changes = dirty.unsynced.shrink_to(MAX_BYTES);
@@ -387,11 +420,11 @@ impl Contents {
     ///
     /// `name` is the file's path within the node's folder, if it is there.
     pub(super) fn begin_change(&mut self, file: &File, name: Option<&Path>, range: Range<u64>) -> Option<Before> {
-        let (id, length) = self.add(file, name)?;
+        let (id, length) = self.track(file, name)?;
         // Writes through a mapping have happened before the call, so they get the lower number.
         let mapped_serial = self.next_serial();
         let serial = self.next_serial();
-        self.update(id, |dirty| {
+        self.update_or_forget(id, |dirty| {
             dirty.record_mapped_writes(&range, mapped_serial, length)?;
             dirty.begun = serial;
             let pages = if range.start < dirty.length { read_pages(&dirty.file, &range)? } else { Pages::new() };
@@ -402,9 +435,12 @@ impl Contents {
     /// Completes a change that [`Contents::begin_change`] has prepared. `record` gets the change's serial number.
     fn finish_change(&mut self, id: FileId, begun: Serial, record: impl FnOnce(&mut Dirty, Serial) -> io::Result<()>) {
         let serial = self.next_serial();
-        self.update(id, |dirty| {
+        self.update_or_forget(id, |dirty| {
             // Another call can intervene only if the thread was preempted, or blocked in the kernel.
-            if dirty.begun == begun { record(dirty, serial) } else { Err(io::ErrorKind::Interrupted.into()) }
+            if dirty.begun != begun {
+                return Err(io::Error::other("another call has begun to change the file"));
+            }
+            record(dirty, serial)
         });
     }
 
@@ -418,7 +454,7 @@ impl Contents {
             }
             let is_mapped = false;
             dirty.unsynced.write(serial, &written, &pages, is_mapped);
-            dirty.settle(&written)
+            dirty.reread_after_change(&written)
         });
     }
 
@@ -427,9 +463,9 @@ impl Contents {
     pub(super) fn on_reshape(&mut self, Before { id, serial: begun, range, pages }: Before) {
         self.finish_change(id, begun, |dirty, serial| {
             let former_length = dirty.length;
-            dirty.settle(&range)?;
-            // `settle` has updated the length. If neither it nor any existing byte changed, there is nothing to undo.
-            if dirty.length != former_length || overlap(&range, &(0..former_length)).is_some() {
+            dirty.reread_after_change(&range)?;
+            let has_replaced_bytes = overlap(&range, &(0..former_length)).is_some();
+            if has_replaced_bytes || dirty.length != former_length {
                 dirty.unsynced.reshape(Reshape { serial, range, former: pages, former_length, length: dirty.length });
             }
             Ok(())
@@ -439,10 +475,10 @@ impl Contents {
     /// Records that a file is about to be writable through a mapping. From now on, it is compared with a copy, so it
     /// does not matter where and how often it is mapped.
     pub(super) fn on_map(&mut self, file: &File, name: &Path) {
-        let Some((id, _)) = self.add(file, Some(name)) else { return };
-        self.update(id, |dirty| {
-            if dirty.recorded.is_none() {
-                dirty.recorded = Some(read_pages(&dirty.file, &WHOLE_FILE)?);
+        let Some((id, _)) = self.track(file, Some(name)) else { return };
+        self.update_or_forget(id, |dirty| {
+            if dirty.snapshot.is_none() {
+                dirty.snapshot = Some(read_pages(&dirty.file, &WHOLE_FILE)?);
             }
             Ok(())
         });
@@ -460,11 +496,16 @@ impl Contents {
 
     /// Starts a sync of some ranges. Returns the serial number of the last change that the sync covers.
     pub(super) fn begin_sync(&mut self, ranges: &[(FileId, Range<u64>)]) -> Serial {
+        self.record_mapped_writes(ranges);
+        self.serial
+    }
+
+    /// Records the latest writes to some ranges through memory mappings.
+    fn record_mapped_writes(&mut self, ranges: &[(FileId, Range<u64>)]) {
         for (id, range) in ranges {
             let serial = self.next_serial();
-            self.update(*id, |dirty| dirty.record_mapped_writes(range, serial, dirty.file.metadata()?.len()));
+            self.update_or_forget(*id, |dirty| dirty.record_mapped_writes(range, serial, dirty.file.metadata()?.len()));
         }
-        self.serial
     }
 
     /// Makes the changes up to `serial` in some ranges durable, and drops the records of the files that are then clean.
@@ -475,23 +516,18 @@ impl Contents {
             }
         }
 
-        let clean_files = self.files.extract_if(.., |dirty| {
-            let has_changes = !dirty.unsynced.is_empty() || !dirty.abandoned.is_empty();
-            // A mapping, or a call that began after the sync, may still change the file.
-            let may_change = dirty.recorded.is_some() || dirty.begun > serial;
-            !has_changes && !may_change
-        });
-        // `last` drives the iterator, which removes all clean files. One stays open, in case it is written again.
-        if let Some(last_clean) = clean_files.last() {
-            self.synced = Some(last_clean);
+        // All clean files are removed, but the last one stays open, in case it is written again.
+        let last_removed = self.files.extract_if(.., |dirty| dirty.is_clean_after(serial)).last();
+        if last_removed.is_some() {
+            self.synced = last_removed;
         }
     }
 
     /// Records that a sync of some ranges has failed.
     pub(super) fn on_failed_sync(&mut self, ranges: &[(FileId, Range<u64>)]) {
-        self.begin_sync(ranges);
+        self.record_mapped_writes(ranges);
         for (id, range) in ranges {
-            self.update(*id, |dirty| dirty.abandon(range));
+            self.update_or_forget(*id, |dirty| dirty.abandon(range));
         }
     }
 
@@ -502,8 +538,7 @@ impl Contents {
         find: impl Fn(FileId) -> Option<PathBuf>,
         rng: &mut ChaCha8Rng,
     ) -> io::Result<Vec<String>> {
-        // This only records the latest writes through mappings, so that they can be lost too.
-        self.begin_sync(&self.whole_files());
+        self.record_mapped_writes(&self.whole_files());
         let mut losses = Vec::new();
         for dirty in std::mem::take(&mut self.files) {
             if let Some(name) = find(dirty.id) {

@@ -22,6 +22,17 @@ struct CopyEnd {
 }
 
 impl CopyEnd {
+    /// Copies `length` bytes in pieces, without moving either file's position.
+    fn copy_to(&self, target: &Self, length: u64) -> io::Result<()> {
+        let mut piece = Vec::new();
+        for done in (0..length).step_by(PIECE_BYTES as usize) {
+            piece.resize((length - done).min(PIECE_BYTES) as usize, 0);
+            self.file.read_exact_at(&mut piece, self.start + done)?;
+            target.file.write_all_at(&piece, target.start.saturating_add(done))?;
+        }
+        Ok(())
+    }
+
     /// Moves the program's offset past `count` copied bytes.
     fn advance(mut self, count: u64, memory: &Memory) -> io::Result<()> {
         let end = self.start + count;
@@ -53,12 +64,7 @@ impl Tracer {
 
         let available = source.file.metadata()?.len().saturating_sub(source.start);
         let length = requested.min(MAX_TRANSFER).min(available);
-        let mut piece = Vec::new();
-        for done in (0..length).step_by(PIECE_BYTES as usize) {
-            piece.resize((length - done).min(PIECE_BYTES) as usize, 0);
-            source.file.read_exact_at(&mut piece, source.start + done)?;
-            target.file.write_all_at(&piece, target.start.saturating_add(done))?;
-        }
+        source.copy_to(&target, length)?;
 
         let memory = &self.processes[process].memory;
         source.advance(length, memory)?;

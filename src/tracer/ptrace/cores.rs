@@ -17,12 +17,11 @@ impl Core {
     pub(super) fn take() -> Self {
         let before = sched_getaffinity(None).ok();
         let current = sched_getcpu();
-        let is_allowed = |core| before.is_some_and(|affinity| affinity.is_set(core));
-        let others = (0..CpuSet::MAX_CPU).filter(|core| *core != current && is_allowed(*core));
-        let first_free = std::iter::once(current).chain(others).find_map(|core| Some((core, claim(core)?)));
-        let (free_core, claim_guard) = first_free.unzip();
-        // If all cores are claimed, this tracer shares its current one.
-        let core = free_core.unwrap_or(current);
+        let (core, claim_guard) = match claim_free_core(current, before.as_ref()) {
+            Some((core, guard)) => (core, Some(guard)),
+            // All cores are claimed, so this tracer shares its current one.
+            None => (current, None),
+        };
 
         let mut affinity = CpuSet::new();
         affinity.set(core);
@@ -30,6 +29,18 @@ impl Core {
         sched_setaffinity(None, &affinity).ok();
         Self { before, _claim: claim_guard }
     }
+}
+
+/// Claims `preferred`, or else the first free core in `allowed`. Returns the core and the socket that holds the claim.
+fn claim_free_core(preferred: usize, allowed: Option<&CpuSet>) -> Option<(usize, UnixDatagram)> {
+    let is_allowed = |core| allowed.is_some_and(|allowed| allowed.is_set(core));
+    let others = (0..CpuSet::MAX_CPU).filter(|core| *core != preferred && is_allowed(*core));
+    for core in std::iter::once(preferred).chain(others) {
+        if let Some(guard) = claim(core) {
+            return Some((core, guard));
+        }
+    }
+    None
 }
 
 /// Claims a core by binding an abstract socket named after it. The claim lasts until the socket is closed. Returns

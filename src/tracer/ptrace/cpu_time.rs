@@ -20,13 +20,17 @@ impl Tracer {
     ///
     /// After the node's startup, the time is measured once per tick, so it may lack the last 20 ms of real time.
     pub fn user_time(&mut self, node: usize) -> Duration {
-        let state = &mut self.nodes[node];
         let tick = self.ticks.count();
-        if state.is_starting || state.user_time.tick != tick {
-            let processes = state.processes.iter().map(|process| &self.processes[*process]);
-            let time = processes.filter(|it| it.state == ProcessState::Alive).filter_map(|it| user_time(it.pid)).sum();
-            state.user_time = Sample { tick, time };
+        if self.nodes[node].is_starting || self.nodes[node].user_time.tick != tick {
+            self.nodes[node].user_time = Sample { tick, time: self.measure_user_time(node) };
         }
-        state.user_time.time
+        self.nodes[node].user_time.time
+    }
+
+    /// Asks the kernel for the total user time of a node's running processes.
+    fn measure_user_time(&self, node: usize) -> Duration {
+        let processes = self.nodes[node].processes.iter().map(|process| &self.processes[*process]);
+        let running = processes.filter(|process| process.state == ProcessState::Alive);
+        running.filter_map(|process| user_time(process.pid)).sum()
     }
 }

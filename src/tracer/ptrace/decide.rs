@@ -5,9 +5,9 @@ use std::io;
 use rustix::io::Errno;
 
 use super::Tracer;
-use super::memory::VALID_NANOS;
+use super::memory::{Memory, VALID_NANOS};
 use super::process::{
-    Decision, OnTimeout, Parked, Process, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
+    Decision, OnTimeout, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
 };
 use super::registers::Call;
 use super::syscalls::{self, Support};
@@ -25,6 +25,24 @@ pub(super) const P_PIDFD: u64 = 3;
 /// Returns whether an ended process has been reaped. A zombie still has its folder in `/proc`.
 pub(super) fn is_reaped(pid: libc::pid_t) -> bool {
     matches!(std::fs::exists(format!("/proc/{pid}")), Ok(false))
+}
+
+/// Returns whether a call to `wait4` or `waitid` blocks until a child exits.
+fn blocks_until_exit(call: &Call) -> bool {
+    let [_, _, wait4_options, waitid_options, ..] = call.arguments;
+    if call.number == libc::SYS_wait4 {
+        wait4_options & WNOHANG == 0
+    } else {
+        waitid_options & WNOHANG == 0 && waitid_options & WEXITED != 0
+    }
+}
+
+/// Empties the descriptor sets of `select` at these addresses, which may be null. Each set is `bytes` long.
+fn clear_select_sets(memory: &Memory, sets: [u64; 3], bytes: usize) -> io::Result<()> {
+    for set in sets.into_iter().filter(|set| *set != 0) {
+        memory.write(set, &vec![0; bytes])?;
+    }
+    Ok(())
 }
 
 impl Tracer {
@@ -62,7 +80,8 @@ impl Tracer {
 
     /// Notes a call that has succeeded or timed out. Any other call has had no effect.
     pub(super) fn on_noted_call_end(&mut self, thread: ThreadId, remark: &'static str, result: i64) {
-        if result >= 0 || [libc::EAGAIN, libc::ETIMEDOUT].contains(&(-result as i32)) {
+        let has_timed_out = matches!(result.wrapping_neg() as i32, libc::EAGAIN | libc::ETIMEDOUT);
+        if result >= 0 || has_timed_out {
             let Thread { node, last_call, .. } = self.threads[thread];
             self.nondeterminism.unsimulated(&self.names[node], last_call, remark);
         }
@@ -89,16 +108,10 @@ impl Tracer {
     /// Handles `wait4` and `waitid`.
     pub(super) fn wait_call(&mut self, thread: ThreadId, call: &Call) -> Decision {
         let process = self.threads[thread].process;
-        let is_wait4 = call.number == libc::SYS_wait4;
-        let [_, _, wait4_options, waitid_options, ..] = call.arguments;
-        let options = if is_wait4 { wait4_options } else { waitid_options };
-        let Ok(wanted) = self.awaited(thread, call) else { return Decision::Return(-i64::from(libc::ECHILD)) };
-        let waits_for_end = is_wait4 || options & WEXITED != 0;
-        // Only the exit of a child wakes a parked call, so any other wait is treated as a poll.
-        let is_poll = options & WNOHANG != 0 || !waits_for_end;
-
-        match self.children(process, wanted) {
-            Children::Alive if is_poll => self.back_off(thread, FREE_POLLS, Decision::Pass),
+        let Ok(wanted) = self.awaited_pid(thread, call) else { return Decision::failure(Errno::CHILD) };
+        match self.poll_children(process, wanted) {
+            // Only the exit of a child wakes a parked call, so any other wait is treated as a poll.
+            Children::Alive if !blocks_until_exit(call) => self.back_off(thread, FREE_POLLS, Decision::Pass),
             Children::Alive => {
                 self.reset_backoff(thread);
                 Decision::Park { waiting: Waiting::Child(wanted), due: None, on_timeout: OnTimeout::Run, mask: None }
@@ -108,7 +121,7 @@ impl Tracer {
     }
 
     /// Returns the real PID of the child that a call waits for, or `None` if it waits for any child.
-    fn awaited(&self, thread: ThreadId, call: &Call) -> Result<Option<i32>, NoSuchChild> {
+    fn awaited_pid(&self, thread: ThreadId, call: &Call) -> Result<Option<i32>, NoSuchChild> {
         let node = self.threads[thread].node;
         let child = match (call.number, call.arguments) {
             (libc::SYS_wait4, [pid, ..]) if pid as i32 > 0 => self.process_by_virtual_pid(node, pid as i32),
@@ -123,7 +136,7 @@ impl Tracer {
 
     /// Returns the combined state of a process's children, or only of the child with the real PID `wanted`.
     /// Forgets the children that the kernel has already reaped.
-    fn children(&mut self, process: usize, wanted: Option<i32>) -> Children {
+    fn poll_children(&mut self, process: ProcessId, wanted: Option<i32>) -> Children {
         let node = self.processes[process].node;
         let mut found = Children::None;
         for child in self.nodes[node].processes.clone() {
@@ -149,20 +162,25 @@ impl Tracer {
     pub(super) fn recheck(&mut self) -> io::Result<bool> {
         let mut has_woken = false;
         for node in 0..self.nodes.len() {
-            let state = &mut self.nodes[node];
-            if state.paused || state.wake_reason == WakeReason::Nothing {
-                continue;
+            if !self.nodes[node].paused && self.nodes[node].wake_reason != WakeReason::Nothing {
+                has_woken |= self.recheck_node(node)?;
             }
-            let wake_reason = std::mem::take(&mut state.wake_reason);
-            let was_signaled = std::mem::take(&mut state.signaled);
-
-            // The kernel signals the owner of a file descriptor without any trapped call.
-            if was_signaled || state.owns_descriptors {
-                has_woken |= self.deliver_signals(node)?;
-            }
-            has_woken |= self.recheck_descriptors(node, wake_reason)?;
-            has_woken |= self.recheck_waits_for_children(node)?;
         }
+        Ok(has_woken)
+    }
+
+    /// Consumes a node's record of new activity, and rechecks its blocked threads. Returns whether any became ready.
+    fn recheck_node(&mut self, node: usize) -> io::Result<bool> {
+        let wake_reason = std::mem::take(&mut self.nodes[node].wake_reason);
+        let was_signaled = std::mem::take(&mut self.nodes[node].signaled);
+
+        let mut has_woken = false;
+        // The kernel signals the owner of a file descriptor without any trapped call.
+        if was_signaled || self.nodes[node].owns_descriptors {
+            has_woken |= self.deliver_signals(node)?;
+        }
+        has_woken |= self.recheck_descriptors(node, wake_reason)?;
+        has_woken |= self.recheck_waits_for_children(node)?;
         Ok(has_woken)
     }
 
@@ -170,9 +188,11 @@ impl Tracer {
     fn recheck_waits_for_children(&mut self, node: usize) -> io::Result<bool> {
         let mut has_woken = false;
         for thread in self.threads_of(node) {
-            if let ThreadState::Parked(Parked { waiting: Waiting::Child(wanted), .. }) = self.threads[thread].state
-                && self.children(self.threads[thread].process, wanted) != Children::Alive
-            {
+            let ThreadState::Parked(Parked { waiting: Waiting::Child(wanted), .. }) = self.threads[thread].state else {
+                continue;
+            };
+            let children = self.poll_children(self.threads[thread].process, wanted);
+            if children != Children::Alive {
                 self.let_run(thread)?;
                 has_woken = true;
             }
@@ -215,16 +235,17 @@ impl Tracer {
         let resume = match on_timeout {
             OnTimeout::Run => return self.let_run(thread).map(drop),
             OnTimeout::Return(value) => Resume::Return(value),
-            // The same write has already succeeded at the entry of the call, so its errors are ignored.
-            OnTimeout::ReturnTime => Resume::Return(self.write_time(thread, &call).ok().flatten().unwrap_or_default()),
+            OnTimeout::ReturnTime => {
+                // The same write has already succeeded at the entry of the call, so its errors are ignored.
+                let result = self.write_time(thread, &call).unwrap_or(None);
+                Resume::Return(result.unwrap_or(0))
+            }
             OnTimeout::NoEvents { entries, count } => {
                 clear_poll_events(memory, entries, count)?;
                 Resume::Return(0)
             }
             OnTimeout::NoneSelected { sets, bytes } => {
-                for set in sets.into_iter().filter(|set| *set != 0) {
-                    memory.write(set, &vec![0; bytes])?;
-                }
+                clear_select_sets(memory, sets, bytes)?;
                 self.write_remaining(thread, &call, self.node_time(node))?;
                 Resume::Return(0)
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::Metadata;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
@@ -233,7 +233,15 @@ impl Disk {
     /// A failure has two side effects. All syncs in progress finish at once, and the unsynced pages in the ranges of
     /// `scope` are abandoned, so that no later sync writes them.
     pub(super) fn try_sync(&mut self, scope: Scope) -> Result<Sync, Errno> {
-        let Err(error) = self.admit(Demand { grows: false, syncs: true }) else { return Ok(self.begin_sync(scope)) };
+        if let Err(error) = self.admit(Demand { grows: false, syncs: true }) {
+            self.abandon_unsynced_pages(scope);
+            return Err(error);
+        }
+        Ok(self.begin_sync(scope))
+    }
+
+    /// Gives up on the pages in the ranges of `scope`, as Linux does after a failed sync.
+    fn abandon_unsynced_pages(&mut self, scope: Scope) {
         // The syncs under way are going to report success, so their pages must not be abandoned.
         for (_, sync) in std::mem::take(&mut self.syncing) {
             self.finish_sync(&sync);
@@ -242,11 +250,9 @@ impl Disk {
             self.finish_sync(&sync);
         }
 
-        // Like Linux, give up on the pages whose sync has failed.
         if let (Some(contents), Scope::Ranges(ranges)) = (self.contents(), scope) {
             contents.on_failed_sync(&ranges);
         }
-        Err(error)
     }
 
     /// Makes the changes that a sync covers durable.
@@ -255,6 +261,16 @@ impl Disk {
         contents.sync(&sync.ranges, sync.contents);
         if let Some(serial) = sync.names {
             names.sync(serial);
+        }
+    }
+
+    /// Keeps the first path within `folder` whose changes the cache could not all record, for the run's warning.
+    pub(super) fn note_unrecorded(&mut self, folder: &Path) {
+        let Some(Cache { contents, names }) = &mut self.cache else { return };
+        let unrecorded_file = contents.unrecorded.take();
+        let unrecorded_name = names.unrecorded.take().map(|path| path.strip_prefix(folder).unwrap_or(&path).to_owned());
+        if self.unrecorded.is_none() {
+            self.unrecorded = unrecorded_file.or(unrecorded_name);
         }
     }
 

@@ -22,6 +22,14 @@ impl OpenFile {
     }
 }
 
+/// Returns whether `msync` syncs anything. The kernel rejects an address within a page and unknown flags, and
+/// `MS_ASYNC` does nothing.
+fn is_effective_msync(address: u64, flags: i32) -> bool {
+    let is_aligned = address.is_multiple_of(rustix::param::page_size() as u64);
+    let mode = flags & !libc::MS_INVALIDATE;
+    is_aligned && mode == libc::MS_SYNC
+}
+
 impl Tracer {
     /// Simulates `fsync` and related calls, without a real sync. Disk faults apply only if the call covers the node's
     /// folder. A successful sync begins now, and a follow-up completes it when the call returns.
@@ -51,15 +59,10 @@ impl Tracer {
                 let scope = if is_on_disk { Scope::Everything } else { Scope::Ranges(Vec::new()) };
                 Ok(Some(SyncTarget { scope, is_on_disk }))
             }
-            (libc::SYS_msync, [address, length, flags, ..]) => {
-                // The kernel rejects an address within a page and unknown flags, and `MS_ASYNC` does nothing.
-                let is_aligned = address.is_multiple_of(rustix::param::page_size() as u64);
-                let mode = flags as i32 & !libc::MS_INVALIDATE;
-                if !is_aligned || mode != libc::MS_SYNC {
-                    return Ok(None);
-                }
+            (libc::SYS_msync, [address, length, flags, ..]) if is_effective_msync(address, flags as i32) => {
                 Ok(self.scope_of_memory(thread, address, length))
             }
+            (libc::SYS_msync, _) => Ok(None),
             // `fsync` and `fdatasync`.
             (_, [fd, ..]) => {
                 let Some(open) = self.open_file(thread, fd)? else { return Ok(None) };
@@ -77,10 +80,11 @@ impl Tracer {
         if !is_on_disk {
             return Ok(Decision::Pass);
         }
-        Ok(match self.nodes[node].disk.admit(Demand::default()) {
-            // The follow-up syncs nothing. It only makes the call wait while the disk is stalled.
-            Ok(()) => self.follow_up(thread, self.disk_follow_up(node, is_on_disk, DiskWork::Sync(Vec::new()))),
-            Err(error) => Decision::failure(error),
-        })
+        if let Err(error) = self.nodes[node].disk.admit(Demand::default()) {
+            return Ok(Decision::failure(error));
+        }
+        // The empty sync only makes the call wait while the disk is stalled.
+        self.queue_disk_work(thread, DiskWork::Sync(Vec::new()));
+        Ok(Decision::Pass)
     }
 }

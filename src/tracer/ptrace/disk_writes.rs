@@ -16,7 +16,7 @@ use super::contents::WHOLE_FILE;
 use super::disk::{AdmittedWrite, Demand, Sync, WriteMode};
 use super::disks::OpenFile;
 use super::file_calls::{DiskWork, FollowUp, Subject, Touch};
-use super::memory::{MAX_TRANSFER, TraceeBuffer};
+use super::memory::{MAX_TRANSFER, Memory, TraceeBuffer};
 use super::process::{Decision, ThreadId};
 use super::registers::Call;
 use crate::kernel::space::Allocation;
@@ -67,6 +67,18 @@ pub(super) fn with_plain_access<T>(file: &File, access: impl FnOnce() -> io::Res
     let result = access();
     fcntl_setfl(file, flags)?;
     result
+}
+
+/// Reads the first `count` bytes of a program's buffers.
+fn gather(memory: &Memory, buffers: &[TraceeBuffer], count: u64) -> Result<Vec<u8>, Errno> {
+    let mut bytes = vec![0; size(count)];
+    let mut unfilled = &mut bytes[..];
+    for &TraceeBuffer { address, length } in buffers {
+        let (part, rest) = unfilled.split_at_mut(unfilled.len().min(size(length)));
+        memory.read_into(address, part).map_err(|_| Errno::FAULT)?;
+        unfilled = rest;
+    }
+    Ok(bytes)
 }
 
 /// Returns the total length of some buffers, up to the most that one call transfers.
@@ -172,14 +184,7 @@ impl Tracer {
         range: &Range<u64>,
     ) -> Result<(), Errno> {
         let memory = &self.processes[self.threads[thread].process].memory;
-        let mut bytes = vec![0; size(range.end - range.start)];
-        let mut unfilled = &mut bytes[..];
-        for &TraceeBuffer { address, length } in buffers {
-            let (part, rest) = unfilled.split_at_mut(unfilled.len().min(size(length)));
-            memory.read_into(address, part).map_err(|_| Errno::FAULT)?;
-            unfilled = rest;
-        }
-
+        let bytes = gather(memory, buffers, range.end - range.start)?;
         let written = with_plain_access(file, || file.write_all_at(&bytes, range.start));
         written.map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
     }
@@ -225,7 +230,8 @@ impl Tracer {
         if write.count() < request.count {
             return self.write_partially(thread, open, &buffers, request, write);
         }
-        if self.nodes[node].disk.is_simulated() || options != NO_OPTIONS {
+        let needs_result = self.nodes[node].disk.is_simulated() || options != NO_OPTIONS;
+        if needs_result {
             self.record_write_at_exit(thread, open, write);
         } else {
             // Assuming that a plain write succeeds saves a stop at its exit.
@@ -275,10 +281,12 @@ impl Tracer {
             return Ok(Decision::Pass);
         };
 
-        let decision = match self.prepare_reshape(node, &open.file, open.name.as_deref(), replaced, grows) {
-            Ok(follow_up) => self.follow_up(thread, follow_up),
+        let follow_up = match self.prepare_reshape(node, &open.file, open.name.as_deref(), replaced, grows) {
+            Ok(follow_up) => follow_up,
             Err(error) => return Ok(Decision::failure(error)),
         };
+        // The touch comes second, because `follow_up` replaces the record of the call.
+        let decision = self.follow_up(thread, follow_up);
         let touch = Touch::Contents(allocation, open.status.len());
         self.touch_on_success(thread, vec![(Subject::Known(Box::new(open.status)), touch)]);
         Ok(decision)
@@ -329,12 +337,18 @@ impl Tracer {
         let [_, request, argument, ..] = call.arguments;
         if request as u32 == FICLONE {
             let source = self.open_file(thread, argument)?;
-            return Ok(source.map_or(WHOLE_FILE, |source| 0..source.status.len()));
+            Ok(source.map_or(WHOLE_FILE, |source| 0..source.status.len()))
+        } else {
+            self.read_clone_range(thread, argument)
         }
+    }
 
+    /// Reads the `struct file_clone_range` at `address`, and returns its range in the target file.
+    fn read_clone_range(&self, thread: ThreadId, address: u64) -> io::Result<Range<u64>> {
         let memory = &self.processes[self.threads[thread].process].memory;
-        let read_field = |offset| memory.read_u64(argument.wrapping_add(offset));
-        let source = self.open_file(thread, read_field(CLONE_SRC_FD)?)?;
+        let read_field = |offset| memory.read_u64(address.wrapping_add(offset));
+        let source_fd = read_field(CLONE_SRC_FD)?;
+        let source = self.open_file(thread, source_fd)?;
         let source_offset = read_field(CLONE_SRC_OFFSET)?;
         let length = match read_field(CLONE_SRC_LENGTH)? {
             // A length of 0 reaches to the end of the source.
@@ -356,6 +370,7 @@ impl Tracer {
             return Ok(None);
         }
         let path = self.sandbox.for_tracer(private);
+        // Only a readable regular file can be recorded. For any other path, the call is left to the kernel.
         let Some(status) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else { return Ok(None) };
         let Ok(file) = File::open(&path) else { return Ok(None) };
 

@@ -97,13 +97,7 @@ impl Tracer {
             if dirty_files.is_empty() { BTreeMap::new() } else { list_files(&self.sandbox.for_tracer(&folder)) };
         let undone_contents = contents.lose(|id| paths.get(&id).cloned(), &mut disk.rng)?;
 
-        // The run's warning names the first path whose changes were not all recorded.
-        let unrecorded_file = contents.unrecorded.take();
-        let unrecorded_name =
-            names.unrecorded.take().map(|path| path.strip_prefix(&folder).unwrap_or(&path).to_owned());
-        if disk.unrecorded.is_none() {
-            disk.unrecorded = unrecorded_file.or(unrecorded_name);
-        }
+        disk.note_unrecorded(&folder);
         Ok([undone_contents, undone_names].concat())
     }
 
@@ -146,6 +140,7 @@ impl Tracer {
         if !disk.is_stalled() {
             self.schedule.add(std::mem::take(&mut disk.stalled));
         }
+        // The fault that starts meets the mappings that are writable now.
         self.note_writable_mappings(node);
     }
 
@@ -262,7 +257,8 @@ impl Tracer {
             return Ok(None);
         }
         // `admit` picks the error and counts the failure.
-        Ok(self.nodes[node].disk.admit(Demand::default()).err().map(Decision::failure))
+        let admitted = self.nodes[node].disk.admit(Demand::default());
+        Ok(admitted.err().map(Decision::failure))
     }
 
     /// Returns the follow-up of a call that leaves `work` to be done. If the call concerns the node's folder, as
@@ -270,8 +266,9 @@ impl Tracer {
     pub(super) fn disk_follow_up(&self, node: usize, is_on_disk: bool, work: DiskWork) -> Option<FollowUp> {
         let disk = &self.nodes[node].disk;
         let stalls = is_on_disk && disk.is_stalled();
-        let is_needed = stalls || disk.cache.is_some() || matches!(work, DiskWork::Submit(_) | DiskWork::Write(_));
-        is_needed.then_some(FollowUp::Disk(DiskCall { work, stalls }))
+        // Even without a cache, a submission has to be carried out, and a write changes the file's metadata.
+        let has_work = disk.cache.is_some() || matches!(work, DiskWork::Submit(_) | DiskWork::Write(_));
+        if stalls || has_work { Some(FollowUp::Disk(DiskCall { work, stalls })) } else { None }
     }
 
     /// Leaves `work` on the node's folder to be done when a thread's call returns.
@@ -289,15 +286,13 @@ impl Tracer {
         resume: Resume,
     ) -> io::Result<Option<Resume>> {
         let count = u64::try_from(result).ok();
-        let may_stall = if let DiskWork::Submit(submission) = &call.work {
-            // A submission stalls only if one of the accepted requests has changed the disk.
-            self.finish_submission(thread, submission, count.unwrap_or(0))?
-        } else {
-            if let Some(count) = count {
-                self.record_disk_work(thread, call.work, count);
-            }
-            call.stalls
-        };
+        let mut may_stall = call.stalls;
+        if let DiskWork::Submit(submission) = &call.work {
+            // Even a failed submission has requests to restore. Only one that has changed the disk stalls.
+            may_stall = self.finish_submission(thread, submission, count.unwrap_or(0))?;
+        } else if let Some(count) = count {
+            self.record_disk_work(thread, call.work, count);
+        }
 
         if may_stall && self.nodes[self.threads[thread].node].disk.is_stalled() {
             self.hold_on_stalled_disk(thread, resume);
@@ -320,6 +315,7 @@ impl Tracer {
                 contents.on_reshape(before);
             }
             DiskWork::Sync(syncs) => self.nodes[node].disk.syncing.extend(syncs.into_iter().map(|sync| (thread, sync))),
+            // An unprepared reshape cannot be recorded, and `finish_submission` records the requests of a submission.
             DiskWork::Reshape(None) | DiskWork::Submit(_) => {}
         }
     }

@@ -51,18 +51,11 @@ impl Symbols {
         let of_type = |wanted| sections.iter().find(|section| section.sh_type(LittleEndian) == wanted);
         let table = of_type(SHT_SYMTAB).or_else(|| of_type(SHT_DYNSYM))?;
         // A symbol table's `sh_link` is the index of its string table.
-        let names = sections.get(table.sh_link(LittleEndian) as usize)?;
+        let strings = sections.get(table.sh_link(LittleEndian) as usize)?;
 
-        let capped_size = |section: &SectionHeader64<LittleEndian>| section.sh_size(LittleEndian).min(MAX_TABLE_BYTES);
-        let count = capped_size(table) as usize / size_of::<Sym64<LittleEndian>>();
-        let symbols: &[Sym64<LittleEndian>] = image.read_slice_at(table.sh_offset(LittleEndian), count).ok()?;
-        let defined =
-            symbols.iter().filter(|symbol| symbol.st_type() == STT_FUNC && !symbol.is_undefined(LittleEndian));
-        Some(Self {
-            entry: header.e_entry(LittleEndian),
-            functions: defined.copied().collect(),
-            names: image.read_bytes_at(names.sh_offset(LittleEndian), capped_size(names)).ok()?.to_vec(),
-        })
+        let functions = read_defined_functions(image, table)?;
+        let names = image.read_bytes_at(strings.sh_offset(LittleEndian), capped_size(strings)).ok()?;
+        Some(Self { entry: header.e_entry(LittleEndian), functions, names: names.to_vec() })
     }
 
     pub(super) fn functions(&self) -> impl Iterator<Item = Symbol<'_>> {
@@ -75,6 +68,21 @@ impl Symbols {
     pub(super) fn find(&self, name: &str) -> Option<Symbol<'_>> {
         self.functions().find(|symbol| symbol.starts_with(name) && symbol.name.get(name.len()) == Some(&0))
     }
+}
+
+/// Reads the entries of a symbol table that define a function.
+fn read_defined_functions<'a>(
+    image: impl ReadRef<'a>,
+    table: &SectionHeader64<LittleEndian>,
+) -> Option<Vec<Sym64<LittleEndian>>> {
+    let count = capped_size(table) as usize / size_of::<Sym64<LittleEndian>>();
+    let symbols: &[Sym64<LittleEndian>] = image.read_slice_at(table.sh_offset(LittleEndian), count).ok()?;
+    let defined = symbols.iter().filter(|symbol| symbol.st_type() == STT_FUNC && !symbol.is_undefined(LittleEndian));
+    Some(defined.copied().collect())
+}
+
+fn capped_size(table: &SectionHeader64<LittleEndian>) -> u64 {
+    table.sh_size(LittleEndian).min(MAX_TABLE_BYTES)
 }
 
 /// The code segment of an executable.
@@ -92,7 +100,8 @@ impl Code {
         let image = &ReadCache::new(file);
         let header = FileHeader64::<LittleEndian>::parse(image).ok()?;
         let entry = header.e_entry(LittleEndian);
-        let segment = header.program_headers(LittleEndian, image).ok()?.iter().find(|segment| {
+        let segments = header.program_headers(LittleEndian, image).ok()?;
+        let segment = segments.iter().find(|segment| {
             let address = segment.p_vaddr(LittleEndian);
             let length = segment.p_filesz(LittleEndian);
             let contains_entry = entry.wrapping_sub(address) < length;
@@ -117,7 +126,9 @@ impl<T> FileCache<T> {
     pub(super) fn get_or_compute(&mut self, path: &str, derive: fn(&File) -> T) -> Option<Rc<T>> {
         let file = File::open(path).ok()?;
         let status = file.metadata().ok()?;
-        Some(Rc::clone(self.0.entry((status.dev(), status.ino())).or_insert_with(|| Rc::new(derive(&file)))))
+        let key = (status.dev(), status.ino());
+        let value = self.0.entry(key).or_insert_with(|| Rc::new(derive(&file)));
+        Some(Rc::clone(value))
     }
 }
 

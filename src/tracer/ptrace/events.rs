@@ -1,5 +1,7 @@
 //! Handles ptrace stops: system calls, signals, and the creation, `execve` and exit of threads and processes.
 
+mod exits;
+
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
@@ -10,14 +12,12 @@ use super::file_calls::{FileCall, FollowUp};
 use super::memory::Memory;
 use super::points::Points;
 use super::process::{
-    AtExit, Deadline, Decision, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState,
-    Waiting,
+    AtExit, Deadline, Decision, Parked, Process, ProcessId, Resume, Thread, ThreadId, ThreadState, Waiting,
 };
 use super::registers::{CLONE_CHILD_TID, Call, NO_CALL};
-use super::system::{self, EXIT_STOP, NO_EVENT, Until, WaitMode, Waited, ptrace_event};
+use super::system::{self, EXIT_STOP, NO_EVENT, WaitMode, Waited, ptrace_event};
 use super::work::Work;
-use super::{Tracer, UnreadOutputs, ignore_no_such_thread};
-use crate::kernel::descriptors::WakeReason;
+use super::{Tracer, ignore_no_such_thread};
 use crate::kernel::polling::Polling;
 use gossip_gloomers_runtime::time::Time;
 
@@ -62,6 +62,21 @@ impl CloneArguments {
     }
 }
 
+impl Process {
+    /// Copies the state that a child inherits with its parent's patched memory and seccomp filters.
+    fn inherit_from(&mut self, parent: &Self) {
+        self.clock_table = parent.clock_table;
+        self.table = parent.table;
+        self.points = parent.points.clone();
+        self.breakpoints.clone_from(&parent.breakpoints);
+        self.sweeper = parent.sweeper;
+        self.traps_stdout = parent.traps_stdout;
+        self.traps_all_writes = parent.traps_all_writes;
+        self.watched.clone_from(&parent.watched);
+        self.random_instructions.clone_from(&parent.random_instructions);
+    }
+}
+
 impl Tracer {
     /// Handles a thread's wait status. Returns how to resume the thread, or `None` if it must not be resumed now.
     pub(super) fn on_stop(&mut self, thread: ThreadId, status: c_int) -> io::Result<Option<Resume>> {
@@ -70,20 +85,28 @@ impl Tracer {
             self.on_gone(thread, status)?;
             return Ok(None);
         }
-        let handled = match (libc::WSTOPSIG(status), ptrace_event(status)) {
-            (libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP) => self.on_call(thread),
-            _ if status == EXIT_STOP => self.on_call_exit(thread),
-            (
-                libc::SIGTRAP,
-                event @ (libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK),
-            ) => self.on_start(thread, event),
-            (libc::SIGTRAP, libc::PTRACE_EVENT_EXEC) => self.on_exec(thread),
-            (libc::SIGTRAP, libc::PTRACE_EVENT_EXIT) => self.on_exit(thread).map(|()| None),
-            (signal, NO_EVENT) => self.on_signal(thread, signal),
-            (_, _) => Ok(Some(Resume::Continue)),
+        let signal = libc::WSTOPSIG(status);
+        let handled = match ptrace_event(status) {
+            NO_EVENT if status == EXIT_STOP => self.on_call_exit(thread),
+            NO_EVENT => self.on_signal(thread, signal),
+            event if signal == libc::SIGTRAP => self.on_ptrace_event(thread, event),
+            _ => Ok(Some(Resume::Continue)),
         };
         // ptrace requests fail for a thread that was killed while stopped. A later wait reports its exit.
         handled.or_else(|error| ignore_no_such_thread(error).map(|()| Some(Resume::Continue)))
+    }
+
+    /// Handles a stop at a `PTRACE_EVENT_*`. Returns `None` if the thread must not be resumed now.
+    fn on_ptrace_event(&mut self, thread: ThreadId, event: c_int) -> io::Result<Option<Resume>> {
+        match event {
+            libc::PTRACE_EVENT_SECCOMP => self.on_call(thread),
+            libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK => {
+                self.on_start(thread, event)
+            }
+            libc::PTRACE_EVENT_EXEC => self.on_exec(thread),
+            libc::PTRACE_EVENT_EXIT => self.on_exit(thread).map(|()| None),
+            _ => Ok(Some(Resume::Continue)),
+        }
     }
 
     /// Corrects the result of a call, finishes its work on files, and starts its delay. Returns `None` if the thread
@@ -94,36 +117,44 @@ impl Tracer {
         Ok(self.hold_for_delay(thread, resume))
     }
 
-    /// Finishes a call that the tracer has answered with `result` while the thread is still at the call's entry.
-    /// Returns how to resume the thread, or `None` if it has to wait.
-    ///
-    /// This is an optimization that avoids a second ptrace stop. Where it does not apply, the thread just continues,
-    /// and any remaining work is done at the call's exit.
+    /// Makes the call that a thread is entering return `result`. Returns `None` if the thread has to wait.
+    /// Where possible, the work of the call's exit is done at once, which saves a second ptrace stop.
+    fn answer_call(&mut self, thread: ThreadId, call: &Call, result: i64) -> io::Result<Option<Resume>> {
+        call.skip(self.threads[thread].tid, result)?;
+        if self.has_avoidable_exit_stop(thread) {
+            // A stop that would preempt the thread is never saved.
+            let is_stop_saved = self.count_saved_stop(thread);
+            if is_stop_saved {
+                return self.finish_skipped_call(thread, result);
+            }
+        }
+        Ok(Some(Resume::Continue))
+    }
+
+    /// Returns whether a thread would stop at the exit of its call only for a delay or a follow-up on the disk. All
+    /// other work there, including the log, needs the thread's registers.
+    fn has_avoidable_exit_stop(&self, thread: ThreadId) -> bool {
+        let Thread { at_exit, file_call, delay, .. } = &self.threads[thread];
+        if at_exit.is_some() || self.log.is_some() {
+            return false;
+        }
+        match file_call {
+            Some(FileCall { original, follow_up, .. }) => {
+                original.is_none() && matches!(follow_up, Some(FollowUp::Disk(_)))
+            }
+            None => delay.is_some(),
+        }
+    }
+
+    /// Finishes a skipped call's work on the disk, and starts its delay. Returns `None` if the thread has to wait.
     fn finish_skipped_call(&mut self, thread: ThreadId, result: i64) -> io::Result<Option<Resume>> {
-        let state = &self.threads[thread];
-        if !state.has_work_at_exit() {
-            return Ok(Some(Resume::Continue));
-        }
-
-        // All work except for delays and follow-ups on the disk needs the registers at the call's exit.
-        let file_call_needs_registers = match state.file_call {
-            None | Some(FileCall { original: None, follow_up: Some(FollowUp::Disk(_)), .. }) => false,
-            Some(_) => true,
-        };
-        if file_call_needs_registers || state.at_exit.is_some() || self.log.is_some() {
-            return Ok(Some(Resume::Continue));
-        }
-        // An avoided stop still counts toward preemption. If it would trigger one, the thread has to really stop.
-        let is_stop_saved = self.count_saved_stop(thread);
-        if !is_stop_saved {
-            return Ok(Some(Resume::Continue));
-        }
-
-        let resume = match self.threads[thread].file_call.take().and_then(|call| call.follow_up) {
+        let file_call = self.threads[thread].file_call.take();
+        let resume = match file_call.and_then(|call| call.follow_up) {
             Some(FollowUp::Disk(call)) => self.finish_disk_call(thread, call, result, Resume::Continue)?,
             _ => Some(Resume::Continue),
         };
-        Ok(resume.and_then(|resume| self.hold_for_delay(thread, resume)))
+        let Some(resume) = resume else { return Ok(None) };
+        Ok(self.hold_for_delay(thread, resume))
     }
 
     /// Handles the entry of a trapped call. Returns `None` if the thread must not be resumed now.
@@ -132,16 +163,11 @@ impl Tracer {
         let call = Call::read(tid)?;
         self.count_work(self.threads[thread].node, Work::Call(call.number));
         // If the call is replaced by the `mmap` of the counter page, the thread makes it again afterwards.
-        if self.map_page(thread, &call)? {
+        let is_replaced = self.map_counter_page(thread, &call)?;
+        if is_replaced {
             return Ok(Some(Resume::Continue));
         }
-
-        self.threads[thread].last_call = call.number;
-        self.threads[thread].entered = Some(call);
-        // The tracer may carry out the call itself, long before the next stop.
-        self.mark_unread(thread);
-        // A system call shows that the thread is not stuck in the loop of Go's sweeper.
-        self.threads[thread].sweeping = Polling::default();
+        self.record_call_entry(thread, &call);
 
         // Either step may make the thread install the filter for stdout in place of its call.
         if let Some(decision) = self.guard_standard_streams(thread, &call)? {
@@ -158,6 +184,16 @@ impl Tracer {
         }
     }
 
+    /// Records that a thread has entered `call`.
+    fn record_call_entry(&mut self, thread: ThreadId, call: &Call) {
+        self.threads[thread].last_call = call.number;
+        self.threads[thread].entered = Some(*call);
+        // The tracer may carry out the call itself, long before the next stop.
+        self.mark_unread(thread);
+        // A system call shows that the thread is not stuck in the loop of Go's sweeper.
+        self.threads[thread].sweeping = Polling::default();
+    }
+
     /// Carries out the decision about a call at its entry. Returns `None` if the thread must not be resumed now.
     fn apply_entry_decision(
         &mut self,
@@ -165,38 +201,39 @@ impl Tracer {
         call: &Call,
         decision: Decision,
     ) -> io::Result<Option<Resume>> {
-        let Thread { tid, node, .. } = self.threads[thread];
         match decision {
             Decision::Pass => {
                 self.pass_to_kernel(thread, call, None)?;
                 Ok(Some(Resume::Continue))
             }
-            Decision::Return(value) => {
-                call.skip(tid, value)?;
-                self.finish_skipped_call(thread, value)
-            }
+            Decision::Return(value) => self.answer_call(thread, call, value),
             Decision::PassUntilExit(at_exit, change) => {
                 self.pass_until_exit(thread, call, at_exit, change)?;
                 Ok(Some(Resume::Continue))
             }
             Decision::Yield => {
-                self.nodes[node].yields += 1;
+                self.nodes[self.threads[thread].node].yields += 1;
                 self.make_ready(thread, Resume::Return(0));
                 Ok(None)
             }
             Decision::Park { waiting, due: requested_end, on_timeout, mask } => {
-                if matches!(waiting, Waiting::Time) {
-                    // A sleep already includes wake-up latency.
-                    self.threads[thread].delay = None;
-                }
                 let due = requested_end.map(|end| self.deadline_for_parking(thread, call, end));
-                if matches!(waiting, Waiting::Descriptors(..)) {
-                    self.on_polled(thread);
-                }
-                self.park(thread, Parked { call: *call, waiting, due, on_timeout, mask });
+                self.park_at_entry(thread, Parked { call: *call, waiting, due, on_timeout, mask });
                 Ok(None)
             }
         }
+    }
+
+    /// Parks a thread whose call has just been found to block.
+    fn park_at_entry(&mut self, thread: ThreadId, parked: Parked) {
+        if matches!(parked.waiting, Waiting::Time) {
+            // A sleep already includes wake-up latency.
+            self.threads[thread].delay = None;
+        }
+        if matches!(parked.waiting, Waiting::Descriptors(..)) {
+            self.on_polled(thread);
+        }
+        self.park(thread, parked);
     }
 
     /// Returns the deadline of a call that asks to wait until `requested_end` on its node's clock.
@@ -218,17 +255,7 @@ impl Tracer {
         let mut process = Process::new(node, pid, virtual_pid, self.now)?;
         process.parent = parent;
         if let Some(parent) = parent {
-            // The child has a copy of its parent's memory, with all patches, and inherits its seccomp filters.
-            let parent = &self.processes[parent];
-            process.clock_table = parent.clock_table;
-            process.table = parent.table;
-            process.points = parent.points.clone();
-            process.breakpoints.clone_from(&parent.breakpoints);
-            process.sweeper = parent.sweeper;
-            process.traps_stdout = parent.traps_stdout;
-            process.traps_all_writes = parent.traps_all_writes;
-            process.watched.clone_from(&parent.watched);
-            process.random_instructions.clone_from(&parent.random_instructions);
+            process.inherit_from(&self.processes[parent]);
         }
 
         let id = self.processes.len();
@@ -268,12 +295,7 @@ impl Tracer {
     /// Handles a thread that has created a thread or a process. Returns `None` if `vfork` suspends the creator.
     fn on_start(&mut self, thread: ThreadId, event: c_int) -> io::Result<Option<Resume>> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let new_tid = pid_t::try_from(system::event_message(tid)?).expect("the kernel reports the new thread's TID");
-        let has_stopped_already = self.early.remove(&new_tid);
-        if !has_stopped_already {
-            await_first_stop(new_tid)?;
-        }
-
+        let new_tid = self.await_clone(tid)?;
         let arguments = CloneArguments::read(&Call::read(tid)?, &self.processes[process].memory)?;
         let is_vfork = event == libc::PTRACE_EVENT_VFORK;
         if is_vfork {
@@ -291,6 +313,16 @@ impl Tracer {
             return Ok(None);
         }
         Ok(Some(Resume::Continue))
+    }
+
+    /// Waits for the first stop of the thread that `creator` has just created, and returns its TID.
+    fn await_clone(&mut self, creator: pid_t) -> io::Result<pid_t> {
+        let tid = pid_t::try_from(system::event_message(creator)?).expect("the kernel reports the new thread's TID");
+        let has_stopped_already = self.early.remove(&tid);
+        if !has_stopped_already {
+            await_first_stop(tid)?;
+        }
+        Ok(tid)
     }
 
     /// Adds a thread or a process that `parent` has created. Writes its virtual TID over each real one that the kernel
@@ -317,6 +349,7 @@ impl Tracer {
     /// Lets a thread go on in `vfork`, where the kernel suspends it for as long as `child` shares its memory.
     fn suspend_vfork_caller(&mut self, thread: ThreadId, child: ProcessId) -> io::Result<()> {
         self.processes[child].vfork_caller = Some(thread);
+        // Without switch points, the child gets no breakpoints in the shared memory.
         self.processes[child].points = Points::default();
         self.threads[thread].state = ThreadState::InVfork;
         self.resume(thread, Resume::Continue)
@@ -328,18 +361,11 @@ impl Tracer {
         if !matches!(self.threads[vfork_caller].state, ThreadState::InVfork) {
             return Ok(());
         }
-        loop {
-            match system::wait(self.threads[vfork_caller].tid, WaitMode::Block)? {
-                Waited::Nothing => {}
-                Waited::NoChild => return Ok(()),
-                Waited::Changed(_, status) => {
-                    if let Some(resume) = self.on_stop(vfork_caller, status)? {
-                        self.make_ready(vfork_caller, resume);
-                    }
-                    return Ok(());
-                }
-            }
+        let Some(status) = await_status(self.threads[vfork_caller].tid)? else { return Ok(()) };
+        if let Some(resume) = self.on_stop(vfork_caller, status)? {
+            self.make_ready(vfork_caller, resume);
         }
+        Ok(())
     }
 
     /// Handles a successful `execve`. The kernel reports it for the thread group's leader, whichever thread called it.
@@ -348,29 +374,33 @@ impl Tracer {
     fn on_exec(&mut self, leader: ThreadId) -> io::Result<Option<Resume>> {
         let Thread { tid, process, .. } = self.threads[leader];
         let former_tid = pid_t::try_from(system::event_message(tid)?).expect("the kernel reports the former TID");
-        let thread = self.take_over_leader_tid(leader, former_tid);
+        let is_called_by_leader = former_tid == tid;
+        let caller = if is_called_by_leader { leader } else { self.take_over_leader_tid(leader, former_tid) };
 
-        // Only the calling thread survives.
-        for other in std::mem::take(&mut self.processes[process].threads) {
-            if other != thread {
-                self.remove_thread(other);
-            }
-        }
-        self.processes[process].threads.push(thread);
-        self.threads[thread].virtual_tid = self.processes[process].virtual_pid;
-        self.threads[thread].file_call = None;
+        self.remove_other_threads(caller);
+        self.threads[caller].virtual_tid = self.processes[process].virtual_pid;
+        self.threads[caller].file_call = None;
         self.timers.forget_posix(process);
         self.on_program(process)?;
         self.resume_vfork_caller(process)?;
 
         // `take_over_leader_tid` has made any other caller ready, so it continues in a turn of its own.
-        if former_tid == tid { Ok(Some(Resume::Continue)) } else { Ok(None) }
+        if is_called_by_leader { Ok(Some(Resume::Continue)) } else { Ok(None) }
     }
 
-    /// Updates the thread records after `execve`, and returns the thread that made the call as `former_tid`.
-    ///
-    /// If that thread was not the thread group's leader, the kernel has ended the leader and given its TID to the
-    /// caller. This function does the same, and makes the caller ready.
+    /// Makes `survivor` the only thread of its process.
+    fn remove_other_threads(&mut self, survivor: ThreadId) {
+        let process = self.threads[survivor].process;
+        for thread in std::mem::take(&mut self.processes[process].threads) {
+            if thread != survivor {
+                self.remove_thread(thread);
+            }
+        }
+        self.processes[process].threads.push(survivor);
+    }
+
+    /// Gives the leader's TID to another thread that has called `execve` as `former_tid`, as the kernel has done.
+    /// Makes that thread ready, and returns it.
     fn take_over_leader_tid(&mut self, leader: ThreadId, former_tid: pid_t) -> ThreadId {
         let tid = self.threads[leader].tid;
         let caller = self.by_tid.get(&former_tid).copied().unwrap_or(leader);
@@ -380,11 +410,9 @@ impl Tracer {
             self.threads[caller].tid = tid;
             self.threads[caller].state = ThreadState::Running;
         }
-        if former_tid != tid {
-            self.by_tid.remove(&former_tid);
-            self.by_tid.insert(tid, caller);
-            self.make_ready(caller, Resume::Continue);
-        }
+        self.by_tid.remove(&former_tid);
+        self.by_tid.insert(tid, caller);
+        self.make_ready(caller, Resume::Continue);
         caller
     }
 
@@ -393,7 +421,17 @@ impl Tracer {
         let Process { pid, node, .. } = self.processes[process];
         self.count_work(node, Work::Exec);
         self.processes[process].memory = Memory::open(pid)?;
+        self.check_executable(node, pid)?;
 
+        self.instrument_program(process)?;
+        self.find_standard_streams(process);
+        self.patch_go_runtime(process);
+        self.watch_instructions(process);
+        Ok(())
+    }
+
+    /// Fails if a process runs a 32-bit program, and notes a set-user-ID bit that has had no effect.
+    fn check_executable(&mut self, node: usize, pid: pid_t) -> io::Result<()> {
         let program = format!("/proc/{pid}/exe");
         let name = &self.names[node];
         if is_32_bit(&program) {
@@ -408,124 +446,7 @@ impl Tracer {
             self.nondeterminism
                 .refused(name, "executed a set-user-ID program, which ran without its owner's privileges");
         }
-
-        self.instrument_program(process)?;
-        self.find_standard_streams(process);
-        self.patch_go_runtime(process);
-        self.watch_instructions(process);
         Ok(())
-    }
-
-    /// Handles a thread that is about to exit, alone or with its whole process.
-    fn on_exit(&mut self, thread: ThreadId) -> io::Result<()> {
-        let Thread { tid, process, .. } = self.threads[thread];
-        let status = system::event_message(tid)?;
-        let exits_alone = libc::WIFEXITED(status as i32) && Call::read(tid)?.number == libc::SYS_exit;
-
-        // The robust futexes have to be released before the thread resumes, while its memory still exists.
-        if exits_alone {
-            self.release_robust_futexes(thread);
-        } else {
-            self.show(thread, |observer, stop| observer.on_exit(stop));
-            self.release_all_robust_futexes(process);
-        }
-        system::resume(tid, Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
-
-        let has_other_threads = self.processes[process].threads.iter().any(|other| *other != thread);
-        if exits_alone && has_other_threads { self.reap_thread(thread) } else { self.reap_process(process) }
-    }
-
-    /// Removes a thread that has exited while other threads of its process live on.
-    fn reap_thread(&mut self, thread: ThreadId) -> io::Result<()> {
-        let Thread { tid, process, .. } = self.threads[thread];
-        // The thread group leader cannot be reaped until all other threads have exited.
-        if tid != self.processes[process].pid {
-            reap(tid)?;
-            self.by_tid.remove(&tid);
-        }
-        self.processes[process].threads.retain(|other| *other != thread);
-        self.remove_thread(thread);
-        // The kernel has cleared the thread's TID futex, but cannot wake the waiters that the tracer has parked.
-        self.wake_after_exit(process);
-        Ok(())
-    }
-
-    /// Waits for all threads of an exiting process to terminate, removes them, and records the end of the process.
-    pub(super) fn reap_process(&mut self, process: ProcessId) -> io::Result<()> {
-        let pid = self.processes[process].pid;
-        for thread in std::mem::take(&mut self.processes[process].threads) {
-            let tid = self.threads[thread].tid;
-            if tid != pid {
-                reap(tid)?;
-                self.by_tid.remove(&tid);
-            }
-            self.remove_thread(thread);
-        }
-        // The thread group's leader comes last, because it cannot be reaped before the other threads.
-        let status = reap(pid)?;
-        self.by_tid.remove(&pid);
-        self.on_end(process, status)
-    }
-
-    fn remove_thread(&mut self, thread: ThreadId) {
-        self.log_return(thread, None);
-        self.stop_waiting(thread);
-        // A parked call holds duplicates of the file descriptors that it waits for.
-        self.threads[thread].woken = None;
-        self.threads[thread].interrupted = None;
-        self.threads[thread].state = ThreadState::Gone;
-    }
-
-    /// Handles a thread that terminated without a `PTRACE_EVENT_EXIT` stop.
-    fn on_gone(&mut self, thread: ThreadId, status: c_int) -> io::Result<()> {
-        let Thread { tid, process, .. } = self.threads[thread];
-        if tid != self.processes[process].pid {
-            self.by_tid.remove(&tid);
-            self.processes[process].threads.retain(|other| *other != thread);
-            self.remove_thread(thread);
-            // A fatal signal ends all threads of the process.
-            if libc::WIFSIGNALED(status) {
-                return self.reap_process(process);
-            }
-            self.wake_after_exit(process);
-            return Ok(());
-        }
-
-        // The kernel reports the thread group's leader last, so the whole process has ended.
-        for thread in std::mem::take(&mut self.processes[process].threads) {
-            self.remove_thread(thread);
-        }
-        self.by_tid.remove(&tid);
-        self.on_end(process, status)
-    }
-
-    /// Records that a process has ended with this wait status.
-    fn on_end(&mut self, process: ProcessId, status: c_int) -> io::Result<()> {
-        let Process { node, parent, .. } = self.processes[process];
-        self.processes[process].end(status);
-        self.timers.forget_process(process);
-
-        // The exit may have raised `SIGCHLD` and closed the node's outputs.
-        let state = &mut self.nodes[node];
-        state.wake_reason.add(WakeReason::Activity);
-        state.signaled = true;
-        state.unread = UnreadOutputs::BOTH;
-        if state.root == Some(process) {
-            self.ended.push(node);
-        }
-
-        let has_living_parent = parent.is_some_and(|parent| self.processes[parent].state == ProcessState::Alive);
-        if !has_living_parent {
-            self.forget_process(process, status);
-        }
-        self.resume_vfork_caller(process)
-    }
-
-    /// Marks a process as reaped once no parent can wait for it.
-    pub(super) fn forget_process(&mut self, process: ProcessId, status: c_int) {
-        self.processes[process].state = ProcessState::Reaped(status);
-        let node = self.processes[process].node;
-        self.nodes[node].processes.retain(|other| *other != process);
     }
 
     /// Finds a node's process by its real PID.
@@ -558,20 +479,18 @@ fn switches_user(program: &str) -> bool {
 
 /// Waits until a new tracee has stopped for the first time.
 pub(super) fn await_first_stop(tid: pid_t) -> io::Result<()> {
-    while system::wait(tid, WaitMode::Block)? == Waited::Nothing {}
+    await_status(tid)?;
     Ok(())
 }
 
-/// Waits for an exiting thread to terminate, and returns its wait status.
-pub(super) fn reap(tid: pid_t) -> io::Result<c_int> {
+/// Waits until a thread stops or terminates, and returns its wait status. Returns `None` if there is no such thread.
+fn await_status(tid: pid_t) -> io::Result<Option<c_int>> {
     loop {
         match system::wait(tid, WaitMode::Block)? {
+            // A tick has interrupted the wait.
             Waited::Nothing => {}
-            Waited::NoChild => return Ok(libc::SIGKILL),
-            Waited::Changed(_, status) if libc::WIFSTOPPED(status) => {
-                system::resume(tid, Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
-            }
-            Waited::Changed(_, status) => return Ok(status),
+            Waited::NoChild => return Ok(None),
+            Waited::Changed(_, status) => return Ok(Some(status)),
         }
     }
 }

@@ -27,6 +27,16 @@ pub(super) const fn timeval(nanos: u64) -> (i64, i64) {
     (seconds(nanos), (nanos % NANOS_PER_SECOND / NANOS_PER_MICRO).cast_signed())
 }
 
+/// Encodes the time table of the patched vDSO, which holds a `timespec` for each of the two clocks.
+pub(super) const fn time_table(real_ns: u64, monotonic_ns: u64) -> [u64; 4] {
+    [
+        real_ns / NANOS_PER_SECOND,
+        real_ns % NANOS_PER_SECOND,
+        monotonic_ns / NANOS_PER_SECOND,
+        monotonic_ns % NANOS_PER_SECOND,
+    ]
+}
+
 pub(super) const fn seconds(nanos: u64) -> i64 {
     (nanos / NANOS_PER_SECOND).cast_signed()
 }

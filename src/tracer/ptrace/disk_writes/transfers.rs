@@ -98,10 +98,15 @@ impl Tracer {
             return Ok(SourceData::Available(status.st_size.cast_unsigned().saturating_sub(position)));
         }
         let is_splice_from_pipe = kind == FileType::Fifo && call.number == libc::SYS_splice;
-        if !is_splice_from_pipe {
-            return Ok(SourceData::Available(MAX_TRANSFER));
+        if is_splice_from_pipe {
+            self.data_in_pipe(thread, call, source)
+        } else {
+            Ok(SourceData::Available(MAX_TRANSFER))
         }
+    }
 
+    /// Finds out how much a `splice` can read from the pipe `source`, or that it has to wait.
+    fn data_in_pipe(&mut self, thread: ThreadId, call: &Call, source: OwnedFd) -> io::Result<SourceData> {
         let [.., count, flags] = call.arguments;
         let buffered = ioctl_fionread(&source)?;
         let is_blocking =
