@@ -54,7 +54,7 @@ pub(super) enum FollowUp {
     Remove(PathBuf),
     /// Correct the status of a private file, which the call has written to `buffer`. `link` leads to the file
     /// through `/proc`.
-    DescribeFile { private: PathBuf, link: Option<PathBuf>, buffer: u64, is_statx: bool },
+    DescribeFile { private: PathBuf, link: Option<PathBuf>, buffer: StatusBuffer },
     /// Correct the `struct statfs` at `buffer`. `kind` is the type of the file system, unless it is the host's.
     DescribeVolume { buffer: u64, kind: Option<u64> },
     /// Report that the node has changed these files of the host.
@@ -72,6 +72,13 @@ impl FollowUp {
     pub(super) const fn runs_after_failure(&self) -> bool {
         matches!(self, Self::Remove(_) | Self::Disk(_))
     }
+}
+
+/// The address at which a call stores the status of a file, by the structure that is stored.
+#[derive(Clone, Copy)]
+pub(super) enum StatusBuffer {
+    Stat(u64),
+    Statx(u64),
 }
 
 /// A system call that writes or syncs.

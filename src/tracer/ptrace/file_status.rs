@@ -6,8 +6,10 @@ use std::mem::offset_of;
 use std::path::{Path, PathBuf};
 
 use super::Tracer;
-use super::file_calls::{FileCall, FollowUp};
+use super::file_calls::{FileCall, FollowUp, StatusBuffer};
 use super::host_changes::is_removed;
+use super::inodes::InodeTimes;
+use super::memory::Memory;
 use super::process::{Decision, Resume, Thread, ThreadId};
 use super::registers::Call;
 use crate::DiskFault;
@@ -30,9 +32,14 @@ const STATX_DEVICE: u64 = 136;
 const STATX_MOUNT: u64 = 144;
 
 /// The offsets of the access, modification and change times in `struct stat`.
-const STAT_TIMES: [u64; 3] = [72, 88, 104];
-/// The same offsets in `struct statx`, followed by the offset of the creation time.
-const STATX_TIMES: [u64; 4] = [64, 112, 96, 80];
+const STAT_ACCESSED: u64 = 72;
+const STAT_MODIFIED: u64 = 88;
+const STAT_CHANGED: u64 = 104;
+/// The same offsets in `struct statx`, and the offset of the creation time.
+const STATX_ACCESSED: u64 = 64;
+const STATX_MODIFIED: u64 = 112;
+const STATX_CHANGED: u64 = 96;
+const STATX_CREATED: u64 = 80;
 /// The offset of the link count in `struct statx`.
 const STATX_LINKS: u64 = 16;
 
@@ -66,12 +73,12 @@ impl Tracer {
 
     /// Returns the follow-up that corrects the output of a `stat` call, or `None` if the file needs no correction.
     ///
-    /// `buffer` is the index of the argument that points to the output. `private` is the file's path in the sandbox, if
-    /// it is there, and `link` is a link in `/proc` that leads to the file.
+    /// `buffer_argument` is the index of the argument that points to the output. `private` is the file's path in the
+    /// sandbox, if it is there, and `link` is a link in `/proc` that leads to the file.
     pub(super) fn describe_file(
         &self,
         call: &Call,
-        buffer: usize,
+        buffer_argument: usize,
         private: Option<&Path>,
         link: Option<PathBuf>,
     ) -> Option<FollowUp> {
@@ -80,12 +87,10 @@ impl Tracer {
         if !self.sandbox.is_written(private) && !is_removed(private) {
             return None;
         }
-        Some(FollowUp::DescribeFile {
-            private: private.to_owned(),
-            link,
-            buffer: call.arguments[buffer],
-            is_statx: call.number == libc::SYS_statx,
-        })
+        let address = call.arguments[buffer_argument];
+        let buffer =
+            if call.number == libc::SYS_statx { StatusBuffer::Statx(address) } else { StatusBuffer::Stat(address) };
+        Some(FollowUp::DescribeFile { private: private.to_owned(), link, buffer })
     }
 
     /// Returns how to correct the result of `statfs` or `fstatfs`.
@@ -107,7 +112,7 @@ impl Tracer {
         let has_succeeded = call.result() >= 0;
         if has_succeeded {
             for (subject, touch) in touches {
-                self.touch(thread, subject, touch, call.result());
+                self.record_touch(thread, subject, touch, call.result());
             }
         }
 
@@ -131,9 +136,9 @@ impl Tracer {
         match follow_up {
             FollowUp::Disk(disk_call) => return self.finish_disk_call(thread, disk_call, result, resume),
             FollowUp::Remove(file) => std::fs::remove_file(file)?,
-            FollowUp::DescribeFile { private, link, buffer, is_statx } => {
-                self.correct_status(thread, &private, link.as_deref(), buffer, is_statx)?;
-                self.correct_device(thread, &private, buffer, is_statx)?;
+            FollowUp::DescribeFile { private, link, buffer } => {
+                self.correct_status(thread, &private, link.as_deref(), buffer)?;
+                self.correct_device(thread, &private, buffer)?;
             }
             FollowUp::DescribeVolume { buffer, kind } => self.correct_volume(thread, buffer, kind)?,
             FollowUp::ReportLeaks(leaks) => self.report_leaks(node, leaks),
@@ -149,57 +154,40 @@ impl Tracer {
         thread: ThreadId,
         private: &Path,
         link: Option<&Path>,
-        buffer: u64,
-        is_statx: bool,
+        buffer: StatusBuffer,
     ) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         // The tracer's own files, such as those that stand in for `/proc`, always have the current time.
         let file = if private.starts_with(SYSTEM) { None } else { self.open_handle(private, link) };
-        let times = if let Some(file) = file {
-            let status = file.metadata()?;
-            let times = self.settle_times(node, private, &file, &status);
-            if let Some(count) = self.corrected_link_count(&status) {
-                let offset = if is_statx { STATX_LINKS } else { offset_of!(libc::stat, st_nlink) as u64 };
-                self.processes[process].memory.write(buffer + offset, &count.to_le_bytes())?;
-            }
-            times
-        } else {
-            [self.stamp(node); STATX_TIMES.len()]
+        let Some(file) = file else {
+            return write_times(&self.processes[process].memory, buffer, &InodeTimes::all_at(self.stamp(node)));
         };
 
-        // The offsets are in the order of the times. `struct stat` lacks the last one, the creation time.
-        let offsets: &[u64] = if is_statx { &STATX_TIMES } else { &STAT_TIMES };
-        for (offset, time) in offsets.iter().zip(times) {
-            self.processes[process].memory.write_pair(buffer + offset, time)?;
+        let status = file.metadata()?;
+        let times = self.settle_times(node, private, &file, &status);
+        let memory = &self.processes[process].memory;
+        if let Some(count) = self.corrected_link_count(&status) {
+            memory.write(link_count_address(buffer), &count.to_le_bytes())?;
         }
-        Ok(())
+        write_times(memory, buffer, &times)
     }
 
     /// Replaces the device in the status of a file in `/dev/shm` or of a captured file.
-    fn correct_device(&self, thread: ThreadId, private: &Path, buffer: u64, is_statx: bool) -> io::Result<()> {
+    fn correct_device(&self, thread: ThreadId, private: &Path, buffer: StatusBuffer) -> io::Result<()> {
         if private.starts_with(MEMORY) {
-            self.describe_as_memory(thread, buffer, is_statx)?;
+            write_shm_device(&self.processes[self.threads[thread].process].memory, buffer)?;
         }
-        if self.is_captured(private) && !is_statx {
-            self.describe_as_terminal(thread, buffer)?;
+        if self.is_captured(private)
+            && let StatusBuffer::Stat(address) = buffer
+        {
+            self.describe_as_terminal(thread, address)?;
         }
         Ok(())
     }
 
-    /// Gives the status of a file in `/dev/shm` the device of that folder.
-    fn describe_as_memory(&self, thread: ThreadId, buffer: u64, is_statx: bool) -> io::Result<()> {
-        const MAJOR: u32 = 0;
-        let memory = &self.processes[self.threads[thread].process].memory;
-        if is_statx {
-            memory.write(buffer + STATX_DEVICE, [MAJOR, MEMORY_ID].map(u32::to_ne_bytes).as_flattened())?;
-            memory.write(buffer + STATX_MOUNT, &u64::from(MEMORY_ID).to_ne_bytes())
-        } else {
-            let device = libc::makedev(MAJOR, MEMORY_ID);
-            memory.write(buffer + offset_of!(libc::stat, st_dev) as u64, &device.to_ne_bytes())
-        }
-    }
-
     /// Replaces the type and the sizes in a `struct statfs`, unless the file system has no size, like `/proc`.
+    ///
+    /// Reporting a full disk counts as a fault, because the program may then make no write that would meet the fault.
     fn correct_volume(&mut self, thread: ThreadId, buffer: u64, kind: Option<u64>) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         let memory = &self.processes[process].memory;
@@ -215,12 +203,56 @@ impl Tracer {
         let disk = &mut self.nodes[node].disk;
         let is_full = disk.fault == Some(DiskFault::Full);
         if is_full {
-            // This counts as a fault, because the program may now refuse to write, so that no other call meets it.
             disk.fault_count += 1;
         }
-        let free = if is_full { 0 } else { FREE_BYTES / block_bytes };
-        // The consecutive fields `f_blocks`, `f_bfree`, `f_bavail`, `f_files`, `f_ffree` and `f_fsid`.
-        let fields = [VOLUME_BYTES / block_bytes, free, free, INODES, INODES / 2, 0];
-        memory.write(buffer + STATFS_BLOCKS, fields.map(u64::to_ne_bytes).as_flattened())
+        let free_bytes = if is_full { 0 } else { FREE_BYTES };
+        write_volume_sizes(memory, buffer, VOLUME_BYTES / block_bytes, free_bytes / block_bytes)
     }
+}
+
+const fn link_count_address(buffer: StatusBuffer) -> u64 {
+    match buffer {
+        StatusBuffer::Stat(address) => address + offset_of!(libc::stat, st_nlink) as u64,
+        StatusBuffer::Statx(address) => address + STATX_LINKS,
+    }
+}
+
+/// Writes the times in the status of a file. `struct stat` has no creation time.
+fn write_times(memory: &Memory, buffer: StatusBuffer, times: &InodeTimes) -> io::Result<()> {
+    match buffer {
+        StatusBuffer::Stat(address) => {
+            memory.write_pair(address + STAT_ACCESSED, times.accessed)?;
+            memory.write_pair(address + STAT_MODIFIED, times.modified)?;
+            memory.write_pair(address + STAT_CHANGED, times.changed)
+        }
+        StatusBuffer::Statx(address) => {
+            memory.write_pair(address + STATX_ACCESSED, times.accessed)?;
+            memory.write_pair(address + STATX_MODIFIED, times.modified)?;
+            memory.write_pair(address + STATX_CHANGED, times.changed)?;
+            memory.write_pair(address + STATX_CREATED, times.created)
+        }
+    }
+}
+
+/// Gives the status of a file in `/dev/shm` the device of that folder.
+fn write_shm_device(memory: &Memory, buffer: StatusBuffer) -> io::Result<()> {
+    const MAJOR: u32 = 0;
+    match buffer {
+        StatusBuffer::Stat(address) => {
+            let device = libc::makedev(MAJOR, MEMORY_ID);
+            memory.write(address + offset_of!(libc::stat, st_dev) as u64, &device.to_ne_bytes())
+        }
+        StatusBuffer::Statx(address) => {
+            memory.write(address + STATX_DEVICE, [MAJOR, MEMORY_ID].map(u32::to_ne_bytes).as_flattened())?;
+            memory.write(address + STATX_MOUNT, &u64::from(MEMORY_ID).to_ne_bytes())
+        }
+    }
+}
+
+/// Writes the consecutive fields `f_blocks`, `f_bfree`, `f_bavail`, `f_files`, `f_ffree` and `f_fsid` of a `statfs`.
+fn write_volume_sizes(memory: &Memory, buffer: u64, total_blocks: u64, free_blocks: u64) -> io::Result<()> {
+    let free_inodes = INODES / 2;
+    let volume_id = 0;
+    let fields = [total_blocks, free_blocks, free_blocks, INODES, free_inodes, volume_id];
+    memory.write(buffer + STATFS_BLOCKS, fields.map(u64::to_ne_bytes).as_flattened())
 }

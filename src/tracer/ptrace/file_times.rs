@@ -15,9 +15,9 @@ use rustix::fs::{AtFlags, CWD, Mode, OFlags, Timespec, Timestamps, UTIME_OMIT, u
 use super::Tracer;
 use super::contents::FileId;
 use super::file_calls::{FileCall, Subject, Touch};
-use super::inodes::{Inode, Stamp};
+use super::inodes::{Inode, InodeTimes, Stamp};
 use super::path_calls::{Effect, rename_flags};
-use super::process::{Thread, ThreadId};
+use super::process::ThreadId;
 use super::registers::{Call, calls};
 use super::resolved::Resolved;
 use crate::kernel::space::Allocation;
@@ -42,6 +42,11 @@ fn new_name_touch(from: &Resolved, to: &Resolved) -> Option<(Subject, Touch)> {
     file_touch(to, if from.private.is_some() { Touch::Status } else { Touch::Import })
 }
 
+/// Lists the changes that apply.
+fn list_touches<const N: usize>(touches: [Option<(Subject, Touch)>; N]) -> Vec<(Subject, Touch)> {
+    touches.into_iter().flatten().collect()
+}
+
 const fn timespec((seconds, nanos): Stamp) -> Timespec {
     Timespec { tv_sec: seconds, tv_nsec: nanos }
 }
@@ -54,7 +59,7 @@ impl Tracer {
     }
 
     /// Returns whether the kernel has taken one of a file's times from the real clock during the run.
-    fn is_real(&self, time: Stamp, status: &Metadata) -> bool {
+    fn is_from_real_clock(&self, time: Stamp, status: &Metadata) -> bool {
         (self.sandbox.began..=(status.ctime(), status.ctime_nsec())).contains(&time)
     }
 
@@ -86,31 +91,35 @@ impl Tracer {
         open_flags: i32,
         paths: &[Resolved],
     ) -> io::Result<Vec<(Subject, Touch)>> {
-        // The two differ only for links and renames.
+        // The source and the target differ only for links and renames.
         let source = &paths[0];
         let target = paths.last().expect("the call has a path");
-        let touches = match effect {
-            Effect::Opens(_) => return Ok(self.touches_of_open(target, open_flags)),
-            Effect::Creates => vec![file_touch(target, Touch::Create), folder_touch(target)],
-            Effect::Links => vec![new_name_touch(source, target), folder_touch(target)],
-            Effect::Removes => vec![self.removal_touch(target), folder_touch(target)],
-            Effect::Renames if !self.is_same_file(source, target) => {
-                let is_exchange = rename_flags(call) & libc::RENAME_EXCHANGE != 0;
-                let displaced = if is_exchange { new_name_touch(target, source) } else { self.removal_touch(target) };
-                vec![displaced, new_name_touch(source, target), folder_touch(source), folder_touch(target)]
-            }
+        Ok(match effect {
+            Effect::Opens(_) => self.touches_of_open(target, open_flags),
+            Effect::Creates => list_touches([file_touch(target, Touch::Create), folder_touch(target)]),
+            Effect::Links => list_touches([new_name_touch(source, target), folder_touch(target)]),
+            Effect::Removes => list_touches([self.removal_touch(target), folder_touch(target)]),
+            Effect::Renames => self.touches_of_rename(call, source, target),
             Effect::Truncates => {
                 let [_, length, ..] = call.arguments;
-                vec![self.resize_touch(target, length)]
+                list_touches([self.resize_touch(target, length)])
             }
             Effect::ChangesAttributes => {
-                vec![self.attribute_touch(thread, call)?.and_then(|touch| file_touch(target, touch))]
+                let touch = self.attribute_touch(thread, call)?;
+                list_touches([touch.and_then(|touch| file_touch(target, touch))])
             }
-            Effect::Renames | Effect::Describes(_) | Effect::DescribesVolume | Effect::ReadsLink | Effect::Other => {
-                Vec::new()
-            }
-        };
-        Ok(touches.into_iter().flatten().collect())
+            Effect::Describes(_) | Effect::DescribesVolume | Effect::ReadsLink | Effect::Other => Vec::new(),
+        })
+    }
+
+    /// Lists what a rename does to the metadata of private files. A rename between two names of one file does nothing.
+    fn touches_of_rename(&self, call: &Call, source: &Resolved, target: &Resolved) -> Vec<(Subject, Touch)> {
+        if self.is_same_file(source, target) {
+            return Vec::new();
+        }
+        let is_exchange = rename_flags(call) & libc::RENAME_EXCHANGE != 0;
+        let displaced = if is_exchange { new_name_touch(target, source) } else { self.removal_touch(target) };
+        list_touches([displaced, new_name_touch(source, target), folder_touch(source), folder_touch(target)])
     }
 
     /// Lists what opening a file with these flags does to the metadata of private files.
@@ -168,21 +177,25 @@ impl Tracer {
         }
     }
 
-    /// Records one effect of a call that has succeeded with `result`.
-    pub(super) fn touch(&mut self, thread: ThreadId, subject: Subject, touch: Touch, result: i64) {
-        let Thread { process, node, .. } = self.threads[thread];
-        let status = match subject {
-            Subject::Path(private, link) => {
-                self.open_handle(&private, link.as_deref()).and_then(|it| it.metadata().ok())
-            }
+    /// Returns the real status of the subject of a call that has succeeded with `result`, if the file can be reached.
+    fn status_of_subject(&self, thread: ThreadId, subject: Subject, result: i64) -> Option<Metadata> {
+        match subject {
+            Subject::Path(private, link) => self.open_handle(&private, link.as_deref())?.metadata().ok(),
             Subject::Known(status) => Some(*status),
-            Subject::Opened => self.processes[process].link_to(result as i32).metadata().ok(),
-        };
-        let Some(status) = status else { return };
+            Subject::Opened => {
+                let fd = result as i32;
+                self.processes[self.threads[thread].process].link_to(fd).metadata().ok()
+            }
+        }
+    }
+
+    /// Records one effect of a call that has succeeded with `result`.
+    pub(super) fn record_touch(&mut self, thread: ThreadId, subject: Subject, touch: Touch, result: i64) {
+        let Some(status) = self.status_of_subject(thread, subject, result) else { return };
 
         // A time that the kernel took from the real clock stands for now. Any other time is kept.
-        let now = self.stamp(node);
-        let to_virtual = |time| if self.is_real(time, &status) { now } else { time };
+        let now = self.stamp(self.threads[thread].node);
+        let to_virtual = |time| if self.is_from_real_clock(time, &status) { now } else { time };
         let accessed = to_virtual((status.atime(), status.atime_nsec()));
         let modified = to_virtual((status.mtime(), status.mtime_nsec()));
 
@@ -192,7 +205,7 @@ impl Tracer {
             Touch::Create => *inode = Inode::new(now),
             Touch::Import => {
                 *inode = Inode::new(now);
-                inode.modified = Some(modified);
+                inode.pending_modified = Some(modified);
             }
             Touch::Entries => inode.modify(now),
             Touch::Contents(allocation, length) => inode.allocate(&allocation, length, now),
@@ -201,33 +214,32 @@ impl Tracer {
                     inode.accessed = accessed;
                 }
                 if modification {
-                    inode.modified = Some(modified);
+                    inode.pending_modified = Some(modified);
                 }
             }
             Touch::Status => {}
         }
     }
 
-    /// Returns the access, modification, change and creation times of a private file, and stores the modification time
-    /// in the real file.
-    pub(super) fn settle_times(&mut self, node: usize, private: &Path, file: &File, status: &Metadata) -> [Stamp; 4] {
+    /// Moves a private file's pending modification time from its record to the real file, and returns all its times.
+    pub(super) fn settle_times(&mut self, node: usize, private: &Path, file: &File, status: &Metadata) -> InodeTimes {
         let now = self.stamp(node);
         let stored = (status.mtime(), status.mtime_nsec());
-        let is_from_real_clock = self.is_real(stored, status);
+        let is_from_real_clock = self.is_from_real_clock(stored, status);
         let inode = self.inodes.record_mut(status);
-        if is_from_real_clock && inode.modified.is_none() {
+        if is_from_real_clock && inode.pending_modified.is_none() {
             // The file has changed without a trapped call, such as through a mapping.
             inode.modify(now);
         }
 
-        // A pending modification time moves from the record to the real file.
-        let modified = inode.modified.take().unwrap_or(stored);
+        let modified = inode.pending_modified.unwrap_or(stored);
+        inode.pending_modified = None;
         let Inode { accessed, changed, created, .. } = *inode;
         if modified != stored {
             let times = Timestamps { last_access: timespec(accessed), last_modification: timespec(modified) };
             self.try_store_times(private, file, &times);
         }
-        [accessed, modified, changed, created]
+        InodeTimes { accessed, modified, changed, created }
     }
 
     /// Sets the real times of a private file, if the kernel allows that.

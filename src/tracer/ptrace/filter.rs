@@ -1,5 +1,6 @@
 //! Builds the seccomp filters that decide whether each system call is trapped, fails immediately, or runs untraced.
 
+use std::ops::Range;
 use std::sync::OnceLock;
 
 use libc::sock_filter;
@@ -88,22 +89,31 @@ impl Settings {
 }
 
 /// Returns the filter for a run.
-pub(super) fn of(settings: Settings) -> &'static [sock_filter] {
+pub(super) fn for_run(settings: Settings) -> &'static [sock_filter] {
     static FILTERS: [OnceLock<Vec<sock_filter>>; Settings::COUNT] = [const { OnceLock::new() }; Settings::COUNT];
     FILTERS[settings.index()].get_or_init(|| build(settings))
 }
 
 /// Builds a filter that refuses the calls of other architectures, and otherwise runs the rule for the call's number.
 fn build(settings: Settings) -> Vec<sock_filter> {
+    let refusal = vec![end(FOREIGN)];
+    let skip_refusal_if_native =
+        vec![load(ARCHITECTURE), is_equal(registers::ARCHITECTURE, distance(refusal.len()), NEXT)];
+    [skip_refusal_if_native, refusal, vec![load(NUMBER)], binary_search(&rules_by_number(settings))].concat()
+}
+
+/// Returns the rules for all system calls, each with the first of the consecutive numbers to which it applies.
+fn rules_by_number(settings: Settings) -> Vec<(u32, Vec<sock_filter>)> {
     // The added row stands for all numbers beyond the table.
     let rows = syscalls::by_number().iter().chain([&None]);
     let mut rules: Vec<_> = (0..).zip(rows).map(|(number, row)| (number, rule(number, *row, settings))).collect();
-    // A rule applies up to the next one, so equal neighbors are merged.
     rules.dedup_by(|(_, next), (_, previous)| is_same_code(next, previous));
+    rules
+}
 
-    let skip_refusal = 1;
-    let head = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, skip_refusal, NEXT), end(FOREIGN), load(NUMBER)];
-    [head, choose(&rules)].concat()
+/// Builds instructions that run `code` only if the loaded word equals `value`.
+fn if_equal(value: u32, code: &[sock_filter]) -> Vec<sock_filter> {
+    [&[is_equal(value, NEXT, distance(code.len()))], code].concat()
 }
 
 fn is_same_code(one: &[sock_filter], other: &[sock_filter]) -> bool {
@@ -114,39 +124,44 @@ fn is_same_code(one: &[sock_filter], other: &[sock_filter]) -> bool {
 /// Returns a filter that traps the remaining ways to write to stdout and stderr, to be installed on top of the first
 /// filter.
 pub(super) fn for_stdout() -> Vec<sock_filter> {
-    let rule = end_if(TRAP, &[IS_OUTPUT], Base::Plain);
-    let [tee, vmsplice, write] = [libc::SYS_tee, libc::SYS_vmsplice, libc::SYS_write]
-        .map(|number| u32::try_from(number).expect("system call numbers are small"));
-    let head = vec![
-        load(NUMBER),
-        // `tee` jumps to the trap, `vmsplice` falls into it, and all other calls skip it.
-        is(tee, 1, NEXT),
-        is(vmsplice, NEXT, 1),
-        end(TRAP),
-        // Only `write` runs the rule.
-        is(write, NEXT, distance(rule.len())),
-    ];
-    [head, rule, vec![end(ALLOW)]].concat()
+    let number = |call| u32::try_from(call).expect("system call numbers are small");
+    [
+        vec![load(NUMBER)],
+        if_equal(number(libc::SYS_tee), &[end(TRAP)]),
+        if_equal(number(libc::SYS_vmsplice), &[end(TRAP)]),
+        if_equal(number(libc::SYS_write), &end_if(TRAP, &[IS_OUTPUT], Base::Plain)),
+        vec![end(ALLOW)],
+    ]
+    .concat()
 }
 
 /// Builds the instructions that decide about one system call. A call without a row is always trapped.
 fn rule(number: u32, row: Option<&Syscall>, settings: Settings) -> Vec<sock_filter> {
     let Some(row) = row else { return vec![end(TRAP)] };
-    let otherwise = fallback_action(number, row, settings);
-    let mut rule = if i64::from(number) == libc::SYS_execve { allow_first_execve() } else { Vec::new() };
-    match row.trap {
-        Trap::Always => rule.push(end(TRAP)),
-        Trap::SharedHost if settings.shares_host => rule.push(end(TRAP)),
-        Trap::Never | Trap::SharedHost => rule.push(end(otherwise)),
-        Trap::If(cases) => {
-            rule.extend(cases.iter().flat_map(|tests| end_if(TRAP, tests, settings.base)));
-            if settings.is_observed && WRITES.contains(&number.into()) {
-                rule.extend(end_if(TRAP | OBSERVED_ONLY, &[IS_OUTPUT], settings.base));
-            }
-            rule.push(end(otherwise));
-        }
+    let mut code = Vec::new();
+    if i64::from(number) == libc::SYS_execve {
+        code.extend(allow_first_execve());
     }
-    rule
+    if let Trap::If(cases) = row.trap {
+        code.extend(conditional_traps(number, cases, settings));
+    }
+
+    let final_action = match row.trap {
+        Trap::Always => TRAP,
+        Trap::SharedHost if settings.shares_host => TRAP,
+        Trap::Never | Trap::SharedHost | Trap::If(_) => fallback_action(number, row, settings),
+    };
+    code.push(end(final_action));
+    code
+}
+
+/// Builds instructions that trap a call if all tests of one of `cases` hold, or else if the observer must see the call.
+fn conditional_traps(number: u32, cases: &[&[Test]], settings: Settings) -> Vec<sock_filter> {
+    let mut code: Vec<_> = cases.iter().flat_map(|tests| end_if(TRAP, tests, settings.base)).collect();
+    if settings.is_observed && WRITES.contains(&number.into()) {
+        code.extend(end_if(TRAP | OBSERVED_ONLY, &[IS_OUTPUT], settings.base));
+    }
+    code
 }
 
 /// Returns the action for a call whose row does not ask for a trap. The log must also see the calls that fail.
@@ -172,26 +187,32 @@ fn end_if(action: u32, tests: &[Test], base: Base) -> Vec<sock_filter> {
     code
 }
 
-/// Builds instructions that continue after their end if `test` holds, and otherwise skip `rest` more instructions.
-fn check(test: Test, rest: u8, base: Base) -> Vec<sock_filter> {
+/// Builds instructions that continue after their end if `test` holds, and otherwise skip `skip_on_failure` more.
+fn check(test: Test, skip_on_failure: u8, base: Base) -> Vec<sock_filter> {
     match test {
-        Test::Is(index, values) => is_among(index, values, NEXT, rest),
-        Test::IsNotOutput(index) => is_among(index, base.outputs(), rest, NEXT),
-        Test::Within(index, first, last) => vec![
-            load(argument(index)),
-            // A value below the range must also skip the second comparison.
-            is_at_least(first, NEXT, rest + 1),
-            is_at_least(last + 1, rest, NEXT),
-        ],
-        Test::HasAny(index, bits) => vec![load(argument(index)), has_any(bits, NEXT, rest)],
-        Test::Lacks(index, bits) => vec![load(argument(index)), has_any(bits, rest, NEXT)],
+        Test::Is(index, values) => is_among(index, values, NEXT, skip_on_failure),
+        Test::IsNotOutput(index) => is_among(index, base.outputs(), skip_on_failure, NEXT),
+        Test::Within(index, first, last) => is_within(argument(index), first..last + 1, skip_on_failure),
+        Test::HasAny(index, bits) => vec![load(argument(index)), has_any(bits, NEXT, skip_on_failure)],
+        Test::Lacks(index, bits) => vec![load(argument(index)), has_any(bits, skip_on_failure, NEXT)],
         Test::IsNotNull(index) => {
             // The high word matters only if the low word is zero.
-            let high_word = [load(argument(index) + HIGH_WORD), is(0, rest, NEXT)];
-            let low_word = [load(argument(index)), is(0, NEXT, distance(high_word.len()))];
+            let high_word = [load(argument(index) + HIGH_WORD), is_equal(0, skip_on_failure, NEXT)];
+            let low_word = [load(argument(index)), is_equal(0, NEXT, distance(high_word.len()))];
             [low_word, high_word].concat()
         }
     }
+}
+
+/// Builds instructions that continue after their end if the word at `offset` in `seccomp_data` is in `range`, and
+/// otherwise skip `skip_on_failure` more instructions.
+fn is_within(offset: u32, range: Range<u32>, skip_on_failure: u8) -> Vec<sock_filter> {
+    // A value below the range must also skip the second comparison.
+    vec![
+        load(offset),
+        is_at_least(range.start, NEXT, skip_on_failure + 1),
+        is_at_least(range.end, skip_on_failure, NEXT),
+    ]
 }
 
 /// Builds BPF instructions that test whether the call's argument `index` is one of `values`. They then skip `if_found`
@@ -201,7 +222,7 @@ fn is_among(index: u32, values: &[u32], if_found: u8, otherwise: u8) -> Vec<sock
     for (position, value) in values.iter().enumerate() {
         // A match skips the later comparisons and the final jump.
         let to_end = distance(values.len() - position);
-        code.push(is(*value, to_end + if_found, NEXT));
+        code.push(is_equal(*value, to_end + if_found, NEXT));
     }
     code.push(jump(otherwise.into()));
     code
@@ -215,15 +236,11 @@ fn allow_first_execve() -> Vec<sock_filter> {
     let address = system::execve_address();
     let high_word = (address >> u32::BITS) as u32;
     let low_word = address as u32;
-    // A comparison that rules the call out skips all remaining instructions of this list.
-    vec![
-        load(ADDRESS + HIGH_WORD),
-        is(high_word, NEXT, 4),
-        load(ADDRESS),
-        is_at_least(low_word.saturating_sub(MAX_DISTANCE), NEXT, 2),
-        is_at_least(low_word.saturating_add(MAX_DISTANCE), 1, NEXT),
-        end(ALLOW),
-    ]
+    let near_low_word = low_word.saturating_sub(MAX_DISTANCE)..low_word.saturating_add(MAX_DISTANCE);
+
+    let allow = vec![end(ALLOW)];
+    let allow_if_near = [is_within(ADDRESS, near_low_word, distance(allow.len())), allow].concat();
+    [vec![load(ADDRESS + HIGH_WORD)], if_equal(high_word, &allow_if_near)].concat()
 }
 
 fn distance(instructions: usize) -> u8 {
@@ -234,7 +251,7 @@ const fn argument(index: u32) -> u32 {
     ARGUMENTS + ARGUMENT_BYTES * index
 }
 
-fn is(value: u32, if_true: u8, if_false: u8) -> sock_filter {
+fn is_equal(value: u32, if_true: u8, if_false: u8) -> sock_filter {
     instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, if_true, if_false, value)
 }
 
@@ -248,14 +265,14 @@ fn has_any(bits: i32, if_true: u8, if_false: u8) -> sock_filter {
 
 /// Builds a binary search that runs the rule for the loaded system call number. Each rule applies from its number up to
 /// the number of the next rule.
-fn choose(rules: &[(u32, Vec<sock_filter>)]) -> Vec<sock_filter> {
+fn binary_search(rules: &[(u32, Vec<sock_filter>)]) -> Vec<sock_filter> {
     if let [(_, rule)] = rules {
         return rule.clone();
     }
     let (low_rules, high_rules) = rules.split_at(rules.len() / 2);
     let (first_high_number, _) = high_rules[0];
-    let low_code = choose(low_rules);
-    let high_code = choose(high_rules);
+    let low_code = binary_search(low_rules);
+    let high_code = binary_search(high_rules);
 
     // Conditional jumps have only 8-bit offsets, so high numbers take an unconditional jump, which low numbers skip.
     let jump_to_high = jump(u32::try_from(low_code.len()).expect("a filter has few instructions"));
@@ -285,7 +302,7 @@ mod tests {
     use crate::ptrace::pids;
 
     fn filter(base: Base, is_observed: bool) -> &'static [sock_filter] {
-        of(Settings { base, is_observed, is_logged: false, shares_host: false })
+        for_run(Settings { base, is_observed, is_logged: false, shares_host: false })
     }
 
     /// Interprets the default filter as the kernel would, and returns its action.
@@ -338,7 +355,7 @@ mod tests {
                     Some((_, Trap::Never | Trap::SharedHost)) => ALLOW,
                     Some((_, Trap::Always)) | None => TRAP,
                 };
-                let filter = of(Settings { base: Base::Plain, is_observed: false, is_logged: false, shares_host });
+                let filter = for_run(Settings { base: Base::Plain, is_observed: false, is_logged: false, shares_host });
                 assert_eq!(run_filter(filter, registers::ARCHITECTURE, number, [0; 6]), expected, "call {number}");
             }
         }

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::Tracer;
-use super::mappings::parse_hex;
+use super::mappings::SharedRegion;
 use super::process::{Decision, OnTimeout, Process, ProcessId, Resume, Thread, ThreadId, Waiting};
 use super::registers::Call;
 use super::system;
@@ -30,33 +30,16 @@ impl Memory for ProcessMemory<'_> {
         self.process.memory.write(address, &value.to_ne_bytes())
     }
 
+    /// Identifies a futex by its place in a file if it lies in a shared mapping, and otherwise by its address.
     fn word(&self, address: u64) -> FutexKey {
         let Process { node, pid, .. } = *self.process;
         let maps = std::fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
-        let shared = maps.lines().find_map(|line| shared_key(line, node, address));
-        shared.unwrap_or(FutexKey::Private(self.id, address))
+        let mut regions = maps.lines().filter_map(|line| SharedRegion::parse(line.as_bytes()));
+        let Some(region) = regions.find(|region| region.addresses.contains(&address)) else {
+            return FutexKey::Private(self.id, address);
+        };
+        FutexKey::Shared { node, device: region.device, file: region.inode, offset: region.offset_in_file(address) }
     }
-}
-
-/// Returns the key of the futex at `address`, if a line of `/proc/PID/maps` describes a shared mapping that holds it.
-fn shared_key(line: &str, node: usize, address: u64) -> Option<FutexKey> {
-    // The fields are `start-end access offset major:minor inode path`.
-    let mut fields = line.split_ascii_whitespace();
-    let (start, end) = fields.next()?.split_once('-')?;
-    let mapped = parse_hex(start)?..parse_hex(end)?;
-    if !mapped.contains(&address) {
-        return None;
-    }
-    let is_shared = fields.next()?.ends_with('s');
-    if !is_shared {
-        return None;
-    }
-
-    let file_offset = parse_hex(fields.next()?)?;
-    let (major, minor) = fields.next()?.split_once(':')?;
-    let inode = fields.next()?.parse().ok()?;
-    let device = (parse_hex(major)? << u32::BITS) | parse_hex(minor)?;
-    Some(FutexKey::Shared { node, device, file: inode, offset: file_offset + (address - mapped.start) })
 }
 
 impl Tracer {

@@ -3,6 +3,7 @@
 //! The layout is that of `pcHeader` and `moduledata` in Go's `runtime/symtab.go`, from Go 1.18 on.
 
 use std::fs::File;
+use std::ops::Range;
 
 use object::LittleEndian;
 use object::elf::FileHeader64;
@@ -46,8 +47,16 @@ fn half_word(bytes: &[u8], offset: usize) -> Option<u32> {
     Some(u32::from_le_bytes(*bytes.get(offset..)?.first_chunk()?))
 }
 
+/// Returns the address from which the table counts. Go 1.26 has moved it from the table's header to the module, so
+/// both places are tried. The valid address points into the code.
+fn find_text_start(table: &[u8], module: Option<&[u8]>, code_addresses: &Range<u64>) -> Option<u64> {
+    let in_header = word(table, TEXT_START);
+    let in_module = module.and_then(|module| word(module, MODULE_TEXT_START));
+    [in_header, in_module].into_iter().flatten().find(|address| code_addresses.contains(address))
+}
+
 impl GoFunctions {
-    /// Returns `None` unless the file has a table with a known layout.
+    /// Reads the function table of an executable. Returns `None` unless the file has one with a known layout.
     pub(super) fn read(file: &File) -> Option<Self> {
         let image = &ReadCache::new(file);
         let header = FileHeader64::<LittleEndian>::parse(image).ok()?;
@@ -62,11 +71,9 @@ impl GoFunctions {
             return None;
         }
 
-        // Go 1.26 has moved the start address from the header to the module. The valid one points into the code.
-        let start_in_header = word(table, TEXT_START);
-        let start_in_module = section_data(".go.module").and_then(|module| word(module, MODULE_TEXT_START));
-        let is_in_code = |address: &u64| address.wrapping_sub(code.sh_addr(LittleEndian)) < code.sh_size(LittleEndian);
-        let text_start = start_in_header.filter(is_in_code).or(start_in_module.filter(is_in_code))?;
+        let code_start = code.sh_addr(LittleEndian);
+        let code_addresses = code_start..code_start.saturating_add(code.sh_size(LittleEndian));
+        let text_start = find_text_start(table, section_data(".go.module"), &code_addresses)?;
         Some(Self { entry: header.e_entry(LittleEndian), text_start, table: table.to_vec() })
     }
 

@@ -30,7 +30,8 @@ impl Tracer {
         *sweeper = None;
         let Some(address) = points.sweeper() else { return };
         let Ok(original_code) = memory.read(address) else { return };
-        if memory.write(address, &BREAKPOINT).is_ok() {
+        let written = memory.write(address, &BREAKPOINT);
+        if written.is_ok() {
             *sweeper = Some((address, original_code));
         }
     }
@@ -45,23 +46,30 @@ impl Tracer {
     /// Handles the breakpoint in the loop of Go's sweeper. Steps the thread over it, and puts the thread to sleep if it
     /// keeps looping. Returns how to resume the thread, or `None` if its turn has ended.
     pub(super) fn on_sweeper_round(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
-        let Thread { tid, process, node, .. } = self.threads[thread];
+        let Thread { tid, process, .. } = self.threads[thread];
         let (address, original_code) = self.processes[process].sweeper.expect("the thread has hit the breakpoint");
-        let call = Call::read_outside_call(tid)?;
-        call.jump(tid, address)?;
+        let registers = Call::read_outside_call(tid)?;
+        // The trap may have left the thread past the breakpoint, so rewind it to the replaced instruction.
+        registers.jump(tid, address)?;
 
-        match self.step_over_breakpoint(thread, address, &original_code)? {
-            Some(STEPPED) => {}
-            Some(other_stop) => return self.on_stop(thread, other_stop),
-            None => return Ok(None),
+        let status = self.step_over_breakpoint(thread, address, &original_code)?;
+        match status {
+            Some(STEPPED) => Ok(self.back_off_sweeper(thread, &registers)),
+            Some(other_stop) => self.on_stop(thread, other_stop),
+            None => Ok(None),
         }
+    }
 
-        let Some(sleep) = self.threads[thread].sweeping.on_empty_poll(FREE_ROUNDS) else {
-            return Ok(Some(Resume::Continue));
-        };
+    /// Counts a round of the sweeper as an empty poll. After the free rounds, parks the thread and returns `None`.
+    fn back_off_sweeper(&mut self, thread: ThreadId, registers: &Call) -> Option<Resume> {
+        let backoff = self.threads[thread].sweeping.on_empty_poll(FREE_ROUNDS);
+        let Some(sleep) = backoff else { return Some(Resume::Continue) };
+
+        let node = self.threads[thread].node;
         let due = Some(self.due(node, self.node_time(node) + sleep));
-        self.park(thread, Parked { call, waiting: Waiting::Time, due, on_timeout: OnTimeout::Run, mask: None });
-        Ok(None)
+        let parked = Parked { call: *registers, waiting: Waiting::Time, due, on_timeout: OnTimeout::Run, mask: None };
+        self.park(thread, parked);
+        None
     }
 
     /// Runs the instruction that the breakpoint at `address` has replaced, and returns the thread's next wait status.

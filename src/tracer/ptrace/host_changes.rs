@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::slice;
 
 use libc::pid_t;
@@ -89,17 +89,16 @@ impl Tracer {
     ) -> Option<Decision> {
         let pid = self.processes[self.threads[thread].process].pid;
         let name = format!(".gloomers-link-{pid}");
-        let path_in_tracee = fs::read_link(descriptor).ok()?.with_file_name(&name);
-        let temporary_link = Path::new(&format!("/proc/{pid}/root")).join(path_in_tracee.strip_prefix("/").ok()?);
-        linkat(CWD, descriptor, CWD, &temporary_link, AtFlags::SYMLINK_FOLLOW).ok()?;
+        let temporary_link = link_in_own_folder(pid, descriptor, &name)?;
 
         let decision = self.cross_named(thread, call, effect, [&from.sibling(&name), to]);
         self.sandbox.forget_link(&temporary_link);
+        // The call is decided, so a failure to clean up does not change its result.
         fs::remove_file(temporary_link).ok();
         decision
     }
 
-    /// Implements [`Tracer::cross_call`] for a file that has a name.
+    /// Implements [`Tracer::cross_call`] for a file that has a name. Returns `None` to leave the call to the kernel.
     fn cross_named(
         &mut self,
         thread: ThreadId,
@@ -116,7 +115,8 @@ impl Tracer {
         let is_rename = effect == Effect::Renames;
         let pid = self.processes[process].pid;
         let is_forbidden = |file: &Resolved| file.private.is_none() && !may_change_name(pid, &file.path);
-        if (is_rename && is_forbidden(from)) || is_forbidden(to) {
+        let changed_names: &[&Resolved] = if is_rename { &[from, to] } else { &[to] };
+        if changed_names.iter().copied().any(is_forbidden) {
             return Some(Decision::failure(Errno::ACCESS));
         }
 
@@ -174,33 +174,53 @@ pub(super) fn is_removed(path: &Path) -> bool {
     path.as_os_str().as_encoded_bytes().ends_with(b" (deleted)")
 }
 
+/// Gives the file behind `descriptor`, a link in `/proc`, a name in the file's own folder. Returns the path by which
+/// the tracer reaches the new name.
+fn link_in_own_folder(pid: pid_t, descriptor: &Path, name: &str) -> Option<PathBuf> {
+    let path_in_tracee = fs::read_link(descriptor).ok()?.with_file_name(name);
+    let below_root = path_in_tracee.strip_prefix("/").ok()?;
+    let link = Path::new(&format!("/proc/{pid}/root")).join(below_root);
+    linkat(CWD, descriptor, CWD, &link, AtFlags::SYMLINK_FOLLOW).ok()?;
+    Some(link)
+}
+
 /// Returns whether a process may create or remove a name of the host, given that the tracer may. The two differ only if
 /// root has started a program that switched to another user.
 fn may_change_name(pid: pid_t, path: &Path) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    // The last ID of the lines `Uid` and `Gid` is the one that applies to files.
-    let user = ids_in_status(&status, "Uid:").pop();
-    let folder = path.parent().map(fs::metadata);
-    let (Some(user), Some(Ok(folder))) = (user, folder) else { return true };
+    // If the folder or the user is unknown, the tracer's own attempt decides.
+    let Some(Ok(folder)) = path.parent().map(fs::metadata) else { return true };
+    let Some(user) = file_system_id(&status, "Uid:") else { return true };
     if user == rustix::process::geteuid().as_raw() {
         return true;
     }
 
-    let owns_folder = user == folder.uid();
-    let is_in_group = ids_in_status(&status, "Gid:").pop() == Some(folder.gid())
-        || ids_in_status(&status, "Groups:").contains(&folder.gid());
-    let needed = if owns_folder {
+    // In a sticky folder, only the owner of the folder or of the file may remove a name.
+    let is_sticky = folder.mode() & libc::S_ISVTX != 0;
+    let must_own_file = is_sticky && user != folder.uid();
+    if must_own_file && fs::symlink_metadata(path).is_ok_and(|file| file.uid() != user) {
+        return false;
+    }
+    may_write_in(&folder, user, &status)
+}
+
+/// Returns whether a folder's mode lets a process of `user` change its entries. `status` is its `/proc/PID/status`.
+fn may_write_in(folder: &fs::Metadata, user: u32, status: &str) -> bool {
+    let is_in_group = file_system_id(status, "Gid:") == Some(folder.gid())
+        || ids_in_status(status, "Groups:").contains(&folder.gid());
+    let needed = if user == folder.uid() {
         libc::S_IWUSR | libc::S_IXUSR
     } else if is_in_group {
         libc::S_IWGRP | libc::S_IXGRP
     } else {
         libc::S_IWOTH | libc::S_IXOTH
     };
+    folder.mode() & needed == needed
+}
 
-    // In a sticky folder, only the owner of the folder or of the file may remove a name.
-    let is_sticky = folder.mode() & libc::S_ISVTX != 0;
-    let is_protected = is_sticky && !owns_folder && fs::symlink_metadata(path).is_ok_and(|file| file.uid() != user);
-    folder.mode() & needed == needed && !is_protected
+/// Returns the ID that applies to files, which is the last one in the line `Uid:` or `Gid:` of `/proc/PID/status`.
+fn file_system_id(status: &str, key: &str) -> Option<u32> {
+    ids_in_status(status, key).last().copied()
 }
 
 /// Returns the numbers in the line of `/proc/PID/status` that starts with `key`.

@@ -6,6 +6,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use rustix::io::Errno;
+use rustix::net::SocketType;
 
 use super::Tracer;
 use super::interfaces::{self, Interface};
@@ -58,33 +59,24 @@ impl Tracer {
     /// Returns the contents of a file in `/proc/net`, if it is simulated.
     pub(super) fn network_file(&self, node: usize, name: &str) -> Option<String> {
         Some(match name {
-            "tcp" | "tcp6" | "udp" | "udp6" => {
-                let is_datagram = name.starts_with("udp");
-                let is_v6 = name.ends_with('6');
-                self.socket_file(node, is_datagram, is_v6)
-            }
+            "tcp" => self.socket_file(node, SocketType::STREAM, Family::V4),
+            "tcp6" => self.socket_file(node, SocketType::STREAM, Family::V6),
+            "udp" => self.socket_file(node, SocketType::DGRAM, Family::V4),
+            "udp6" => self.socket_file(node, SocketType::DGRAM, Family::V6),
             // Only the simulated sockets are listed. The real tables would show the sockets of the whole host.
             "raw" | "raw6" | "udplite" | "udplite6" | "packet" | "netlink" | "unix" => SOCKET_HEADING.to_owned(),
             // The columns are the address, the index, the prefix length, the scope, the flags and the name.
             "if_inet6" => format!("{:032x} 01 80 10 80       lo\n", Ipv6Addr::LOCALHOST.to_bits()),
-            "dev" => {
-                let heading = "Inter-|   Receive                                                |  Transmit\n \
-                    face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo \
-                    colls carrier compressed\n";
-                let rows = interfaces::of(node).map(|it| format!("{:>6}:{}\n", it.name, " 0".repeat(DEVICE_COUNTERS)));
-                heading.to_owned() + &rows.concat()
-            }
+            "dev" => device_file(node),
             _ => return None,
         })
     }
 
     /// Returns the table of a node's sockets of one protocol and IP version.
-    fn socket_file(&self, node: usize, is_datagram: bool, is_v6: bool) -> String {
-        let is_listed = |socket: &SocketEntry| {
-            let is_bound_datagram = is_datagram && socket.local.port() != 0;
-            let is_visible = socket.state != EntryState::Closed || is_bound_datagram;
-            is_visible && socket.is_datagram == is_datagram && (socket.family == Family::V6) == is_v6
-        };
+    fn socket_file(&self, node: usize, kind: SocketType, family: Family) -> String {
+        let is_datagram = kind == SocketType::DGRAM;
+        let is_listed =
+            |socket: &SocketEntry| socket.is_datagram == is_datagram && socket.family == family && is_in_use(socket);
         let user = rustix::process::geteuid().as_raw();
 
         let mut table = SOCKET_HEADING.to_owned();
@@ -98,7 +90,7 @@ impl Tracer {
     pub(super) fn interface_call(&self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let memory = &self.processes[process].memory;
-        let interfaces = interfaces::of(node);
+        let interfaces = interfaces::of_node(node);
         let [_, request, address, ..] = call.arguments;
         // The kernel ignores the high half of the request.
         let request = u64::from(request as u32);
@@ -107,16 +99,7 @@ impl Tracer {
             return Ok(Decision::Return(0));
         }
 
-        // All other requests take a `struct ifreq`, which selects an interface by its name or its index.
-        let padded_name: [u8; libc::IFNAMSIZ] = memory.read(address)?;
-        let name = padded_name.split(|byte| *byte == 0).next().unwrap_or_default();
-        let index = memory.read_u32(address + VALUE_OFFSET)?;
-        let selected = if request == libc::SIOCGIFNAME {
-            interfaces.iter().find(|it| it.index == index)
-        } else {
-            interfaces.iter().find(|it| it.name.as_bytes() == name)
-        };
-
+        let selected = select_interface(memory, address, request, &interfaces)?;
         let Some(interface) = selected else { return Ok(Decision::failure(Errno::NODEV)) };
         let Some(value) = requested_value(interface, request) else { return Ok(Decision::failure(Errno::PERM)) };
         memory.write(address, &encode_ifreq(interface, &value))?;
@@ -129,6 +112,38 @@ fn utsname_field(text: &[u8]) -> Vec<u8> {
     let mut field = text[..text.len().min(NAME_BYTES - 1)].to_vec();
     field.resize(NAME_BYTES, 0);
     field
+}
+
+/// Returns the contents of `/proc/net/dev`, in which all counters are zero.
+fn device_file(node: usize) -> String {
+    let heading = "Inter-|   Receive                                                |  Transmit\n \
+        face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo \
+        colls carrier compressed\n";
+    let rows = interfaces::of_node(node).map(|it| format!("{:>6}:{}\n", it.name, " 0".repeat(DEVICE_COUNTERS)));
+    heading.to_owned() + &rows.concat()
+}
+
+/// Returns whether a socket appears in `/proc/net`. A bound UDP socket does so even in the state `Closed`.
+fn is_in_use(socket: &SocketEntry) -> bool {
+    let is_bound_datagram = socket.is_datagram && socket.local.port() != 0;
+    socket.state != EntryState::Closed || is_bound_datagram
+}
+
+/// Returns the interface that the `struct ifreq` at `address` selects: by index for `SIOCGIFNAME`, otherwise by name.
+fn select_interface<'a>(
+    memory: &Memory,
+    address: u64,
+    request: u64,
+    interfaces: &'a [Interface],
+) -> io::Result<Option<&'a Interface>> {
+    let padded_name: [u8; libc::IFNAMSIZ] = memory.read(address)?;
+    let name = padded_name.split(|byte| *byte == 0).next().unwrap_or_default();
+    let index = memory.read_u32(address + VALUE_OFFSET)?;
+    if request == libc::SIOCGIFNAME {
+        Ok(interfaces.iter().find(|it| it.index == index))
+    } else {
+        Ok(interfaces.iter().find(|it| it.name.as_bytes() == name))
+    }
 }
 
 /// Answers `SIOCGIFCONF` in the `struct ifconf` at `address`. Without a buffer, the program only learns the length.

@@ -17,6 +17,20 @@ pub(super) type Stamp = (i64, i64);
 
 const START_OF_RUN: Stamp = ((EPOCH_US / 1_000_000).cast_signed(), 0);
 
+/// The times of a file as a program sees them.
+pub(super) struct InodeTimes {
+    pub(super) accessed: Stamp,
+    pub(super) modified: Stamp,
+    pub(super) changed: Stamp,
+    pub(super) created: Stamp,
+}
+
+impl InodeTimes {
+    pub(super) const fn all_at(time: Stamp) -> Self {
+        Self { accessed: time, modified: time, changed: time, created: time }
+    }
+}
+
 /// The simulated metadata of a file or folder.
 #[derive(Debug)]
 pub(super) struct Inode {
@@ -25,7 +39,7 @@ pub(super) struct Inode {
     pub(super) accessed: Stamp,
     pub(super) changed: Stamp,
     /// The modification time, unless it is stored in the real file.
-    pub(super) modified: Option<Stamp>,
+    pub(super) pending_modified: Option<Stamp>,
     /// Whether the file has been writable through a mapping, which can fill its holes.
     is_mapped: bool,
     space: Space,
@@ -34,18 +48,18 @@ pub(super) struct Inode {
 impl Default for Inode {
     /// Returns the metadata of a file that no program has created.
     fn default() -> Self {
-        Self { modified: None, ..Self::new(START_OF_RUN) }
+        Self { pending_modified: None, ..Self::new(START_OF_RUN) }
     }
 }
 
 impl Inode {
     pub(super) fn new(now: Stamp) -> Self {
         let space = Space::default();
-        Self { created: now, accessed: now, changed: now, modified: Some(now), is_mapped: false, space }
+        Self { created: now, accessed: now, changed: now, pending_modified: Some(now), is_mapped: false, space }
     }
 
     pub(super) const fn modify(&mut self, now: Stamp) {
-        self.modified = Some(now);
+        self.pending_modified = Some(now);
         self.changed = now;
     }
 
@@ -79,6 +93,7 @@ impl Inodes {
     pub(super) fn end_of_space(&mut self, status: &Metadata, offset: u64) -> u64 {
         let inode = self.record_mut(status);
         if inode.is_mapped {
+            // A write through a mapping makes no call, so any hole may have been filled unnoticed.
             inode.space.fill_holes();
         }
         inode.space.end(offset, status.len())

@@ -1,12 +1,13 @@
 //! Shows stopped threads to the caller and to its [`Observer`].
 
 use std::cell::RefCell;
+use std::collections::HashMap;
 use std::io;
 use std::rc::Rc;
 
 use libc::c_int;
 
-use super::memory::TraceeBuffer;
+use super::memory::{Memory, TraceeBuffer};
 use super::process::{NodeOutput, Process, ProcessId, Resume, Thread, ThreadId};
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call};
 use super::system::{NO_EVENT, ptrace_event};
@@ -15,6 +16,13 @@ use crate::observer::{Observer, Stop, StoppedThread};
 
 /// The maximum length of a write to a log that the observer is shown, in bytes. It is the capacity of the pipe.
 const MAX_SHOWN_BYTES: u64 = 1 << 20;
+
+/// The party for whose sake a thread has stopped.
+enum StopAudience {
+    /// The thread would not have stopped without the observer.
+    ObserverOnly,
+    Tracer,
+}
 
 impl Tracer {
     /// Sets the observer. Call this before any command is [prepared](Tracer::prepare).
@@ -60,18 +68,14 @@ impl Tracer {
         let wanted = observer.borrow_mut().on_exec(*pid);
         assert!(wanted.is_empty() || self.switches.cpus == 1, "thread switches need the breakpoints for themselves");
 
-        let mut breakpoints = Vec::new();
+        let mut breakpoints = HashMap::with_capacity(wanted.len());
         for (address, label) in wanted {
-            let Ok(original_code) = memory.read(address) else { continue };
-            // Skip an address that has a breakpoint already, because its original code cannot be read here.
-            if original_code == BREAKPOINT {
-                continue;
-            }
-            if memory.write(address, &BREAKPOINT).is_ok() {
-                breakpoints.push((address, (original_code, label)));
+            let replaced = insert_breakpoint(memory, address);
+            if let Some(original_code) = replaced {
+                breakpoints.insert(address, (original_code, label));
             }
         }
-        *watched = Rc::new(breakpoints.into_iter().collect());
+        *watched = Rc::new(breakpoints);
     }
 
     /// Waits for a running thread to stop, like [`Tracer::wait_for`], and informs the observer. If the thread has
@@ -79,38 +83,52 @@ impl Tracer {
     pub(super) fn wait_and_observe(&mut self, thread: ThreadId) -> io::Result<Option<c_int>> {
         loop {
             let Some(status) = self.wait_for(thread)? else { return Ok(None) };
-            if self.observer.is_none() || !libc::WIFSTOPPED(status) {
-                return Ok(Some(status));
+            match self.observe_stop(thread, status) {
+                StopAudience::Tracer => return Ok(Some(status)),
+                StopAudience::ObserverOnly => self.resume(thread, Resume::Continue)?,
             }
+        }
+    }
 
-            let is_only_for_observer = match (libc::WSTOPSIG(status), ptrace_event(status)) {
-                (libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP) => {
-                    self.observe_write(thread);
-                    self.observe_log(thread);
-                    system::event_message(self.threads[thread].tid).ok() == Some(filter::OBSERVED_ONLY.into())
+    /// Informs the observer, if there is one, of the write or the watched instruction at which a thread has stopped.
+    fn observe_stop(&self, thread: ThreadId, status: c_int) -> StopAudience {
+        if self.observer.is_none() || !libc::WIFSTOPPED(status) {
+            return StopAudience::Tracer;
+        }
+        match (libc::WSTOPSIG(status), ptrace_event(status)) {
+            (libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP) => {
+                self.observe_write(thread);
+                self.observe_log(thread);
+                let message = system::event_message(self.threads[thread].tid).ok();
+                if message == Some(filter::OBSERVED_ONLY.into()) {
+                    StopAudience::ObserverOnly
+                } else {
+                    StopAudience::Tracer
                 }
-                (libc::SIGTRAP, NO_EVENT) => self.observe_instruction(thread),
-                _ => false,
-            };
-            if !is_only_for_observer {
-                return Ok(Some(status));
             }
-            self.resume(thread, Resume::Continue)?;
+            (libc::SIGTRAP, NO_EVENT) => self.observe_instruction(thread),
+            _ => StopAudience::Tracer,
         }
     }
 
     /// Informs the observer if the thread is about to write to the pipe that is its node's stdout, by any descriptor.
     fn observe_write(&self, thread: ThreadId) {
-        let Thread { tid, process, node, .. } = self.threads[thread];
-        let Some(call) = pending_write(tid) else { return };
-        let fd = call.arguments[0] as i32;
-        let Ok(Some(file)) = self.processes[process].descriptor(fd) else { return };
-        let Ok(status) = rustix::fs::fstat(&file) else { return };
-
-        let is_stdout = self.nodes[node].is_output(NodeOutput::Stdout, &status);
-        if is_stdout && let Ok(unread) = rustix::io::ioctl_fionread(&file) {
+        let Some(call) = pending_write(self.threads[thread].tid) else { return };
+        let [fd, ..] = call.arguments;
+        if let Some(unread) = self.unread_stdout_bytes(thread, fd as i32) {
             self.show(thread, |observer, stop| observer.on_write(stop, unread as usize));
         }
+    }
+
+    /// Returns the number of bytes in the pipe `fd`, if that pipe can be examined and is the node's stdout.
+    fn unread_stdout_bytes(&self, thread: ThreadId, fd: i32) -> Option<u64> {
+        let Thread { process, node, .. } = self.threads[thread];
+        let file = self.processes[process].descriptor(fd).ok().flatten()?;
+        let status = rustix::fs::fstat(&file).ok()?;
+        if !self.nodes[node].is_output(NodeOutput::Stdout, &status) {
+            return None;
+        }
+        rustix::io::ioctl_fionread(&file).ok()
     }
 
     /// Informs the observer if the thread is about to write to its node's stderr or captured file.
@@ -145,23 +163,39 @@ impl Tracer {
         Some(bytes)
     }
 
-    /// If the thread has hit the breakpoint on a watched instruction, restores the instruction, rewinds the thread to
-    /// it and informs the observer. Returns whether it has done so.
-    fn observe_instruction(&self, thread: ThreadId) -> bool {
-        let Some(observer) = &self.observer else { return false };
+    /// Removes the breakpoint of the watched instruction that a thread has reached, if any, and informs the observer.
+    fn observe_instruction(&self, thread: ThreadId) -> StopAudience {
+        let Some(observer) = &self.observer else { return StopAudience::Tracer };
+        let reached = self.remove_hit_breakpoint(thread);
+        let Some(label) = reached else { return StopAudience::Tracer };
+        observer.borrow_mut().on_reach(label);
+        StopAudience::ObserverOnly
+    }
+
+    /// Restores the watched instruction whose breakpoint a thread has hit, rewinds the thread to it and returns its
+    /// label. Returns `None` if the thread has stopped elsewhere or cannot be accessed.
+    fn remove_hit_breakpoint(&self, thread: ThreadId) -> Option<usize> {
         let Thread { tid, process, .. } = self.threads[thread];
         let Process { memory, watched, .. } = &self.processes[process];
-        let Ok(registers) = Call::read_outside_call(tid) else { return false };
+        let registers = Call::read_outside_call(tid).ok()?;
         let address = registers.position().wrapping_sub(AFTER_BREAKPOINT);
-        let Some((original_code, label)) = watched.get(&address) else { return false };
+        let (original_code, label) = watched.get(&address)?;
 
-        let rewound = memory.write(address, original_code).and_then(|()| registers.jump(tid, address));
-        if rewound.is_err() {
-            return false;
-        }
-        observer.borrow_mut().on_reach(*label);
-        true
+        memory.write(address, original_code).ok()?;
+        registers.jump(tid, address).ok()?;
+        Some(*label)
     }
+}
+
+/// Writes a breakpoint to `address`, and returns the code that it replaces. Returns `None` if the address is
+/// inaccessible, or if another breakpoint already hides its original code.
+fn insert_breakpoint(memory: &Memory, address: u64) -> Option<[u8; BREAKPOINT.len()]> {
+    let original_code = memory.read(address).ok()?;
+    if original_code == BREAKPOINT {
+        return None;
+    }
+    memory.write(address, &BREAKPOINT).ok()?;
+    Some(original_code)
 }
 
 /// Returns the call at whose entry a thread is stopped, if it is a write.

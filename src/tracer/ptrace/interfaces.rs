@@ -107,7 +107,7 @@ impl Interface {
 }
 
 /// Returns the interfaces of a node.
-pub(super) fn of(node: usize) -> [Interface; 2] {
+pub(super) fn of_node(node: usize) -> [Interface; 2] {
     let IpAddr::V4(address) = address_of_node(node) else { unreachable!("nodes have IPv4 addresses") };
     let [first, second, third, fourth] = address.octets();
     let up = libc::IFF_UP | libc::IFF_RUNNING | libc::IFF_LOWER_UP;
@@ -155,23 +155,24 @@ pub(super) fn reply(node: usize, request: &Request, port: u32) -> Vec<u8> {
         return message(request, port, libc::NLMSG_ERROR as u16, 0, &error);
     }
 
-    let list_entry = |kind, payload: &[u8]| message(request, port, kind, libc::NLM_F_MULTI, payload);
-    let [.., family] = *request;
-    let mut reply = Vec::new();
-    for interface in of(node) {
-        match header_field(request, HEADER_TYPE) {
-            libc::RTM_GETLINK => reply.extend(list_entry(libc::RTM_NEWLINK, &interface.describe_link())),
-            libc::RTM_GETADDR => {
-                for payload in interface.describe_addresses(family.into()) {
-                    reply.extend(list_entry(libc::RTM_NEWADDR, &payload));
-                }
-            }
-            _ => {}
-        }
-    }
+    let entries = of_node(node).map(|interface| list_entries(request, port, &interface)).concat();
     let no_error = 0_i32.to_ne_bytes();
-    reply.extend(list_entry(libc::NLMSG_DONE as u16, &no_error));
-    reply
+    let end_of_list = message(request, port, libc::NLMSG_DONE as u16, libc::NLM_F_MULTI, &no_error);
+    [entries, end_of_list].concat()
+}
+
+/// Encodes the messages that one interface adds to the requested list.
+fn list_entries(request: &Request, port: u32, interface: &Interface) -> Vec<u8> {
+    let entry = |kind, payload: &[u8]| message(request, port, kind, libc::NLM_F_MULTI, payload);
+    match header_field(request, HEADER_TYPE) {
+        libc::RTM_GETLINK => entry(libc::RTM_NEWLINK, &interface.describe_link()),
+        libc::RTM_GETADDR => {
+            let [.., family] = *request;
+            let payloads = interface.describe_addresses(family.into());
+            payloads.iter().flat_map(|payload| entry(libc::RTM_NEWADDR, payload)).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Encodes one message of the reply to a request: a `struct nlmsghdr` and the payload.
@@ -185,8 +186,8 @@ fn message(request: &Request, port: u32, kind: u16, flags: i32, payload: &[u8]) 
 
 /// Encodes a `struct rtattr` and its value.
 fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
-    let mut bytes =
-        [&((ATTRIBUTE_HEADER_BYTES + value.len()) as u16).to_ne_bytes(), &kind.to_ne_bytes(), value].concat();
+    let length = (ATTRIBUTE_HEADER_BYTES + value.len()) as u16;
+    let mut bytes = [&length.to_ne_bytes(), &kind.to_ne_bytes(), value].concat();
     bytes.resize(bytes.len().next_multiple_of(ATTRIBUTE_ALIGNMENT), 0);
     bytes
 }

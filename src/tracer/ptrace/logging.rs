@@ -19,19 +19,14 @@ impl Tracer {
     /// timestamp. Remembers whether the thread has opened a time zone, so that its next reads are recognized too.
     pub(super) fn is_logging(&mut self, thread: ThreadId, call: &Call) -> bool {
         let process = &self.processes[self.threads[thread].process];
-        match (call.number, call.arguments) {
-            (libc::SYS_openat, [_, path_pointer, ..]) => {
-                let opens_time_zone = process.memory.read_path(path_pointer).is_ok_and(|path| is_time_zone(&path));
-                self.threads[thread].is_loading_time_zone = opens_time_zone;
-                opens_time_zone
-            }
-            (libc::SYS_read, [fd, ..]) if self.threads[thread].is_loading_time_zone => {
-                let reads_time_zone = process.path_of(fd as i32).is_some_and(|path| is_time_zone(&path));
-                self.threads[thread].is_loading_time_zone = reads_time_zone;
-                reads_time_zone
-            }
-            (number, [fd, ..]) => WRITES.contains(&number) && self.is_stderr(thread, fd as i32),
-        }
+        let path = match (call.number, call.arguments) {
+            (libc::SYS_openat, [_, path_pointer, ..]) => process.memory.read_path(path_pointer).ok(),
+            (libc::SYS_read, [fd, ..]) if self.threads[thread].is_loading_time_zone => process.path_of(fd as i32),
+            (number, [fd, ..]) => return WRITES.contains(&number) && self.is_stderr(thread, fd as i32),
+        };
+        let loads_time_zone = path.is_some_and(|path| is_time_zone(&path));
+        self.threads[thread].is_loading_time_zone = loads_time_zone;
+        loads_time_zone
     }
 
     /// Returns whether one of a thread's file descriptors refers to the pipe that is its node's stderr.
@@ -51,7 +46,7 @@ impl Tracer {
         let others = || self.threads_of(node).into_iter().filter(|other| *other != thread);
         let may_get_signal = self.nodes[node].signaled || self.nodes[node].owns_descriptors;
         may_get_signal
-            || self.timers.next(|other| other == node).is_some_and(|due| due <= end)
+            || self.timers.next(|owner| owner == node).is_some_and(|due| due <= end)
             || others().any(|other| self.may_run_by(other, end))
             // This check comes last, because it takes many system calls.
             || others().any(|other| self.may_get_event(other))
@@ -104,5 +99,10 @@ fn is_time_zone(path: &Path) -> bool {
 /// Returns the file descriptors that an epoll watches, or none for another kind of file.
 fn watched_by(file: &OwnedFd) -> Vec<i32> {
     let text = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).unwrap_or_default();
-    text.lines().filter_map(|line| line.strip_prefix("tfd:")?.split_ascii_whitespace().next()?.parse().ok()).collect()
+    // Each watched file has a line of the form `tfd: FD events: ...`.
+    text.lines()
+        .filter_map(|line| line.strip_prefix("tfd:"))
+        .filter_map(|fields| fields.split_ascii_whitespace().next())
+        .filter_map(|fd| fd.parse().ok())
+        .collect()
 }

@@ -17,6 +17,51 @@ use super::registers::Call;
 use crate::DiskFault;
 use crate::kernel::unsynced::overlap;
 
+/// A line of `/proc/PID/maps` that describes a shared mapping.
+pub(super) struct SharedRegion<'a> {
+    pub(super) addresses: Range<u64>,
+    is_writable: bool,
+    /// The offset in the file of the first address.
+    file_offset: u64,
+    /// The major number in the high half, and the minor number in the low half.
+    pub(super) device: u64,
+    pub(super) inode: u64,
+    path: &'a OsStr,
+}
+
+impl<'a> SharedRegion<'a> {
+    /// Parses `start-end access offset major:minor inode path`. Returns `None` unless the mapping is shared.
+    pub(super) fn parse(line: &'a [u8]) -> Option<Self> {
+        const FIELDS: usize = 6;
+        // Only the path may contain spaces or invalid UTF-8.
+        let mut fields = line.splitn(FIELDS, |byte| *byte == b' ');
+        let mut next_text = || str::from_utf8(fields.next()?).ok();
+        let (start, end) = next_text()?.split_once('-')?;
+        let access = next_text()?;
+        if !access.ends_with('s') {
+            return None;
+        }
+
+        let file_offset = next_text()?;
+        let device = next_text()?;
+        let inode = next_text()?;
+        let path = fields.next()?;
+        Some(Self {
+            addresses: parse_hex(start)?..parse_hex(end)?,
+            is_writable: access.contains('w'),
+            file_offset: parse_hex(file_offset)?,
+            device: parse_device(device)?,
+            inode: inode.parse().ok()?,
+            path: OsStr::from_bytes(path.trim_ascii_start()),
+        })
+    }
+
+    /// Returns the offset in the file of an address, which must not lie before the region.
+    pub(super) const fn offset_in_file(&self, address: u64) -> u64 {
+        self.file_offset.saturating_add(address - self.addresses.start)
+    }
+}
+
 /// A part of a shared mapping.
 #[derive(Debug, PartialEq, Eq)]
 struct Mapping {
@@ -30,30 +75,21 @@ struct Mapping {
 impl Mapping {
     /// Parses a line of `/proc/PID/maps`. Returns `None` unless the mapping is shared and overlaps `addresses`.
     fn parse(line: &[u8], addresses: &Range<u64>) -> Option<Self> {
-        // The six fields are `start-end access offset device inode path`. Only the path may contain spaces.
-        let mut fields = line.splitn(6, |byte| *byte == b' ');
-        let mut next_field = || str::from_utf8(fields.next()?).ok();
-        let (start, end) = next_field()?.split_once('-')?;
-        let access = next_field()?;
-        let is_shared = access.ends_with('s');
-        if !is_shared {
-            return None;
-        }
-        let file_offset = parse_hex(next_field()?)?;
-        let _device = next_field()?;
-        let inode = next_field()?.parse().ok()?;
-        let path = OsStr::from_bytes(fields.next()?.trim_ascii_start());
-
-        let mapped = parse_hex(start)?..parse_hex(end)?;
-        let part = overlap(&mapped, addresses)?;
-        let start_in_file = file_offset + (part.start - mapped.start);
-        let end_in_file = file_offset.saturating_add(part.end - mapped.start);
-        Some(Self { range: start_in_file..end_in_file, is_writable: access.contains('w'), inode, path: path.into() })
+        let region = SharedRegion::parse(line)?;
+        let part = overlap(&region.addresses, addresses)?;
+        let range = region.offset_in_file(part.start)..region.offset_in_file(part.end);
+        Some(Self { range, is_writable: region.is_writable, inode: region.inode, path: region.path.into() })
     }
 }
 
+/// Parses `major:minor` into one number that identifies the device.
+fn parse_device(text: &str) -> Option<u64> {
+    let (major, minor) = text.split_once(':')?;
+    Some((parse_hex(major)? << u32::BITS) | parse_hex(minor)?)
+}
+
 /// Parses a hexadecimal field of `/proc/PID/maps`.
-pub(super) fn parse_hex(text: &str) -> Option<u64> {
+fn parse_hex(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
@@ -70,8 +106,8 @@ impl Tracer {
         maps.split(|byte| *byte == b'\n').filter_map(|line| Mapping::parse(line, addresses)).collect()
     }
 
-    /// Opens a mapped file if it is in a node's folder, and returns its path within that folder.
-    fn mapped_file(&self, node: usize, mapping: &Mapping) -> Option<(File, PathBuf)> {
+    /// Opens a mapped file if it is in a node's folder. Returns the file and its path within that folder.
+    fn open_mapped_file(&self, node: usize, mapping: &Mapping) -> Option<(File, PathBuf)> {
         let private = self.sandbox.private(node, &mapping.path)?;
         let path = self.sandbox.for_tracer(&private);
         let status = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
@@ -83,9 +119,10 @@ impl Tracer {
     pub(super) fn map_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let [_, _, access, flags, fd, _] = call.arguments;
         let node = self.threads[thread].node;
-        let is_shared_file = flags as i32 & (libc::MAP_ANONYMOUS | libc::MAP_SHARED) == libc::MAP_SHARED;
+        let is_shared = flags as i32 & libc::MAP_SHARED != 0;
+        let is_anonymous = flags as i32 & libc::MAP_ANONYMOUS != 0;
         let is_writable = access as i32 & libc::PROT_WRITE != 0;
-        if !is_shared_file || !is_writable {
+        if is_anonymous || !is_shared || !is_writable {
             return Ok(Decision::Pass);
         }
 
@@ -94,8 +131,8 @@ impl Tracer {
             // Store the virtual modification time in the file now. If the file later shows a time from the real clock,
             // the program must have written through the mapping.
             self.settle_times(node, &private, &file, &status);
-            if let Some(name) = name {
-                self.on_writable(node, &file, &name);
+            if let Some(name_on_disk) = name {
+                self.on_writable(node, &file, &name_on_disk);
             }
         }
         Ok(Decision::Pass)
@@ -107,7 +144,7 @@ impl Tracer {
         let [address, length, ..] = call.arguments;
         if self.nodes[node].disk.is_simulated() {
             for mapping in self.mappings(process, &pages_at(address, length)) {
-                if let Some((file, name)) = self.mapped_file(node, &mapping) {
+                if let Some((file, name)) = self.open_mapped_file(node, &mapping) {
                     self.on_writable(node, &file, &name);
                 }
             }
@@ -132,22 +169,23 @@ impl Tracer {
     /// Records a file that a node has mapped for writing during a disk fault, which cannot affect such writes. The
     /// run's warning names only one file, so the first by name is kept.
     pub(super) fn note_writable_mappings(&mut self, node: usize) {
-        let state = &self.nodes[node];
-        if !affects_writes(state.disk.fault) || state.disk.mapped_during_fault.is_some() {
-            return;
+        let disk = &self.nodes[node].disk;
+        if affects_writes(disk.fault) && disk.mapped_during_fault.is_none() {
+            self.nodes[node].disk.mapped_during_fault = self.files_mapped_for_writing(node).min();
         }
+    }
 
-        let all_addresses = 0..u64::MAX;
-        let first_name = state
+    /// Lists the files in a node's folder that its processes can write through a mapping, by their paths in the folder.
+    fn files_mapped_for_writing(&self, node: usize) -> impl Iterator<Item = PathBuf> {
+        const ALL_ADDRESSES: Range<u64> = 0..u64::MAX;
+        self.nodes[node]
             .processes
             .iter()
             .filter(|process| self.processes[**process].state == ProcessState::Alive)
-            .flat_map(|process| self.mappings(*process, &all_addresses))
+            .flat_map(|process| self.mappings(*process, &ALL_ADDRESSES))
             .filter(|mapping| mapping.is_writable)
-            .filter_map(|mapping| self.mapped_file(node, &mapping))
+            .filter_map(move |mapping| self.open_mapped_file(node, &mapping))
             .map(|(_, name)| name)
-            .min();
-        self.nodes[node].disk.mapped_during_fault = first_name;
     }
 
     /// Returns what `msync` covers, and whether a part of it is in the node's folder. Returns `None` if the memory has
@@ -159,23 +197,31 @@ impl Tracer {
             return None;
         }
 
-        let recorded = self.nodes[node].disk.cache.as_ref().map(|cache| cache.contents.files()).unwrap_or_default();
         let mut ranges = Vec::new();
         let mut is_on_disk = false;
-        for mapping in &mappings {
-            let status = self.mapped_file(node, mapping).and_then(|(file, _)| file.metadata().ok());
-            is_on_disk |= status.is_some();
-            let id = match status {
-                Some(status) => Some(FileId::of(&status)),
-                // The file's path may no longer exist, so look for it among the recorded files. Compare only inode
-                // numbers, because an overlay can make the mapping report another device.
-                None => recorded.iter().copied().find(|id| id.inode == mapping.inode),
-            };
-            if let Some(id) = id {
-                ranges.push((id, mapping.range.clone()));
+        for mapping in mappings {
+            if let Some(file) = self.find_by_path(node, &mapping) {
+                is_on_disk = true;
+                ranges.push((file, mapping.range));
+            } else if let Some(file) = self.find_by_inode(node, &mapping) {
+                // The path no longer leads to the file, but the file still has a record.
+                ranges.push((file, mapping.range));
             }
         }
         Some(SyncTarget { scope: Scope::Ranges(ranges), is_on_disk })
+    }
+
+    /// Identifies a mapped file whose path exists in the node's folder.
+    fn find_by_path(&self, node: usize, mapping: &Mapping) -> Option<FileId> {
+        let (file, _) = self.open_mapped_file(node, mapping)?;
+        file.metadata().ok().map(|status| FileId::of(&status))
+    }
+
+    /// Identifies a mapped file among those that the node's disk cache has recorded.
+    fn find_by_inode(&self, node: usize, mapping: &Mapping) -> Option<FileId> {
+        let cache = self.nodes[node].disk.cache.as_ref()?;
+        // Devices are not compared, because an overlay can make the mapping report another one.
+        cache.contents.files().into_iter().find(|file| file.inode == mapping.inode)
     }
 }
 

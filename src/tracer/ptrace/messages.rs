@@ -1,6 +1,7 @@
 //! The arguments of the system calls that send or receive, in one form for `write`, `sendmsg`, `recvmmsg` and the rest.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
@@ -32,8 +33,9 @@ pub(super) fn fault(_: io::Error) -> Errno {
 
 /// Reads a socket address of `length` bytes from a tracee.
 pub(super) fn read_name(memory: &Memory, address: u64, length: u64) -> Result<Vec<u8>, Errno> {
-    let length = usize::try_from(length as i32).ok().filter(|length| *length <= MAX_NAME_BYTES);
-    let mut bytes = vec![0; length.ok_or(Errno::INVAL)?];
+    // The kernel takes the length as an `int`.
+    let Ok(length @ 0..=MAX_NAME_BYTES) = usize::try_from(length as i32) else { return Err(Errno::INVAL) };
+    let mut bytes = vec![0; length];
     memory.read_into(address, &mut bytes).map_err(fault)?;
     Ok(bytes)
 }
@@ -112,46 +114,62 @@ impl Message {
         read_name(memory, self.name_address, self.name_length).map(Some)
     }
 
-    /// Returns the pieces of memory that hold `count` bytes of the message from `offset` on, each as its address and
-    /// its range within those bytes.
-    fn pieces(&self, offset: usize, count: usize) -> impl Iterator<Item = (u64, std::ops::Range<usize>)> {
+    /// Splits `count` bytes of the message from `offset` on among its buffers. For each buffer, calls `copy` with an
+    /// address in the tracee and the part of `0..count` that belongs there, which may be empty.
+    fn for_each_piece(
+        &self,
+        offset: usize,
+        count: usize,
+        mut copy: impl FnMut(u64, Range<usize>) -> io::Result<()>,
+    ) -> Result<(), Errno> {
         let mut left_to_skip = offset;
-        let mut covered = 0;
-        self.buffers.iter().map(move |&(address, length)| {
+        let mut copied = 0;
+        for &(address, length) in &self.buffers {
             let skipped = left_to_skip.min(length);
             left_to_skip -= skipped;
-            let taken = (length - skipped).min(count - covered);
-            let range = covered..covered + taken;
-            covered += taken;
-            (address.wrapping_add(skipped as u64), range)
-        })
+
+            let piece_length = (length - skipped).min(count - copied);
+            copy(address.wrapping_add(skipped as u64), copied..copied + piece_length).map_err(fault)?;
+            copied += piece_length;
+        }
+        Ok(())
     }
 
     /// Reads up to `limit` bytes of the message from `offset` on.
     pub(super) fn gather(&self, memory: &Memory, offset: usize, limit: usize) -> Result<Vec<u8>, Errno> {
         let mut bytes = vec![0; limit.min(self.length() - offset)];
-        for (address, range) in self.pieces(offset, bytes.len()) {
-            memory.read_into(address, &mut bytes[range]).map_err(fault)?;
-        }
+        self.for_each_piece(offset, bytes.len(), |address, range| memory.read_into(address, &mut bytes[range]))?;
         Ok(bytes)
     }
 
     /// Writes as many of `bytes` as fit to the message's buffers from `offset` on.
     pub(super) fn scatter(&self, memory: &Memory, offset: usize, bytes: &[u8]) -> Result<(), Errno> {
-        for (address, range) in self.pieces(offset, bytes.len()) {
-            memory.write(address, &bytes[range]).map_err(fault)?;
-        }
-        Ok(())
+        self.for_each_piece(offset, bytes.len(), |address, range| memory.write(address, &bytes[range]))
     }
 
-    /// Writes the sender's name, the control messages and the flags of a received message.
-    pub(super) fn write_metadata(
+    /// Writes a received datagram and its metadata, and returns the number of bytes of `payload` that fit.
+    pub(super) fn write_datagram(
         &self,
         memory: &Memory,
+        payload: &[u8],
         name: &[u8],
         controls: &[Control],
         flags: i32,
-    ) -> Result<(), Errno> {
+    ) -> Result<usize, Errno> {
+        self.scatter(memory, 0, payload)?;
+        let copied = payload.len().min(self.length());
+        let flags = if copied < payload.len() { flags | libc::MSG_TRUNC } else { flags };
+        self.write_metadata(memory, name, controls, flags)?;
+        Ok(copied)
+    }
+
+    /// Reports that a received message has no sender, control messages or flags.
+    pub(super) fn write_empty_metadata(&self, memory: &Memory) -> Result<(), Errno> {
+        self.write_metadata(memory, &[], &[], 0)
+    }
+
+    /// Writes the sender's name, the control messages and the flags of a received message.
+    fn write_metadata(&self, memory: &Memory, name: &[u8], controls: &[Control], flags: i32) -> Result<(), Errno> {
         if self.name_address != 0 {
             write_name(memory, name, self.name_address, self.name_length_address)?;
         }
@@ -190,39 +208,41 @@ fn read_vector(memory: &Memory, address: u64, count: u64) -> Result<Vec<(u64, us
     Ok(buffers)
 }
 
-/// Reads the messages of a call that sends or receives. Also returns the call's `MSG_*` flags.
-fn read_messages(call: &Call, memory: &Memory, sends: bool) -> Result<(Vec<Message>, i32), Errno> {
+/// Returns the `MSG_*` flags of a call that sends or receives.
+pub(super) const fn message_flags(call: &Call) -> i32 {
     match (call.number, call.arguments) {
-        (libc::SYS_read | libc::SYS_write, [_, buffer, length, ..]) => {
-            Ok((vec![Message::with_buffer(buffer, length)], 0))
+        (libc::SYS_recvmsg | libc::SYS_sendmsg, [_, _, flags, ..])
+        | (libc::SYS_recvfrom | libc::SYS_sendto | libc::SYS_recvmmsg | libc::SYS_sendmmsg, [_, _, _, flags, ..]) => {
+            flags as i32
         }
-        (libc::SYS_recvfrom | libc::SYS_sendto, [_, buffer, length, flags, name_address, name_length]) => {
-            // `sendto` passes the length of the name, and `recvfrom` passes a pointer to it.
-            let message = Message {
-                name_address,
-                name_length,
-                name_length_address: name_length,
-                ..Message::with_buffer(buffer, length)
-            };
-            Ok((vec![message], flags as i32))
+        _ => 0,
+    }
+}
+
+/// Reads the message of a call that sends or receives only one.
+fn read_single_message(call: &Call, memory: &Memory, sends: bool) -> Result<Message, Errno> {
+    match (call.number, call.arguments) {
+        (libc::SYS_read | libc::SYS_write, [_, buffer, length, ..]) => Ok(Message::with_buffer(buffer, length)),
+        // The last argument of `sendto` is the length of the name, and that of `recvfrom` points to the length.
+        (libc::SYS_sendto, [_, buffer, length, _, name_address, name_length]) => {
+            Ok(Message { name_address, name_length, ..Message::with_buffer(buffer, length) })
+        }
+        (libc::SYS_recvfrom, [_, buffer, length, _, name_address, name_length_address]) => {
+            Ok(Message { name_address, name_length_address, ..Message::with_buffer(buffer, length) })
         }
         (libc::SYS_readv | libc::SYS_writev, [_, vector, count, ..]) => {
-            let message = Message { buffers: read_vector(memory, vector, count)?, ..Message::default() };
-            Ok((vec![message], 0))
+            Ok(Message { buffers: read_vector(memory, vector, count)?, ..Message::default() })
         }
-        (libc::SYS_recvmsg | libc::SYS_sendmsg, [_, header, flags, ..]) => {
-            Ok((vec![Message::read(memory, header, sends)?], flags as i32))
-        }
-        // `recvmmsg` and `sendmmsg`.
-        (_, [_, headers, count, flags, ..]) => {
-            let count = u64::from(count as u32).min(MAX_VECTOR);
-            let mut messages = Vec::new();
-            for index in 0..count {
-                messages.push(Message::read(memory, headers.wrapping_add(index * MMSGHDR_SIZE), sends)?);
-            }
-            Ok((messages, flags as i32))
-        }
+        (libc::SYS_recvmsg | libc::SYS_sendmsg, [_, header, ..]) => Message::read(memory, header, sends),
+        (number, _) => unreachable!("system call {number} does not transfer a single message"),
     }
+}
+
+/// Reads the messages of `sendmmsg` or `recvmmsg`, and ignores those beyond `MAX_VECTOR`.
+fn read_batch(call: &Call, memory: &Memory, sends: bool) -> Result<Vec<Message>, Errno> {
+    let [_, headers, count, ..] = call.arguments;
+    let count = u64::from(count as u32).min(MAX_VECTOR);
+    (0..count).map(|index| Message::read(memory, headers.wrapping_add(index * MMSGHDR_SIZE), sends)).collect()
 }
 
 /// The contents of a buffer for control messages.
@@ -237,16 +257,19 @@ fn encode_controls(controls: &[Control], capacity: usize) -> EncodedControls {
     let mut bytes = Vec::new();
     let mut is_truncated = false;
     for (level, kind, data) in controls {
-        let full_length = CMSGHDR_SIZE + data.len();
-        let length = full_length.min(capacity - bytes.len());
-        is_truncated |= length < full_length;
-        let Some(data_length) = length.checked_sub(CMSGHDR_SIZE) else { continue };
+        let room = capacity - bytes.len();
+        if room < CMSGHDR_SIZE {
+            return EncodedControls { bytes, is_truncated: true };
+        }
+        let data_length = data.len().min(room - CMSGHDR_SIZE);
+        is_truncated |= data_length < data.len();
 
-        bytes.extend(length.to_ne_bytes());
+        bytes.extend((CMSGHDR_SIZE + data_length).to_ne_bytes());
         bytes.extend(level.to_ne_bytes());
         bytes.extend(kind.to_ne_bytes());
         bytes.extend(&data[..data_length]);
-        bytes.resize(bytes.len().next_multiple_of(WORD_BYTES).min(capacity), 0);
+        let padded_length = bytes.len().next_multiple_of(WORD_BYTES);
+        bytes.resize(padded_length.min(capacity), 0);
     }
     EncodedControls { bytes, is_truncated }
 }
@@ -287,11 +310,14 @@ impl Operation {
             call.number,
             libc::SYS_write | libc::SYS_writev | libc::SYS_sendto | libc::SYS_sendmsg | libc::SYS_sendmmsg
         );
-        let (messages, mut flags) = read_messages(call, memory, sends)?;
+        let is_batch = matches!(call.number, libc::SYS_recvmmsg | libc::SYS_sendmmsg);
+        let messages =
+            if is_batch { read_batch(call, memory, sends)? } else { vec![read_single_message(call, memory, sends)?] };
+
+        let mut flags = message_flags(call);
         if rustix::fs::fcntl_getfl(&file)?.contains(rustix::fs::OFlags::NONBLOCK) {
             flags |= libc::MSG_DONTWAIT;
         }
-        let is_batch = matches!(call.number, libc::SYS_recvmmsg | libc::SYS_sendmmsg);
         Ok(Self {
             file,
             channel,

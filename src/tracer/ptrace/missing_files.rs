@@ -39,20 +39,30 @@ impl Tracer {
     pub(super) fn record_lookup(&mut self, node: usize, given: &Given, path: &Path, creates: bool) {
         let Some(private) = self.sandbox.private(node, path) else { return };
         let wanted = if creates { private.parent().unwrap_or(&private) } else { &private };
-        let private_base = if given.path.is_relative() { self.sandbox.private(node, &given.folder) } else { None };
-        let folder = match &private_base {
-            // The command of `--server` runs in the node's folder, and all others run in `WORK`.
-            Some(base) if *base == self.sandbox.folder_of(node) => base.clone(),
-            _ => PathBuf::from(WORK),
-        };
+        let start_folder = self.private_start_folder(node, given);
+        let folder = self.initial_working_folder(node, start_folder.as_deref());
         let Ok(name) = wanted.strip_prefix(&folder) else { return };
         if self.sandbox.is_written(wanted) {
             return;
         }
 
-        let is_relative = private_base.is_some();
+        let is_relative = start_folder.is_some();
         if let Some(elsewhere) = find_on_host(&folder, name, is_relative) {
             self.nodes[node].missing_file = Some(MissingFile { name: name.to_owned(), folder, elsewhere });
+        }
+    }
+
+    /// Returns the private folder in which a relative path starts, or `None` for any other path.
+    fn private_start_folder(&self, node: usize, given: &Given) -> Option<PathBuf> {
+        if given.path.is_relative() { self.sandbox.private(node, &given.folder) } else { None }
+    }
+
+    /// Infers the working directory that a program was given from the folder in which its lookup starts. The command
+    /// of `--server` runs in the node's folder, and all others run in `WORK`.
+    fn initial_working_folder(&self, node: usize, start_folder: Option<&Path>) -> PathBuf {
+        match start_folder {
+            Some(folder) if folder == self.sandbox.folder_of(node) => folder.to_owned(),
+            _ => PathBuf::from(WORK),
         }
     }
 

@@ -71,6 +71,23 @@ enum Former {
     File(FileId, PathBuf),
 }
 
+impl Former {
+    /// Puts the entry back at `path`.
+    fn restore(&self, path: &Path, inodes: &mut Inodes) -> io::Result<()> {
+        match self {
+            Self::Nothing => Ok(()),
+            Self::Folder(_, mode) => {
+                fs::create_dir(path)?;
+                // The new folder may reuse the inode number of a removed file, and must not inherit that file's record.
+                let status = fs::metadata(path)?;
+                *inodes.record_mut(&status) = Inode::default();
+                fs::set_permissions(path, mode.clone())
+            }
+            Self::File(_, link) => fs::rename(link, path),
+        }
+    }
+}
+
 impl Drop for Former {
     fn drop(&mut self) {
         if let Self::File(_, link) = self {
@@ -102,6 +119,12 @@ fn preserve(path: &Path, status: &fs::Metadata, sandbox: &mut Sandbox) -> Former
     }
 }
 
+/// Identifies the folder that holds a private path.
+fn parent_id(path: &Path, sandbox: &Sandbox) -> Option<FileId> {
+    let parent = sandbox.for_tracer(path.parent()?);
+    fs::metadata(parent).ok().map(|status| FileId::of(&status))
+}
+
 impl NameChange {
     /// Prepares for a change that is about to happen. A file that it removes is kept through a hard link.
     pub(super) fn before(change: Change, time: Time, sandbox: &mut Sandbox) -> Self {
@@ -111,12 +134,8 @@ impl NameChange {
             Ok(status) if removes_target => preserve(&target, &status, sandbox),
             _ => Former::Nothing,
         };
-
-        let parent_id = |path: &Path| {
-            let status = fs::metadata(sandbox.for_tracer(path.parent()?)).ok()?;
-            Some(FileId::of(&status))
-        };
-        Self { folders: change.paths().map(parent_id), change, former, time }
+        let folders = change.paths().map(|path| parent_id(path, sandbox));
+        Self { change, folders, former, time }
     }
 
     /// Undoes the change, and puts back the entry that it removed.
@@ -128,17 +147,7 @@ impl NameChange {
             Change::Rename(..) => fs::rename(&target, &source)?,
             Change::Exchange(..) => renameat_with(CWD, &source, CWD, &target, RenameFlags::EXCHANGE)?,
         }
-
-        match &self.former {
-            Former::Nothing => Ok(()),
-            Former::Folder(_, mode) => {
-                fs::create_dir(&target)?;
-                // The folder may have got the inode number of any removed file.
-                *inodes.record_mut(&fs::metadata(&target)?) = Inode::default();
-                fs::set_permissions(&target, mode.clone())
-            }
-            Former::File(_, link) => fs::rename(link, &target),
-        }
+        self.former.restore(&target, inodes)
     }
 }
 
@@ -157,24 +166,33 @@ impl Names {
     /// Records a change. At the limit, the oldest change becomes durable.
     pub(super) fn push(&mut self, change: NameChange) {
         if let Former::Folder(removed, _) = change.former {
-            // A new folder may get the same inode, and syncing it must not cover the changes in the removed one.
-            for folder in self.changes.iter_mut().flat_map(|earlier| &mut earlier.folders) {
-                folder.take_if(|folder| *folder == removed);
-            }
+            self.forget_folder(removed);
         }
-        if self.changes.len() == MAX_CHANGES
-            && let Some(oldest) = self.changes.pop_front()
-        {
-            self.unrecorded.get_or_insert_with(|| oldest.change.target().to_owned());
+        if self.changes.len() == MAX_CHANGES {
+            let oldest = self.changes.pop_front().expect("the queue is full");
+            if self.unrecorded.is_none() {
+                self.unrecorded = Some(oldest.change.target().to_owned());
+            }
         }
         self.serial += 1;
         self.changes.push_back(change);
     }
 
+    /// Detaches all changes from a removed folder, so that syncing a new one with the same inode does not cover them.
+    fn forget_folder(&mut self, removed: FileId) {
+        for folder in self.changes.iter_mut().flat_map(|change| &mut change.folders) {
+            if *folder == Some(removed) {
+                *folder = None;
+            }
+        }
+    }
+
     /// Returns the serial number of the last unsynced change in `folder`, or in any folder if it is `None`.
     pub(super) fn last(&self, folder: Option<FileId>) -> Option<Serial> {
-        let later = self.changes.iter().rev().position(|it| folder.is_none() || it.folders.contains(&folder))?;
-        Some(self.serial - later as u64)
+        let is_in_folder = |change: &NameChange| folder.is_none() || change.folders.contains(&folder);
+        // The changes have consecutive serial numbers, up to `self.serial`.
+        let later_count = self.changes.iter().rev().position(is_in_folder)?;
+        Some(self.serial - later_count as u64)
     }
 
     /// Returns the number of hard links that keep a file for the sake of unsynced changes.
@@ -190,6 +208,7 @@ impl Names {
     }
 
     /// Simulates a power failure. Returns descriptions of the undone changes, oldest first, relative to `folder`.
+    /// A change that cannot be undone is not listed.
     pub(super) fn lose(
         &mut self,
         sandbox: &Sandbox,
@@ -206,7 +225,8 @@ impl Names {
         // The paths of a change are valid only once all later changes have been undone.
         let mut undone = Vec::new();
         for record in lost.rev() {
-            if record.undo(sandbox, inodes).is_ok() {
+            let outcome = record.undo(sandbox, inodes);
+            if outcome.is_ok() {
                 undone.push(record.change.describe(folder));
             }
         }

@@ -9,7 +9,7 @@ use std::process::{Child, Command, ExitStatus};
 use super::events::await_first_stop;
 use super::filter::{Base, Settings};
 use super::outputs::StderrWriters;
-use super::process::{ProcessState, Resume};
+use super::process::{ProcessId, ProcessState, Resume, ThreadId};
 use super::system::{self, IpcNamespace};
 use super::{Tracer, filter, signals};
 use crate::TracingRefused;
@@ -43,8 +43,8 @@ impl Tracer {
     ///
     /// Fails if the node's folders cannot be created.
     pub fn prepare(&self, node: usize) -> io::Result<impl Fn(&mut Command) + use<>> {
-        let filter = filter::of(Settings {
-            base: self.base(node),
+        let filter = filter::for_run(Settings {
+            base: self.filter_base(node),
             is_observed: self.observer.is_some(),
             is_logged: self.log.is_some(),
             shares_host: !self.sandbox.has_namespaces(),
@@ -59,7 +59,7 @@ impl Tracer {
     }
 
     /// Returns the filter that a node's program needs if it starts now.
-    fn base(&self, node: usize) -> Base {
+    fn filter_base(&self, node: usize) -> Base {
         if self.nodes[node].disk.cache.is_some() {
             Base::Disk
         } else if self.pace.is_some() {
@@ -77,29 +77,45 @@ impl Tracer {
     /// Fails if the system forbids tracing, or if the program cannot run in virtual time.
     pub fn start(&mut self, node: usize, program: &Child) -> io::Result<()> {
         self.record_standard_pipes(node, program)?;
-        self.nodes[node].base = self.base(node);
+        self.nodes[node].base = self.filter_base(node);
         let pid = i32::try_from(program.id()).map_err(io::Error::other)?;
         await_first_stop(pid)?;
         system::set_options(pid)?;
 
+        let thread = self.add_root_process(node, pid)?;
+        let process = self.threads[thread].process;
+        self.power_on(node, pid)?;
+        self.probe_tracing(process)?;
+
+        self.on_program(process)?;
+        self.make_ready(thread, Resume::Continue);
+        Ok(())
+    }
+
+    /// Begins a node's startup with `pid` as its first process, and returns that process's thread.
+    fn add_root_process(&mut self, node: usize, pid: libc::pid_t) -> io::Result<ThreadId> {
         // Set this before the process is added, so that its creation counts as part of the startup.
         self.nodes[node].is_starting = true;
         self.nodes[node].missing_file = None;
         let thread = self.add_process(node, pid, None).map_err(|error| self.explain_refusal(error))?;
-        let process = self.threads[thread].process;
-        self.nodes[node].root = Some(process);
+        self.nodes[node].root = Some(self.threads[thread].process);
+        Ok(thread)
+    }
 
-        // The node may be restarting after a disk fault or a power failure.
+    /// Brings up a node's machine, which may be restarting after a disk fault or a power failure. The machine adopts
+    /// the IPC namespace of its first process, `pid`.
+    fn power_on(&mut self, node: usize, pid: libc::pid_t) -> io::Result<()> {
         self.nodes[node].disk.has_failed = false;
         self.network.restore_power(node);
         self.nodes[node].ipc = if self.sandbox.has_namespaces() { Some(IpcNamespace::of(pid)?) } else { None };
+        Ok(())
+    }
 
-        // Duplicating a descriptor shows at once whether the system allows `pidfd_getfd`.
-        self.processes[process].descriptor(libc::STDIN_FILENO).map_err(|error| self.explain_refusal(error))?;
-        self.nondeterminism.addresses_vary |= !system::has_fixed_addresses(pid);
-
-        self.on_program(process)?;
-        self.make_ready(thread, Resume::Continue);
+    /// Fails if the system forbids duplicating a process's descriptors, and records if it randomizes the addresses.
+    fn probe_tracing(&mut self, process: ProcessId) -> io::Result<()> {
+        let process = &self.processes[process];
+        process.descriptor(libc::STDIN_FILENO).map_err(|error| self.explain_refusal(error))?;
+        self.nondeterminism.addresses_vary |= !system::has_fixed_addresses(process.pid);
         Ok(())
     }
 
@@ -122,6 +138,15 @@ impl Tracer {
     /// Kills all of a node's processes.
     pub fn kill(&mut self, node: usize) {
         self.abandon_disk_calls(node);
+        self.kill_and_reap_processes(node);
+        self.network.forget(node);
+        self.nodes[node].paused = false;
+        // Reaping has added the node to `ended`, which must list only the programs that exit on their own.
+        self.ended.retain(|ended| *ended != node);
+    }
+
+    /// Kills all living processes of a node, waits for them to end, and empties the node's list of processes.
+    fn kill_and_reap_processes(&mut self, node: usize) {
         let mut living = self.nodes[node].processes.clone();
         living.retain(|process| self.processes[*process].state == ProcessState::Alive);
         for process in &living {
@@ -133,9 +158,6 @@ impl Tracer {
         }
 
         self.nodes[node].processes.clear();
-        self.network.forget(node);
-        self.nodes[node].paused = false;
-        self.ended.retain(|ended| *ended != node);
     }
 
     /// Pauses or resumes all of a node's threads.
@@ -238,15 +260,18 @@ fn device_and_inode(pipe: impl AsFd) -> Option<(u64, u64)> {
 const MIN_LINUX_VERSION: (u32, u32) = (5, 6);
 
 /// Parses the major and minor version from a kernel release such as `5.4.0-91-generic`.
-fn version(release: &str) -> Option<(u32, u32)> {
+fn parse_version(release: &str) -> Option<(u32, u32)> {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+    let major = numbers.next()?.ok()?;
+    let minor = numbers.next()?.ok()?;
+    Some((major, minor))
 }
 
 /// Implements [`Tracer::explain_refusal`] for a given kernel release.
 fn explain_refusal_of(release: &str, allows_real_time: bool, error: io::Error) -> io::Error {
+    let is_too_old = parse_version(release).is_some_and(|version| version < MIN_LINUX_VERSION);
     let reason = match error.raw_os_error() {
-        Some(libc::ENOSYS) if version(release).is_some_and(|version| version < MIN_LINUX_VERSION) => {
+        Some(libc::ENOSYS) if is_too_old => {
             let (major, minor) = MIN_LINUX_VERSION;
             let advice = if allows_real_time { "; run without --virtual-time" } else { "" };
             format!(

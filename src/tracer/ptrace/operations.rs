@@ -3,32 +3,32 @@
 //! The kernel never runs these calls, so they cannot block in real time. A call that has to wait is parked with its
 //! progress, and is continued whenever its node is rechecked.
 
+mod udp;
+
 use std::io;
 use std::os::fd::OwnedFd;
 
-use rustix::fs::{FileType, OFlags, fcntl_getfl, fcntl_setfl, fstat};
+use rustix::fs::{FileType, OFlags, Stat, fcntl_getfl, fcntl_setfl, fstat};
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, socket_domain, socket_error, socket_timeout, socket_type};
 use rustix::net::{AddressFamily, SendFlags, SocketType};
 
 use super::Tracer;
 use super::messages::{Channel, Operation};
-use super::process::{Decision, OnTimeout, Parked, Resume, Thread, ThreadId, ThreadState, Waiting};
+use super::process::{Decision, OnTimeout, Parked, Resume, ThreadId, ThreadState, Waiting};
 use super::registers::Call;
 use super::waits;
 use crate::kernel::polling::FREE_POLLS;
-use crate::network::{Family, LOW_WATER_MARK, RECEIVE_TIMEOUT, SEND_TIMEOUT, SocketId};
+use crate::network::{LOW_WATER_MARK, RECEIVE_TIMEOUT, SEND_TIMEOUT, SocketId};
 use gossip_gloomers_runtime::time::Duration;
 
 /// The maximum number of bytes offered to a pipe or a Unix socket at once, which is more than their usual buffers hold.
 const MAX_LOCAL_WRITE: usize = 256 << 10;
-/// The maximum length of a datagram, including headers. The network enforces the exact limits of payloads.
-const MAX_DATAGRAM_BYTES: usize = 65_535;
 
 impl Tracer {
     /// Handles `write`, `sendmsg` and related calls.
     pub(super) fn send_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let Thread { process, node, .. } = self.threads[thread];
+        let process = self.threads[thread].process;
         let [fd, ..] = call.arguments;
         // The node's stdout and stderr are drained before time advances, so writes to them are left to the kernel.
         if self.processes[process].known_output(fd as i32).is_some() {
@@ -36,22 +36,34 @@ impl Tracer {
         }
         let Some(file) = self.processes[process].descriptor(fd as i32)? else { return Ok(Decision::Pass) };
         let status = fstat(&file)?;
-        let kind = FileType::from_raw_mode(status.st_mode);
-        if kind == FileType::Socket {
-            return self.send_on_any_socket(thread, call, file);
-        }
-        // The kernel rejects the other calls on anything but a socket.
-        if !matches!(call.number, libc::SYS_write | libc::SYS_writev) {
-            return Ok(Decision::Pass);
-        }
 
-        if kind == FileType::Fifo {
-            let is_duplicate_of_output = self.nodes[node].is_any_output(&status);
-            if is_duplicate_of_output {
+        if FileType::from_raw_mode(status.st_mode) == FileType::Socket {
+            self.send_on_any_socket(thread, call, file)
+        } else if matches!(call.number, libc::SYS_write | libc::SYS_writev) {
+            self.write_to_pipe_or_file(thread, call, file, &status)
+        } else {
+            // The other calls need a socket, so the kernel rejects them.
+            Ok(Decision::Pass)
+        }
+    }
+
+    /// Handles `write` and `writev` on anything but a socket.
+    fn write_to_pipe_or_file(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        file: OwnedFd,
+        status: &Stat,
+    ) -> io::Result<Decision> {
+        if FileType::from_raw_mode(status.st_mode) == FileType::Fifo {
+            // A duplicate of stdout or stderr is left to the kernel, like the original.
+            if self.nodes[self.threads[thread].node].is_any_output(status) {
                 return Ok(Decision::Pass);
             }
             return self.begin_local_write(thread, call, file, Channel::Pipe);
         }
+
+        let [fd, ..] = call.arguments;
         match self.examine_file(thread, fd, file.into())? {
             Some(open) => self.write_to(thread, call, &open),
             None => Ok(Decision::Pass),
@@ -79,7 +91,7 @@ impl Tracer {
     ) -> io::Result<Decision> {
         let memory = &self.processes[self.threads[thread].process].memory;
         let Ok(operation) = Operation::read(call, memory, file, channel) else { return Ok(Decision::Pass) };
-        if !may_block(&operation) {
+        if !is_plain_blocking_write(&operation) || !may_block(&operation) {
             return Ok(Decision::Pass);
         }
         let timeout = socket_timeout(&operation.file, Timeout::Send).ok().flatten();
@@ -112,37 +124,39 @@ impl Tracer {
             };
             operation.batch_deadline = deadline;
         }
-        self.begin_on_simulated_socket(thread, operation, id)
+        if operation.sends { self.begin_send(thread, operation, id) } else { self.begin_receive(thread, operation, id) }
     }
 
-    /// Starts an operation on a simulated socket, and delivers the traffic that must not wait: earlier data before a
-    /// receive or a send within the node, and the data of such a send afterwards. Data for another node leaves later,
-    /// in one segment with whatever else the program writes at this instant.
-    fn begin_on_simulated_socket(
-        &mut self,
-        thread: ThreadId,
-        operation: Operation,
-        id: SocketId,
-    ) -> io::Result<Decision> {
-        let receives = !operation.sends;
-        let sends_locally = operation.sends && !self.network.leaves_node(id);
-        if receives || sends_locally {
-            self.exchange_at_once()?;
+    /// Starts a send on a simulated socket.
+    fn begin_send(&mut self, thread: ThreadId, operation: Operation, id: SocketId) -> io::Result<Decision> {
+        let timeout = self.network.socket(id).options.timeout(SEND_TIMEOUT);
+        if self.network.leaves_node(id) {
+            // The data leaves later, in one segment with whatever else the program writes at this instant.
+            return self.begin(thread, operation, timeout);
         }
 
-        // `recvmmsg` reports a pending error before it looks for data.
-        let state = self.network.socket_mut(id);
-        let reports_error_first = receives && operation.is_batch && !operation.has(libc::MSG_ERRQUEUE);
-        if reports_error_first && let Some(error) = state.take_error(&operation.file) {
-            return Ok(Decision::failure(error));
-        }
-
-        let timeout = state.options.timeout(if receives { RECEIVE_TIMEOUT } else { SEND_TIMEOUT });
+        // Traffic within a node must not wait, so earlier data is delivered before the send, and new data after it.
+        self.exchange_at_once()?;
         let decision = self.begin(thread, operation, timeout)?;
-        if sends_locally {
-            self.exchange_at_once()?;
-        }
+        self.exchange_at_once()?;
         Ok(decision)
+    }
+
+    /// Starts a receive on a simulated socket, after delivering the data that has just been sent.
+    fn begin_receive(&mut self, thread: ThreadId, operation: Operation, id: SocketId) -> io::Result<Decision> {
+        self.exchange_at_once()?;
+
+        let socket = self.network.socket_mut(id);
+        // `recvmmsg` reports a pending error before it looks for data.
+        if operation.is_batch && !operation.has(libc::MSG_ERRQUEUE) {
+            let pending_error = socket.take_error(&operation.file);
+            if let Some(error) = pending_error {
+                return Ok(Decision::failure(error));
+            }
+        }
+
+        let timeout = socket.options.timeout(RECEIVE_TIMEOUT);
+        self.begin(thread, operation, timeout)
     }
 
     /// Starts an operation, and parks its thread if it has to wait.
@@ -152,34 +166,47 @@ impl Tracer {
         if timeout == Some(Duration::ZERO) || reads_error_queue {
             operation.flags |= libc::MSG_DONTWAIT;
         }
-        if let Some(result) = self.advance(thread, &mut operation)? {
-            if !operation.sends {
-                self.reset_backoff(thread);
+
+        match self.advance(thread, &mut operation)? {
+            Some(result) => {
+                // A receive that has a result ends a series of empty polls.
+                if !operation.sends {
+                    self.reset_backoff(thread);
+                }
+                Ok(Decision::Return(result))
             }
-            return Ok(Decision::Return(result));
+            None if operation.has(libc::MSG_DONTWAIT) => Ok(self.back_off_in_operation(thread, operation)),
+            None => {
+                self.reset_backoff(thread);
+                let timeout_result = result_after_timeout(&operation);
+                Ok(self.wait_for_operation(thread, operation, timeout, timeout_result))
+            }
         }
-        Ok(self.wait_for_operation(thread, operation, timeout))
     }
 
-    /// Decides how an operation that cannot proceed waits. A nonblocking one counts as an empty poll, so it returns at
-    /// once unless its thread keeps polling.
-    fn wait_for_operation(&mut self, thread: ThreadId, operation: Operation, timeout: Option<Duration>) -> Decision {
-        let (max_wait, result) = if operation.has(libc::MSG_DONTWAIT) {
-            let result = operation.result(Errno::AGAIN);
-            let Some(backoff) = self.threads[thread].polling.on_empty_poll(FREE_POLLS) else {
-                return Decision::Return(result);
-            };
-            (Some(backoff), result)
-        } else {
-            self.reset_backoff(thread);
-            (timeout, result_after_timeout(&operation))
-        };
+    /// Counts a nonblocking operation that cannot proceed as an empty poll. The call returns at once unless its thread
+    /// keeps polling.
+    fn back_off_in_operation(&mut self, thread: ThreadId, operation: Operation) -> Decision {
+        let result = operation.result(Errno::AGAIN);
+        let backoff = self.threads[thread].polling.on_empty_poll(FREE_POLLS);
+        if backoff.is_none() {
+            return Decision::Return(result);
+        }
+        self.wait_for_operation(thread, operation, backoff, result)
+    }
 
-        let due = max_wait.map(|wait| self.node_time(self.threads[thread].node) + wait);
+    /// Returns the decision to park a thread in an operation. After `timeout`, the call returns `timeout_result`.
+    fn wait_for_operation(
+        &self,
+        thread: ThreadId,
+        operation: Operation,
+        timeout: Option<Duration>,
+        timeout_result: i64,
+    ) -> Decision {
         Decision::Park {
             waiting: Waiting::Operation(Box::new(operation)),
-            due,
-            on_timeout: OnTimeout::Return(result),
+            due: timeout.map(|timeout| self.node_time(self.threads[thread].node) + timeout),
+            on_timeout: OnTimeout::Return(timeout_result),
             mask: None,
         }
     }
@@ -189,7 +216,8 @@ impl Tracer {
         // Continuing needs the whole tracer, so the operation is taken out, and put back if it has to wait again.
         let Some(mut operation) = take_operation(&mut self.threads[thread].state) else { return Ok(false) };
         let progress_before = (operation.messages_done, operation.bytes_done);
-        if let Some(result) = self.advance_parked_operation(thread, &mut operation)? {
+        let final_result = self.advance_parked_operation(thread, &mut operation)?;
+        if let Some(result) = final_result {
             self.make_ready(thread, Resume::Return(result));
             return Ok(true);
         }
@@ -235,14 +263,9 @@ impl Tracer {
     /// Transfers as many messages of a `sendmmsg` or `recvmmsg` call as possible, and updates the progress in
     /// `operation`. Returns the call's result, or `None` if the call has to wait for the socket.
     fn advance_message_batch(&mut self, thread: ThreadId, operation: &mut Operation) -> io::Result<Option<i64>> {
-        let Thread { process, node, .. } = self.threads[thread];
+        let node = self.threads[thread].node;
         loop {
-            let outcome = self.advance_message(thread, operation);
-            // Store `msg_len` for each message that counts in the result, which includes a partial one. The data has
-            // already been transferred, so a failure to store its length does not fail the call.
-            if outcome.is_ok() || operation.bytes_done > 0 {
-                operation.message().write_count(&self.processes[process].memory, operation.bytes_done).ok();
-            }
+            let outcome = self.advance_message_in_batch(thread, operation);
             if let Err(error) = outcome {
                 return Ok(result_after_error(operation, error));
             }
@@ -263,29 +286,58 @@ impl Tracer {
         }
     }
 
+    /// Advances the current message of a batch, and stores its `msg_len` if it is complete or partly transferred.
+    fn advance_message_in_batch(&mut self, thread: ThreadId, operation: &mut Operation) -> Result<(), Errno> {
+        let outcome = self.advance_message(thread, operation);
+        if outcome.is_ok() || operation.bytes_done > 0 {
+            let memory = &self.processes[self.threads[thread].process].memory;
+            // The data has already been transferred, so a failure to store its length does not fail the call.
+            operation.message().write_count(memory, operation.bytes_done).ok();
+        }
+        outcome
+    }
+
     /// Transfers as much of the current message as possible. Fails with `EAGAIN` if the message is incomplete.
     fn advance_message(&mut self, thread: ThreadId, operation: &mut Operation) -> Result<(), Errno> {
-        let Channel::Simulated(cookie) = operation.channel else {
-            let outcome = self.write_locally(thread, operation);
-            self.signal_if_broken_pipe(thread, operation, outcome);
-            return outcome;
-        };
-        let id = self.network.by_cookie(cookie).ok_or(Errno::BADF)?;
-        let socket = self.network.socket(id);
-
-        if operation.sends {
-            if socket.is_datagram {
-                return self.send_datagram(thread, operation, id);
+        match operation.channel {
+            Channel::Simulated(cookie) => {
+                let id = self.network.by_cookie(cookie).ok_or(Errno::BADF)?;
+                if operation.sends {
+                    self.send_message(thread, operation, id)
+                } else {
+                    self.receive_message(thread, operation, id)
+                }
             }
-            let outcome = self.send_stream(thread, operation, id);
-            self.signal_if_broken_pipe(thread, operation, outcome);
-            return outcome;
+            Channel::Pipe | Channel::UnixSocket => {
+                let outcome = self.write_locally(thread, operation);
+                self.signal_if_broken_pipe(thread, operation, outcome);
+                outcome
+            }
         }
+    }
 
-        if operation.messages_done > 0 && socket.has_error() && !operation.has(libc::MSG_ERRQUEUE) {
-            // This ends the batch with the messages that it has. The next call reports the socket's error.
+    /// Sends the rest of the current message on a simulated socket. Only TCP raises `SIGPIPE`.
+    fn send_message(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<(), Errno> {
+        if self.network.socket(id).is_datagram {
+            return self.send_datagram(thread, operation, id);
+        }
+        let outcome = self.send_stream(thread, operation, id);
+        self.signal_if_broken_pipe(thread, operation, outcome);
+        outcome
+    }
+
+    /// Receives the rest of the current message from a simulated socket.
+    fn receive_message(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<(), Errno> {
+        let socket = self.network.socket(id);
+        if operation.has(libc::MSG_ERRQUEUE) {
+            // The error queue of a simulated stream is always empty.
+            return if socket.is_datagram { self.receive_refusal(thread, operation, id) } else { Err(Errno::AGAIN) };
+        }
+        if operation.messages_done > 0 && socket.has_error() {
+            // `EINTR` ends the batch with the messages that it has. The next call reports the socket's error.
             return Err(Errno::INTR);
         }
+
         if socket.is_datagram {
             self.receive_datagram(thread, operation, id)
         } else {
@@ -326,8 +378,8 @@ impl Tracer {
         let memory = &self.processes[self.threads[thread].process].memory;
         let length = operation.message().length();
         loop {
-            // This reports a broken connection, even for an empty message.
             let has_sent = operation.bytes_done > 0;
+            // `prepare_send` comes first, because even an empty message must report a broken connection.
             let room = self.network.prepare_send(id, &operation.file, has_sent)?;
             if length == 0 {
                 return Ok(());
@@ -346,34 +398,34 @@ impl Tracer {
 
     /// Receives TCP data into the current message. Fails with `EAGAIN` if the call needs more data.
     fn receive_stream(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<(), Errno> {
-        // A simulated stream has neither queued errors nor urgent data.
-        if operation.has(libc::MSG_ERRQUEUE) {
-            return Err(Errno::AGAIN);
-        }
+        // A simulated stream has no urgent data.
         if operation.has(libc::MSG_OOB) {
             return Err(if self.network.socket(id).is_listening() { Errno::NOTCONN } else { Errno::INVAL });
         }
 
-        let length = operation.message().length();
-        let low_water_mark = self.network.socket(id).options.number(LOW_WATER_MARK).unwrap_or(1);
-        let needed = if operation.has(libc::MSG_WAITALL) { length } else { length.min(low_water_mark) };
-        let had_data = self.copy_stream_data(thread, operation, id)?;
-        let has_enough = operation.bytes_done >= needed || operation.has(libc::MSG_DONTWAIT);
-        let outcome = if had_data && has_enough {
-            Ok(())
-        } else {
-            self.network.socket_mut(id).end_of_data(&operation.file, operation.bytes_done > 0)
-        };
+        let found_data = self.copy_stream_data(thread, operation, id)?;
+        let memory = &self.processes[self.threads[thread].process].memory;
+        if found_data && operation.bytes_done >= self.min_bytes_to_receive(operation, id) {
+            return operation.message().write_empty_metadata(memory);
+        }
 
-        // Fill in the header even if the call goes on waiting. If it has some data, or asked for none, a timeout makes
-        // it return successfully without coming back here.
-        let may_succeed = outcome.is_ok() || had_data || length == 0;
-        if may_succeed {
-            // TCP reports no sender, control messages or flags.
-            let memory = &self.processes[self.threads[thread].process].memory;
-            operation.message().write_metadata(memory, &[], &[], 0)?;
+        let outcome = self.network.socket_mut(id).end_of_data(&operation.file, operation.bytes_done > 0);
+        // A timeout ends the call without coming back here, so the header must be complete before the call waits.
+        let succeeds_on_timeout = found_data || operation.message().length() == 0;
+        if outcome.is_ok() || succeeds_on_timeout {
+            operation.message().write_empty_metadata(memory)?;
         }
         outcome
+    }
+
+    /// Returns the number of bytes at which a TCP receive stops waiting for more.
+    fn min_bytes_to_receive(&self, operation: &Operation, id: SocketId) -> usize {
+        if operation.has(libc::MSG_DONTWAIT) {
+            return 0;
+        }
+        let length = operation.message().length();
+        let low_water_mark = self.network.socket(id).options.number(LOW_WATER_MARK).unwrap_or(1);
+        if operation.has(libc::MSG_WAITALL) { length } else { length.min(low_water_mark) }
     }
 
     /// Moves the data that a TCP socket holds into the current message, as far as it fits, and updates the progress.
@@ -387,98 +439,30 @@ impl Tracer {
 
         // Look at one byte at least, because even a receive of no bytes waits for data.
         let bytes = self.network.peek(id, &operation.file, room.max(1));
-        let had_data = !bytes.is_empty();
-        let count = bytes.len().min(room);
+        let found_data = !bytes.is_empty();
+        let received = bytes.len().min(room);
+
         // On TCP, `MSG_TRUNC` discards the data.
         if !operation.has(libc::MSG_TRUNC) {
             operation.message().scatter(memory, offset, bytes)?;
         }
-        if count > 0 && !peeks {
-            self.network.consume(id, &operation.file, count);
+        if received > 0 && !peeks {
+            self.network.consume(id, &operation.file, received);
         }
-        operation.bytes_done = offset + count;
-        Ok(had_data)
-    }
-
-    /// Sends the current message as a UDP datagram. The socket gets a port even if the message is then rejected.
-    fn send_datagram(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<(), Errno> {
-        let Thread { process, node, .. } = self.threads[thread];
-        let memory = &self.processes[process].memory;
-        let message = operation.message();
-        let name = message.destination(memory)?;
-        let family = self.network.socket(id).family;
-        self.network.open_mailbox(id, &operation.file)?;
-
-        if family == Family::V4 && message.length() > MAX_DATAGRAM_BYTES {
-            return Err(Errno::MSGSIZE);
-        }
-        let to = name.map(|name| family.decode_for_udp(&name)).transpose()?;
-        if to.is_some_and(|to| to.port() == 0) {
-            return Err(Errno::INVAL);
-        }
-        if operation.has(libc::MSG_OOB) {
-            return Err(Errno::OPNOTSUPP);
-        }
-
-        let bytes = message.gather(memory, 0, MAX_DATAGRAM_BYTES)?;
-        let length = bytes.len();
-        let sent = self.network.send_datagram(id, Some(&operation.file), to, bytes, self.now);
-        if let (Err(Errno::NETUNREACH), Some(to)) = (sent, to) {
-            self.on_unreachable(node, to);
-        }
-        sent?;
-        operation.bytes_done = length;
-        Ok(())
-    }
-
-    /// Receives a UDP datagram into the current message. With `MSG_ERRQUEUE`, receives one that the socket has sent and
-    /// its destination has refused.
-    fn receive_datagram(&mut self, thread: ThreadId, operation: &mut Operation, id: SocketId) -> Result<(), Errno> {
-        let Thread { process, node, .. } = self.threads[thread];
-        let memory = &self.processes[process].memory;
-        let message = operation.message();
-        let state = self.network.socket_mut(id);
-        let reads_error_queue = operation.has(libc::MSG_ERRQUEUE);
-        let received = if reads_error_queue {
-            state.receive_refusal(&operation.file)
-        } else {
-            state.receive_datagram(&operation.file, operation.has(libc::MSG_PEEK))
-        };
-        let datagram = match received {
-            // After `shutdown`, a blocking receive returns no bytes instead of waiting.
-            Err(Errno::AGAIN) if state.is_read_shut && !operation.has(libc::MSG_DONTWAIT) => {
-                return message.write_metadata(memory, &[], &[], 0);
-            }
-            received => received?,
-        };
-
-        message.scatter(memory, 0, &datagram.bytes)?;
-        let full_length = datagram.bytes.len();
-        let copied = full_length.min(message.length());
-        let flags = if copied < full_length { libc::MSG_TRUNC } else { 0 };
-        if reads_error_queue {
-            let controls = [datagram.refusal(state.family)];
-            message.write_metadata(memory, &state.family.encode(datagram.to), &controls, flags | libc::MSG_ERRQUEUE)?;
-        } else {
-            let age = self.now.since(datagram.at);
-            let arrival = Duration::from_nanos(self.clocks.real_ns(node, self.now)).saturating_sub(age);
-            let controls = datagram.controls(&state.options, arrival);
-            message.write_metadata(memory, &state.family.encode(datagram.from), &controls, flags)?;
-        }
-
-        let wants_full_length = operation.has(libc::MSG_TRUNC) && !reads_error_queue;
-        operation.bytes_done = if wants_full_length { full_length } else { copied };
-        Ok(())
+        operation.bytes_done = offset + received;
+        Ok(found_data)
     }
 }
 
-/// Returns whether a write to a pipe or a Unix socket may block and can be carried out by the tracer. The kernel runs
-/// all other writes.
+/// Returns whether a write is blocking, and sends one message that has only data. The tracer can carry out no other
+/// write to a pipe or a Unix socket.
+fn is_plain_blocking_write(operation: &Operation) -> bool {
+    let unsupported_flags = operation.flags & !libc::MSG_NOSIGNAL;
+    unsupported_flags == 0 && !operation.is_batch && operation.message().is_plain()
+}
+
+/// Returns whether a write to a pipe or a Unix socket may have to wait for room.
 fn may_block(operation: &Operation) -> bool {
-    let is_ordinary = operation.flags & !libc::MSG_NOSIGNAL == 0 && !operation.is_batch;
-    if !is_ordinary || !operation.message().is_plain() {
-        return false;
-    }
     match operation.message().length() {
         0 => false,
         // A writable file takes this much at once.
@@ -499,9 +483,8 @@ fn result_after_error(operation: &Operation, error: Errno) -> Option<i64> {
 /// Takes the operation in which a thread is parked, if any, and leaves a placeholder.
 fn take_operation(state: &mut ThreadState) -> Option<Box<Operation>> {
     let ThreadState::Parked(Parked { waiting: waiting @ Waiting::Operation(_), .. }) = state else { return None };
-    let Waiting::Operation(operation) = std::mem::replace(waiting, Waiting::Time) else {
-        unreachable!("the variant was checked above")
-    };
+    let taken = std::mem::replace(waiting, Waiting::Time);
+    let Waiting::Operation(operation) = taken else { unreachable!("the variant was checked above") };
     Some(operation)
 }
 

@@ -1,5 +1,6 @@
 //! Answers a program's netlink queries with the interfaces of its node.
 
+use std::collections::HashMap;
 use std::io;
 use std::os::fd::OwnedFd;
 
@@ -9,10 +10,13 @@ use rustix::net::sockopt::{socket_cookie, socket_domain, socket_protocol};
 use rustix::net::{AddressFamily, RecvFlags, getsockname, recv};
 
 use crate::ptrace::memory::Memory;
-use crate::ptrace::messages::{MSGHDR_CONTROLLEN, MSGHDR_IOV, MSGHDR_NAME, MSGHDR_NAMELEN};
+use crate::ptrace::messages::{MSGHDR_CONTROLLEN, MSGHDR_IOV, MSGHDR_NAME, MSGHDR_NAMELEN, message_flags};
 use crate::ptrace::process::{Decision, Thread, ThreadId};
 use crate::ptrace::registers::Call;
 use crate::ptrace::{Tracer, interfaces};
+
+/// The last unanswered query of each routing socket of a node, by the socket's cookie.
+type UnansweredQueries = HashMap<u64, interfaces::Request>;
 
 impl Tracer {
     /// Handles the system calls that open, send on and receive from netlink sockets. Returns `None` for other sockets.
@@ -32,29 +36,12 @@ impl Tracer {
         let process = &self.processes[process];
         let [fd, ..] = call.arguments;
         let Some(socket) = process.descriptor(fd as i32)?.filter(is_route_socket) else { return Ok(None) };
-        let cookie = socket_cookie(&socket)?;
-        let buffer = first_buffer(call, &process.memory)?;
 
         if matches!(call.number, libc::SYS_write | libc::SYS_sendto | libc::SYS_sendmsg) {
-            let request = process.memory.read(buffer.address)?;
-            // A node may list its interfaces, but not change them.
-            if !interfaces::is_query(&request) {
-                return Ok(Some(Decision::failure(Errno::PERM)));
-            }
-            unanswered.insert(cookie, request);
-            return Ok(Some(Decision::Pass));
+            record_query(call, &process.memory, &socket, unanswered).map(Some)
+        } else {
+            answer_query(call, &process.memory, &socket, unanswered, node)
         }
-
-        // The call is a receive, and gets the reply to the socket's last query.
-        let Some(request) = unanswered.get(&cookie) else { return Ok(None) };
-        let port = SocketAddrNetlink::try_from(getsockname(&socket)?)?.pid();
-        let result = write_reply(call, &process.memory, buffer, &interfaces::reply(node, request, port))?;
-        let consumes_reply = receive_flags(call) & libc::MSG_PEEK == 0;
-        if consumes_reply {
-            unanswered.remove(&cookie);
-            discard_real_reply(&socket);
-        }
-        Ok(Some(Decision::Return(result)))
     }
 
     /// Handles `socket`. A node's first netlink socket makes the tracer watch for its requests. Returns a decision only
@@ -64,7 +51,10 @@ impl Tracer {
         if domain as i32 != libc::AF_NETLINK {
             return None;
         }
-        self.nodes[node].netlink.get_or_insert_default();
+        if self.nodes[node].netlink.is_none() {
+            self.nodes[node].netlink = Some(UnansweredQueries::new());
+        }
+
         // Without this protocol, `ss` reads the sockets from /proc/net.
         if protocol as i32 == libc::NETLINK_SOCK_DIAG {
             return Some(Decision::failure(Errno::PROTONOSUPPORT));
@@ -89,6 +79,47 @@ struct NetlinkBuffer {
     capacity: usize,
 }
 
+/// Handles a send on a routing socket. A node may query its interfaces, but not change them.
+fn record_query(
+    call: &Call,
+    memory: &Memory,
+    socket: &OwnedFd,
+    unanswered: &mut UnansweredQueries,
+) -> io::Result<Decision> {
+    let cookie = socket_cookie(socket)?;
+    let buffer = first_buffer(call, memory)?;
+    let request = memory.read(buffer.address)?;
+    if !interfaces::is_query(&request) {
+        return Ok(Decision::failure(Errno::PERM));
+    }
+    unanswered.insert(cookie, request);
+    Ok(Decision::Pass)
+}
+
+/// Gives a receive on a routing socket the reply to the socket's unanswered query. Returns `None` if there is none.
+fn answer_query(
+    call: &Call,
+    memory: &Memory,
+    socket: &OwnedFd,
+    unanswered: &mut UnansweredQueries,
+    node: usize,
+) -> io::Result<Option<Decision>> {
+    let cookie = socket_cookie(socket)?;
+    let buffer = first_buffer(call, memory)?;
+    let Some(query) = unanswered.get(&cookie) else { return Ok(None) };
+
+    let address = getsockname(socket)?;
+    let port = SocketAddrNetlink::try_from(address)?.pid();
+    let result = write_reply(call, memory, buffer, &interfaces::reply(node, query, port))?;
+
+    let consumes_reply = message_flags(call) & libc::MSG_PEEK == 0;
+    if consumes_reply {
+        unanswered.remove(&cookie);
+        discard_real_reply(socket);
+    }
+    Ok(Some(Decision::Return(result)))
+}
+
 /// Returns the first buffer of a call that sends or receives.
 fn first_buffer(call: &Call, memory: &Memory) -> io::Result<NetlinkBuffer> {
     match (call.number, call.arguments) {
@@ -101,14 +132,6 @@ fn first_buffer(call: &Call, memory: &Memory) -> io::Result<NetlinkBuffer> {
     }
 }
 
-/// Returns the `MSG_*` flags of a call that receives.
-const fn receive_flags(call: &Call) -> i32 {
-    match (call.number, call.arguments) {
-        (libc::SYS_recvmsg, [_, _, flags, ..]) | (libc::SYS_recvfrom, [_, _, _, flags, ..]) => flags as i32,
-        _ => 0,
-    }
-}
-
 /// Writes all outputs of a call that receives `reply`, and returns the call's result.
 fn write_reply(call: &Call, memory: &Memory, buffer: NetlinkBuffer, reply: &[u8]) -> io::Result<i64> {
     let copied = reply.len().min(buffer.capacity);
@@ -116,19 +139,25 @@ fn write_reply(call: &Call, memory: &Memory, buffer: NetlinkBuffer, reply: &[u8]
 
     match (call.number, call.arguments) {
         (libc::SYS_recvmsg, [_, header, ..]) => {
-            write_sender(memory, memory.read_u64(header + MSGHDR_NAME)?, header + MSGHDR_NAMELEN)?;
-            // `msg_flags` follows `msg_controllen`, so one write sets both.
-            let control_length = 0_usize.to_ne_bytes();
             let flags = if copied < reply.len() { libc::MSG_TRUNC } else { 0 };
-            memory.write(header + MSGHDR_CONTROLLEN, &[&control_length[..], &flags.to_ne_bytes()].concat())?;
+            fill_header(memory, header, flags)?;
         }
         (libc::SYS_recvfrom, [.., sender, length_pointer]) => write_sender(memory, sender, length_pointer)?,
         _ => {}
     }
 
-    let wants_full_length = receive_flags(call) & libc::MSG_TRUNC != 0;
+    let wants_full_length = message_flags(call) & libc::MSG_TRUNC != 0;
     let length = if wants_full_length { reply.len() } else { copied };
     Ok(length.cast_signed() as i64)
+}
+
+/// Fills in the `msghdr` of a reply, which comes from the kernel and has no control messages.
+fn fill_header(memory: &Memory, header: u64, flags: i32) -> io::Result<()> {
+    let name_address = memory.read_u64(header + MSGHDR_NAME)?;
+    write_sender(memory, name_address, header + MSGHDR_NAMELEN)?;
+    // `msg_flags` follows `msg_controllen`, so one write sets both.
+    let control_length = 0_usize.to_ne_bytes();
+    memory.write(header + MSGHDR_CONTROLLEN, &[&control_length[..], &flags.to_ne_bytes()].concat())
 }
 
 /// Writes the kernel's `struct sockaddr_nl` to `address`, unless that is null. All fields but the family are zero.
